@@ -160,6 +160,10 @@ impl Broker {
             ("maxHashSlotNum", "10000".to_owned()),
             ("maxIndexNum", "40000".to_owned()),
             ("mappedFileSizeTimerLog", "1048576".to_owned()),
+            // By default 5.5.0 spins on a whole core until the first of these intervals is over, for ten seconds, and
+            // then uses a sixth of a core to flush its empty timer wheel each second.
+            ("transactionMetricFlushInterval", "500".to_owned()),
+            ("timerFlushIntervalMs", "30000".to_owned()),
             // Not refusing messages that have waited for a busy machine, as it does after 200 ms.
             ("waitTimeMillsInSendQueue", "3000".to_owned()),
             ("osPageCacheBusyTimeOutMills", "3000".to_owned()),
