@@ -2,6 +2,8 @@
 //! replaces a master that has ended. The brokers are scripts, so the time that a real one needs to change its role is not
 //! in it.
 
+use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
@@ -11,7 +13,7 @@ use signpost_testkit::group_broker::GroupBroker;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, IDS};
-use crate::{Result, report};
+use crate::{Result, echo, report};
 
 /// RocketMQ's defaults.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,17 +43,22 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         ClientOptions { admin_token: Some(token.trim().into()), ..ClientOptions::default() };
     Client::new([cluster.http(leader).to_string()], admin)?.finish_upgrade().await?;
 
+    // It gets the heartbeats as a fourth controller, and only reads them: the least that any server must do.
+    let sink = echo::start(usize::MAX, &[]).await?;
+    let [idle] = shares([cluster.pid(leader)?], options.seconds).await?;
     let mut pairs = Vec::new();
     for number in 0..options.groups {
-        pairs.push(pair(&cluster, &format!("broker-{number}")).await);
+        pairs.push(pair(&cluster, sink.address, &format!("broker-{number}")).await);
     }
     // The leader has told all brokers their roles by then.
     sleep(4 * HEARTBEAT_INTERVAL).await;
     let pid = cluster.pid(cluster.leader().await?.0)?;
-    let (before, begun) = (usage::cpu_time(pid)?, Instant::now());
-    sleep(Duration::from_secs(options.seconds)).await;
-    let share = (usage::cpu_time(pid)? - before).as_secs_f64() / begun.elapsed().as_secs_f64();
-    report::at_most("the leader's share of a core", share, CPU_MAX);
+    let [busy, least] = shares([pid, sink.pid], options.seconds).await?;
+    report::figure(
+        "share of a core: the leader without groups, with them; a server that only reads",
+        format!("{idle:.3}, {busy:.3}; {least:.3}"),
+    );
+    report::at_most("the groups' share of a core at the leader", busy - idle, CPU_MAX);
 
     for (what, with_leader) in [("a master ends", false), ("a master and the leader end", true)] {
         let mut times_ms = Vec::new();
@@ -84,8 +91,17 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     }
 }
 
-async fn pair(cluster: &Cluster, name: &str) -> [GroupBroker; 2] {
-    let controllers = IDS.map(|id| cluster.remoting(id));
+/// The share of a core that each of these processes uses in the next seconds.
+async fn shares<const N: usize>(pids: [u32; N], seconds: u64) -> Result<[f64; N]> {
+    let used = || pids.iter().map(|pid| usage::cpu_time(*pid)).collect::<io::Result<Vec<_>>>();
+    let (before, begun) = (used()?, Instant::now());
+    sleep(Duration::from_secs(seconds)).await;
+    let (after, span) = (used()?, begun.elapsed());
+    Ok(std::array::from_fn(|at| (after[at] - before[at]).div_duration_f64(span)))
+}
+
+async fn pair(cluster: &Cluster, sink: SocketAddr, name: &str) -> [GroupBroker; 2] {
+    let controllers = [&IDS.map(|id| cluster.remoting(id))[..], &[sink]].concat();
     let mut pair = [
         GroupBroker::new(name, 1, &controllers).await,
         GroupBroker::new(name, 2, &controllers).await,
