@@ -1,7 +1,7 @@
 //! What one replica has heard of the brokers of groups. It is not replicated. The functions are pure: `now` is an
 //! argument.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,8 @@ const OF_NAME_MAX: usize = 128;
 const STOPPING_FOR: Duration = Duration::from_secs(30);
 /// A broker is forgotten when it has been silent for so long. No time-out is longer.
 const KEPT_FOR: Duration = Duration::from_secs(600);
+/// For so long the finding that an address may be dialled holds for later heartbeats.
+const CHECK_HOLDS_FOR: Duration = Duration::from_secs(30);
 
 /// What a broker says in a heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +32,18 @@ pub(crate) struct Beat {
     pub(crate) priority: i32,
     /// Whether replicas may dial its address (`liveness/address.rs`).
     pub(crate) is_callable: bool,
+}
+
+/// The same, as it stands in a request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RepeatedBeat<'r> {
+    pub(crate) cluster: &'r str,
+    pub(crate) name: &'r str,
+    pub(crate) id: u64,
+    pub(crate) address: &'r str,
+    pub(crate) timeout: Duration,
+    pub(crate) progress: Progress,
+    pub(crate) priority: i32,
 }
 
 /// Where a broker's log ends. A later epoch counts more than a greater length.
@@ -77,6 +91,8 @@ impl Heard {
 struct Entry {
     beat: Beat,
     at: Duration,
+    /// When a heartbeat was last checked in full.
+    checked_at: Duration,
     /// The connection of the last heartbeat, and since when it brings them. The end of an earlier one means nothing.
     connection: Option<(u64, Duration)>,
     unregistered_at: Option<Duration>,
@@ -85,8 +101,8 @@ struct Entry {
 /// The last heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats {
-    /// One entry for each id and address.
-    by_name: BTreeMap<BrokerName, Vec<Entry>>,
+    /// One entry for each id and address. Each heartbeat looks here with cold caches, where a tree is slow.
+    by_name: HashMap<BrokerName, Vec<Entry>>,
     by_connection: BTreeMap<u64, BTreeSet<BrokerName>>,
     count: usize,
 }
@@ -101,12 +117,13 @@ impl Heartbeats {
         let new = |beat| Entry {
             beat,
             at: now,
+            checked_at: now,
             connection: Some((connection, now)),
             unregistered_at: None,
         };
         match known {
             Some(entry) if entry.connection.is_some_and(|(id, _)| id == connection) => {
-                (entry.beat, entry.at) = (beat, now);
+                (entry.beat, entry.at, entry.checked_at) = (beat, now, now);
                 return;
             }
             Some(entry) => *entry = new(beat),
@@ -121,6 +138,30 @@ impl Heartbeats {
             }
         }
         self.by_connection.entry(connection).or_default().insert(name.to_owned());
+    }
+
+    /// Notes a heartbeat if this connection has lately brought one of the same broker, which may be dialled. Returns
+    /// whether it has.
+    pub(super) fn hear_again(
+        &mut self,
+        connection: u64,
+        again: &RepeatedBeat<'_>,
+        now: Duration,
+    ) -> bool {
+        let mut all = self.by_name.get_mut(again.name).into_iter().flatten();
+        let known = all.find(|Entry { beat, checked_at, connection: last, .. }| {
+            last.is_some_and(|(id, _)| id == connection)
+                && (beat.id, &*beat.address, &*beat.cluster)
+                    == (again.id, again.address, again.cluster)
+                && beat.progress.is_some()
+                && beat.is_callable
+                && now < *checked_at + CHECK_HOLDS_FOR
+        });
+        let Some(Entry { beat, at, .. }) = known else { return false };
+        (beat.timeout, beat.progress, beat.priority) =
+            (again.timeout, Some(again.progress), again.priority);
+        *at = now;
+        true
     }
 
     /// A connection has ended. Returns whether it has brought heartbeats.

@@ -42,10 +42,17 @@ impl Notices {
         self.0.retain(|name, _| tables.group(name).is_some());
     }
 
+    fn told(&self, name: &str, group: &Group) -> Option<&Told> {
+        self.0.get(name).filter(|told| told.master_epoch == group.master_epoch)
+    }
+
     pub(super) fn is_due(&self, name: &str, group: &Group) -> bool {
-        let told = self.0.get(name).filter(|told| told.master_epoch == group.master_epoch);
-        group.master().is_some()
-            && told.is_none_or(|told| told.rounds < ROUNDS && told.at.elapsed() >= PAUSE)
+        let is_due = |told: &Told| told.rounds < ROUNDS && told.at.elapsed() >= PAUSE;
+        group.master().is_some() && self.told(name, group).is_none_or(is_due)
+    }
+
+    pub(super) fn are_all_sent(&self, name: &str, group: &Group) -> bool {
+        self.told(name, group).is_some_and(|told| told.rounds >= ROUNDS)
     }
 
     pub(super) fn send_due(&mut self, service: &Arc<NameService>, state: &GroupState) {
@@ -54,8 +61,7 @@ impl Notices {
             return;
         }
         let master_epoch = group.master_epoch;
-        let before = self.0.get(name).filter(|told| told.master_epoch == master_epoch);
-        let rounds = before.map_or(0, |told| told.rounds);
+        let rounds = self.told(name, group).map_or(0, |told| told.rounds);
         self.0.insert(name.clone(), Told { master_epoch, rounds: rounds + 1, at: Instant::now() });
 
         // The former master takes messages until it is told, so it does not wait either.

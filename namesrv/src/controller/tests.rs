@@ -169,6 +169,32 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
 }
 
 #[test]
+fn only_the_same_broker_on_the_same_connection_is_heard_without_a_check() {
+    let progress = Progress { epoch: 2, max_offset: 700 };
+    let (cluster, name, address) = ("C", "a", "a:1");
+    let again =
+        RepeatedBeat { cluster, name, id: 1, address, timeout: SECOND, progress, priority: 3 };
+    let mut heartbeats = Heartbeats::default();
+    heartbeats.hear(7, name, beat(1), Duration::ZERO);
+    heartbeats.hear(7, name, Beat { is_callable: false, ..beat(2) }, Duration::ZERO);
+    for (what, connection, again, seconds) in [
+        ("another connection", 8, again, 1),
+        ("another cluster", 7, RepeatedBeat { cluster: "D", ..again }, 1),
+        ("another name", 7, RepeatedBeat { name: "b", ..again }, 1),
+        ("another id", 7, RepeatedBeat { id: 3, ..again }, 1),
+        ("another address", 7, RepeatedBeat { address: "a:9", ..again }, 1),
+        ("one that may not be dialled yet", 7, RepeatedBeat { id: 2, address: "a:2", ..again }, 1),
+        ("long after the check", 7, again, 30),
+    ] {
+        assert!(!heartbeats.hear_again(connection, &again, seconds * SECOND), "{what}");
+    }
+    assert!(heartbeats.hear_again(7, &again, 4 * SECOND));
+    let heard = heartbeats.of(name, 5 * SECOND).next().expect("it is known");
+    let said = Beat { timeout: SECOND, progress: Some(progress), priority: 3, ..beat(1) };
+    assert_eq!((heard.beat, heard.age, heard.open_for), (said, SECOND, Some(5 * SECOND)));
+}
+
+#[test]
 fn the_late_end_of_a_former_connection_means_nothing() {
     let mut heartbeats = Heartbeats::default();
     let is_alive =

@@ -17,8 +17,10 @@ use crate::routes::RegistrationEvent;
 use crate::routes::group::Group;
 use crate::service::NameService;
 
-/// The pause between two looks.
+/// The pause between two looks while any group is in doubt.
 const INTERVAL: Duration = Duration::from_millis(250);
+/// The longest pause while none is. A look at a thousand groups costs as much as a hundred of their heartbeats.
+const CALM_INTERVAL: Duration = Duration::from_secs(2);
 /// After news the pause begins so short and doubles: the other replicas see the same a moment later.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The pause between two sweeps of the heartbeats.
@@ -78,9 +80,10 @@ impl NameService {
         while status.wait_for(|status| status.role == Role::Leader).await.is_ok() {
             let (mut notices, mut pause) = (Notices::default(), FIRST_PAUSE);
             while status.borrow().role == Role::Leader {
-                self.look_at_groups(&mut notices, &mut troubles).await;
+                let calm_for = self.look_at_groups(&mut notices, &mut troubles).await;
+                pause = pause.min(calm_for.clamp(INTERVAL, CALM_INTERVAL));
                 pause = tokio::select! {
-                    () = sleep(pause) => (2 * pause).min(INTERVAL),
+                    () = sleep(pause) => 2 * pause,
                     // Connections that end one after the other must not keep the leader busy.
                     () = self.controller.news.notified() => {
                         sleep(FIRST_PAUSE / 5).await;
@@ -92,15 +95,24 @@ impl NameService {
         }
     }
 
-    async fn look_at_groups(self: &Arc<Self>, notices: &mut Notices, troubles: &mut Troubles) {
+    /// Returns for how long no master can count as silent. Whatever else ends a master is news, which wakes the worker.
+    async fn look_at_groups(
+        self: &Arc<Self>,
+        notices: &mut Notices,
+        troubles: &mut Troubles,
+    ) -> Duration {
         // Silence counts from the first look of this leader.
         drop(self.controller.memory(self.log.watch().borrow().term));
+        let mut calm_for = Duration::MAX;
         let (index, wanted) = {
             let view = self.reads.peek();
             notices.forget_others(&view.tables);
             let wanted = view.tables.groups();
             let wanted = wanted.filter(|(name, group)| {
-                notices.is_due(name, group) || self.is_in_doubt(name, group)
+                let calm = self.calm_for(name, group);
+                let undisturbed = calm.filter(|_| notices.are_all_sent(name, group));
+                calm_for = calm_for.min(undisturbed.unwrap_or_default());
+                calm.is_none() || notices.is_due(name, group)
             });
             let wanted: Vec<NamedGroup> =
                 wanted.map(|(name, group)| (name.to_string(), Arc::clone(group))).collect();
@@ -119,15 +131,18 @@ impl NameService {
             states.push(state);
         }
         troubles.follow(&self.reads.peek().tables, &states, &self.alarms);
+        calm_for
     }
 
-    /// Whether what this replica has heard leaves a doubt that all is well with a group.
-    fn is_in_doubt(&self, name: &str, group: &Group) -> bool {
+    /// The time until the master of a group counts as silent, if it sends no more heartbeats. None: what this replica
+    /// has heard leaves a doubt already that all is well with the group.
+    fn calm_for(&self, name: &str, group: &Group) -> Option<Duration> {
         let now = self.controller.now();
         let evidence = GroupEvidence::new(group, self.controller.heartbeats().of(name, now));
-        group.master().is_none_or(|master| !evidence.is_alive(group, master))
-            || group.preferred.is_some_and(|id| group.master() != Some(id))
-            || self.next_group_change(name, group, &evidence, None).is_some()
+        let master = evidence.of(group, group.master()?).filter(|heard| heard.is_alive())?;
+        let is_well = group.preferred.is_none_or(|id| group.master() == Some(id))
+            && self.next_group_change(name, group, &evidence, None).is_none();
+        is_well.then(|| master.beat.timeout - master.age)
     }
 
     async fn settle_watched(&self, mut state: GroupState) -> GroupState {

@@ -3,6 +3,8 @@
 //!
 //! Source: RocketMQ 5.3.3 `ControllerRequestProcessor`, `ReplicasInfoManager`, `ReplicasManager`.
 
+mod heartbeat;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -11,81 +13,24 @@ use signpost_remoting::controller::{
     ElectMasterHeader, ElectionBody, GroupMembers, GroupReport, GroupReports, HeaderError,
     InSyncSet, MasterHeader, MemberReport, RegisterToControllerHeader, response as code,
 };
-use signpost_remoting::namesrv::BrokerHeartbeatHeader;
 use signpost_remoting::{Connection, ExtFields, RemotingCommand, Reply, response};
 
+use self::heartbeat::{first_beat, member_key};
+pub(super) use self::heartbeat::{heartbeat, is_meant, ready_heartbeat};
 use super::registration::{check_address, key_of};
 use super::writing::until_led;
 use super::{Shared, done, failed};
 use crate::answers::Written;
-use crate::controller::{Beat, GroupCall, GroupState, Progress, in_sync_body, master_header};
+use crate::controller::{GroupCall, GroupState, in_sync_body, master_header};
 use crate::errors::ServiceError;
 use crate::reads::{Consistency, Read};
 use crate::routes::command::{BrokerKey, BrokerName, ClusterName};
-use crate::routes::group::{Group, GroupRefusal, MEMBER_ID_MAX};
+use crate::routes::group::{Group, GroupRefusal};
 use crate::service::caller::AdmittedCaller;
 use crate::service::request::Answer;
 
 /// The result of a request that may be wrong in itself.
 pub(super) type Checked = Result<Reply, ServiceError>;
-
-/// Whether a heartbeat is meant for the controller. One for the name server does not say where the log ends.
-pub(super) fn is_meant(heartbeat: &RemotingCommand) -> bool {
-    heartbeat.ext.get("maxOffset").is_some()
-}
-
-/// 904.
-pub(super) fn heartbeat(
-    shared: &Shared,
-    connection: &Connection,
-    request: &RemotingCommand,
-) -> Checked {
-    let header = BrokerHeartbeatHeader::from_ext(&request.ext)?;
-    let id = header.broker_id.ok_or(HeaderError::Missing("brokerId"))?;
-    let key = member_key(&header.cluster_name, &header.broker_name, id)?;
-    let progress =
-        Progress { epoch: header.epoch.unwrap_or(-1), max_offset: header.max_offset.unwrap_or(0) };
-    let beat = Beat {
-        timeout: Beat::timeout_of(header.heartbeat_timeout_ms),
-        progress: Some(progress),
-        priority: header.election_priority.unwrap_or(i32::MAX),
-        ..first_beat(shared, connection, &key, header.broker_addr)?
-    };
-    shared.service.controller.hear(connection.id(), &key.name, beat);
-    Ok(Reply::Now(done()))
-}
-
-/// What is known of a broker that has sent any request.
-fn first_beat(
-    shared: &Shared,
-    connection: &Connection,
-    key: &BrokerKey,
-    address: String,
-) -> Result<Beat, ServiceError> {
-    check_address("brokerAddr", &address)?;
-    let origin = connection.origin().ip().to_canonical();
-    let is_callable = shared.service.may_call_member(key, &address, Some(origin));
-    let (cluster, id) = (key.cluster.clone(), key.id);
-    Ok(Beat {
-        cluster,
-        id,
-        address,
-        timeout: Beat::TIMEOUT,
-        progress: None,
-        priority: i32::MAX,
-        is_callable,
-    })
-}
-
-fn member_key(cluster: &str, name: &str, id: u64) -> Result<BrokerKey, ServiceError> {
-    if !(1..=MEMBER_ID_MAX).contains(&id) {
-        return Err(ServiceError::invalid(
-            "brokerId",
-            format!("a controller id from 1 to {MEMBER_ID_MAX}"),
-        ));
-    }
-    key_of(cluster, name, id)
-}
 
 /// 1001.
 pub(super) fn alter_in_sync_set(

@@ -175,10 +175,11 @@ impl Handler for Gateway {
     }
 
     fn ready(&self, connection: &Connection, request: &RemotingCommand) -> Option<Ready<'_>> {
-        if request.code != code::GET_ROUTEINFO_BY_TOPIC {
-            return None;
-        }
-        let ready = routes::ready(&self.0, request)?;
+        let ready = match request.code {
+            code::GET_ROUTEINFO_BY_TOPIC => routes::ready(&self.0, request)?,
+            code::BROKER_HEARTBEAT => controller::ready_heartbeat(&self.0, connection, request)?,
+            _ => return None,
+        };
         trace(connection, request);
         let code = Some(ready.answer.code());
         self.0.service.tally.answered(connection.id(), request.code, code);
