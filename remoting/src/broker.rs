@@ -6,7 +6,7 @@
 //! Source: RocketMQ `remoting.protocol.header` (5.3.3), `common.protocol.header` (4.9.8).
 
 pub use crate::fields::HeaderError;
-use crate::fields::{Field, headers};
+use crate::fields::headers;
 
 /// A field that our name service adds to 17 and 215: the index of the log entry that has changed the topic.
 pub const CHANGE_INDEX: &str = "signpostIndex";
@@ -73,7 +73,7 @@ headers! {
         /// Permission bits.
         perm: u32 = "perm",
         /// Unit bits.
-        topic_sys_flag: i32 = "topicSysFlag",
+        topic_sys_flag: i32 = "topicSysFlag" or_zero,
         /// Whether the topic is ordered.
         order: bool = "order",
     }
@@ -139,7 +139,7 @@ headers! {
         /// The group.
         group: String = "group",
         /// 0: the broker chooses the delay. Less than 0: the message is not retried.
-        delay_level: i32 = "delayLevel",
+        delay_level: i32 = "delayLevel" or_zero,
         /// The client's id of the message.
         origin_message_id: Option<String> = "originMsgId",
         /// The topic that it was sent to.

@@ -7,7 +7,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{FutureExt, Shared};
@@ -185,9 +185,12 @@ impl Client {
         self.shared.closed.cancel();
     }
 
+    fn connections(&self) -> MutexGuard<'_, BTreeMap<String, Connecting>> {
+        self.shared.connections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn connecting(&self, address: &str) -> Connecting {
-        let mut connections =
-            self.shared.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.connections();
         match connections.get(address) {
             Some(connecting) if is_usable(connecting) => connecting.clone(),
             _ => {
@@ -206,13 +209,9 @@ impl Client {
         let (opened, connection) = tokio::sync::oneshot::channel();
         tokio::spawn(async move {
             let dialed = timeout(options.connect_timeout, (options.dial)(address)).await;
-            let (io, peer) = match dialed {
-                Ok(Ok(dialed)) => dialed,
-                failed => {
-                    let error = match failed {
-                        Ok(Err(error)) => error,
-                        _ => io::ErrorKind::TimedOut.into(),
-                    };
+            let (io, peer) = match dialed.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+                Ok(dialed) => dialed,
+                Err(error) => {
                     // All callers may have given up.
                     let _ = opened.send(Err(Arc::new(error)));
                     return;
@@ -235,10 +234,9 @@ impl Client {
 
     /// Makes the next request to this address open a new connection, if this one is still in use.
     fn forget(&self, address: &str, connection: &Connection) {
-        let mut connections =
-            self.shared.connections.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_it = |connecting: &Connecting| matches!(connecting.peek(), Some(Ok(at)) if at.id() == connection.id());
-        if connections.get(address).is_some_and(is_it) {
+        let mut connections = self.connections();
+        let in_use = connections.get(address).and_then(Shared::peek);
+        if matches!(in_use, Some(Ok(in_use)) if in_use.id() == connection.id()) {
             connections.remove(address);
         }
     }

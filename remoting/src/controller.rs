@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 pub use crate::fields::HeaderError;
-use crate::fields::{Field, headers};
+use crate::fields::headers;
 
 headers! {
     /// 1001: a master asks for another in-sync set, which is in the body.
@@ -18,7 +18,7 @@ headers! {
         /// Who asks.
         master_id: u64 = "masterBrokerId",
         /// The epoch in which it believes to be the master.
-        master_epoch: i32 = "masterEpoch" required,
+        master_epoch: i32 = "masterEpoch",
     }
 
     /// 1002: a broker asks for a master, or an operator names one.

@@ -36,18 +36,40 @@ impl HeaderError {
     }
 }
 
-/// The type of a field, which is a text in the command.
+/// The type of a field, which is a text in the command. A field is mandatory unless it is a `bool` or an `Option`.
 pub(crate) trait Field {
-    fn read(ext: &ExtFields, name: &'static str) -> Result<Self, HeaderError>
+    /// Reads the text of the field with this name. None: the command has no such field.
+    fn parse(text: Option<&str>, name: &'static str) -> Result<Self, HeaderError>
     where
         Self: Sized;
     fn write(&self, ext: &mut ExtFields, name: &'static str);
 }
 
-/// Mandatory.
+/// Reads one field of a command.
+pub(crate) fn read<T: Field>(ext: &ExtFields, name: &'static str) -> Result<T, HeaderError> {
+    T::parse(ext.get(name), name)
+}
+
+/// Reads a number that is 0 if it is missing or malformed, as Java's primitive fields are.
+pub(crate) fn or_zero(ext: &ExtFields, name: &'static str) -> Result<i32, HeaderError> {
+    read(ext, name).map(Option::<i32>::unwrap_or_default)
+}
+
+impl<T: Field> Field for Option<T> {
+    fn parse(text: Option<&str>, name: &'static str) -> Result<Self, HeaderError> {
+        Ok(text.and_then(|text| T::parse(Some(text), name).ok()))
+    }
+
+    fn write(&self, ext: &mut ExtFields, name: &'static str) {
+        if let Some(value) = self {
+            value.write(ext, name);
+        }
+    }
+}
+
 impl Field for String {
-    fn read(ext: &ExtFields, name: &'static str) -> Result<Self, HeaderError> {
-        ext.get(name).map(str::to_owned).ok_or(HeaderError::Missing(name))
+    fn parse(text: Option<&str>, name: &'static str) -> Result<Self, HeaderError> {
+        text.map(str::to_owned).ok_or(HeaderError::Missing(name))
     }
 
     fn write(&self, ext: &mut ExtFields, name: &'static str) {
@@ -55,22 +77,10 @@ impl Field for String {
     }
 }
 
-impl Field for Option<String> {
-    fn read(ext: &ExtFields, name: &'static str) -> Result<Self, HeaderError> {
-        Ok(ext.get(name).map(str::to_owned))
-    }
-
-    fn write(&self, ext: &mut ExtFields, name: &'static str) {
-        if let Some(text) = self {
-            ext.insert(name, text);
-        }
-    }
-}
-
 /// Only `true`, in any case, is true (Java's `Boolean.parseBoolean`); absent is false.
 impl Field for bool {
-    fn read(ext: &ExtFields, name: &'static str) -> Result<Self, HeaderError> {
-        Ok(ext.get(name).is_some_and(|text| text.eq_ignore_ascii_case("true")))
+    fn parse(text: Option<&str>, _name: &'static str) -> Result<Self, HeaderError> {
+        Ok(text.is_some_and(|text| text.eq_ignore_ascii_case("true")))
     }
 
     fn write(&self, ext: &mut ExtFields, name: &'static str) {
@@ -78,24 +88,45 @@ impl Field for bool {
     }
 }
 
-/// For fields whose absence has a meaning of its own.
-impl Field for Option<bool> {
-    fn read(ext: &ExtFields, name: &'static str) -> Result<Self, HeaderError> {
-        ext.get(name).map(|_| bool::read(ext, name)).transpose()
+impl Field for i32 {
+    fn parse(text: Option<&str>, name: &'static str) -> Result<Self, HeaderError> {
+        number(text, name, "an integer of 32 bits")
     }
 
     fn write(&self, ext: &mut ExtFields, name: &'static str) {
-        if let Some(set) = self {
-            set.write(ext, name);
-        }
+        ext.insert_display(name, self);
     }
 }
 
-/// A mandatory broker id. On the wire it is Java's `Long`, and -1 while a member of a DLedger group has no
-/// leader; here it has the same bits.
+impl Field for i64 {
+    fn parse(text: Option<&str>, name: &'static str) -> Result<Self, HeaderError> {
+        number(text, name, "an integer of 64 bits")
+    }
+
+    fn write(&self, ext: &mut ExtFields, name: &'static str) {
+        ext.insert_display(name, self);
+    }
+}
+
+/// A queue id or a count: Java's `Integer`, and never negative.
+impl Field for u32 {
+    fn parse(text: Option<&str>, name: &'static str) -> Result<Self, HeaderError> {
+        let expected = "an integer from 0 to 2^31 - 1";
+        let number: i32 = number(text, name, expected)?;
+        let negative = |_| HeaderError::Malformed { name, expected, value: number.to_string() };
+        Self::try_from(number).map_err(negative)
+    }
+
+    fn write(&self, ext: &mut ExtFields, name: &'static str) {
+        ext.insert_display(name, self);
+    }
+}
+
+/// A broker id. On the wire it is Java's `Long`, and -1 while a member of a DLedger group has no leader; here it has
+/// the same bits.
 impl Field for u64 {
-    fn read(ext: &ExtFields, name: &'static str) -> Result<Self, HeaderError> {
-        i64::read(ext, name).map(i64::cast_unsigned)
+    fn parse(text: Option<&str>, name: &'static str) -> Result<Self, HeaderError> {
+        i64::parse(text, name).map(i64::cast_unsigned)
     }
 
     fn write(&self, ext: &mut ExtFields, name: &'static str) {
@@ -103,52 +134,12 @@ impl Field for u64 {
     }
 }
 
-impl Field for Option<u64> {
-    fn read(ext: &ExtFields, name: &'static str) -> Result<Self, HeaderError> {
-        Option::<i64>::read(ext, name).map(|id| id.map(i64::cast_unsigned))
-    }
-
-    fn write(&self, ext: &mut ExtFields, name: &'static str) {
-        self.map(u64::cast_signed).write(ext, name);
-    }
-}
-
-/// Mandatory, of any sign: offsets and times.
-impl Field for i64 {
-    fn read(ext: &ExtFields, name: &'static str) -> Result<Self, HeaderError> {
-        number(ext, name, "an integer of 64 bits")
-    }
-
-    fn write(&self, ext: &mut ExtFields, name: &'static str) {
-        ext.insert_display(name, self);
-    }
-}
-
-/// Mandatory and never negative: queue ids and counts, Java's `Integer`.
-impl Field for u32 {
-    fn read(ext: &ExtFields, name: &'static str) -> Result<Self, HeaderError> {
-        let number: i32 = number(ext, name, NOT_NEGATIVE)?;
-        Self::try_from(number).map_err(|_| HeaderError::Malformed {
-            name,
-            expected: NOT_NEGATIVE,
-            value: number.to_string(),
-        })
-    }
-
-    fn write(&self, ext: &mut ExtFields, name: &'static str) {
-        ext.insert_display(name, self);
-    }
-}
-
-const NOT_NEGATIVE: &str = "an integer from 0 to 2^31 - 1";
-
-/// A mandatory number.
-pub(crate) fn number<N: std::str::FromStr>(
-    ext: &ExtFields,
+fn number<N: std::str::FromStr>(
+    text: Option<&str>,
     name: &'static str,
     expected: &'static str,
 ) -> Result<N, HeaderError> {
-    let text = ext.get(name).ok_or(HeaderError::Missing(name))?;
+    let text = text.ok_or(HeaderError::Missing(name))?;
     text.parse().map_err(|_| HeaderError::Malformed {
         name,
         expected,
@@ -156,44 +147,13 @@ pub(crate) fn number<N: std::str::FromStr>(
     })
 }
 
-macro_rules! optional_numbers {
-    ($($number:ty),*) => {
-        $(
-            impl Field for Option<$number> {
-                fn read(ext: &ExtFields, name: &'static str) -> Result<Self, HeaderError> {
-                    Ok(ext.get(name).and_then(|text| text.parse().ok()))
-                }
-
-                fn write(&self, ext: &mut ExtFields, name: &'static str) {
-                    if let Some(number) = self {
-                        ext.insert_display(name, number);
-                    }
-                }
-            }
-        )*
-    };
-}
-
-optional_numbers!(i32, i64);
-
-/// A number that is 0 if it is missing, as Java's primitive fields are.
-impl Field for i32 {
-    fn read(ext: &ExtFields, name: &'static str) -> Result<Self, HeaderError> {
-        Ok(Option::<Self>::read(ext, name)?.unwrap_or_default())
-    }
-
-    fn write(&self, ext: &mut ExtFields, name: &'static str) {
-        ext.insert_display(name, self);
-    }
-}
-
-/// Declares headers: structs whose fields each have their name on the wire. An `i32` that is marked as
-/// `required` is an error if it is missing.
+/// Declares headers: structs whose fields each have their name on the wire. After the name may stand [`or_zero`],
+/// which then reads the field in place of [`read`].
 macro_rules! headers {
     ($(
         $(#[$doc:meta])*
         $header:ident {
-            $($(#[$field_doc:meta])* $field:ident: $kind:ty = $name:literal $($required:ident)?,)+
+            $($(#[$field_doc:meta])* $field:ident: $kind:ty = $name:literal $($reader:ident)?,)+
         }
     )+) => {
         $(
@@ -209,14 +169,14 @@ macro_rules! headers {
                 /// # Errors
                 /// The first mandatory field that is missing or malformed.
                 pub fn from_ext(ext: &$crate::ExtFields) -> Result<Self, HeaderError> {
-                    Ok(Self { $($field: $crate::fields::read!(ext, $name $(, $required)?),)+ })
+                    Ok(Self { $($field: $crate::fields::reader!($($reader)?)(ext, $name)?,)+ })
                 }
 
                 /// The fields of a command.
                 #[must_use]
                 pub fn to_ext(&self) -> $crate::ExtFields {
                     let mut ext = $crate::ExtFields::new();
-                    $(Field::write(&self.$field, &mut ext, $name);)+
+                    $($crate::fields::Field::write(&self.$field, &mut ext, $name);)+
                     ext
                 }
             }
@@ -224,16 +184,16 @@ macro_rules! headers {
     };
 }
 
-macro_rules! read {
-    ($ext:ident, $name:literal) => {
-        $crate::fields::Field::read($ext, $name)?
+macro_rules! reader {
+    () => {
+        $crate::fields::read
     };
-    ($ext:ident, $name:literal, required) => {
-        $crate::fields::number($ext, $name, "an integer of 32 bits")?
+    ($reader:ident) => {
+        $crate::fields::$reader
     };
 }
 
-pub(crate) use {headers, read};
+pub(crate) use {headers, reader};
 
 #[cfg(test)]
 mod tests {

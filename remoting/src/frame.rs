@@ -5,7 +5,7 @@
 //! that have really arrived.
 //! Source: RocketMQ `NettyDecoder`, `RemotingCommand.decode`.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use tokio_util::codec::{Decoder, Encoder};
 
 use crate::prepared::{Halves, Prepared};
@@ -15,6 +15,8 @@ use crate::{HeaderKind, OtherProtocol, RemotingCommand, header};
 const LENGTH_WORD_BYTES: usize = 4;
 /// Bytes of header type and header length.
 const HEADER_WORD_BYTES: usize = 4;
+/// Where in a frame the header begins.
+const HEADER_START: usize = LENGTH_WORD_BYTES + HEADER_WORD_BYTES;
 /// Largest value of the 24-bit header length.
 const HEADER_LENGTH_MAX_BYTES: usize = 0x00FF_FFFF;
 
@@ -146,8 +148,8 @@ impl FrameCodec {
         if src.len() < whole {
             return Ok(false);
         }
-        let body_start = LENGTH_WORD_BYTES + HEADER_WORD_BYTES + header;
-        let header = &src[LENGTH_WORD_BYTES + HEADER_WORD_BYTES..body_start];
+        let body_start = HEADER_START + header;
+        let header = &src[HEADER_START..body_start];
         match kind {
             HeaderKind::Json => header::json::decode(header, command)?,
             HeaderKind::Binary => *command = header::binary::decode(header)?,
@@ -156,7 +158,8 @@ impl FrameCodec {
             // Without a body nothing points into the buffer, so it can be used again.
             skip(src, whole);
         } else {
-            command.body = body(src.split_to(whole), body_start);
+            command.body = src.split_to(whole).freeze();
+            command.body.advance(body_start);
         }
         Ok(true)
     }
@@ -177,8 +180,7 @@ impl FrameCodec {
 
     fn append(&self, command: &RemotingCommand, dst: &mut BytesMut) -> Result<(), FrameError> {
         let start = dst.len();
-        let header_start = start + LENGTH_WORD_BYTES + HEADER_WORD_BYTES;
-        dst.put_bytes(0, LENGTH_WORD_BYTES + HEADER_WORD_BYTES);
+        dst.put_bytes(0, HEADER_START);
         let type_byte = match command.header {
             HeaderKind::Json => {
                 header::json::encode(command, dst);
@@ -189,7 +191,7 @@ impl FrameCodec {
                 1
             }
         };
-        let words = self.words(type_byte, dst.len() - header_start, command.body.len())?;
+        let words = self.words(type_byte, dst.len() - start - HEADER_START, command.body.len())?;
         dst[start..][..words.len()].copy_from_slice(&words);
         dst.extend_from_slice(&command.body);
         Ok(())
@@ -224,18 +226,18 @@ impl FrameCodec {
         type_byte: u32,
         header: usize,
         body: usize,
-    ) -> Result<[u8; LENGTH_WORD_BYTES + HEADER_WORD_BYTES], FrameError> {
+    ) -> Result<[u8; HEADER_START], FrameError> {
         let header_limit = self.limits.max_header_bytes.min(HEADER_LENGTH_MAX_BYTES);
         if header > header_limit {
             return Err(FrameError::HeaderTooLarge { bytes: header, limit: header_limit });
         }
-        let whole = LENGTH_WORD_BYTES + HEADER_WORD_BYTES + header + body;
+        let whole = HEADER_START + header + body;
         let limit = self.limits.max_frame_bytes.min(u32::MAX as usize);
         if whole > limit {
             return Err(FrameError::TooLarge { bytes: whole, limit });
         }
         let (length, header) = ((whole - LENGTH_WORD_BYTES) as u32, header as u32);
-        let mut words = [0; LENGTH_WORD_BYTES + HEADER_WORD_BYTES];
+        let mut words = [0; HEADER_START];
         words[..4].copy_from_slice(&length.to_be_bytes());
         words[4..].copy_from_slice(&(type_byte << 24 | header).to_be_bytes());
         Ok(words)
@@ -259,12 +261,6 @@ pub(crate) fn skip(buffer: &mut BytesMut, bytes: usize) {
     } else {
         buffer.advance(bytes);
     }
-}
-
-fn body(frame: BytesMut, body_start: usize) -> Bytes {
-    let mut body = frame.freeze();
-    body.advance(body_start);
-    body
 }
 
 impl Encoder<RemotingCommand> for FrameCodec {

@@ -3,7 +3,7 @@
 //! Both versions are read, the text and the binary one, as in stock servers since 5.0.
 //! Source: HAProxy's `proxy-protocol.txt`, versions 1 and 2; RocketMQ `NettyRemotingServer`.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 
 /// The beginning of a header of version 1. As the length of a frame it would exceed every limit.
 const V1_START: &[u8] = b"PROXY ";
@@ -107,25 +107,25 @@ fn read_binary(bytes: &[u8]) -> Result<Start, ProxyError> {
         0x21 => true,
         other => return Err(ProxyError::Command(other)),
     };
-    // Source, destination, and their ports. Other families than TCP are not read.
-    let address_bytes = match (is_proxied, family) {
+    let bytes = V2_FIXED_BYTES + usize::from(length);
+    // Other families than TCP are not read.
+    let ip_bytes = match (is_proxied, family) {
         (true, 0x11) => 4,
         (true, 0x21) => 16,
-        _ => 0,
+        _ => return Ok(Start::Header(Header { source: None, bytes })),
     };
-    let addresses_bytes = if address_bytes == 0 { 0 } else { 2 * address_bytes + 4 };
+    // Source, destination, and their ports.
+    let addresses_bytes = 2 * ip_bytes + 4;
     if usize::from(length) < addresses_bytes {
         return Err(ProxyError::Short(length));
     }
     let Some(addresses) = rest.get(..addresses_bytes) else { return Ok(Start::Unclear) };
-    let ip = match address_bytes {
-        4 => Some(IpAddr::V4(Ipv4Addr::from(first(addresses)))),
-        16 => Some(IpAddr::V6(Ipv6Addr::from(first(addresses)))),
-        _ => None,
+    let ip = match ip_bytes {
+        4 => IpAddr::from(first::<4>(addresses)),
+        _ => IpAddr::from(first::<16>(addresses)),
     };
-    let source =
-        ip.map(|ip| (ip, u16::from_be_bytes(first(&addresses[2 * address_bytes..]))).into());
-    Ok(Start::Header(Header { source, bytes: V2_FIXED_BYTES + usize::from(length) }))
+    let port = u16::from_be_bytes(first(&addresses[2 * ip_bytes..]));
+    Ok(Start::Header(Header { source: Some((ip, port).into()), bytes }))
 }
 
 /// The first bytes of a slice that has them.

@@ -4,7 +4,7 @@
 //! The response has code 0, 19, 20, 21 ([`crate::response`]), or an error. With 0 its body contains stored
 //! messages, one after the other ([`StoredMessage::decode_all`](crate::message::StoredMessage::decode_all)).
 
-use crate::fields::{Field, HeaderError, headers};
+use crate::fields::{HeaderError, headers};
 
 /// Bits of a pull's sysFlag.
 pub mod sys_flag {
@@ -26,13 +26,13 @@ headers! {
         /// Topic to read.
         topic: String = "topic",
         /// Queue to read.
-        queue_id: i32 = "queueId" required,
+        queue_id: i32 = "queueId",
         /// First offset that is wanted.
         queue_offset: i64 = "queueOffset",
         /// Most messages that are wanted.
-        max_msg_nums: i32 = "maxMsgNums" required,
+        max_msg_nums: i32 = "maxMsgNums",
         /// See [`sys_flag`].
-        sys_flag: i32 = "sysFlag" required,
+        sys_flag: i32 = "sysFlag",
         /// The group's progress. It counts only with [`sys_flag::COMMIT_OFFSET`].
         commit_offset: i64 = "commitOffset",
         /// How long the request may be held, in ms. It counts only with [`sys_flag::SUSPEND`].

@@ -1,7 +1,7 @@
 //! Headers of a send: code 10 with long field names, 310 and 320 with one-letter ones, and the
 //! response that all share (RocketMQ `SendMessageRequestHeader`, `…V2`, `SendMessageResponseHeader`).
 
-use crate::fields::{Field, HeaderError, number};
+use crate::fields::{Field, HeaderError, read};
 use crate::message::properties;
 use crate::{ExtFields, request};
 
@@ -63,26 +63,29 @@ impl SendHeader {
     /// The first field that is missing or malformed.
     pub fn decode(code: i32, ext: &ExtFields) -> Result<Self, HeaderError> {
         let name = |at| name(code, at);
-        let int = |at| number(ext, name(at), "an integer of 32 bits");
         let optional_int = |at| {
-            if ext.get(name(at)).is_none_or(str::is_empty) { Ok(None) } else { int(at).map(Some) }
+            if ext.get(name(at)).is_none_or(str::is_empty) {
+                Ok(None)
+            } else {
+                read::<i32>(ext, name(at)).map(Some)
+            }
         };
         let text = |at| ext.get(name(at)).unwrap_or_default().to_owned();
         Ok(Self {
-            producer_group: Field::read(ext, name(0))?,
-            topic: Field::read(ext, name(1))?,
+            producer_group: read(ext, name(0))?,
+            topic: read(ext, name(1))?,
             default_topic: text(2),
-            default_topic_queue_nums: int(3)?,
-            queue_id: int(4)?,
-            sys_flag: int(5)?,
-            born_timestamp_ms: Field::read(ext, name(6))?,
-            flag: int(7)?,
+            default_topic_queue_nums: read(ext, name(3))?,
+            queue_id: read(ext, name(4))?,
+            sys_flag: read(ext, name(5))?,
+            born_timestamp_ms: read(ext, name(6))?,
+            flag: read(ext, name(7))?,
             properties: text(8),
             reconsume_times: optional_int(9)?.unwrap_or_default(),
-            unit_mode: Field::read(ext, name(10))?,
+            unit_mode: read(ext, name(10))?,
             max_reconsume_times: optional_int(11)?,
-            batch: Field::read(ext, name(12))?,
-            broker_name: Field::read(ext, name(13))?,
+            batch: read(ext, name(12))?,
+            broker_name: read(ext, name(13))?,
         })
     }
 
@@ -151,9 +154,9 @@ impl SendResponse {
     pub fn decode(ext: &ExtFields) -> Result<Self, HeaderError> {
         Ok(Self {
             message_id: ext.get("msgId").unwrap_or_default().to_owned(),
-            queue_id: number(ext, "queueId", "an integer of 32 bits")?,
-            queue_offset: Field::read(ext, "queueOffset")?,
-            transaction_id: Field::read(ext, "transactionId")?,
+            queue_id: read(ext, "queueId")?,
+            queue_offset: read(ext, "queueOffset")?,
+            transaction_id: read(ext, "transactionId")?,
         })
     }
 }

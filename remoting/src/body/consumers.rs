@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::Subscription;
 use super::declare::{bodies, from_json, to_json};
@@ -24,7 +24,7 @@ bodies! {
     }
 
     /// RocketMQ's `MessageQueue`: a queue of a topic on a broker.
-    #[derive(Default, PartialOrd, Ord)]
+    #[derive(Default, PartialOrd, Ord, Deserialize)]
     pub QueueRef {
         /// The broker.
         broker_name: String = "brokerName";
@@ -66,7 +66,7 @@ pub struct GroupList {
 }
 
 /// A client's connection, as tools show it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClientConnection {
     /// Where it connects from.
@@ -74,25 +74,32 @@ pub struct ClientConnection {
     /// Its id.
     pub client_id: String,
     /// RocketMQ's name of its language.
+    #[serde(default)]
     pub language: String,
     /// Its protocol version.
+    #[serde(default)]
     pub version: i32,
 }
 
-/// The answer to 203: a consumer group's connections and subscriptions.
-#[derive(Debug, Default, Serialize)]
+/// The answer to 203: a consumer group's connections and subscriptions. A reader that needs only the topics takes
+/// `IgnoredAny` for `S`.
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct ConsumerConnections {
+pub struct ConsumerConnections<S = Subscription> {
     /// The group's members.
     pub connection_set: Vec<ClientConnection>,
     /// Where the group begins without stored offsets.
+    #[serde(default)]
     pub consume_from_where: String,
     /// Push or pull.
+    #[serde(default)]
     pub consume_type: String,
     /// Clustering or broadcasting.
+    #[serde(default)]
     pub message_model: String,
     /// By topic.
-    pub subscription_table: BTreeMap<String, Subscription>,
+    #[serde(default)]
+    pub subscription_table: BTreeMap<String, S>,
 }
 
 /// The answer to 204: a producer group's connections.
@@ -128,10 +135,10 @@ pub struct AllProducers {
 }
 
 /// The answer to 41: the queues that the client has locked.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct LockedQueues {
     /// Those of the request that nobody else has locked.
-    #[serde(rename = "lockOKMQSet")]
+    #[serde(default, rename = "lockOKMQSet")]
     pub locked: Vec<QueueRef>,
 }
 
@@ -152,9 +159,11 @@ mod tests {
             locked.to_json(),
             br#"{"lockOKMQSet":[{"brokerName":"b","queueId":0,"topic":"T"}]}"#
         );
+        let read: LockedQueues = serde_json::from_slice(&locked.to_json()).unwrap();
+        assert_eq!(read.locked, locked.locked);
         assert_eq!(LockBatch::from_json(b"{}"), Ok(LockBatch::default()));
         assert!(LockBatch::from_json(br#"{"mqSet":[7]}"#).is_err());
-        let shown = ConsumerConnections::default().to_json();
+        let shown = <ConsumerConnections>::default().to_json();
         assert_eq!(
             String::from_utf8(shown).unwrap(),
             r#"{"connectionSet":[],"consumeFromWhere":"","consumeType":"","messageModel":"","subscriptionTable":{}}"#

@@ -71,16 +71,21 @@ impl<'de> Deserialize<'de> for SubscriptionGroup {
     }
 }
 
-/// The answer to 201.
+/// The answer to 201. `T` is the map from the names of groups to their settings.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AllGroups<T> {
+    /// No reader of ours needs the version.
+    #[serde(skip_deserializing)]
+    data_version: DataVersion,
+    /// The groups.
+    pub subscription_group_table: T,
+}
+
+/// Writes the answer to 201.
 #[must_use]
 pub fn all_groups(groups: &BTreeMap<String, SubscriptionGroup>, version: DataVersion) -> Vec<u8> {
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Wrapper<'a> {
-        data_version: DataVersion,
-        subscription_group_table: &'a BTreeMap<String, SubscriptionGroup>,
-    }
-    json::standard(&Wrapper { data_version: version, subscription_group_table: groups })
+    json::standard(&AllGroups { data_version: version, subscription_group_table: groups })
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::declare::to_json;
 use super::{QueueRef, json};
@@ -26,7 +26,7 @@ pub struct QueueOffsets {
 }
 
 /// A group in a queue, as `mqadmin consumerProgress` shows it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Progress {
     /// The offset that the next message will have.
@@ -34,8 +34,10 @@ pub struct Progress {
     /// The next offset that the group will consume.
     pub consumer_offset: i64,
     /// When the last consumed message was stored, in ms since 1970, or 0 if that is unknown.
+    #[serde(default)]
     pub last_timestamp: i64,
-    /// The next offset that the group has not pulled yet.
+    /// The next offset that the group has not pulled yet. Brokers before 5.x leave it out.
+    #[serde(default)]
     pub pull_offset: i64,
 }
 

@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::ops::Index;
 
-use serde::ser::{Serialize, SerializeMap as _, Serializer};
+use serde::ser::{Serialize, Serializer};
 
 /// A sorted map for tables that are read once. Its entries are in one list without gaps, while a `BTreeMap` may
 /// take twice their size, and space for eleven entries if there is one. Inserting an entry takes linear time.
@@ -173,11 +173,7 @@ impl<K: Ord + Borrow<Q>, V, Q: Ord + ?Sized> Index<&Q> for Table<K, V> {
 
 impl<K: Serialize, V: Serialize> Serialize for Table<K, V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut entries = serializer.serialize_map(Some(self.len()))?;
-        for (key, value) in &self.0 {
-            entries.serialize_entry(key, value)?;
-        }
-        entries.end()
+        serializer.collect_map(self.iter())
     }
 }
 

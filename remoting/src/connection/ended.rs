@@ -1,31 +1,40 @@
 //! How a connection has ended, and whether its peer has closed it cleanly.
 
-use std::fmt;
+use std::io;
 use std::time::Duration;
 
 use crate::{FrameError, OtherProtocol, response};
 
 /// Why a connection ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CloseReason {
     /// The peer closed it.
+    #[error("closed by the peer")]
     ByPeer,
     /// The peer reset it: its program closed it without reading everything, or its host has restarted.
+    #[error("reset by the peer")]
     ResetByPeer,
     /// We closed it.
+    #[error("closed by us")]
     Requested,
     /// We closed it after all requests were answered, because we are shutting down or had to make room for
     /// another connection.
+    #[error("ended by us, everything answered")]
     Drained,
     /// No byte was read or written for this long.
+    #[error("idle for {0:?}")]
     Idle(Duration),
     /// The peer has read none of the bytes that wait for it for this long.
+    #[error("the peer read nothing for {0:?}")]
     SlowReader(Duration),
     /// The peer has not ended its frame for this long.
+    #[error("the peer did not end a frame in {0:?}")]
     SlowWriter(Duration),
     /// The peer sent what is not a frame.
+    #[error("protocol error: {0}")]
     Protocol(String),
     /// The peer sent a frame over the limit, both in bytes.
+    #[error("{}", FrameError::TooLarge { bytes: *bytes, limit: *limit })]
     TooLarge {
         /// What it announced.
         bytes: usize,
@@ -33,10 +42,13 @@ pub enum CloseReason {
         limit: usize,
     },
     /// The peer speaks another protocol, in which it was answered.
+    #[error("{}", FrameError::OtherProtocol(*.0))]
     OtherProtocol(OtherProtocol),
     /// Reading or writing failed.
+    #[error("failed: {0}")]
     Failed(String),
     /// The handler panicked.
+    #[error("the handler panicked")]
     Panicked,
 }
 
@@ -44,12 +56,10 @@ impl CloseReason {
     /// The reason for an error of the stream. A broken pipe means that the peer has reset the connection
     /// before we wrote, since we never shut down one direction ourselves. With TLS, a peer whose process has ended
     /// closes the connection without the message that should come before.
-    pub(super) fn of_error(error: &std::io::Error) -> Self {
+    pub(super) fn of_error(error: &io::Error) -> Self {
         match error.kind() {
-            std::io::ErrorKind::ConnectionReset | std::io::ErrorKind::BrokenPipe => {
-                Self::ResetByPeer
-            }
-            std::io::ErrorKind::UnexpectedEof => Self::ByPeer,
+            io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => Self::ResetByPeer,
+            io::ErrorKind::UnexpectedEof => Self::ByPeer,
             _ => Self::Failed(error.to_string()),
         }
     }
@@ -61,27 +71,6 @@ impl From<FrameError> for CloseReason {
             FrameError::TooLarge { bytes, limit } => Self::TooLarge { bytes, limit },
             FrameError::OtherProtocol(protocol) => Self::OtherProtocol(protocol),
             error => Self::Protocol(error.to_string()),
-        }
-    }
-}
-
-impl fmt::Display for CloseReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ByPeer => f.write_str("closed by the peer"),
-            Self::ResetByPeer => f.write_str("reset by the peer"),
-            Self::Requested => f.write_str("closed by us"),
-            Self::Drained => f.write_str("ended by us, everything answered"),
-            Self::Idle(time) => write!(f, "idle for {time:?}"),
-            Self::SlowReader(time) => write!(f, "the peer read nothing for {time:?}"),
-            Self::SlowWriter(time) => write!(f, "the peer did not end a frame in {time:?}"),
-            Self::Protocol(error) => write!(f, "protocol error: {error}"),
-            &Self::TooLarge { bytes, limit } => {
-                write!(f, "{}", FrameError::TooLarge { bytes, limit })
-            }
-            &Self::OtherProtocol(protocol) => write!(f, "{}", FrameError::OtherProtocol(protocol)),
-            Self::Failed(error) => write!(f, "failed: {error}"),
-            Self::Panicked => f.write_str("the handler panicked"),
         }
     }
 }

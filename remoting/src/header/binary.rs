@@ -8,7 +8,7 @@
 use bytes::{Buf, BufMut, BytesMut};
 
 use crate::ext::MAX_EXT_FIELDS;
-use crate::{ExtFields, FrameError, HeaderKind, Language, RemotingCommand};
+use crate::{FrameError, HeaderKind, Language, RemotingCommand};
 
 /// Bytes up to and with the remark's length.
 const FIXED_BYTES: usize = 17;
@@ -80,16 +80,11 @@ pub(crate) fn decode(mut header: &[u8]) -> Result<RemotingCommand, FrameError> {
         if !key.is_empty() && !value.is_empty() {
             command.ext.insert(key, value);
         }
-        check_count(&command.ext)?;
+        if command.ext.len() > MAX_EXT_FIELDS {
+            return Err(FrameError::Header(format!("more than {MAX_EXT_FIELDS} fields")));
+        }
     }
     Ok(command)
-}
-
-fn check_count(fields: &ExtFields) -> Result<(), FrameError> {
-    if fields.len() > MAX_EXT_FIELDS {
-        return Err(FrameError::Header(format!("more than {MAX_EXT_FIELDS} fields")));
-    }
-    Ok(())
 }
 
 /// Takes a text whose length stands before it in two or four bytes.

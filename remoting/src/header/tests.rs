@@ -4,13 +4,8 @@ use bytes::BytesMut;
 use tokio_util::codec::Decoder as _;
 
 use super::{binary, json};
+use crate::hex::hex;
 use crate::{FrameCodec, FrameError, HeaderKind, Language, RemotingCommand};
-
-fn hex(text: &str) -> BytesMut {
-    let digits: Vec<char> = text.chars().filter(|digit| !digit.is_whitespace()).collect();
-    let byte = |pair: &[char]| u8::from_str_radix(&String::from_iter(pair), 16).unwrap();
-    digits.chunks(2).map(byte).collect::<Vec<u8>>().as_slice().into()
-}
 
 fn decode(mut bytes: BytesMut) -> RemotingCommand {
     let command = FrameCodec::default().decode(&mut bytes).unwrap().unwrap();

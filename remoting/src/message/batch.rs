@@ -4,10 +4,10 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::{MAX_PROPERTIES_BYTES, MessageError};
+use super::{MAX_PROPERTIES_BYTES, MessageError, within};
 
 /// Bytes of an entry besides body and properties.
-const FIXED_BYTES: usize = 22;
+pub const FIXED_BYTES: usize = 22;
 
 /// One message of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,16 +25,8 @@ pub fn encode(messages: &[BatchMessage]) -> Result<Bytes, MessageError> {
     let mut dst = BytesMut::new();
     for BatchMessage { flag, body, properties } in messages {
         let size = FIXED_BYTES + body.len() + properties.len();
-        let limit = match properties.len() <= MAX_PROPERTIES_BYTES {
-            true => i32::MAX as usize,
-            false => {
-                let (name, bytes) = ("properties", properties.len());
-                return Err(MessageError::TooLong { name, bytes, limit: MAX_PROPERTIES_BYTES });
-            }
-        };
-        if size > limit {
-            return Err(MessageError::TooLong { name: "batch entry", bytes: size, limit });
-        }
+        within("properties", properties.len(), MAX_PROPERTIES_BYTES)?;
+        within("batch entry", size, i32::MAX as usize)?;
         dst.put_u32(size as u32);
         dst.put_u32(0);
         dst.put_u32(0);
@@ -51,10 +43,7 @@ pub fn encode(messages: &[BatchMessage]) -> Result<Bytes, MessageError> {
 pub fn decode(mut src: Bytes, max_messages: usize) -> Result<Vec<BatchMessage>, MessageError> {
     let mut messages = Vec::new();
     while !src.is_empty() {
-        if messages.len() == max_messages {
-            let (name, limit) = ("batch (in messages)", max_messages);
-            return Err(MessageError::TooLong { name, bytes: limit + 1, limit });
-        }
+        within("batch (in messages)", messages.len() + 1, max_messages)?;
         if src.len() < FIXED_BYTES {
             return Err(MessageError::Truncated { size: FIXED_BYTES, rest: src.len() });
         }

@@ -13,7 +13,7 @@ pub fn offset_id(store_host: SocketAddr, physical_offset: i64) -> String {
 
 /// Reads the store host and the physical offset from an offset id.
 pub fn parse_offset_id(id: &str) -> Option<(SocketAddr, i64)> {
-    if !id.is_ascii() || !id.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+    if !id.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return None;
     }
     let ip = match id.len() {

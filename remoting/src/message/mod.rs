@@ -117,6 +117,16 @@ pub fn body_crc(body: &[u8]) -> u32 {
     crc32fast::hash(body) & 0x7FFF_FFFF
 }
 
+/// Checks that a part of a message is not too long for the layout.
+fn within(name: &'static str, bytes: usize, limit: usize) -> Result<(), MessageError> {
+    if bytes <= limit { Ok(()) } else { Err(MessageError::TooLong { name, bytes, limit }) }
+}
+
+/// Whether RocketMQ allows these characters in the name of a topic or a group: letters, digits, and any of `% | - _`.
+pub fn has_legal_characters(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"%|-_".contains(&byte))
+}
+
 impl StoredMessage {
     /// Size of the record in bytes.
     pub fn encoded_bytes(&self) -> usize {
@@ -130,10 +140,6 @@ impl StoredMessage {
 
     /// Appends the record, or nothing if a field is too long for the layout.
     pub fn encode_into(&self, dst: &mut BytesMut) -> Result<(), MessageError> {
-        let within = |name, bytes, limit| match bytes <= limit {
-            true => Ok(()),
-            false => Err(MessageError::TooLong { name, bytes, limit }),
-        };
         within("topic", self.topic.len(), MAX_TOPIC_BYTES)?;
         within("properties", self.properties.len(), MAX_PROPERTIES_BYTES)?;
         let size = self.encoded_bytes();

@@ -5,15 +5,7 @@ use proptest::prelude::*;
 
 use super::batch::{self, BatchMessage};
 use super::*;
-
-fn hex(text: &str) -> Bytes {
-    let digits: Vec<char> = text.chars().filter(|digit| !digit.is_whitespace()).collect();
-    digits
-        .chunks(2)
-        .map(|pair| u8::from_str_radix(&String::from_iter(pair), 16).unwrap())
-        .collect::<Vec<u8>>()
-        .into()
-}
+use crate::hex::hex;
 
 /// A record written by a stock 4.9.8 broker.
 const STOCK: &str = "000000c6 daa320a7 69c865ed 00000003 00000000 0000000000000000 0000000000000000
@@ -29,7 +21,7 @@ const IPV6: &str = "0000007cdaa320a758932aac000000000000000000000000000000070000
 
 #[test]
 fn a_stock_record_is_read_and_written_byte_for_byte() {
-    let bytes = hex(STOCK);
+    let bytes = hex(STOCK).freeze();
     let message = StoredMessage::decode(&mut bytes.clone()).unwrap();
     assert_eq!(message.body, "Hello RocketMQ");
     assert_eq!((message.topic.as_str(), message.queue_id), ("TopicTest", 3));
@@ -70,7 +62,7 @@ fn an_ipv6_record_is_written_byte_for_byte() {
 
 #[test]
 fn a_damaged_record_is_refused_and_left_where_it_is() {
-    let good = hex(STOCK);
+    let good = hex(STOCK).freeze();
     for (at, byte, expected) in [
         (100, 0xFF, "checksum"),  // in the body
         (4, 0, "magic"),          // in the magic number
@@ -92,7 +84,7 @@ fn a_damaged_record_is_refused_and_left_where_it_is() {
 
 #[test]
 fn fields_too_long_for_the_layout_are_refused() {
-    let good = StoredMessage::decode(&mut hex(STOCK)).unwrap();
+    let good = StoredMessage::decode(&mut hex(STOCK).freeze()).unwrap();
     for message in [
         StoredMessage { topic: "t".repeat(128), ..good.clone() },
         StoredMessage { properties: "p".repeat(32_768), ..good.clone() },
@@ -106,7 +98,8 @@ fn fields_too_long_for_the_layout_are_refused() {
 #[test]
 fn the_documented_batch_is_read_and_written_byte_for_byte() {
     let bytes = hex("0000001f00000000000000000000000000000002623100075441475301410200000019
-        000000000000000000000000000000036232320000");
+        000000000000000000000000000000036232320000")
+    .freeze();
     let messages = batch::decode(bytes.clone(), 2).unwrap();
     assert_eq!(messages.len(), 2);
     assert_eq!(

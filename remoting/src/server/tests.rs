@@ -196,7 +196,7 @@ async fn a_shutdown_sends_all_of_an_encrypted_answer() {
     assert_eq!(*server.handler.ended.lock().unwrap(), [CloseReason::Drained]);
 }
 
-/// The process of a broker that ends does not say goodbye, as TLS would have it.
+/// The process of a broker that ends does not send the last message that TLS asks for.
 #[tokio::test]
 async fn a_client_whose_process_ends_has_closed_the_connection() {
     let authority = TestAuthority::new();

@@ -27,10 +27,10 @@ use crate::body::{
 /// Bytes of each length and each count.
 const WORD_BYTES: usize = 4;
 
-/// Reads a compressed registration. `mapped`: whether the sender's version writes mappings.
+/// Reads what a broker of this version sends.
 pub(super) fn decode(
     body: &[u8],
-    mapped: bool,
+    version: i32,
     inflated_bytes_max: usize,
 ) -> Result<RegisterBody, BodyError> {
     let inflated = inflate(body, inflated_bytes_max)?;
@@ -39,30 +39,15 @@ pub(super) fn decode(
     let mut rest = Rest(&inflated);
     let data_version = rest.counted("the data version")?;
     let data_version = json::read_part(data_version, &allowance, json::object)?;
-    let (count, mut topics) = room_for(rest.count("topics")?, &allowance)?;
-    for _ in 0..count {
-        topics.push(topic(rest.counted("a topic")?, &allowance)?);
-    }
+    let topics = rest.table("topics", "a topic", &allowance, topic)?;
     let filter_servers =
         json::read_value(rest.counted("the filter servers")?, &allowance, filter_servers)?;
-    let mut mapping_infos = Vec::new();
-    if mapped {
-        let (count, room) = room_for(rest.count("mappings")?, &allowance)?;
-        mapping_infos = room;
-        for _ in 0..count {
-            let mapping = rest.counted("a mapping")?;
-            let info: TopicQueueMappingInfo = json::read_part(mapping, &allowance, json::object)?;
-            allowance.take(info.topic.len()).map_err(json::refused)?;
-            mapping_infos.push((info.topic.clone(), info));
-        }
-    }
-    // More may follow: the mappings, if a 5.x broker gives the version of 4.x.
-    Ok(RegisterBody {
-        topics: Table::of_listed(topics),
-        data_version,
-        filter_servers,
-        mapping_infos: Table::of_listed(mapping_infos),
-    })
+    // A 5.x broker that gives the version of 4.x writes mappings too. They are not read.
+    let mapping_infos = match version >= MAPPING_VERSION {
+        true => rest.table("mappings", "a mapping", &allowance, mapping)?,
+        false => Table::default(),
+    };
+    Ok(RegisterBody { topics, data_version, filter_servers, mapping_infos })
 }
 
 fn inflate(body: &[u8], max_bytes: usize) -> Result<Vec<u8>, BodyError> {
@@ -96,15 +81,6 @@ fn within(
     }
 }
 
-/// Allocates the table for `count` entries, if the allowance has their bytes.
-fn room_for<V>(
-    count: usize,
-    allowance: &Allowance,
-) -> Result<(usize, Vec<(String, V)>), BodyError> {
-    allowance.take_all(count, Table::<String, V>::ENTRY_BYTES).map_err(json::refused)?;
-    Ok((count, Vec::with_capacity(count)))
-}
-
 /// The inflated bytes that have not been read yet.
 struct Rest<'a>(&'a [u8]);
 
@@ -131,16 +107,36 @@ impl<'a> Rest<'a> {
         Ok(bytes)
     }
 
-    /// A number of entries, for which there are enough bytes left.
-    fn count(&mut self, what: &str) -> Result<usize, BodyError> {
-        let count = self.word(what)?;
-        if count > TOPICS_MAX.min(self.0.len() / WORD_BYTES) {
-            let there = self.0.len();
-            let text = format!("{count} {what} are said to be in {there} bytes");
+    /// A count, and so many parts, each of which is read with `read`. The table is allocated only if there are enough
+    /// bytes left for them, and the allowance has their memory. `all` and `one` name them in errors.
+    fn table<V>(
+        &mut self,
+        all: &str,
+        one: &str,
+        allowance: &Allowance,
+        read: impl Fn(&[u8], &Allowance) -> Result<(String, V), BodyError>,
+    ) -> Result<Table<String, V>, BodyError> {
+        let (count, there) = (self.word(all)?, self.0.len());
+        if count > TOPICS_MAX.min(there / WORD_BYTES) {
+            let text = format!("{count} {all} are said to be in {there} bytes");
             return Err(BodyError::Layout(text));
         }
-        Ok(count)
+        allowance.take_all(count, Table::<String, V>::ENTRY_BYTES).map_err(json::refused)?;
+        let mut entries = Vec::with_capacity(count);
+        for _ in 0..count {
+            entries.push(read(self.counted(one)?, allowance)?);
+        }
+        Ok(Table::of_listed(entries))
     }
+}
+
+fn mapping(
+    part: &[u8],
+    allowance: &Allowance,
+) -> Result<(String, TopicQueueMappingInfo), BodyError> {
+    let info: TopicQueueMappingInfo = json::read_part(part, allowance, json::object)?;
+    allowance.take(info.topic.len()).map_err(json::refused)?;
+    Ok((info.topic.clone(), info))
 }
 
 /// Reads the line of one topic. Only its first five spaces separate values, because the attributes may contain

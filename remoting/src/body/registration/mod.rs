@@ -16,9 +16,9 @@ mod plain;
 mod tests;
 
 use super::{
-    BodyError, DataVersion, MAPPING_VERSION, REGISTER_BODY_VERSION, Table, TopicConfig,
-    TopicQueueMappingInfo,
+    BodyError, DataVersion, REGISTER_BODY_VERSION, Table, TopicConfig, TopicQueueMappingInfo,
 };
+use crate::message::body_crc;
 use crate::namesrv::RegisterBrokerHeader;
 
 /// The first byte of a zlib stream with the usual window (RFC 1950).
@@ -58,10 +58,7 @@ impl RegisterBody {
             // A new object of RocketMQ's class has an empty list of filter servers.
             None => Ok(Self { filter_servers: (!bare).then(Vec::new), ..Self::default() }),
             Some(_) if bare => plain::decode_tables(body),
-            Some(&ZLIB_FIRST_BYTE) => {
-                let mapped = version >= MAPPING_VERSION;
-                compressed::decode(body, mapped, inflated_bytes_max)
-            }
+            Some(&ZLIB_FIRST_BYTE) => compressed::decode(body, version, inflated_bytes_max),
             Some(_) => plain::decode(body),
         }
     }
@@ -97,12 +94,10 @@ impl RegisterBody {
     }
 }
 
-/// The checksum in the header of a registration: CRC-32 (IEEE) of the body without the highest bit
-/// (RocketMQ `UtilAll.crc32`).
+/// The checksum in the header of a registration. It is the same as that of a message (RocketMQ `UtilAll.crc32`).
 #[must_use]
 pub fn crc32(body: &[u8]) -> i32 {
-    const WITHOUT_SIGN: u32 = 0x7FFF_FFFF;
-    (crc32fast::hash(body) & WITHOUT_SIGN).cast_signed()
+    body_crc(body).cast_signed()
 }
 
 /// Compares the checksum, unless the header has 0.

@@ -7,7 +7,7 @@ use flate2::write::ZlibEncoder;
 use proptest::prelude::*;
 
 use super::*;
-use crate::body::FILTER_SERVERS_MAX;
+use crate::body::{FILTER_SERVERS_MAX, MAPPING_VERSION};
 
 const INFLATED_BYTES_MAX: usize = 64 * 1024;
 /// 4.9.8, 5.5.0 and a version before 3.0.11.
@@ -16,6 +16,13 @@ const VERSIONS: [i32; 3] = [409, 513, 36];
 fn decode(version: i32, body: &[u8]) -> Result<RegisterBody, BodyError> {
     let header = RegisterBrokerHeader::default();
     RegisterBody::decode(&header, version, body, INFLATED_BYTES_MAX)
+}
+
+/// Asserts that a body is refused with a text that contains `said`.
+#[track_caller]
+fn assert_refused(version: i32, body: &[u8], said: &str) {
+    let error = decode(version, body).expect_err(said).to_string();
+    assert!(error.contains(said), "{said}: {error}");
 }
 
 fn zlib(plain: &[u8]) -> Vec<u8> {
@@ -200,14 +207,12 @@ fn a_refusal_says_what_was_wrong() {
         (r#"{"topicConfigSerializeWrapper":{"topicConfigTable":["T"]}}"#, "expected an object"),
         (r#"{"filterServerList":[1]}"#, "expected a string"),
     ] {
-        let error = decode(513, json.as_bytes()).unwrap_err().to_string();
-        assert!(error.contains(said), "{error}");
+        assert_refused(513, json.as_bytes(), said);
     }
     let servers = vec![String::new(); FILTER_SERVERS_MAX + 1];
     let many = RegisterBody { filter_servers: Some(servers), ..RegisterBody::default() };
     for body in [many.encode_json(513), many.encode_compressed(513)] {
-        let error = decode(513, &body).unwrap_err().to_string();
-        assert!(error.contains("more than 1024 entries"), "{error}");
+        assert_refused(513, &body, "more than 1024 entries");
     }
     let deep = format!("{{\"a\":{}", "[".repeat(100_000));
     assert!(matches!(decode(513, deep.as_bytes()), Err(BodyError::TooDeep { .. })));
@@ -243,22 +248,19 @@ fn lengths_and_counts_are_judged_by_what_is_there() {
         (3, "has fewer than five parts"),
     ] {
         let plain = [&version[..], &number.to_be_bytes(), &[0; 12]].concat();
-        let error = decode(513, &zlib(&plain)).unwrap_err().to_string();
-        assert!(error.contains(said), "{error}");
+        assert_refused(513, &zlib(&plain), said);
     }
     for (plain, said) in [
         (vec![], "it ends where the length of the data version should be"),
         (vec![0, 0, 1, 0, b'{'], "the data version should have 256 bytes, and 1 are left"),
         (vec![0x80, 0, 0, 0], "the length of the data version is -2147483648"),
     ] {
-        let error = decode(513, &zlib(&plain)).unwrap_err().to_string();
-        assert!(error.contains(said), "{error}");
+        assert_refused(513, &zlib(&plain), said);
     }
     // Mappings are read when the version promises them, and only then.
     let whole = [&version[..], &[0; 4], &part(b"[]")].concat();
     assert!(decode(409, &zlib(&whole)).is_ok());
-    let error = decode(413, &zlib(&whole)).unwrap_err().to_string();
-    assert!(error.contains("the length of mappings"), "{error}");
+    assert_refused(413, &zlib(&whole), "the length of mappings");
 }
 
 #[test]
