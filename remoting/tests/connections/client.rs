@@ -5,28 +5,19 @@ use std::time::Duration;
 
 use signpost_remoting::connection::{Cause, CloseReason};
 use signpost_remoting::{
-    Client, ClientOptions, Connection, Handler, InvokeError, RemotingCommand, Reply, ServerLimits,
-    response,
+    Client, ClientOptions, Connection, Handler, InvokeError, RemotingCommand, Reply, response,
 };
 use tokio::time::{Instant, sleep};
 
 use crate::SECOND;
-use crate::net::{
-    EndReasons, Net, PIPE_BYTES, Raw, Running, after_code_ms, echo, handler, request, start,
-};
+use crate::net::{Net, PIPE_BYTES, after_code_ms, answering, echo, request};
 
 const BROKER: &str = "broker:10911";
 
-fn echo_server() -> (Running, EndReasons) {
-    let (handler, ended) = handler(echo);
-    (start(handler, ServerLimits::default()), ended)
-}
-
 #[tokio::test(start_paused = true)]
 async fn concurrent_calls_share_one_connection_and_get_their_own_answers() {
-    let (handler, ended) = handler(after_code_ms);
-    let server = start(handler, ServerLimits::default());
-    let client = Client::new(server.net.client_options());
+    let (server, ended) = answering(after_code_ms);
+    let client = server.net.client();
     let calls = (0..100_u8).map(|number| {
         let command = RemotingCommand::request(i32::from(200 - number)).with_body(vec![number]);
         let client = client.clone();
@@ -36,15 +27,14 @@ async fn concurrent_calls_share_one_connection_and_get_their_own_answers() {
         assert_eq!(answer.body[..], [number]);
     }
     drop(client);
-    server.stop.cancel();
-    server.done.await.unwrap();
+    server.shut_down().await;
     assert_eq!(ended.lock().unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_closed_connection_is_made_anew_by_the_next_call() {
-    let (server, ended) = echo_server();
-    let client = Client::new(server.net.client_options());
+    let (server, ended) = answering(echo);
+    let client = server.net.client();
     client.invoke(BROKER, request(1, 0), SECOND).await.unwrap();
     // Longer than the idle time: the client closes it, before the server does.
     sleep(119 * SECOND).await;
@@ -83,10 +73,10 @@ async fn a_connection_that_cannot_be_made_in_time_is_definite() {
 #[tokio::test(start_paused = true)]
 async fn what_was_sent_and_not_answered_is_unknown() {
     let (net, mut arrivals) = Net::new();
-    let client = Client::new(net.client_options());
+    let client = net.client();
     let call = async { client.invoke(BROKER, request(10, 0), SECOND).await.unwrap_err() };
     let peer = async {
-        let mut raw = Raw::new(arrivals.0.recv().await.unwrap());
+        let mut raw = arrivals.next().await;
         raw.receive().await.unwrap();
         drop(raw);
     };
@@ -97,7 +87,7 @@ async fn what_was_sent_and_not_answered_is_unknown() {
 #[tokio::test(start_paused = true)]
 async fn what_stood_behind_others_when_the_connection_broke_is_definite() {
     let (net, mut arrivals) = Net::new();
-    let client = Client::new(net.client_options());
+    let client = net.client();
     // The first request fills the pipe, the second never begins to leave.
     let big = RemotingCommand::request(10).with_body(vec![1; 10 * PIPE_BYTES]);
     let first = client.invoke(BROKER, big, 10 * SECOND);
@@ -106,7 +96,7 @@ async fn what_stood_behind_others_when_the_connection_broke_is_definite() {
         client.invoke(BROKER, request(10, 0), 10 * SECOND).await
     };
     let peer = async {
-        let stream = arrivals.0.recv().await.unwrap();
+        let stream = arrivals.next().await;
         sleep(2 * SECOND).await;
         drop(stream);
     };
@@ -118,19 +108,17 @@ async fn what_stood_behind_others_when_the_connection_broke_is_definite() {
 #[tokio::test(start_paused = true)]
 async fn after_a_silent_timeout_the_next_call_takes_a_new_connection() {
     let (net, mut arrivals) = Net::new();
-    let client = Client::new(net.client_options());
+    let client = net.client();
     let calls = async {
         let error = client.invoke(BROKER, request(10, 0), SECOND).await.unwrap_err();
         assert!(matches!(error, InvokeError::Unknown(Cause::TimedOut)), "{error}");
         client.invoke(BROKER, request(10, 0), SECOND).await.unwrap()
     };
     let peers = async {
-        let hung = arrivals.0.recv().await.unwrap();
-        let mut good = Raw::new(arrivals.0.recv().await.unwrap());
+        let hung = arrivals.next().await;
+        let mut good = arrivals.next().await;
         let asked = good.receive().await.unwrap();
-        let mut answer = RemotingCommand::response(0);
-        answer.mark_response_to(asked.opaque, asked.header);
-        good.send(&answer).await;
+        good.answer(&asked, "").await;
         (hung, good)
     };
     tokio::join!(calls, peers);
@@ -138,9 +126,8 @@ async fn after_a_silent_timeout_the_next_call_takes_a_new_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn after_a_timeout_on_a_living_connection_the_next_call_keeps_it() {
-    let (handler, ended) = handler(after_code_ms);
-    let server = start(handler, ServerLimits::default());
-    let client = Client::new(server.net.client_options());
+    let (server, ended) = answering(after_code_ms);
+    let client = server.net.client();
     let held = client.invoke(BROKER, request(5000, 0), SECOND);
     let quick = async {
         sleep(SECOND / 2).await;
@@ -153,15 +140,14 @@ async fn after_a_timeout_on_a_living_connection_the_next_call_keeps_it() {
         client.invoke(BROKER, request(4500, 0).with_body("mine"), 10 * SECOND).await.unwrap();
     assert_eq!(answer.body, "mine");
     drop(client);
-    server.stop.cancel();
-    server.done.await.unwrap();
+    server.shut_down().await;
     assert_eq!(ended.lock().unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_request_that_is_no_frame_is_definite_and_harms_nobody() {
-    let (server, _) = echo_server();
-    let client = Client::new(server.net.client_options());
+    let (server, _) = answering(echo);
+    let client = server.net.client();
     let too_large = RemotingCommand::request(10).with_body(vec![0; 17 * 1024 * 1024]);
     let error = client.invoke(BROKER, too_large, SECOND).await.unwrap_err();
     assert!(matches!(error, InvokeError::NotSent(Cause::Frame(_))), "{error}");
@@ -171,9 +157,9 @@ async fn a_request_that_is_no_frame_is_definite_and_harms_nobody() {
 #[tokio::test(start_paused = true)]
 async fn one_way_requests_arrive_and_wait_for_nothing() {
     let (net, mut arrivals) = Net::new();
-    let client = Client::new(net.client_options());
+    let client = net.client();
     client.notify(BROKER, RemotingCommand::request(10), SECOND).await.unwrap();
-    let mut raw = Raw::new(arrivals.0.recv().await.unwrap());
+    let mut raw = arrivals.next().await;
     assert!(raw.receive().await.unwrap().is_oneway());
 }
 
@@ -186,21 +172,18 @@ async fn requests_of_the_server_are_answered_by_the_handler_or_with_3() {
         }
     }
     let (net, mut arrivals) = Net::new();
-    let plain = Client::new(net.client_options());
+    let plain = net.client();
     let serving =
         Client::new(ClientOptions { handler: Arc::new(Consumer), ..net.client_options() });
     for (client, code) in [(plain, response::REQUEST_CODE_NOT_SUPPORTED), (serving, 0)] {
         let call = client.invoke(BROKER, request(34, 0), SECOND);
         let server = async {
-            let mut raw = Raw::new(arrivals.0.recv().await.unwrap());
+            let mut raw = arrivals.next().await;
             let asked = raw.receive().await.unwrap();
             // The same id from the other direction is another request.
-            raw.send(&request(220, asked.opaque)).await;
-            let answered = raw.receive().await.unwrap();
+            let answered = raw.ask(&request(220, asked.opaque)).await;
             assert_eq!((answered.code, answered.opaque), (code, asked.opaque));
-            let mut answer = RemotingCommand::response(0).with_body("heartbeat");
-            answer.mark_response_to(asked.opaque, asked.header);
-            raw.send(&answer).await;
+            raw.answer(&asked, "heartbeat").await;
             raw
         };
         let (answer, _raw) = tokio::join!(call, server);
@@ -210,7 +193,7 @@ async fn requests_of_the_server_are_answered_by_the_handler_or_with_3() {
 
 #[tokio::test(start_paused = true)]
 async fn a_server_calls_its_client_over_the_client_s_connection() {
-    let (handler, _) = handler(|connection, request| {
+    let (server, _) = answering(|connection, request| {
         let connection = connection.clone();
         Reply::later(async move {
             let deadline = Instant::now() + SECOND;
@@ -219,16 +202,14 @@ async fn a_server_calls_its_client_over_the_client_s_connection() {
             RemotingCommand::response(answer.code).with_body(request.body)
         })
     });
-    let server = start(handler, ServerLimits::default());
-    let client = Client::new(server.net.client_options());
+    let client = server.net.client();
     let answer = client.invoke(BROKER, request(34, 0), SECOND).await.unwrap();
     assert_eq!(answer.code, response::REQUEST_CODE_NOT_SUPPORTED);
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_more_calls_wait_than_the_bound() {
-    let (handler, _) = handler(after_code_ms);
-    let server = start(handler, ServerLimits::default());
+    let (server, _) = answering(after_code_ms);
     let mut options = server.net.client_options();
     options.connection.max_calls = 2;
     let client = Client::new(options);
@@ -247,8 +228,8 @@ async fn no_more_calls_wait_than_the_bound() {
 
 #[tokio::test(start_paused = true)]
 async fn a_closed_client_closes_its_connections_and_refuses_calls() {
-    let (server, ended) = echo_server();
-    let client = Client::new(server.net.client_options());
+    let (server, ended) = answering(echo);
+    let client = server.net.client();
     client.invoke(BROKER, request(1, 0), SECOND).await.unwrap();
     client.close();
     let error = client.invoke(BROKER, request(1, 0), SECOND).await.unwrap_err();

@@ -4,12 +4,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use signpost_remoting::connection::{CloseReason, Ended};
-use signpost_remoting::{Connection, Handler, RemotingCommand, Reply, ServerLimits, serve};
+use signpost_remoting::{Connection, Handler, RemotingCommand, Reply, ServerLimits};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 
-use crate::net::{frames, request, start};
+use crate::net::{Running, frames, oneway, request, start, start_on_tcp};
 
 /// Answers code 0 at once, 1 with an error, 2 never, 3 by closing the connection.
 #[derive(Clone, Default)]
@@ -44,15 +43,18 @@ impl Watching {
     }
 }
 
+fn watched(limits: ServerLimits) -> (Running, Watching) {
+    let watching = Watching::default();
+    (start(watching.clone(), limits), watching)
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_waits_for_no_answer_closes_cleanly() {
-    let watching = Watching::default();
-    let server = start(watching.clone(), ServerLimits::default());
+    let (server, watching) = watched(ServerLimits::default());
     drop(server.net.connect().unwrap());
     assert!(watching.next().await.is_clean_close_by_peer(), "it never asked for anything");
     let mut raw = server.connect();
-    raw.send(&request(0, 1)).await;
-    raw.receive().await.unwrap();
+    raw.ask(&request(0, 1)).await;
     drop(raw);
     let ended = watching.next().await;
     assert_eq!((&ended.reason, ended.last_answer_code), (&CloseReason::ByPeer, Some(0)));
@@ -61,60 +63,48 @@ async fn a_peer_that_waits_for_no_answer_closes_cleanly() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_waits_for_an_answer_does_not() {
-    let watching = Watching::default();
-    let server = start(watching.clone(), ServerLimits::default());
+    let (server, watching) = watched(ServerLimits::default());
     let mut raw = server.connect();
     raw.send(&request(2, 1)).await;
-    raw.send(&request(0, 2)).await;
-    raw.receive().await.unwrap();
+    raw.ask(&request(0, 2)).await;
     drop(raw);
     let ended = watching.next().await;
     assert_eq!((ended.unanswered, ended.is_clean_close_by_peer()), (1, false));
 
     // A request that nobody waits for is not owed an answer.
     let mut raw = server.connect();
-    let mut oneway = request(2, 1);
-    oneway.mark_oneway();
-    raw.send(&oneway).await;
-    raw.send(&request(0, 2)).await;
-    raw.receive().await.unwrap();
+    raw.send(&oneway(2, 1)).await;
+    raw.ask(&request(0, 2)).await;
     drop(raw);
     assert!(watching.next().await.is_clean_close_by_peer());
 }
 
 #[tokio::test(start_paused = true)]
 async fn requests_that_were_not_begun_count_too() {
-    let watching = Watching::default();
     let mut limits = ServerLimits::default();
     limits.connection.max_in_flight = 1;
-    let server = start(watching.clone(), limits);
+    let (server, watching) = watched(limits);
     let mut raw = server.connect();
-    let mut oneway = request(2, 1);
-    oneway.mark_oneway();
     // In one write: while the first is being answered, the second is held.
-    raw.stream.write_all(&frames(&[oneway, request(0, 2)])).await.unwrap();
+    raw.stream.write_all(&frames(&[oneway(2, 1), request(0, 2)])).await.unwrap();
     sleep(Duration::from_secs(1)).await;
     drop(raw);
-    server.stop.cancel();
-    server.done.await.unwrap();
+    server.shut_down().await;
     let ended = watching.next().await;
     assert!(!ended.is_clean_close_by_peer(), "{ended:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_leaves_after_an_error_does_not() {
-    let watching = Watching::default();
-    let server = start(watching.clone(), ServerLimits::default());
+    let (server, watching) = watched(ServerLimits::default());
     let mut raw = server.connect();
-    raw.send(&request(1, 1)).await;
-    raw.receive().await.unwrap();
+    raw.ask(&request(1, 1)).await;
     drop(raw);
     assert!(!watching.next().await.is_clean_close_by_peer());
     // Answered well after that, it does.
     let mut raw = server.connect();
     for code in [1, 0] {
-        raw.send(&request(code, 1)).await;
-        raw.receive().await.unwrap();
+        raw.ask(&request(code, 1)).await;
     }
     drop(raw);
     assert!(watching.next().await.is_clean_close_by_peer());
@@ -122,8 +112,7 @@ async fn a_peer_that_leaves_after_an_error_does_not() {
 
 #[tokio::test(start_paused = true)]
 async fn what_we_close_is_not_closed_by_the_peer() {
-    let watching = Watching::default();
-    let server = start(watching.clone(), ServerLimits::default());
+    let (server, watching) = watched(ServerLimits::default());
     let mut raw = server.connect();
     raw.send(&request(3, 1)).await;
     assert_eq!(raw.receive().await, None);
@@ -142,11 +131,7 @@ async fn what_we_close_is_not_closed_by_the_peer() {
 #[tokio::test]
 async fn over_tcp_a_fin_and_a_reset_are_told_apart_and_both_are_clean() {
     let watching = Watching::default();
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let stop = CancellationToken::new();
-    let handler = Arc::new(watching.clone());
-    let done = tokio::spawn(serve(listener, handler, ServerLimits::default(), stop.clone()));
+    let (address, stop, done) = start_on_tcp(watching.clone()).await;
     for (resets, expected) in [(false, CloseReason::ByPeer), (true, CloseReason::ResetByPeer)] {
         let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
         stream.write_all(&frames(&[request(0, 7)])).await.unwrap();

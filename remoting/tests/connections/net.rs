@@ -9,9 +9,11 @@ use bytes::BytesMut;
 use signpost_remoting::connection::CloseReason;
 use signpost_remoting::server::Listener;
 use signpost_remoting::{
-    ClientOptions, Connection, FrameCodec, Handler, RemotingCommand, Reply, ServerLimits, serve,
+    Client, ClientOptions, Connection, FrameCodec, Handler, RemotingCommand, Reply, ServerLimits,
+    serve,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::codec::Decoder;
@@ -21,7 +23,14 @@ use tokio_util::sync::CancellationToken;
 pub(crate) const PIPE_BYTES: usize = 1024;
 
 /// Where connections of the network arrive.
-pub(crate) struct Arrivals(pub(crate) mpsc::UnboundedReceiver<DuplexStream>);
+pub(crate) struct Arrivals(mpsc::UnboundedReceiver<DuplexStream>);
+
+impl Arrivals {
+    /// The next connection, for a test that plays the server.
+    pub(crate) async fn next(&mut self) -> Raw {
+        Raw::new(self.0.recv().await.unwrap())
+    }
+}
 
 impl Listener for Arrivals {
     type Io = DuplexStream;
@@ -55,6 +64,10 @@ impl Net {
         Ok(near)
     }
 
+    pub(crate) fn client(&self) -> Client {
+        Client::new(self.client_options())
+    }
+
     pub(crate) fn client_options(&self) -> ClientOptions {
         let net = self.clone();
         ClientOptions {
@@ -71,7 +84,7 @@ impl Net {
 pub(crate) struct Running {
     pub(crate) net: Net,
     pub(crate) stop: CancellationToken,
-    pub(crate) done: JoinHandle<()>,
+    done: JoinHandle<()>,
 }
 
 pub(crate) fn start(handler: impl Handler, limits: ServerLimits) -> Running {
@@ -81,7 +94,23 @@ pub(crate) fn start(handler: impl Handler, limits: ServerLimits) -> Running {
     Running { net, stop, done }
 }
 
+/// A server on a TCP port: its address, what shuts it down, and its task.
+pub(crate) async fn start_on_tcp(
+    handler: impl Handler,
+) -> (SocketAddr, CancellationToken, JoinHandle<()>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, stop) = (listener.local_addr().unwrap(), CancellationToken::new());
+    let serving = serve(listener, Arc::new(handler), ServerLimits::default(), stop.clone());
+    (address, stop, tokio::spawn(serving))
+}
+
 impl Running {
+    /// Shuts the server down, and waits until it has drained.
+    pub(crate) async fn shut_down(self) {
+        self.stop.cancel();
+        self.done.await.unwrap();
+    }
+
     /// A new connection to the server.
     pub(crate) fn connect(&self) -> Raw {
         Raw::new(self.net.connect().unwrap())
@@ -104,12 +133,25 @@ pub(crate) struct Raw {
 }
 
 impl Raw {
-    pub(crate) fn new(stream: DuplexStream) -> Self {
+    fn new(stream: DuplexStream) -> Self {
         Self { stream, inbox: BytesMut::new() }
     }
 
     pub(crate) async fn send(&mut self, command: &RemotingCommand) {
         self.stream.write_all(&frames(std::slice::from_ref(command))).await.unwrap();
+    }
+
+    /// Sends a request, and returns the next command.
+    pub(crate) async fn ask(&mut self, request: &RemotingCommand) -> RemotingCommand {
+        self.send(request).await;
+        self.receive().await.expect("an answer")
+    }
+
+    /// Answers a request with success and this body.
+    pub(crate) async fn answer(&mut self, asked: &RemotingCommand, body: &'static str) {
+        let mut answer = RemotingCommand::response(0).with_body(body);
+        answer.mark_response_to(asked.opaque, asked.header);
+        self.send(&answer).await;
     }
 
     /// The next command; none at the connection's end.
@@ -152,13 +194,20 @@ impl<F: Fn(&Connection, RemotingCommand) -> Reply + Send + Sync + 'static> Handl
     }
 }
 
-/// A handler made of a function, and the list it fills.
-pub(crate) fn handler<F>(answer: F) -> (Recording<F>, EndReasons)
-where
-    F: Fn(&Connection, RemotingCommand) -> Reply + Send + Sync + 'static,
-{
+/// A server that answers by this function, and the reasons for which its connections have ended.
+pub(crate) fn answering(
+    answer: impl Fn(&Connection, RemotingCommand) -> Reply + Send + Sync + 'static,
+) -> (Running, EndReasons) {
+    answering_within(ServerLimits::default(), answer)
+}
+
+/// The same with these limits.
+pub(crate) fn answering_within(
+    limits: ServerLimits,
+    answer: impl Fn(&Connection, RemotingCommand) -> Reply + Send + Sync + 'static,
+) -> (Running, EndReasons) {
     let ended = EndReasons::default();
-    (Recording { answer, ended: ended.clone() }, ended)
+    (start(Recording { answer, ended: ended.clone() }, limits), ended)
 }
 
 /// Answers at once with the request's body.
@@ -176,4 +225,10 @@ pub(crate) fn after_code_ms(_connection: &Connection, request: RemotingCommand) 
 
 pub(crate) fn request(code: i32, opaque: i32) -> RemotingCommand {
     RemotingCommand { opaque, ..RemotingCommand::request(code) }
+}
+
+pub(crate) fn oneway(code: i32, opaque: i32) -> RemotingCommand {
+    let mut request = request(code, opaque);
+    request.mark_oneway();
+    request
 }

@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use signpost_remoting::connection::{CloseReason, Ended};
-use signpost_remoting::{Connection, FrameCodec, Handler, RemotingCommand, Reply, ServerLimits};
+use signpost_remoting::{Connection, Handler, RemotingCommand, Reply, ServerLimits};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep};
 
 use crate::SECOND;
-use crate::net::{peer, request, start};
+use crate::net::{frames, peer, request, start};
 
 const V2_START: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 
@@ -60,8 +60,7 @@ async fn a_header_is_read_over_and_believed_of_trusted_proxies_alone() {
             (&local, false),
         ] {
             let origin = if trusts && names_one { "10.1.1.1:40000" } else { "192.0.2.1:4711" };
-            let mut frame = bytes::BytesMut::from(header);
-            FrameCodec::default().encode_into(&request(105, 1), &mut frame).unwrap();
+            let frame = [header, &frames(&[request(105, 1)])[..]].concat();
             // In one piece, and in many.
             for piece in [frame.len(), 7] {
                 let mut raw = server.connect();
@@ -70,8 +69,7 @@ async fn a_header_is_read_over_and_believed_of_trusted_proxies_alone() {
                     tokio::task::yield_now().await;
                 }
                 assert_eq!(raw.receive().await.unwrap().body, origin);
-                raw.send(&request(105, 2)).await;
-                assert_eq!(raw.receive().await.unwrap().body, origin);
+                assert_eq!(raw.ask(&request(105, 2)).await.body, origin);
             }
         }
     }
@@ -105,7 +103,6 @@ async fn a_shutdown_does_not_wait_for_a_header() {
     let mut raw = server.connect();
     raw.stream.write_all(b"PROXY ").await.unwrap();
     sleep(SECOND).await;
-    server.stop.cancel();
-    server.done.await.unwrap();
+    server.shut_down().await;
     assert_eq!(*handler.ended.lock().unwrap(), [CloseReason::Drained]);
 }

@@ -7,15 +7,17 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use signpost_remoting::connection::{CloseReason, ConnectionLimits};
 use signpost_remoting::{
-    FrameCodec, HeaderKind, OtherProtocol, RemotingCommand, Reply, ServerLimits, response, serve,
+    FrameCodec, HeaderKind, OtherProtocol, RemotingCommand, Reply, ServerLimits, response,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::FramedRead;
-use tokio_util::sync::CancellationToken;
 
 use crate::SECOND;
-use crate::net::{Raw, after_code_ms, echo, frames, handler, request, start};
+use crate::net::{
+    Raw, Recording, after_code_ms, answering, answering_within, echo, frames, oneway, request,
+    start_on_tcp,
+};
 
 fn limits(change: impl FnOnce(&mut ConnectionLimits)) -> ServerLimits {
     let mut limits = ServerLimits::default();
@@ -25,8 +27,7 @@ fn limits(change: impl FnOnce(&mut ConnectionLimits)) -> ServerLimits {
 
 #[tokio::test(start_paused = true)]
 async fn answers_overtake_each_other_and_mirror_their_requests() {
-    let (handler, _) = handler(after_code_ms);
-    let server = start(handler, ServerLimits::default());
+    let (server, _) = answering(after_code_ms);
     let mut raw = server.connect();
     raw.send(&RemotingCommand { header: HeaderKind::Binary, ..request(300, -7) }).await;
     raw.send(&request(100, 8)).await;
@@ -38,14 +39,10 @@ async fn answers_overtake_each_other_and_mirror_their_requests() {
 
 #[tokio::test(start_paused = true)]
 async fn one_way_requests_get_no_answer_and_others_always_do() {
-    let (handler, _) = handler(echo);
-    let server = start(handler, ServerLimits::default());
+    let (server, _) = answering(echo);
     let mut raw = server.connect();
-    let mut oneway = request(15, 1);
-    oneway.mark_oneway();
-    raw.send(&oneway).await;
-    raw.send(&request(15, 2)).await;
-    assert_eq!(raw.receive().await.unwrap().opaque, 2);
+    raw.send(&oneway(15, 1)).await;
+    assert_eq!(raw.ask(&request(15, 2)).await.opaque, 2);
     raw.receives_nothing_for(SECOND).await;
 }
 
@@ -53,11 +50,11 @@ async fn one_way_requests_get_no_answer_and_others_always_do() {
 async fn no_more_requests_are_begun_than_may_be_in_flight() {
     let begun = Arc::new(AtomicUsize::new(0));
     let count = begun.clone();
-    let (handler, _) = handler(move |connection, request| {
+    let limits = limits(|limits| limits.max_in_flight = 2);
+    let (server, _) = answering_within(limits, move |connection, request| {
         count.fetch_add(1, Ordering::SeqCst);
         after_code_ms(connection, request)
     });
-    let server = start(handler, limits(|limits| limits.max_in_flight = 2));
     let mut raw = server.connect();
     for opaque in 0..5 {
         raw.send(&request(1000, opaque)).await;
@@ -72,12 +69,10 @@ async fn no_more_requests_are_begun_than_may_be_in_flight() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_is_closed_when_nothing_moves_for_the_idle_time() {
-    let (handler, ended) = handler(echo);
-    let server = start(handler, ServerLimits::default());
+    let (server, ended) = answering(echo);
     let mut raw = server.connect();
     sleep(100 * SECOND).await;
-    raw.send(&request(34, 1)).await;
-    raw.receive().await.unwrap();
+    raw.ask(&request(34, 1)).await;
     let moved = Instant::now();
     assert_eq!(raw.receive().await, None);
     let idle = moved.elapsed();
@@ -89,12 +84,12 @@ async fn a_connection_is_closed_when_nothing_moves_for_the_idle_time() {
 async fn a_peer_that_does_not_read_is_not_read_from_and_then_cut_off() {
     let begun = Arc::new(AtomicUsize::new(0));
     let count = begun.clone();
-    let (handler, ended) = handler(move |_, _| {
+    let stall = 15 * SECOND;
+    let limits = limits(|limits| limits.max_unsent_bytes = 25_000);
+    let (server, ended) = answering_within(limits, move |_, _| {
         count.fetch_add(1, Ordering::SeqCst);
         Reply::Now(RemotingCommand::response(0).with_body(vec![7; 10_000]))
     });
-    let stall = 15 * SECOND;
-    let server = start(handler, limits(|limits| limits.max_unsent_bytes = 25_000));
     let mut raw = server.connect();
     let began = Instant::now();
     let flood = async {
@@ -113,8 +108,7 @@ async fn a_peer_that_does_not_read_is_not_read_from_and_then_cut_off() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_does_not_end_its_frame_is_cut_off() {
-    let (handler, ended) = handler(|_, _| Reply::Now(RemotingCommand::response(0)));
-    let server = start(handler, ServerLimits::default());
+    let (server, ended) = answering(|_, _| Reply::Now(RemotingCommand::response(0)));
     let mut raw = server.connect();
     let bytes = frames(&[request(11, 1)]);
     // Whole ones, each with the beginning of the next, are never too late.
@@ -137,9 +131,8 @@ async fn a_peer_that_does_not_end_its_frame_is_cut_off() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_reads_slowly_but_steadily_gets_everything() {
-    let (handler, _) =
-        handler(|_, _| Reply::Now(RemotingCommand::response(0).with_body(vec![7; 10_000])));
-    let server = start(handler, ServerLimits::default());
+    let (server, _) =
+        answering(|_, _| Reply::Now(RemotingCommand::response(0).with_body(vec![7; 10_000])));
     let mut raw = server.connect();
     raw.send(&request(11, 1)).await;
     let mut read = Vec::new();
@@ -154,8 +147,7 @@ async fn a_peer_that_reads_slowly_but_steadily_gets_everything() {
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_answers_what_was_begun_and_begins_nothing() {
-    let (handler, ended) = handler(after_code_ms);
-    let server = start(handler, ServerLimits::default());
+    let (server, ended) = answering(after_code_ms);
     let mut raw = server.connect();
     let mut resting = server.connect();
     raw.send(&request(2000, 1)).await;
@@ -166,31 +158,30 @@ async fn a_shutdown_answers_what_was_begun_and_begins_nothing() {
     assert_eq!(resting.receive().await, None, "a connection at rest closes at once");
     assert_eq!(raw.receive().await.unwrap().opaque, 1);
     assert_eq!(raw.receive().await, None);
-    server.done.await.unwrap();
+    server.shut_down().await;
     assert_eq!(*ended.lock().unwrap(), [CloseReason::Drained, CloseReason::Drained]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_ends_even_when_an_answer_does_not_come() {
-    let (handler, ended) = handler(|_, _| Reply::Later(Box::pin(std::future::pending())));
-    let server = start(handler, ServerLimits { drain: 3 * SECOND, ..ServerLimits::default() });
+    let limits = ServerLimits { drain: 3 * SECOND, ..ServerLimits::default() };
+    let (server, ended) =
+        answering_within(limits, |_, _| Reply::Later(Box::pin(std::future::pending())));
     let mut raw = server.connect();
     raw.send(&request(11, 1)).await;
     sleep(SECOND).await;
     let began = Instant::now();
-    server.stop.cancel();
-    server.done.await.unwrap();
+    server.shut_down().await;
     assert_eq!(began.elapsed().as_secs(), 3);
     assert_eq!(*ended.lock().unwrap(), [CloseReason::Requested]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn connections_beyond_the_bound_wait_for_a_place() {
-    let (handler, _) = handler(echo);
-    let server = start(handler, ServerLimits { max_connections: 1, ..ServerLimits::default() });
+    let limits = ServerLimits { max_connections: 1, ..ServerLimits::default() };
+    let (server, _) = answering_within(limits, echo);
     let mut first = server.connect();
-    first.send(&request(105, 1)).await;
-    first.receive().await.unwrap();
+    first.ask(&request(105, 1)).await;
     let mut second = server.connect();
     second.send(&request(105, 2)).await;
     second.receives_nothing_for(SECOND).await;
@@ -200,15 +191,14 @@ async fn connections_beyond_the_bound_wait_for_a_place() {
 
 #[tokio::test(start_paused = true)]
 async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
-    let (handler, ended) = handler(|connection, request| {
+    let silence = Some(2 * SECOND);
+    let limits = ServerLimits { max_connections: 3, silence, ..ServerLimits::default() };
+    let (server, ended) = answering_within(limits, |connection, request| {
         if request.code == 103 {
             connection.keep();
         }
         echo(connection, request)
     });
-    let silence = Some(2 * SECOND);
-    let server =
-        start(handler, ServerLimits { max_connections: 3, silence, ..ServerLimits::default() });
     let ask = async |raw: &mut Raw, code| {
         raw.send(&request(code, 7)).await;
         timeout(3 * SECOND, raw.receive()).await.expect("it is served").expect("it is open")
@@ -244,8 +234,7 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
 
 #[tokio::test(start_paused = true)]
 async fn what_is_no_frame_closes_the_connection_after_earlier_answers() {
-    let (handler, ended) = handler(echo);
-    let server = start(handler, ServerLimits::default());
+    let (server, ended) = answering(echo);
     for (bytes, expected) in [
         (&[0x7F; 8][..], "over the limit"),
         (&[0, 0, 0, 6, 0, 0, 0, 2, b'{', b'!'], "cannot be read"),
@@ -262,8 +251,7 @@ async fn what_is_no_frame_closes_the_connection_after_earlier_answers() {
 
 #[tokio::test(start_paused = true)]
 async fn peers_of_other_protocols_are_told_so_in_their_own() {
-    let (handler, ended) = handler(echo);
-    let server = start(handler, ServerLimits::default());
+    let (server, ended) = answering(echo);
     let hello = [&[0x16, 0x03, 0x01, 0x07, 0x00, 0x01][..], &[0xAA; 1786]].concat();
     let cookies = format!("GET /v1/topics HTTP/1.1\r\ncookie: {}\r\n\r\n", "c".repeat(20_000));
     for (bytes, expected, protocol) in [
@@ -296,42 +284,37 @@ async fn peers_of_other_protocols_are_told_so_in_their_own() {
 
 #[tokio::test(start_paused = true)]
 async fn an_answer_over_the_limit_becomes_an_error() {
-    let (handler, _) =
-        handler(|_, _| Reply::Now(RemotingCommand::response(0).with_body(vec![0; 2000])));
-    let server = start(handler, limits(|limits| limits.frame.max_frame_bytes = 1000));
+    let limits = limits(|limits| limits.frame.max_frame_bytes = 1000);
+    let (server, _) = answering_within(limits, |_, _| {
+        Reply::Now(RemotingCommand::response(0).with_body(vec![0; 2000]))
+    });
     let mut raw = server.connect();
-    raw.send(&request(11, 9)).await;
-    let answer = raw.receive().await.unwrap();
+    let answer = raw.ask(&request(11, 9)).await;
     assert_eq!((answer.code, answer.opaque), (response::SYSTEM_ERROR, 9));
     assert!(answer.remark.unwrap().contains("over the limit"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_handler_that_panics_costs_its_connection_only() {
-    let (handler, ended) = handler(|connection, request| match request.code {
+    let limits = ServerLimits { max_connections: 2, ..ServerLimits::default() };
+    let (server, ended) = answering_within(limits, |connection, request| match request.code {
         666 => panic!("on purpose"),
         _ => echo(connection, request),
     });
-    let server = start(handler, ServerLimits { max_connections: 2, ..ServerLimits::default() });
     let mut good = server.connect();
     for _ in 0..3 {
         let mut bad = server.connect();
         bad.send(&request(666, 1)).await;
         assert_eq!(bad.receive().await, None);
     }
-    good.send(&request(105, 2)).await;
-    assert_eq!(good.receive().await.unwrap().opaque, 2);
+    assert_eq!(good.ask(&request(105, 2)).await.opaque, 2);
     assert_eq!(*ended.lock().unwrap(), vec![CloseReason::Panicked; 3]);
 }
 
 #[tokio::test]
 async fn over_tcp_many_requests_in_one_write_are_all_answered() {
-    let (handler, _) = handler(echo);
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let stop = CancellationToken::new();
-    let done =
-        tokio::spawn(serve(listener, Arc::new(handler), ServerLimits::default(), stop.clone()));
+    let (address, stop, done) =
+        start_on_tcp(Recording { answer: echo, ended: Arc::default() }).await;
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let requests = (0..5000).map(|opaque| request(105, opaque).with_body(vec![opaque as u8; 300]));
     let bytes = frames(&requests.collect::<Vec<_>>());

@@ -7,10 +7,6 @@ use bytes::BytesMut;
 use signpost_remoting::{FrameCodec, RemotingCommand};
 use tokio_util::codec::Decoder as _;
 
-pub(crate) fn codec() -> FrameCodec {
-    FrameCodec::default()
-}
-
 /// One file.
 pub(crate) struct Capture {
     /// Its name, without the extension.
@@ -69,7 +65,8 @@ fn folder() -> PathBuf {
 
 fn command(name: &str, bytes: &[u8]) -> RemotingCommand {
     let mut inbox = BytesMut::from(bytes);
-    let command = codec().decode(&mut inbox).unwrap_or_else(|error| panic!("{name}: {error}"));
+    let command = FrameCodec::default().decode(&mut inbox);
+    let command = command.unwrap_or_else(|error| panic!("{name}: {error}"));
     assert!(inbox.is_empty(), "{name}: {} bytes are left", inbox.len());
     command.unwrap_or_else(|| panic!("{name}: not a whole frame"))
 }

@@ -7,28 +7,23 @@ use crate::capture::Capture;
 
 const CLUSTER: &str = "DefaultCluster";
 
-/// Reads the request of this file as that header, compares, and writes it back.
+/// Reads the request of this file as a header of this type, compares, and writes it back.
 macro_rules! request {
-    ($file:literal, $header:ident { $($field:ident: $value:expr),+ $(,)? }) => {{
-        let capture = Capture::load($file);
-        let expected = $header { $($field: $value),+ };
-        assert_eq!($header::from_ext(&capture.request.ext), Ok(expected.clone()), $file);
-        assert!(
-            capture.request.ext.iter().all(|(name, text)| expected.to_ext().get(name) == Some(text)),
-            $file
-        );
-        capture
+    ($file:expr, $header:ident $fields:tt) => {{
+        let (ext, expected) = (Capture::load($file).request.ext, $header $fields);
+        assert_eq!($header::from_ext(&ext).as_ref(), Ok(&expected), "{}", $file);
+        let written = expected.to_ext();
+        assert!(ext.iter().all(|(name, text)| written.get(name) == Some(text)), "{}", $file);
     }};
 }
 
-/// The same with the answer, which has this code.
+/// The same with the answer, which is a success.
 macro_rules! answer {
-    ($capture:expr, $code:ident, $header:ident { $($field:ident: $value:expr),+ }) => {{
-        let answer = $capture.answer.as_ref().expect("there is an answer");
-        assert_eq!(answer.code, response::$code);
-        let expected = $header { $($field: $value),+ };
-        assert_eq!($header::from_ext(&answer.ext), Ok(expected.clone()));
-        assert_eq!(expected.to_ext(), answer.ext);
+    ($file:expr, $header:ident $fields:tt) => {{
+        let (answer, expected) = (Capture::load($file).answer.expect($file), $header $fields);
+        assert_eq!(answer.code, response::SUCCESS, "{}", $file);
+        assert_eq!($header::from_ext(&answer.ext).as_ref(), Ok(&expected), "{}", $file);
+        assert_eq!(expected.to_ext(), answer.ext, "{}", $file);
     }};
 }
 
@@ -83,7 +78,7 @@ fn registrations() {
     {
         assert_eq!(read(file), Ok(RegisterBrokerHeader { body_crc32, ..five.clone() }), "{file}");
     }
-    let slave = request!(
+    request!(
         "103-register-slave",
         RegisterBrokerHeader {
             broker_name: text("broker-a"),
@@ -99,17 +94,14 @@ fn registrations() {
         }
     );
     answer!(
-        slave,
-        SUCCESS,
+        "103-register-slave",
         RegisterBrokerResponseHeader {
             ha_server_addr: Some(text("127.0.0.1:10912")),
             master_addr: Some(text("127.0.0.1:10911"))
         }
     );
-    let master = Capture::load("103-register");
     answer!(
-        master,
-        SUCCESS,
+        "103-register",
         RegisterBrokerResponseHeader { ha_server_addr: None, master_addr: None }
     );
     assert!(read("103-register-compressed").unwrap().compressed);
@@ -117,34 +109,16 @@ fn registrations() {
 
 #[test]
 fn brokers() {
-    request!(
-        "104-broker-4.9.7",
-        BrokerIdentityHeader {
-            broker_name: text("broker-a"),
-            broker_addr: text("127.0.0.1:29911"),
-            cluster_name: text(CLUSTER),
-            broker_id: 0,
-        }
-    );
-    request!(
-        "104-unregister",
-        BrokerIdentityHeader {
-            broker_name: text("broker-a"),
-            broker_addr: text("127.0.0.1:10921"),
-            cluster_name: text(CLUSTER),
-            broker_id: 1,
-        }
-    );
-    let version = request!(
-        "322-version",
-        BrokerIdentityHeader {
-            broker_name: text("broker-a"),
-            broker_addr: text("127.0.0.1:10911"),
-            cluster_name: text(CLUSTER),
-            broker_id: 0,
-        }
-    );
-    answer!(version, SUCCESS, QueryDataVersionResponseHeader { changed: false });
+    for (file, address, broker_id) in [
+        ("104-broker-4.9.7", "127.0.0.1:29911", 0),
+        ("104-unregister", "127.0.0.1:10921", 1),
+        ("322-version", "127.0.0.1:10911", 0),
+    ] {
+        let (broker_name, broker_addr) = (text("broker-a"), text(address));
+        let cluster_name = text(CLUSTER);
+        request!(file, BrokerIdentityHeader { broker_name, broker_addr, cluster_name, broker_id });
+    }
+    answer!("322-version", QueryDataVersionResponseHeader { changed: false });
     request!(
         "904-heartbeat",
         BrokerHeartbeatHeader {
@@ -173,10 +147,10 @@ fn brokers() {
 
 #[test]
 fn permissions() {
-    let wiped = request!("205-wipe", WritePermHeader { broker_name: text("broker-a") });
-    answer!(wiped, SUCCESS, WipeWritePermResponseHeader { wipe_topic_count: 5 });
-    let restored = request!("327-restore", WritePermHeader { broker_name: text("broker-a") });
-    answer!(restored, SUCCESS, AddWritePermResponseHeader { add_topic_count: 5 });
+    request!("205-wipe", WritePermHeader { broker_name: text("broker-a") });
+    answer!("205-wipe", WipeWritePermResponseHeader { wipe_topic_count: 5 });
+    request!("327-restore", WritePermHeader { broker_name: text("broker-a") });
+    answer!("327-restore", AddWritePermResponseHeader { add_topic_count: 5 });
 }
 
 #[test]

@@ -11,10 +11,10 @@ mod headers;
 use std::collections::BTreeSet;
 
 use bytes::BytesMut;
-use signpost_remoting::{HeaderKind, RemotingCommand};
+use signpost_remoting::{FrameCodec, HeaderKind, RemotingCommand};
 use tokio_util::codec::{Decoder as _, Encoder as _};
 
-use capture::{Capture, codec};
+use capture::Capture;
 
 /// Every code that a name server serves, the one that it sends (905), and one that is nobody's.
 const CODES: [i32; 25] = [
@@ -24,7 +24,7 @@ const CODES: [i32; 25] = [
 
 fn encode(command: &RemotingCommand) -> BytesMut {
     let mut bytes = BytesMut::new();
-    codec().encode(command.clone(), &mut bytes).expect("it came from a frame");
+    FrameCodec::default().encode(command.clone(), &mut bytes).expect("it came from a frame");
     bytes
 }
 
@@ -41,7 +41,7 @@ fn every_frame_reads_the_same_after_it_was_written() {
     for capture in Capture::all() {
         for command in capture.commands() {
             let mut bytes = encode(command);
-            let read = codec().decode(&mut bytes).expect("ours").expect("whole");
+            let read = FrameCodec::default().decode(&mut bytes).expect("ours").expect("whole");
             assert_eq!(&read, command, "{}", capture.name);
             assert!(bytes.is_empty());
         }
@@ -67,12 +67,9 @@ fn derived_requests_are_written_byte_for_byte() {
 fn answers_belong_to_their_requests() {
     for capture in Capture::all() {
         assert!(!capture.request.is_response(), "{}", capture.name);
-        match &capture.answer {
-            None => {}
-            Some(answer) => {
-                assert!(answer.is_response(), "{}", capture.name);
-                assert_eq!(answer.opaque, capture.request.opaque, "{}", capture.name);
-            }
+        if let Some(answer) = &capture.answer {
+            assert!(answer.is_response(), "{}", capture.name);
+            assert_eq!(answer.opaque, capture.request.opaque, "{}", capture.name);
         }
     }
     for oneway in ["904-heartbeat", "905-least-id"] {

@@ -79,20 +79,11 @@ fn frames() -> [Decoder; 3] {
         let frame = whole(kind);
         frame[8..frame.len() - "body".len()].to_vec()
     };
+    let (json, binary) = (HeaderKind::Json, HeaderKind::Binary);
     [
-        decoder(
-            "frame",
-            Form::Binary,
-            |bytes| read(BytesMut::from(bytes)),
-            whole(HeaderKind::Json),
-        ),
-        decoder("JSON header", Form::Json, |bytes| framed(0, bytes), header(HeaderKind::Json)),
-        decoder(
-            "binary header",
-            Form::Binary,
-            |bytes| framed(1, bytes),
-            header(HeaderKind::Binary),
-        ),
+        decoder("frame", Form::Binary, |bytes| read(BytesMut::from(bytes)), whole(json)),
+        decoder("JSON header", Form::Json, |bytes| framed(0, bytes), header(json)),
+        decoder("binary header", Form::Binary, |bytes| framed(1, bytes), header(binary)),
     ]
 }
 
@@ -225,7 +216,7 @@ fn name_server_bodies() -> Vec<Decoder> {
     let clusters =
         format!(r#"{{"brokerAddrTable":{{"b":{broker}}},"clusterAddrTable":{{"C":["b"]}}}}"#);
     let members = format!(r#"{{"brokerMemberGroup":{broker}}}"#);
-    let zlib = body.encode_compressed(513);
+    let (bare, zlib) = (body.encode_json(36), body.encode_compressed(513));
     let mut all = bodies![
         TopicRouteData: route,
         TopicList: r#"{"topicList":["T","U"]}"#,
@@ -236,12 +227,7 @@ fn name_server_bodies() -> Vec<Decoder> {
     ];
     all.extend([
         decoder("registration, JSON", Form::Json, |b| register(513, b), body.encode_json(513)),
-        decoder(
-            "registration before 3.0.11",
-            Form::Json,
-            |b| register(36, b),
-            body.encode_json(36),
-        ),
+        decoder("registration before 3.0.11", Form::Json, |b| register(36, b), bare),
         Decoder {
             zlib: true,
             ..decoder("registration, zlib", Form::Binary, |b| register(513, b), zlib)
@@ -261,24 +247,16 @@ fn fields(lines: &[u8]) -> ExtFields {
     text.lines().filter_map(|line| line.split_once('=')).collect()
 }
 
-/// Decoders of typed headers: what they are read from, and the fields that they take.
+/// Decoders of typed headers, each with fields that it takes.
 macro_rules! typed {
-    ($($(#[$any:ident])? $module:ident::$header:ident: $good:literal,)+) => {
-        vec![$(Decoder {
-            refuses: true $(&& $any())?,
-            ..decoder(
-                concat!("header ", stringify!($module), "::", stringify!($header)),
-                Form::Fields,
-                |lines| $module::$header::from_ext(&fields(lines)).is_ok(),
-                $good,
-            )
-        }),+]
+    ($($module:ident::$header:ident: $good:literal,)+) => {
+        vec![$(decoder(
+            concat!("header ", stringify!($module), "::", stringify!($header)),
+            Form::Fields,
+            |lines| $module::$header::from_ext(&fields(lines)).is_ok(),
+            $good,
+        )),+]
     };
-}
-
-/// All its fields are optional.
-fn any() -> bool {
-    false
 }
 
 fn headers() -> Vec<Decoder> {
@@ -310,13 +288,16 @@ fn headers() -> Vec<Decoder> {
         namesrv::BrokerHeartbeatHeader: "clusterName=C\nbrokerAddr=h:1\nbrokerName=b\nbrokerId=0\nepoch=1\nmaxOffset=2",
         pull::PullHeader: "consumerGroup=g\ntopic=T\nqueueId=1\nqueueOffset=5\nmaxMsgNums=32\nsysFlag=6\ncommitOffset=5\nsuspendTimeoutMillis=15000\nsubscription=*\nsubVersion=7\nexpressionType=TAG\nmaxMsgBytes=9",
         pull::PullResponse: "suggestWhichBrokerId=0\nnextBeginOffset=5\nminOffset=0\nmaxOffset=9",
-        #[any] namesrv::GetKvConfigResponseHeader: "value=v",
-        #[any] namesrv::RegisterBrokerResponseHeader: "haServerAddr=h:1\nmasterAddr=h:2",
-        #[any] namesrv::WipeWritePermResponseHeader: "wipeTopicCount=1",
-        #[any] namesrv::AddWritePermResponseHeader: "addTopicCount=1",
-        #[any] namesrv::QueryDataVersionResponseHeader: "changed=true",
-        #[any] namesrv::NotifyMinBrokerIdChangeHeader: "minBrokerId=0\nbrokerName=b\nminBrokerAddr=h:1",
     ];
+    let all_optional = typed![
+        namesrv::GetKvConfigResponseHeader: "value=v",
+        namesrv::RegisterBrokerResponseHeader: "haServerAddr=h:1\nmasterAddr=h:2",
+        namesrv::WipeWritePermResponseHeader: "wipeTopicCount=1",
+        namesrv::AddWritePermResponseHeader: "addTopicCount=1",
+        namesrv::QueryDataVersionResponseHeader: "changed=true",
+        namesrv::NotifyMinBrokerIdChangeHeader: "minBrokerId=0\nbrokerName=b\nminBrokerAddr=h:1",
+    ];
+    all.extend(all_optional.into_iter().map(|decoder| Decoder { refuses: false, ..decoder }));
     let long = "producerGroup=p\ntopic=T\ndefaultTopic=TBW102\ndefaultTopicQueueNums=4\nqueueId=1\nsysFlag=0\nbornTimestamp=5\nflag=0\nproperties=x\nreconsumeTimes=0\nunitMode=false\nbatch=false";
     let short =
         "a=p\nb=T\nc=TBW102\nd=4\ne=1\nf=0\ng=5\nh=0\ni=x\nj=0\nk=false\nl=16\nm=false\nn=b";

@@ -87,8 +87,7 @@ fn escaped() -> Vec<String> {
 pub(crate) fn zlib() -> Vec<Vec<u8>> {
     let word = |count: usize| (count as i32).to_be_bytes().to_vec();
     let part = |text: &[u8]| [word(text.len()), text.to_vec()].concat();
-    let whole = |parts: &[Vec<u8>]| parts.concat();
-    let (version, servers) = (part(b"{}"), part(b"[]"));
+    let (version, servers, none) = (&part(b"{}")[..], &part(b"[]")[..], &word(0)[..]);
     let mut plain = Vec::new();
     for count in [900, 4_000, 7_000] {
         let lines = ["T 1 1 1 MULTI_TAG", "T 1 1 1 MULTI_TAG {\"\":0}", "", "T"];
@@ -97,42 +96,23 @@ pub(crate) fn zlib() -> Vec<Vec<u8>> {
             let (same, named) = (part(line.as_bytes()).repeat(count), (0..count).flat_map(named));
             for topics in [same, named.collect()] {
                 for said in [count, count / 2, 60_000] {
-                    let topics = topics.clone();
-                    plain.push(whole(&[
-                        version.clone(),
-                        word(said),
-                        topics,
-                        servers.clone(),
-                        word(0),
-                    ]));
+                    plain.push([version, &word(said), &topics, servers, none].concat());
                 }
             }
         }
         for mapping in ["{}", "{\"topic\":\"#\"}", "{\"topic\":\"#\",\"currIdMap\":{#:0}}", "[]"] {
             let one = |at: usize| part(mapping.replace('#', &at.to_string()).as_bytes());
+            let mappings: Vec<u8> = (0..count).flat_map(one).collect();
             for said in [count, 60_000] {
-                let mappings = (0..count).flat_map(one).collect();
-                plain.push(whole(&[
-                    version.clone(),
-                    word(0),
-                    servers.clone(),
-                    word(said),
-                    mappings,
-                ]));
+                plain.push([version, none, servers, &word(said), &mappings].concat());
             }
         }
         for entry in ["\"\"", "{}", "\"\\n\""] {
             let many = format!("[{}]", vec![entry; count].join(","));
-            let table = format!("{{\"currIdMap\":{many},0:{many}}}");
-            plain.push(whole(&[version.clone(), word(0), part(many.as_bytes()), word(0)]));
-            plain.push(whole(&[part(table.as_bytes()), word(0), servers.clone(), word(0)]));
-            plain.push(whole(&[
-                version.clone(),
-                word(0),
-                servers.clone(),
-                word(1),
-                part(table.as_bytes()),
-            ]));
+            let table = &part(format!("{{\"currIdMap\":{many},0:{many}}}").as_bytes())[..];
+            plain.push([version, none, &part(many.as_bytes()), none].concat());
+            plain.push([table, none, servers, none].concat());
+            plain.push([version, none, servers, &word(1), table].concat());
         }
     }
     plain.extend([vec![0; 200_000], vec![b'{'; 200_000], vec![0; 2_000_000], vec![0x7F; 200_000]]);

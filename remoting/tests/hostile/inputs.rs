@@ -39,9 +39,7 @@ impl Inputs {
     pub(crate) fn of(&mut self, decoder: &Decoder) -> Vec<Vec<u8>> {
         let mut all = self.made_of(&decoder.good);
         match decoder.form {
-            Form::Json => {
-                all.extend(self.generated(&json(), GENERATED));
-            }
+            Form::Json => all.extend(self.generated(&json(), GENERATED)),
             Form::Fields => {
                 let good = String::from_utf8_lossy(&decoder.good).into_owned();
                 all.extend(self.generated(&fields(&good), GENERATED));

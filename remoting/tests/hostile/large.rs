@@ -38,11 +38,8 @@ fn numbered(kind: &str, at: usize) -> String {
 
 /// Three letters and digits each.
 fn shortest(_kind: &str, at: usize) -> String {
-    const DIGITS: [char; 36] = [
-        '0', '1', '2', '3', '4', '5', '6', '7', '8', '9', 'a', 'b', 'c', 'd', 'e', 'f', 'g', 'h',
-        'i', 'j', 'k', 'l', 'm', 'n', 'o', 'p', 'q', 'r', 's', 't', 'u', 'v', 'w', 'x', 'y', 'z',
-    ];
-    [at / 36 / 36, at / 36, at].map(|digit| DIGITS[digit % 36]).iter().collect()
+    let digit = |value: usize| char::from_digit((value % 36) as u32, 36).expect("a digit");
+    [at / 36 / 36, at / 36, at].map(digit).iter().collect()
 }
 
 const NAMINGS: [(&str, Naming); 3] =
@@ -58,13 +55,9 @@ const BROKERS: usize = 10_000;
 pub(crate) fn all() -> Vec<Large> {
     let mut all = Vec::new();
     for (naming, name) in NAMINGS {
-        all.extend(
-            registrations(name)
-                .into_iter()
-                .chain(answers(name))
-                .chain(clients(name))
-                .map(|large| Large { name: format!("{}, {naming} names", large.name), ..large }),
-        );
+        for large in [registrations(name), answers(name), clients(name)].into_iter().flatten() {
+            all.push(Large { name: format!("{}, {naming} names", large.name), ..large });
+        }
     }
     all
 }

@@ -29,6 +29,7 @@ use std::sync::Mutex;
 use flate2::read::ZlibDecoder;
 use signpost_testkit::lock;
 use signpost_testkit::memory::{PeakAlloc, measured};
+use signpost_testkit::random::number_from;
 
 use decoders::{Decoder, Form, INFLATED_BYTES_MAX, all};
 use inputs::Inputs;
@@ -57,8 +58,7 @@ struct Count {
 #[test]
 fn nothing_panics_and_nothing_swells() {
     let _alone = lock(&ONE_AT_A_TIME);
-    let seed = std::env::var("SIGNPOST_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seed = seed.unwrap_or(0x5EED_1234_ABCD_0001_u64);
+    let seed = number_from("SIGNPOST_SEED").unwrap_or(0x5EED_1234_ABCD_0001);
     println!("SIGNPOST_SEED={seed}");
     let (mut decoders, mut count_of_inputs, mut refused, mut swollen) = (0, 0, 0, Vec::new());
     let (json, zlib) = (dense::json(), dense::zlib());
