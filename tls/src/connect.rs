@@ -10,17 +10,7 @@ use tokio_rustls::TlsConnector;
 pub use tokio_rustls::client::TlsStream;
 
 use crate::keys::TlsKeys;
-
-/// Whose certificate a client accepts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ServerCheck {
-    /// One of the trusted authority, for the host that was dialled.
-    Host,
-    /// One of the trusted authority, for a replica. Its host does not matter, so that a replica may move.
-    Replica,
-    /// Any, as RocketMQ's own clients do by default. This keeps out listeners, not impostors.
-    Nothing,
-}
+pub use crate::verify::ServerCheck;
 
 /// Makes outgoing connections.
 #[derive(Debug, Clone)]

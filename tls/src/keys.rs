@@ -1,11 +1,10 @@
 //! What a process shows to others, and whom it trusts. Both come from files, which are read again when they change.
 
 use std::path::Path;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
-use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -13,10 +12,9 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use crate::connect::ServerCheck;
 use crate::files::{TlsError, TlsFiles, certificates, read_all, wrong};
 use crate::names::end_of;
-use crate::verify::{AnyClient, ServerAnywhere};
+use crate::verify::{AnyClient, ServerAnywhere, ServerCheck, provider};
 
 /// How often the files are looked at.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -186,17 +184,6 @@ impl Loaded {
         };
         Ok(Arc::clone(made.get_or_init(|| Arc::new(config))))
     }
-}
-
-/// The cryptography that everything here uses. `ring` is built with nothing but a C compiler.
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    #[expect(
-        deprecated,
-        reason = "it has no post-quantum key exchange; the provider that has takes long to build"
-    )]
-    static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-        LazyLock::new(|| Arc::new(ring::default_provider()));
-    Arc::clone(&PROVIDER)
 }
 
 fn server_config(

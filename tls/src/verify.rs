@@ -1,10 +1,10 @@
-//! Whose certificates are accepted, where rustls has no rule of its own for it.
+//! Whose certificates are accepted, and the rules for that which rustls does not have.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
@@ -12,8 +12,29 @@ use rustls::{
     SignatureScheme,
 };
 
-use crate::keys::provider;
 use crate::names::{dns_names, is_replica};
+
+/// Whose certificate a client accepts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ServerCheck {
+    /// One of the trusted authority, for the host that was dialled.
+    Host,
+    /// One of the trusted authority, for a replica. Its host does not matter, so that a replica may move.
+    Replica,
+    /// Any, as RocketMQ's own clients do by default. This keeps out listeners, not impostors.
+    Nothing,
+}
+
+/// The cryptography that everything here uses. `ring` is built with nothing but a C compiler.
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    #[expect(
+        deprecated,
+        reason = "it has no post-quantum key exchange; the provider that has takes long to build"
+    )]
+    static PROVIDER: LazyLock<Arc<CryptoProvider>> =
+        LazyLock::new(|| Arc::new(ring::default_provider()));
+    Arc::clone(&PROVIDER)
+}
 
 /// Lets every client in that has the key of its certificate. Who it is, `Loaded::names_of` finds out: a client with a
 /// certificate of somebody else's authority is anonymous, not refused.

@@ -3,32 +3,34 @@
 use std::io::ErrorKind;
 use std::time::{Duration, SystemTime};
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy, split};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy, split};
 use tokio::time::Instant;
 
 use super::{DAY, TestAuthority, answer, connection, greet, meet};
 use crate::{AcceptedStream, ServerCheck, TlsClient, replica_name};
+
+/// Greets a server over TLS or in plain text, and checks its answer.
+async fn greet_as(authority: &TestAuthority, speaks_tls: bool, mut io: DuplexStream) {
+    if speaks_tls {
+        greet(&TlsClient::new(authority.trust(), ServerCheck::Host), io).await.expect("served");
+    } else {
+        io.write_all(b"hello").await.expect("written");
+        let mut answer = [0; 5];
+        io.read_exact(&mut answer).await.expect("served");
+        assert_eq!(&answer, b"hello");
+    }
+}
 
 #[tokio::test]
 async fn one_port_serves_plain_text_and_tls() {
     let authority = TestAuthority::new();
     let keys = authority.keys("server.example");
     for (keys, speaks_tls) in [(Some(keys.clone()), true), (Some(keys), false), (None, false)] {
-        let (mut near, far) = connection();
+        let (near, far) = connection();
         let accepted = AcceptedStream::new(far, keys);
         let peer = accepted.peer();
         assert!(!peer.is_encrypted(), "nothing has been read");
-        let client = async {
-            if speaks_tls {
-                let client = TlsClient::new(authority.trust(), ServerCheck::Host);
-                greet(&client, near).await.expect("served");
-            } else {
-                near.write_all(b"hello").await.expect("written");
-                let mut answer = [0; 5];
-                near.read_exact(&mut answer).await.expect("served");
-                assert_eq!(&answer, b"hello");
-            }
-        };
+        let client = greet_as(&authority, speaks_tls, near);
         let (answered, ()) = tokio::join!(answer(accepted), client);
         answered.expect("served");
         assert_eq!(peer.is_encrypted(), speaks_tls);
@@ -98,15 +100,7 @@ async fn a_load_balancer_may_write_a_header_before_the_handshake() {
         let mut accepted = AcceptedStream::new(far, Some(keys.clone()));
         let peer = accepted.peer();
         near.write_all(HEADER).await.expect("written");
-        let client = async {
-            if speaks_tls {
-                let client = TlsClient::new(authority.trust(), ServerCheck::Host);
-                greet(&client, near).await.expect("served");
-            } else {
-                near.write_all(b"hello").await.expect("written");
-                near.read_exact(&mut [0; 5]).await.expect("served");
-            }
-        };
+        let client = greet_as(&authority, speaks_tls, near);
         let server = async {
             let mut bytes = [0; 1024];
             let read = accepted.read(&mut bytes).await?;
