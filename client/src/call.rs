@@ -23,12 +23,14 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use http_body_util::Full;
+use hyper::Request as HttpRequest;
 use hyper::header::{self, HeaderValue};
-use hyper::{Method, Request as HttpRequest, StatusCode};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use self::failures::Failures;
+pub(crate) use self::request::{Floor, Request, RequestKind};
+use self::verdict::Verdict;
 use crate::connection::{AttemptError, Endpoint, RawAnswer};
 use crate::jitter::Jitter;
 use crate::options::Options;
@@ -40,6 +42,7 @@ use crate::transport::Dial;
 use crate::types::headers;
 
 mod failures;
+mod request;
 mod verdict;
 
 /// The first pause after all replicas have failed. Later pauses double.
@@ -50,54 +53,6 @@ const MAX_PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::fr
 
 /// See [`Shared::attempt_deadline`].
 const BODY_BYTES_PER_ATTEMPT_TIMEOUT: usize = 128 << 10;
-
-/// Whether a request may be sent again when its first attempt may have been executed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RequestKind {
-    /// Yes, and to several replicas at once, because it changes nothing.
-    Read,
-    /// Yes, because the name service recognises a repetition by its incarnation and seq.
-    Idempotent,
-    /// No.
-    Once,
-}
-
-/// The lowest index that an answer may have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Floor {
-    /// Any index.
-    None,
-    /// Any index, and the session does not note it, because the answer does not come from the tables.
-    NotIndexed,
-    /// The highest index seen when the call began.
-    Seen,
-    /// The same, or this one if it is higher. The replica is told to wait for it (`min_index`).
-    Sent(u64),
-}
-
-/// A request, independent of the replica that it goes to.
-#[derive(Debug, Clone)]
-pub(crate) struct Request {
-    pub(crate) method: Method,
-    pub(crate) path: String,
-    /// Encoded `name=value` pairs.
-    pub(crate) query: Vec<String>,
-    /// JSON, or empty.
-    pub(crate) body: Bytes,
-    pub(crate) kind: RequestKind,
-    pub(crate) floor: Floor,
-    /// How long the replica is asked to wait before it answers.
-    pub(crate) wait: Duration,
-    /// It names an epoch or index, which is meaningless in another history.
-    pub(crate) history_bound: bool,
-    /// A status that counts as an answer although it reports a failure, for example 404 for a missing topic.
-    pub(crate) also_an_answer: Option<StatusCode>,
-    /// Needs an administrator: it carries the admin token, if there is one.
-    pub(crate) admin: bool,
-    /// What a replica refuses stays refused until an operator does something else. Other refusals may pass, for example
-    /// because a new member catches up.
-    pub(crate) refused_for_good: bool,
-}
 
 /// What all clones of a client share.
 pub(crate) struct Shared {
@@ -110,28 +65,20 @@ pub(crate) struct Shared {
     pub(crate) jitter: Jitter,
 }
 
-/// What follows from an attempt.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "there is one for each attempt, and it is not stored"
-)]
-enum Verdict {
-    /// The call has its answer.
-    Done(RawAnswer, Freshness),
-    /// The call has failed, and other attempts are useless.
-    Stop(CallError),
-    /// Another attempt may succeed.
-    Retry {
-        /// What went wrong.
-        cause: Cause,
-        /// The request may have been executed.
-        maybe_done: bool,
-        /// How long the replica asked to wait before the next attempt.
-        pause: Option<Duration>,
-    },
-}
-
 impl Shared {
+    /// The state of a client that has made no call yet.
+    pub(crate) fn new(
+        authorities: Vec<String>,
+        options: Options,
+        dialer: Arc<dyn Dial>,
+        token: Arc<CallToken>,
+    ) -> Self {
+        let jitter = Jitter::new(options.seed);
+        let replicas = Mutex::new(Replicas::new(authorities, jitter.next()));
+        let (session, history) = Default::default();
+        Self { options, token, dialer, replicas, session, history, jitter }
+    }
+
     pub(crate) fn replicas(&self) -> MutexGuard<'_, Replicas> {
         self.replicas.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -256,11 +203,10 @@ impl Shared {
             Err(broken) => {
                 self.replicas().failed(at, Instant::now());
                 let writes = request.kind != RequestKind::Read;
-                let (cause, maybe_done) = match broken {
-                    AttemptError::NotSent(why) => (Cause::Unreachable(why), false),
-                    AttemptError::Lost(why) => (Cause::NoAnswer(why), writes),
+                return match broken {
+                    AttemptError::NotSent(why) => Verdict::retry(Cause::Unreachable(why), false),
+                    AttemptError::Lost(why) => Verdict::retry(Cause::NoAnswer(why), writes),
                 };
-                return Verdict::Retry { cause, maybe_done, pause: None };
             }
         };
         let freshness = Freshness::read(&raw.headers, &endpoint.authority);

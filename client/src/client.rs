@@ -1,24 +1,19 @@
 //! [`Client`]: the calls of the HTTP API. They are in the files under `client/`.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use hyper::{Method, StatusCode};
-use serde::Serialize;
+use hyper::StatusCode;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
-use crate::call::{Floor, Request, RequestKind, Shared};
+use crate::call::{Request, RequestKind, Shared};
 use crate::connection::RawAnswer;
-use crate::jitter::Jitter;
 use crate::options::{Options, OptionsError, check_scheme, parse_replica};
 use crate::outcome::{Answer, CallError, Cause};
-use crate::replicas::Replicas;
-use crate::session::{History, Session};
+use crate::session::History;
 use crate::transport::{Dial, TcpDialer};
-use crate::types::headers::encode_name;
 
 mod access;
 pub(crate) mod backup;
@@ -91,39 +86,22 @@ impl Client {
         if authorities.is_empty() {
             return Err(OptionsError::NoReplica);
         }
-        let jitter = Jitter::new(options.seed);
         let call_timeout = options.call_timeout;
         // A caller that names a single replica may mean just this one. And each replica has its own admin token.
         let is_of_cluster = authorities.len() > 1 && options.admin_token.is_none();
-        let mut replicas = Replicas::new(authorities, jitter.next());
+        let shared = Shared::new(authorities, options, dialer, Arc::default());
         if is_of_cluster {
-            replicas.follow_members();
+            shared.replicas().follow_members();
         }
-        let shared = Shared {
-            replicas: Mutex::new(replicas),
-            session: Mutex::new(Session::default()),
-            history: watch::Sender::new(History::default()),
-            token: Arc::default(),
-            options,
-            dialer,
-            jitter,
-        };
         Ok(Self { shared: Arc::new(shared), call_timeout })
     }
 
     /// A client of only this one of its [`replicas`](Self::replicas), with connections of its own and the same token.
     #[must_use]
     pub fn of_replica(&self, replica: &str) -> Self {
-        let jitter = Jitter::new(self.shared.options.seed);
-        let shared = Shared {
-            replicas: Mutex::new(Replicas::new(vec![replica.to_owned()], jitter.next())),
-            session: Mutex::new(Session::default()),
-            history: watch::Sender::new(History::default()),
-            token: Arc::clone(&self.shared.token),
-            options: self.shared.options.clone(),
-            dialer: Arc::clone(&self.shared.dialer),
-            jitter,
-        };
+        let Shared { options, dialer, token, .. } = &*self.shared;
+        let only = vec![replica.to_owned()];
+        let shared = Shared::new(only, options.clone(), Arc::clone(dialer), Arc::clone(token));
         Self { shared: Arc::new(shared), call_timeout: self.call_timeout }
     }
 
@@ -194,43 +172,4 @@ impl Client {
 pub(crate) fn parse<T: DeserializeOwned>(raw: &RawAnswer, replica: &str) -> Result<T, Cause> {
     serde_json::from_slice(&raw.body)
         .map_err(|error| Cause::Malformed(format!("{replica}: status {}: {error}", raw.status)))
-}
-
-impl Request {
-    /// A read (`GET`).
-    pub(crate) fn read(path: String, floor: Floor) -> Self {
-        Self {
-            method: Method::GET,
-            path,
-            query: Vec::new(),
-            body: Bytes::new(),
-            kind: RequestKind::Read,
-            floor,
-            wait: Duration::ZERO,
-            history_bound: false,
-            also_an_answer: None,
-            admin: false,
-            refused_for_good: false,
-        }
-    }
-
-    /// A write without a body.
-    pub(crate) fn write(method: Method, path: String, kind: RequestKind) -> Self {
-        Self { method, kind, ..Self::read(path, Floor::None) }
-    }
-
-    /// Adds a body.
-    pub(crate) fn body<T: Serialize>(mut self, body: &T) -> Result<Self, CallError> {
-        let bytes = serde_json::to_vec(body).map_err(|error| {
-            CallError::Failed(Cause::Malformed(format!("the body could not be written: {error}")))
-        })?;
-        self.body = bytes.into();
-        Ok(self)
-    }
-
-    /// Adds a query parameter.
-    pub(crate) fn query(mut self, name: &str, value: impl fmt::Display) -> Self {
-        self.query.push(format!("{name}={}", encode_name(&value.to_string())));
-        self
-    }
 }

@@ -92,22 +92,19 @@ impl Endpoint {
             sent.store(true, Ordering::Relaxed);
             let response = match sender.try_send_request(request).await {
                 Ok(response) => response,
-                Err(mut error) => match error.take_message() {
+                Err(mut error) => {
+                    let unsent = error.take_message();
+                    let why = format!("{replica}: {}", error.error());
+                    let Some(unsent) = unsent else { return Err(AttemptError::Lost(why)) };
                     // The connection was closed before it took the request. If it was an old one, the replica may
                     // be well, so try a new connection.
-                    Some(unsent) => {
-                        sent.store(false, Ordering::Relaxed);
-                        if !pooled {
-                            let why = format!("{replica}: {}", error.error());
-                            return Err(AttemptError::NotSent(why));
-                        }
-                        request = unsent;
-                        continue;
+                    sent.store(false, Ordering::Relaxed);
+                    if !pooled {
+                        return Err(AttemptError::NotSent(why));
                     }
-                    None => {
-                        return Err(AttemptError::Lost(format!("{replica}: {}", error.error())));
-                    }
-                },
+                    request = unsent;
+                    continue;
+                }
             };
             let (head, body) = response.into_parts();
             let (status, headers) = (head.status, head.headers);

@@ -31,7 +31,7 @@ impl Jitter {
         if span == 0 {
             return low;
         }
-        low + Duration::from_nanos(self.next() % span.saturating_add(1).max(1))
+        low + Duration::from_nanos(self.next() % span.saturating_add(1))
     }
 
     /// A pause that doubles with each failure from `base` up to `cap`, its upper half random.

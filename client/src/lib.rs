@@ -6,7 +6,7 @@
 //! | [`Client`] (`client.rs`, `client/`) | the calls |
 //! | [`RouteWatch`] (`watch.rs`, `watch/`) | routes as they change |
 //! | [`LeaseKeeper`] (`keeper.rs`, `keeper/`, `lease.rs`, `lease/`) | keeps a broker registered: the task, and its rules |
-//! | `call.rs`, `call/` | one call: attempts, hedging, definite and unknown outcomes |
+//! | `call.rs`, `call/` | one call: its request, attempts, hedging, definite and unknown outcomes |
 //! | `connection.rs` | one attempt, and whether its request was sent |
 //! | `replicas.rs` | which replica to ask |
 //! | `session.rs` | the highest index of all answers, and the history that it belongs to |

@@ -293,6 +293,6 @@ mod tests {
         assert!(!is_due(&mut replicas, "c", 6), "a replica that lags");
         assert!(is_due(&mut replicas, "other", 1), "another cluster counts anew");
         assert!(is_due(&mut replicas, "c", 8));
-        assert!(!replicas.are_members_due(Some("c"), 8, now), "not in a hail");
+        assert!(!replicas.are_members_due(Some("c"), 8, now), "not twice within the interval");
     }
 }

@@ -102,7 +102,7 @@ impl Client {
         self.follow_members();
         let options = WatchOptions { wait: options.wait.min(MAX_WAIT), ..options };
         let watch = RouteWatch::with_task(|wanted, tell| {
-            task::WatchTask::new(self.clone(), options, wanted, tell).run()
+            task::WatchTask { client: self.clone(), options, wanted, tell, failures: 0 }.run()
         });
         watch.topics.send_replace(topics);
         Ok(watch)

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use hyper::{StatusCode, header};
 
-use super::{RawAnswer, Request, RequestKind, Verdict};
+use super::{Request, RequestKind};
+use crate::connection::RawAnswer;
 use crate::outcome::{CallError, Cause, Freshness};
 use crate::session::AnswerHistory;
 use crate::types::{Conflict, Problem, headers};
@@ -15,6 +16,34 @@ const DEFAULT_RETRY_AFTER: Duration = Duration::from_millis(200);
 const UNANSWERED: &str = "It cannot be answered now";
 /// So much is kept of the text of an error without problem details.
 const MAX_EXCERPT_CHARS: usize = 256;
+
+/// What follows from an attempt.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "there is one for each attempt, and it is not stored"
+)]
+pub(super) enum Verdict {
+    /// The call has its answer.
+    Done(RawAnswer, Freshness),
+    /// The call has failed, and other attempts are useless.
+    Stop(CallError),
+    /// Another attempt may succeed.
+    Retry {
+        /// What went wrong.
+        cause: Cause,
+        /// The request may have been executed.
+        maybe_done: bool,
+        /// How long the replica asked to wait before the next attempt.
+        pause: Option<Duration>,
+    },
+}
+
+impl Verdict {
+    /// Another attempt may follow at once.
+    pub(super) fn retry(cause: Cause, maybe_done: bool) -> Self {
+        Self::Retry { cause, maybe_done, pause: None }
+    }
+}
 
 /// Judges one answer. `floor` is the lowest index that it may have.
 pub(super) fn judge(
@@ -43,7 +72,7 @@ pub(super) fn judge(
         if reads && history == AnswerHistory::Same && freshness.index < floor {
             let Freshness { replica, index, .. } = freshness;
             let why = format!("{replica} answered at index {index}, below {floor} seen before");
-            return Verdict::Retry { cause: Cause::Malformed(why), maybe_done: false, pause: None };
+            return Verdict::retry(Cause::Malformed(why), false);
         }
         return Verdict::Done(raw, freshness);
     }
@@ -63,7 +92,7 @@ pub(super) fn judge(
         // This may be the admin token of another replica. And a replica that lags behind does not know new credentials
         // and rights.
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if shows_proof && of_replica => {
-            Verdict::Retry { cause, maybe_done: false, pause: None }
+            Verdict::retry(cause, false)
         }
         StatusCode::SERVICE_UNAVAILABLE if for_good && of_replica => {
             Verdict::Stop(CallError::Failed(cause))
@@ -73,14 +102,9 @@ pub(super) fn judge(
         | StatusCode::SERVICE_UNAVAILABLE => {
             Verdict::Retry { cause, maybe_done: !reads && !of_replica, pause: retry_after }
         }
-        status if status.is_server_error() => {
-            Verdict::Retry { cause, maybe_done: !reads, pause: None }
-        }
-        status if status.is_client_error() => Verdict::Stop(CallError::Failed(cause)),
-        _ => Verdict::Stop(match request.kind {
-            RequestKind::Read => CallError::Failed(cause),
-            RequestKind::Idempotent | RequestKind::Once => CallError::Unknown(cause),
-        }),
+        status if status.is_server_error() => Verdict::retry(cause, !reads),
+        status if status.is_client_error() || reads => Verdict::Stop(CallError::Failed(cause)),
+        _ => Verdict::Stop(CallError::Unknown(cause)),
     }
 }
 
@@ -89,7 +113,7 @@ fn retry_or_stop(request: &Request, cause: Cause) -> Verdict {
     if request.history_bound {
         Verdict::Stop(CallError::Failed(cause))
     } else {
-        Verdict::Retry { cause, maybe_done: false, pause: None }
+        Verdict::retry(cause, false)
     }
 }
 

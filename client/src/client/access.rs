@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyper::Method;
 
 use super::{CallResult, Client, ReadMode};
-use crate::call::{Floor, Request, RequestKind};
+use crate::call::{Floor, Request};
 use crate::types::headers::encode_name;
 use crate::types::{
     AccessStatus, NewProof, ProofAdded, PutAccessMode, PutCredential, Refusals, Secret, SigningKey,
@@ -25,8 +25,7 @@ impl Client {
 
     /// `GET /v1/access`: the mode, and all credentials without their secrets.
     pub async fn access_status(&self, mode: ReadMode) -> CallResult<AccessStatus> {
-        let request = mode.request("/v1/access".to_owned());
-        self.json(&Request { admin: true, ..request }).await
+        self.json(&mode.request("/v1/access").by_admin()).await
     }
 
     /// `PUT /v1/access/credentials/{name}`: creates a credential, or changes what it allows. Its proofs stay.
@@ -35,24 +34,25 @@ impl Client {
         name: &str,
         credential: &PutCredential,
     ) -> CallResult<Written> {
-        self.json(&change(Method::PUT, credential_path(name, "")).body(credential)?).await
+        let request = Request::admin_change(Method::PUT, credential_path(name, ""));
+        self.json(&request.body(credential)?).await
     }
 
     /// `DELETE /v1/access/credentials/{name}`: revokes it with all its proofs.
     pub async fn remove_credential(&self, name: &str) -> CallResult<Written> {
-        self.json(&change(Method::DELETE, credential_path(name, ""))).await
+        self.json(&Request::admin_change(Method::DELETE, credential_path(name, ""))).await
     }
 
     /// `POST /v1/access/credentials/{name}/proofs`: adds a proof. Earlier ones stay valid.
     pub async fn add_proof(&self, credential: &str, proof: &NewProof) -> CallResult<ProofAdded> {
         let path = credential_path(credential, "/proofs");
-        self.json(&change(Method::POST, path).body(proof)?).await
+        self.json(&Request::admin_change(Method::POST, path).body(proof)?).await
     }
 
     /// `DELETE /v1/access/credentials/{name}/proofs/{label}`: revokes one proof.
     pub async fn remove_proof(&self, credential: &str, label: &str) -> CallResult<Written> {
         let path = credential_path(credential, &format!("/proofs/{}", encode_name(label)));
-        self.json(&change(Method::DELETE, path)).await
+        self.json(&Request::admin_change(Method::DELETE, path)).await
     }
 
     /// `PUT /v1/access/mode`: says what happens to calls that are not allowed.
@@ -60,28 +60,28 @@ impl Client {
     /// # Errors
     /// Access control cannot be enforced yet. The error says why.
     pub async fn set_access_mode(&self, mode: &PutAccessMode) -> CallResult<Written> {
-        self.json(&change(Method::PUT, "/v1/access/mode".to_owned()).body(mode)?).await
+        self.json(&Request::admin_change(Method::PUT, "/v1/access/mode").body(mode)?).await
     }
 
     /// `GET /v1/access/refusals`: calls that were refused, or would be if access control were enforced.
     pub async fn refusals(&self) -> CallResult<Refusals> {
-        let request = Request::read("/v1/access/refusals".to_owned(), Floor::NotIndexed);
-        self.json(&Request { admin: true, wait: MEMBERS_PATIENCE, ..request }).await
+        let request = Request::read("/v1/access/refusals", Floor::NotIndexed).by_admin();
+        self.json(&Request { wait: MEMBERS_PATIENCE, ..request }).await
     }
 
     /// `DELETE /v1/access/refusals`: forgets them, and answers what it has forgotten.
     pub async fn forget_refusals(&self) -> CallResult<Refusals> {
-        self.json(&change(Method::DELETE, "/v1/access/refusals".to_owned())).await
+        self.json(&Request::admin_change(Method::DELETE, "/v1/access/refusals")).await
     }
 
     /// `PUT /v1/access/broker-key`: the key with which replicas sign their calls to brokers.
     pub async fn set_broker_key(&self, key: &SigningKey) -> CallResult<Written> {
-        self.json(&change(Method::PUT, "/v1/access/broker-key".to_owned()).body(key)?).await
+        self.json(&Request::admin_change(Method::PUT, "/v1/access/broker-key").body(key)?).await
     }
 
     /// `DELETE /v1/access/broker-key`: replicas no longer sign their calls to brokers.
     pub async fn remove_broker_key(&self) -> CallResult<Written> {
-        self.json(&change(Method::DELETE, "/v1/access/broker-key".to_owned())).await
+        self.json(&Request::admin_change(Method::DELETE, "/v1/access/broker-key")).await
     }
 
     /// `POST /v1/cluster/finish-upgrade`: all members use what only the present release knows from now on.
@@ -89,14 +89,8 @@ impl Client {
     /// # Errors
     /// A member is older, or does not answer.
     pub async fn finish_upgrade(&self) -> CallResult<UpgradeFinished> {
-        self.json(&change(Method::POST, "/v1/cluster/finish-upgrade".to_owned())).await
+        self.json(&Request::admin_change(Method::POST, "/v1/cluster/finish-upgrade")).await
     }
-}
-
-/// A change that only administrators may make.
-pub(super) fn change(method: Method, path: String) -> Request {
-    let request = Request::write(method, path, RequestKind::Once);
-    Request { admin: true, refused_for_good: true, ..request }
 }
 
 fn credential_path(name: &str, rest: &str) -> String {

@@ -8,7 +8,6 @@ use hyper::body::Incoming;
 use tokio::time::timeout;
 
 use super::{CallResult, Client, ReadMode};
-use crate::call::Request;
 use crate::outcome::{Answer, CallError, Cause};
 
 /// The bytes of a backup, as they arrive from one replica.
@@ -23,7 +22,7 @@ impl Client {
     /// `GET /v1/backup`: all tables at one index. It needs an administrator. Replicas are tried as for any read, until
     /// one begins to answer.
     pub async fn backup(&self, mode: ReadMode) -> CallResult<BackupDownload> {
-        let request = Request { admin: true, ..mode.request("/v1/backup".to_owned()) };
+        let request = mode.request("/v1/backup").by_admin();
         let (raw, freshness) = self.shared.call(&request, self.call_timeout).await?;
         let replica = freshness.replica.clone();
         let Some(body) = raw.unread else {

@@ -59,12 +59,8 @@ impl Client {
         takeover: bool,
     ) -> CallResult<Registered> {
         let claimed = registration.incarnation.is_some() && registration.seq.is_some();
-        let kind = if claimed { RequestKind::Idempotent } else { RequestKind::Once };
-        let mut request = Request::write(Method::PUT, broker.path(""), kind).body(registration)?;
-        if takeover {
-            request = request.query("takeover", true);
-        }
-        self.json(&request).await
+        let request = Request::write(Method::PUT, broker.path("")).idempotent_if(claimed);
+        self.json(&request.optional("takeover", takeover.then_some(true)).body(registration)?).await
     }
 
     /// `PATCH /v1/brokers/…/topics`: changes topics; None deletes one. If the outcome is unknown, send a whole registration
@@ -77,8 +73,7 @@ impl Client {
         broker: &BrokerIdentity,
         patch: &Patch,
     ) -> CallResult<Patched> {
-        let path = broker.path("/topics");
-        let request = Request::write(Method::PATCH, path, RequestKind::Once).body(patch)?;
+        let request = Request::write(Method::PATCH, broker.path("/topics")).body(patch)?;
         self.json(&Request { history_bound: true, ..request }).await
     }
 
@@ -87,9 +82,8 @@ impl Client {
     /// # Errors
     /// 410: register again; 409 `superseded`: stop.
     pub async fn heartbeat(&self, broker: &BrokerIdentity, beat: Heartbeat) -> CallResult<Renewed> {
-        let path = broker.path("/heartbeat");
-        let request = Request::write(Method::POST, path, RequestKind::Idempotent).body(&beat)?;
-        self.json(&Request { history_bound: true, ..request }).await
+        let request = Request::write(Method::POST, broker.path("/heartbeat")).body(&beat)?;
+        self.json(&Request { kind: RequestKind::Idempotent, history_bound: true, ..request }).await
     }
 
     /// `DELETE /v1/brokers/…`: unregisters a broker. Without a claim it removes the registration of any process.
@@ -102,14 +96,11 @@ impl Client {
         claim: Option<Claim>,
         epoch: Option<u64>,
     ) -> CallResult<Written> {
-        let kind = if claim.is_some() { RequestKind::Idempotent } else { RequestKind::Once };
-        let mut request = Request::write(Method::DELETE, broker.path(""), kind);
-        if let Some(claim) = claim {
-            request = request.query("incarnation", claim.incarnation).query("seq", claim.seq);
-        }
-        if let Some(epoch) = epoch {
-            request = request.query("epoch", epoch);
-        }
+        let request = Request::write(Method::DELETE, broker.path(""))
+            .idempotent_if(claim.is_some())
+            .optional("incarnation", claim.map(|claim| claim.incarnation))
+            .optional("seq", claim.map(|claim| claim.seq))
+            .optional("epoch", epoch);
         self.json(&Request { history_bound: epoch.is_some(), ..request }).await
     }
 
@@ -119,8 +110,7 @@ impl Client {
     /// 409: the id is in use, or no master can be elected yet.
     pub async fn join_group(&self, member: &BrokerIdentity, join: &Join) -> CallResult<Joined> {
         self.follow_members();
-        let request = Request::write(Method::POST, member.path("/join"), RequestKind::Once);
-        self.json(&request.body(join)?).await
+        self.json(&Request::write(Method::POST, member.path("/join")).body(join)?).await
     }
 
     /// `POST /v1/brokers/…/progress`: a member's heartbeat. Each replica must get it ([`Client::of_replica`]).
@@ -129,7 +119,7 @@ impl Client {
         member: &BrokerIdentity,
         progress: &MemberProgress,
     ) -> CallResult<GroupRoles> {
-        let request = Request::write(Method::POST, member.path("/progress"), RequestKind::Once);
+        let request = Request::write(Method::POST, member.path("/progress"));
         let (floor, wait) = (Floor::NotIndexed, Duration::from_secs(1));
         self.json(&Request { floor, wait, ..request.body(progress)? }).await
     }
@@ -143,8 +133,7 @@ impl Client {
         master: &BrokerIdentity,
         set: &PutInSync,
     ) -> CallResult<GroupRoles> {
-        let request = Request::write(Method::PUT, master.path("/in-sync"), RequestKind::Once);
-        self.json(&request.body(set)?).await
+        self.json(&Request::write(Method::PUT, master.path("/in-sync")).body(set)?).await
     }
 
     /// `POST /v1/brokers/{cluster}/{name}/write-permission`: takes it from all topics of a broker, or gives it back.
@@ -159,7 +148,6 @@ impl Client {
     ) -> CallResult<PermissionChanged> {
         let (cluster, name) = (encode_name(cluster), encode_name(name));
         let path = format!("/v1/brokers/{cluster}/{name}/write-permission");
-        let request = Request::write(Method::POST, path, RequestKind::Once);
-        self.json(&request.body(&WritePermission { writable })?).await
+        self.json(&Request::write(Method::POST, path).body(&WritePermission { writable })?).await
     }
 }

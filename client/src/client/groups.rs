@@ -2,7 +2,6 @@
 
 use hyper::Method;
 
-use super::access::change;
 use super::{CallResult, Client};
 use crate::call::{Floor, Request};
 use crate::types::headers::encode_name;
@@ -11,7 +10,7 @@ use crate::types::{ElectMaster, GroupEntry, GroupList, PreferMaster, Written};
 impl Client {
     /// `GET /v1/groups`: all groups, as the leader sees them.
     pub async fn groups(&self) -> CallResult<GroupList> {
-        self.json(&Request::read("/v1/groups".to_owned(), Floor::NotIndexed)).await
+        self.json(&Request::read("/v1/groups", Floor::NotIndexed)).await
     }
 
     /// `POST /v1/groups/{name}/election`: makes another member the master.
@@ -19,13 +18,14 @@ impl Client {
     /// # Errors
     /// 404: there is no such group. 409: the member is unknown, dead or not in sync.
     pub async fn elect_master(&self, group: &str, elect: &ElectMaster) -> CallResult<GroupEntry> {
-        self.json(&change(Method::POST, path(group, "/election")).body(elect)?).await
+        self.json(&Request::admin_change(Method::POST, path(group, "/election")).body(elect)?).await
     }
 
     /// `PUT /v1/groups/{name}/preferred`: this member is made the master whenever it is in sync.
     pub async fn prefer_master(&self, group: &str, member: Option<u64>) -> CallResult<GroupEntry> {
         let prefer = PreferMaster { member };
-        self.json(&change(Method::PUT, path(group, "/preferred")).body(&prefer)?).await
+        self.json(&Request::admin_change(Method::PUT, path(group, "/preferred")).body(&prefer)?)
+            .await
     }
 
     /// `DELETE /v1/groups/{name}`: forgets one member, or the whole group. `force`: even if they are alive.
@@ -35,11 +35,8 @@ impl Client {
         member: Option<u64>,
         force: bool,
     ) -> CallResult<Written> {
-        let mut request = change(Method::DELETE, path(group, "")).query("force", force.to_string());
-        if let Some(member) = member {
-            request = request.query("member", member.to_string());
-        }
-        self.json(&request).await
+        let request = Request::admin_change(Method::DELETE, path(group, ""));
+        self.json(&request.query("force", force).optional("member", member)).await
     }
 }
 

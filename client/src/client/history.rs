@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use hyper::Method;
 
-use super::access::change;
 use super::{CallResult, Client, ReadMode};
 use crate::call::Request;
 use crate::types::headers::encode_name;
@@ -30,33 +29,28 @@ pub struct EventQuery {
 impl Client {
     /// `GET /v1/history`: changes of brokers, topics, KV configuration, access control and members.
     pub async fn events(&self, query: &EventQuery, mode: ReadMode) -> CallResult<Events> {
-        let number = |number: Option<u64>| number.map(|number| number.to_string());
-        let parameters = [
-            ("after", number(query.after)),
-            ("wait", (!query.wait.is_zero()).then(|| format!("{}ms", query.wait.as_millis()))),
-            ("limit", number(query.limit)),
-            ("kind", query.kind.clone()),
-            ("topic", query.topic.clone()),
-            ("broker", query.broker.clone()),
-        ];
-        let mut request = read("/v1/history".to_owned(), mode);
-        for (name, value) in parameters {
-            if let Some(value) = value {
-                request = request.query(name, value);
-            }
-        }
+        let wait = (!query.wait.is_zero()).then(|| format!("{}ms", query.wait.as_millis()));
+        let request = mode
+            .request("/v1/history")
+            .by_admin()
+            .optional("after", query.after)
+            .optional("wait", wait)
+            .optional("limit", query.limit)
+            .optional("kind", query.kind.as_ref())
+            .optional("topic", query.topic.as_ref())
+            .optional("broker", query.broker.as_ref());
         let history_bound = request.history_bound || query.after.is_some();
         self.json(&Request { wait: query.wait, history_bound, ..request }).await
     }
 
     /// `GET /v1/explain/{topic}`: why it has no route, or why its route is as it is.
     pub async fn explain(&self, topic: &str, mode: ReadMode) -> CallResult<Explanation> {
-        self.json(&read(format!("/v1/explain/{}", encode_name(topic)), mode)).await
+        self.json(&mode.request(format!("/v1/explain/{}", encode_name(topic))).by_admin()).await
     }
 
     /// `GET /v1/drains`.
     pub async fn drains(&self, mode: ReadMode) -> CallResult<DrainList> {
-        self.json(&read("/v1/drains".to_owned(), mode)).await
+        self.json(&mode.request("/v1/drains").by_admin()).await
     }
 
     /// `PUT /v1/drains/{broker}`: producers send nothing to this broker name for a while.
@@ -64,17 +58,13 @@ impl Client {
     /// # Errors
     /// 404: there is no such broker. 503 `refused`: it has the last writable queues of a topic.
     pub async fn drain(&self, broker: &str, drain: &PutDrain) -> CallResult<DrainChanged> {
-        self.json(&change(Method::PUT, drain_path(broker)).body(drain)?).await
+        self.json(&Request::admin_change(Method::PUT, drain_path(broker)).body(drain)?).await
     }
 
     /// `DELETE /v1/drains/{broker}`: ends a drain before its time.
     pub async fn end_drain(&self, broker: &str) -> CallResult<DrainChanged> {
-        self.json(&change(Method::DELETE, drain_path(broker))).await
+        self.json(&Request::admin_change(Method::DELETE, drain_path(broker))).await
     }
-}
-
-fn read(path: String, mode: ReadMode) -> Request {
-    Request { admin: true, ..mode.request(path) }
 }
 
 fn drain_path(broker: &str) -> String {

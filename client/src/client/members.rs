@@ -44,7 +44,7 @@ impl Client {
 
     /// Looks from time to time whether the members have changed. Never returns.
     pub(crate) async fn keep_looking_for_members(&self) {
-        let request = Request::read("/livez".to_owned(), Floor::NotIndexed);
+        let request = Request::read("/livez", Floor::NotIndexed);
         loop {
             sleep(LOOK_INTERVAL).await;
             if let Ok((raw, freshness)) = self.shared.call(&request, self.call_timeout).await {
@@ -54,7 +54,7 @@ impl Client {
     }
 
     async fn fetch_members(&self) {
-        let request = Request::read("/v1/cluster".to_owned(), Floor::NotIndexed);
+        let request = Request::read("/v1/cluster", Floor::NotIndexed);
         // If there is no answer, the next call leads to another try.
         let Ok((raw, freshness)) = self.shared.call(&request, self.call_timeout).await else {
             return;

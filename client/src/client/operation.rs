@@ -5,7 +5,7 @@ use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
 use super::{CallResult, Client, parse};
-use crate::call::{Floor, Request, RequestKind};
+use crate::call::{Floor, Request};
 use crate::outcome::{Answer, CallError, Cause};
 use crate::types::{AddMember, Alarms, ClusterStatus, Probe, TransferLeader, Written};
 
@@ -13,13 +13,13 @@ impl Client {
     /// `GET /v1/cluster`: the view of whichever replica answers. To ask a certain one, make a
     /// client of it alone.
     pub async fn cluster_status(&self) -> CallResult<ClusterStatus> {
-        self.json(&Request::read("/v1/cluster".to_owned(), Floor::NotIndexed)).await
+        self.json(&Request::read("/v1/cluster", Floor::NotIndexed)).await
     }
 
     /// `POST /v1/cluster/members`: adds a learner.
     pub async fn add_member(&self, id: u64, peer: &str) -> CallResult<Written> {
         let body = AddMember { id, peer: peer.to_owned() };
-        self.json(&admin(Method::POST, "/v1/cluster/members".to_owned()).body(&body)?).await
+        self.json(&admin(Method::POST, "/v1/cluster/members").body(&body)?).await
     }
 
     /// `POST /v1/cluster/members/{id}/promote`: makes a learner a voter.
@@ -34,19 +34,18 @@ impl Client {
 
     /// `POST /v1/cluster/transfer`: hands leadership to `leader`.
     pub async fn transfer_leadership(&self, leader: u64) -> CallResult<serde_json::Value> {
-        let request = admin(Method::POST, "/v1/cluster/transfer".to_owned());
+        let request = admin(Method::POST, "/v1/cluster/transfer");
         self.json(&request.body(&TransferLeader { leader })?).await
     }
 
     /// `POST /v1/cluster/snapshot`: has a snapshot built; answers the index it holds.
     pub async fn snapshot(&self) -> CallResult<Written> {
-        self.json(&admin(Method::POST, "/v1/cluster/snapshot".to_owned())).await
+        self.json(&admin(Method::POST, "/v1/cluster/snapshot")).await
     }
 
     /// `GET /v1/alarms`.
     pub async fn alarms(&self) -> CallResult<Alarms> {
-        let request = Request::read("/v1/alarms".to_owned(), Floor::NotIndexed);
-        self.json(&Request { admin: true, ..request }).await
+        self.json(&Request::read("/v1/alarms", Floor::NotIndexed).by_admin()).await
     }
 
     /// `POST /v1/alarms/{kind}/release`: an operator confirms, e.g. that brokers may be removed.
@@ -61,7 +60,7 @@ impl Client {
     /// # Errors
     /// When the replica does not answer.
     pub async fn ready(&self, quorum: bool) -> CallResult<Probe> {
-        let mut request = Request::read("/readyz".to_owned(), Floor::NotIndexed);
+        let mut request = Request::read("/readyz", Floor::NotIndexed);
         request.also_an_answer = Some(StatusCode::SERVICE_UNAVAILABLE);
         if quorum {
             request.query.push("quorum".to_owned());
@@ -78,6 +77,7 @@ impl Client {
     }
 }
 
-fn admin(method: Method, path: String) -> Request {
-    Request { admin: true, ..Request::write(method, path, RequestKind::Once) }
+/// An administrator's write whose refusal may pass, unlike that of a [`Request::admin_change`].
+fn admin(method: Method, path: impl Into<String>) -> Request {
+    Request::write(method, path).by_admin()
 }

@@ -24,7 +24,7 @@ pub enum ReadMode {
 
 impl ReadMode {
     /// A read of `path` in this mode. Reads are linearizable by default.
-    pub(crate) fn request(self, path: String) -> Request {
+    pub(crate) fn request(self, path: impl Into<String>) -> Request {
         match self {
             Self::Linearizable => Request::read(path, Floor::Seen),
             Self::Local => Request::read(path, Floor::Sent(0)).query("consistency", "local"),
@@ -40,8 +40,7 @@ impl ReadMode {
 impl Client {
     /// `GET /v1/routes/{topic}`. None: the topic does not exist.
     pub async fn route(&self, topic: &str, mode: ReadMode) -> CallResult<Option<Route>> {
-        let request = mode.request(format!("/v1/routes/{}", encode_name(topic)));
-        self.json_or_absent(request).await
+        self.json_or_absent(mode.request(format!("/v1/routes/{}", encode_name(topic)))).await
     }
 
     /// `GET /v1/routes?topics=…`: all at one index.
@@ -68,25 +67,19 @@ impl Client {
     }
 }
 
-pub(crate) fn routes_request<'a, I>(topics: I, mode: ReadMode) -> Request
-where
-    I: IntoIterator<Item = &'a str>,
-{
+fn routes_request<'a>(topics: impl IntoIterator<Item = &'a str>, mode: ReadMode) -> Request {
     let topics: Vec<String> = topics.into_iter().map(encode_name).collect();
-    let mut request = mode.request("/v1/routes".to_owned());
+    let mut request = mode.request("/v1/routes");
     request.query.push(format!("topics={}", topics.join(",")));
     request
 }
 
-pub(crate) fn waiting_request<'a, I>(
-    topics: I,
+pub(crate) fn waiting_request<'a>(
+    topics: impl IntoIterator<Item = &'a str>,
     index: u64,
     wait: Duration,
     mode: ReadMode,
-) -> Request
-where
-    I: IntoIterator<Item = &'a str>,
-{
+) -> Request {
     let request = routes_request(topics, mode)
         .query("index", index)
         .query("wait", format_args!("{}ms", wait.as_millis()));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hyper::Method;
 
 use super::{CallResult, Client, ReadMode};
-use crate::call::{Request, RequestKind};
+use crate::call::Request;
 use crate::types::headers::encode_name;
 use crate::types::{
     BrokerList, ChangeTopic, ClusterList, Kv, KvNamespace, PutKv, PutTopic, TopicChanged,
@@ -15,17 +15,17 @@ use crate::types::{
 impl Client {
     /// `GET /v1/brokers`: live registrations.
     pub async fn brokers(&self, mode: ReadMode) -> CallResult<BrokerList> {
-        self.json(&mode.request("/v1/brokers".to_owned())).await
+        self.json(&mode.request("/v1/brokers")).await
     }
 
     /// `GET /v1/clusters`: broker names by RocketMQ cluster.
     pub async fn clusters(&self, mode: ReadMode) -> CallResult<ClusterList> {
-        self.json(&mode.request("/v1/clusters".to_owned())).await
+        self.json(&mode.request("/v1/clusters")).await
     }
 
     /// `GET /v1/topics`.
     pub async fn topics(&self, mode: ReadMode) -> CallResult<TopicList> {
-        self.json(&mode.request("/v1/topics".to_owned())).await
+        self.json(&mode.request("/v1/topics")).await
     }
 
     /// `PUT /v1/topics/{topic}`: creates or changes it on all of these brokers.
@@ -37,8 +37,7 @@ impl Client {
         topic: &str,
         brokers: BTreeMap<String, TopicConfig>,
     ) -> CallResult<Written> {
-        let path = format!("/v1/topics/{}", encode_name(topic));
-        let request = Request::write(Method::PUT, path, RequestKind::Once);
+        let request = Request::write(Method::PUT, topic_path(topic));
         self.json(&request.body(&PutTopic { brokers })?).await
     }
 
@@ -52,8 +51,7 @@ impl Client {
         topic: &str,
         brokers: BTreeMap<String, TopicSettings>,
     ) -> CallResult<TopicChanged> {
-        let path = format!("/v1/topics/{}", encode_name(topic));
-        let request = Request::write(Method::PUT, path, RequestKind::Once);
+        let request = Request::write(Method::PUT, topic_path(topic));
         self.json(&request.body(&ChangeTopic { brokers })?).await
     }
 
@@ -63,20 +61,17 @@ impl Client {
     /// # Errors
     /// 400: a system topic.
     pub async fn remove_topic(&self, topic: &str) -> CallResult<TopicChanged> {
-        let path = format!("/v1/topics/{}", encode_name(topic));
-        self.json(&Request::write(Method::DELETE, path, RequestKind::Once)).await
+        self.json(&Request::write(Method::DELETE, topic_path(topic))).await
     }
 
     /// `DELETE /v1/topics/{topic}`: deletes it everywhere.
     pub async fn delete_topic(&self, topic: &str) -> CallResult<Written> {
-        let path = format!("/v1/topics/{}", encode_name(topic));
-        self.json(&Request::write(Method::DELETE, path, RequestKind::Once)).await
+        self.json(&Request::write(Method::DELETE, topic_path(topic))).await
     }
 
     /// `GET /v1/kv/{namespace}/{key}`. None: it does not exist.
     pub async fn kv(&self, namespace: &str, key: &str, mode: ReadMode) -> CallResult<Option<Kv>> {
-        let request = mode.request(kv_path(namespace, key));
-        self.json_or_absent(request).await
+        self.json_or_absent(mode.request(kv_path(namespace, key))).await
     }
 
     /// `GET /v1/kv/{namespace}`. None: it does not exist.
@@ -85,8 +80,7 @@ impl Client {
         namespace: &str,
         mode: ReadMode,
     ) -> CallResult<Option<KvNamespace>> {
-        let request = mode.request(format!("/v1/kv/{}", encode_name(namespace)));
-        self.json_or_absent(request).await
+        self.json_or_absent(mode.request(format!("/v1/kv/{}", encode_name(namespace)))).await
     }
 
     /// `PUT /v1/kv/{namespace}/{key}`, if its `modified` is `if_index` (0: it must not exist).
@@ -118,17 +112,15 @@ impl Client {
     }
 }
 
+fn topic_path(topic: &str) -> String {
+    format!("/v1/topics/{}", encode_name(topic))
+}
+
 fn kv_path(namespace: &str, key: &str) -> String {
     format!("/v1/kv/{}/{}", encode_name(namespace), encode_name(key))
 }
 
 fn kv_write(method: Method, namespace: &str, key: &str, if_index: Option<u64>) -> Request {
-    let request = Request::write(method, kv_path(namespace, key), RequestKind::Once);
-    match if_index {
-        Some(index) => {
-            let request = request.query("if_index", index);
-            Request { history_bound: true, ..request }
-        }
-        None => request,
-    }
+    let request = Request::write(method, kv_path(namespace, key)).optional("if_index", if_index);
+    Request { history_bound: if_index.is_some(), ..request }
 }

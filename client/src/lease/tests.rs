@@ -49,6 +49,18 @@ fn next_sent(lease: &mut Lease, mut now: Duration) -> (Duration, Outgoing) {
     panic!("only waits: {lease:?}");
 }
 
+/// Sends the next request, and gives it this reply at once. Returns when it went out, and the request.
+fn exchange(lease: &mut Lease, now: Duration, reply: Reply) -> (Duration, Outgoing) {
+    let (at, sent) = next_sent(lease, now);
+    lease.replied(at, reply);
+    (at, sent)
+}
+
+/// The same with a refusal.
+fn refuse(lease: &mut Lease, now: Duration, refusal: Refusal) -> (Duration, Outgoing) {
+    exchange(lease, now, Reply::Refused(refusal))
+}
+
 fn registration(outgoing: Outgoing) -> (u64, Registration) {
     match outgoing {
         Outgoing::Register { registration, .. } => {
@@ -96,15 +108,13 @@ fn a_heartbeat_that_fails_is_repeated_soon_and_for_ever() {
         let mut lease = live();
         let mut last = Duration::ZERO;
         for round in 0..1000 {
-            let (at, outgoing) = next_sent(&mut lease, last);
+            let (at, outgoing) = refuse(&mut lease, last, refusal.clone());
             assert!(matches!(outgoing, Outgoing::Heartbeat(_)), "{outgoing:?}");
             assert!(round == 0 || at - last <= MAX_PAUSE, "round {round}: {:?}", at - last);
-            lease.replied(at, Reply::Refused(refusal.clone()));
             last = at;
         }
         assert_eq!(lease.held_until(), Some(TTL), "not held longer by what failed");
-        let (at, _) = next_sent(&mut lease, last);
-        lease.replied(at, renewed(17));
+        let (at, _) = exchange(&mut lease, last, renewed(17));
         assert_eq!(lease.held_until(), Some(at + TTL));
     }
 }
@@ -112,8 +122,7 @@ fn a_heartbeat_that_fails_is_repeated_soon_and_for_ever() {
 #[test]
 fn overloaded_is_obeyed_but_not_until_the_lease_is_lost() {
     let mut lease = live();
-    let (at, _) = next_sent(&mut lease, ms(1));
-    lease.replied(at, Reply::Refused(Refusal::NotDone(Some(ms(2000)))));
+    let (at, _) = refuse(&mut lease, ms(1), Refusal::NotDone(Some(ms(2000))));
     let (again, _) = next_sent(&mut lease, at);
     assert!(again >= at + ms(2000) && again <= at + ms(2000) + MAX_PAUSE);
     lease.replied(again, Reply::Refused(Refusal::NotDone(Some(Duration::from_secs(3600)))));
@@ -126,9 +135,8 @@ fn an_unknown_registration_is_repeated_under_its_seq_until_its_content_changes()
     let mut lease = lease();
     let mut now = Duration::ZERO;
     for _ in 0..5 {
-        let (at, sent) = next_sent(&mut lease, now);
+        let (at, sent) = refuse(&mut lease, now, Refusal::Unknown);
         assert_eq!(registration(sent).0, 1);
-        lease.replied(at, Reply::Refused(Refusal::Unknown));
         now = at;
     }
     lease.change(change("b", Some(TopicConfig::default())));
@@ -191,12 +199,10 @@ fn a_write_that_is_always_refused_does_not_stop_the_renewals() {
 #[test]
 fn stale_continues_above_the_highest_seq_known() {
     let mut lease = lease();
-    let (at, _) = next_sent(&mut lease, Duration::ZERO);
     let highest = Some(Claim { incarnation: 7, seq: 41 });
-    lease.replied(at, Reply::Refused(Refusal::Stale(highest)));
-    let (at, sent) = next_sent(&mut lease, at);
+    let (at, _) = refuse(&mut lease, Duration::ZERO, Refusal::Stale(highest));
+    let (at, sent) = refuse(&mut lease, at, Refusal::Stale(None));
     assert_eq!(registration(sent).0, 42);
-    lease.replied(at, Reply::Refused(Refusal::Stale(None)));
     assert_eq!(registration(next_sent(&mut lease, at).1).0, 43, "at least another seq");
 }
 
@@ -204,13 +210,11 @@ fn stale_continues_above_the_highest_seq_known() {
 fn superseded_stops_whatever_was_sent() {
     let stopped = Step::Stopped(StopCause::Superseded);
     let mut lease = self::lease();
-    let (at, _) = next_sent(&mut lease, Duration::ZERO);
-    lease.replied(at, Reply::Refused(Refusal::Superseded(None)));
+    let (at, _) = refuse(&mut lease, Duration::ZERO, Refusal::Superseded(None));
     assert_eq!(lease.step(at), stopped);
     let mut lease = live();
-    let (at, _) = next_sent(&mut lease, ms(10));
     let highest = Some(Claim { incarnation: 8, seq: 1 });
-    lease.replied(at, Reply::Refused(Refusal::Superseded(highest)));
+    let (at, _) = refuse(&mut lease, ms(10), Refusal::Superseded(highest));
     assert_eq!(lease.step(at), stopped);
     lease.leave();
     assert_eq!(lease.step(at + TTL), stopped, "nothing of the successor's is unregistered");
@@ -219,35 +223,29 @@ fn superseded_stops_whatever_was_sent() {
 #[test]
 fn a_process_that_was_never_registered_rises_above_the_highest_incarnation() {
     let mut lease = lease();
-    let (at, _) = next_sent(&mut lease, Duration::ZERO);
     let highest = |incarnation| Some(Claim { incarnation, seq: 41 });
-    lease.replied(at, Reply::Refused(Refusal::Superseded(highest(1000))));
+    let (at, _) = refuse(&mut lease, Duration::ZERO, Refusal::Superseded(highest(1000)));
     assert_eq!(lease.step(at), Step::RaiseIncarnation(1001));
     lease.incarnation_stored(false);
     let claim = |sent| match sent {
         Outgoing::Register { registration, .. } => (registration.incarnation, registration.seq),
         other => panic!("{other:?}"),
     };
-    let (at, sent) = next_sent(&mut lease, at);
+    let (at, sent) = refuse(&mut lease, at, Refusal::Superseded(highest(2000)));
     assert_eq!(claim(sent), (Some(7), Some(2)), "nothing is claimed that is not stored");
-    lease.replied(at, Reply::Refused(Refusal::Superseded(highest(2000))));
     assert_eq!(lease.step(at), Step::RaiseIncarnation(2001));
     lease.incarnation_stored(true);
-    let (at, sent) = next_sent(&mut lease, at);
-    assert_eq!(claim(sent), (Some(2001), Some(1)));
     // Somebody alive holds it: again later, until nobody does.
-    lease.replied(at, Reply::Refused(Refusal::NotDone(None)));
-    let (at, sent) = next_sent(&mut lease, at);
+    let (at, sent) = refuse(&mut lease, at, Refusal::NotDone(None));
     assert_eq!(claim(sent), (Some(2001), Some(1)));
-    lease.replied(at, registered(17));
+    let (at, sent) = exchange(&mut lease, at, registered(17));
+    assert_eq!(claim(sent), (Some(2001), Some(1)));
     lease.change(change("b", None));
-    let (at, _) = next_sent(&mut lease, at);
-    lease.replied(at, Reply::Refused(Refusal::Superseded(highest(3000))));
+    let (at, _) = refuse(&mut lease, at, Refusal::Superseded(highest(3000)));
     assert_eq!(lease.step(at), Step::Stopped(StopCause::Superseded), "it was registered");
 
     let mut lease = self::lease();
-    let (at, _) = next_sent(&mut lease, Duration::ZERO);
-    lease.replied(at, Reply::Refused(Refusal::Superseded(highest((1 << 53) - 1))));
+    let (at, _) = refuse(&mut lease, Duration::ZERO, Refusal::Superseded(highest((1 << 53) - 1)));
     assert_eq!(lease.step(at), Step::Stopped(StopCause::Superseded), "there is none above");
 }
 
@@ -258,15 +256,12 @@ fn leaving_unregisters_under_a_higher_seq_until_it_is_acknowledged() {
     lease.leave();
     let expected =
         |seq, epoch| Outgoing::Unregister { claim: Claim { incarnation: 7, seq }, epoch };
-    let (at, sent) = next_sent(&mut lease, at);
+    let (at, sent) = refuse(&mut lease, at, Refusal::Unknown);
     assert_eq!(sent, expected(2, Some(17)));
-    lease.replied(at, Reply::Refused(Refusal::Unknown));
-    let (at, sent) = next_sent(&mut lease, at);
+    let (at, sent) = refuse(&mut lease, at, Refusal::Gone);
     assert_eq!(sent, expected(3, Some(17)));
-    lease.replied(at, Reply::Refused(Refusal::Gone));
-    let (at, sent) = next_sent(&mut lease, at);
+    let (at, sent) = exchange(&mut lease, at, Reply::Unregistered);
     assert_eq!(sent, expected(4, None), "whichever epoch is ours");
-    lease.replied(at, Reply::Unregistered);
     assert_eq!(lease.step(at), Step::Stopped(StopCause::Asked { unregistered: true }));
 }
 
@@ -289,8 +284,7 @@ fn who_was_never_registered_takes_nobody_away_when_it_leaves() {
     // Another process lives under its name.
     let refused = || Reply::Refused(Refusal::NotDone(None));
     let mut lease = lease();
-    let (at, _) = next_sent(&mut lease, Duration::ZERO);
-    lease.replied(at, refused());
+    let (at, _) = exchange(&mut lease, Duration::ZERO, refused());
     lease.leave();
     assert_eq!(lease.step(at), gone);
 
@@ -313,8 +307,7 @@ fn who_was_never_registered_takes_nobody_away_when_it_leaves() {
 
     // Nobody knows what came of it: its own claim names what is to go.
     let mut lease = self::lease();
-    let (at, _) = next_sent(&mut lease, Duration::ZERO);
-    lease.replied(at, Reply::Refused(Refusal::Unknown));
+    let (at, _) = refuse(&mut lease, Duration::ZERO, Refusal::Unknown);
     lease.leave();
     let (_, sent) = next_sent(&mut lease, at);
     assert!(matches!(sent, Outgoing::Unregister { epoch: None, .. }), "{sent:?}");

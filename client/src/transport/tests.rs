@@ -1,9 +1,9 @@
-use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
+//! A client over TLS.
 
-use signpost_tls::issue::{Authority, Issued};
-use signpost_tls::{AcceptedStream, ServerCheck, TlsFiles, TlsKeys};
+use std::sync::Arc;
+
+use signpost_testkit::certificates::TestAuthority;
+use signpost_tls::{AcceptedStream, ServerCheck, TlsKeys};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -11,20 +11,8 @@ use tokio::sync::mpsc;
 use super::*;
 use crate::{Client, Options};
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
 const ANSWER: &[u8] =
     b"HTTP/1.1 200 OK\r\nsignpost-index: 1\r\ncontent-length: 11\r\n\r\n{\"ok\":true}";
-
-/// Certificate, key and authority of one party.
-fn keys(dir: &Path, ca: &Issued, own: &Issued) -> TlsKeys {
-    std::fs::create_dir(dir).unwrap();
-    for (file, text) in
-        [("tls.crt", &own.certificate), ("tls.key", &own.key), ("ca.crt", &ca.certificate)]
-    {
-        std::fs::write(dir.join(file), text).unwrap();
-    }
-    TlsKeys::load(TlsFiles::in_dir(dir)).unwrap()
-}
 
 /// A replica that is always ready. It answers one request on each connection, and passes on what the connection has
 /// proved.
@@ -50,12 +38,8 @@ async fn replica(keys: TlsKeys) -> (String, mpsc::UnboundedReceiver<(Vec<String>
 
 #[tokio::test]
 async fn over_tls_a_client_shows_its_certificate_and_token_to_trusted_replicas_alone() {
-    let dir = tempfile::tempdir().unwrap();
-    let (authority, ca) = Authority::create("cluster", DAY).unwrap();
-    let issue = |name: &str| authority.issue(vec![name.to_owned()], DAY).unwrap();
-    let server = keys(&dir.path().join("server"), &ca, &issue("127.0.0.1"));
-    let client_keys = keys(&dir.path().join("client"), &ca, &issue("ci.client.signpost"));
-    let (address, mut requests) = replica(server).await;
+    let authority = TestAuthority::new();
+    let (address, mut requests) = replica(authority.keys(&["127.0.0.1"])).await;
 
     let client = |keys| {
         let dialer = TlsDialer::new(TlsClient::new(keys, ServerCheck::Host));
@@ -64,14 +48,13 @@ async fn over_tls_a_client_shows_its_certificate_and_token_to_trusted_replicas_a
         client.set_token(Some("the-token".into()));
         client
     };
-    assert!(client(client_keys).ready(false).await.expect("trusted").value.ok);
+    let trusted = client(authority.keys(&["ci.client.signpost"]));
+    assert!(trusted.ready(false).await.expect("trusted").value.ok);
     let (names, request) = requests.recv().await.unwrap();
     assert_eq!(names, ["ci.client.signpost"]);
     assert!(request.contains("authorization: Bearer the-token\r\n"), "{request}");
 
-    let (other_authority, other_ca) = Authority::create("other", DAY).unwrap();
-    let own = other_authority.issue(vec!["ci.client.signpost".to_owned()], DAY).unwrap();
-    let stranger = client(keys(&dir.path().join("other"), &other_ca, &own));
+    let stranger = client(TestAuthority::new().keys(&["ci.client.signpost"]));
     let error = stranger.ready(false).await.expect_err("an unknown authority");
     assert!(error.is_definite() && error.to_string().contains("TLS with"), "{error}");
     assert!(requests.try_recv().is_err(), "nothing was sent to a replica that is not trusted");

@@ -13,6 +13,7 @@ use crate::client::routes::waiting_request;
 use crate::client::{Client, ReadMode, parse};
 use crate::connection::Endpoint;
 use crate::outcome::{Answer, CallError, Cause};
+use crate::session::History;
 use crate::types::Routes;
 
 /// A linearizable read that takes longer is replaced by a local one.
@@ -23,11 +24,11 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) struct WatchTask {
-    client: Client,
-    options: WatchOptions,
-    wanted: watch::Receiver<BTreeSet<String>>,
-    tell: watch::Sender<Arc<RouteTable>>,
-    failures: u32,
+    pub(super) client: Client,
+    pub(super) options: WatchOptions,
+    pub(super) wanted: watch::Receiver<BTreeSet<String>>,
+    pub(super) tell: watch::Sender<Arc<RouteTable>>,
+    pub(super) failures: u32,
 }
 
 /// Why a waiting read ended.
@@ -41,15 +42,6 @@ enum WaitEnd {
 }
 
 impl WatchTask {
-    pub(super) fn new(
-        client: Client,
-        options: WatchOptions,
-        wanted: watch::Receiver<BTreeSet<String>>,
-        tell: watch::Sender<Arc<RouteTable>>,
-    ) -> Self {
-        Self { client, options, wanted, tell, failures: 0 }
-    }
-
     /// Runs until it is cancelled or the watch is dropped.
     pub(super) async fn run(mut self) {
         loop {
@@ -78,8 +70,8 @@ impl WatchTask {
     /// Reads the routes at once. The read is linearizable, if that does not take too long.
     async fn read(&self, topics: &BTreeSet<String>) -> Result<Answer<Routes>, CallError> {
         let names = || topics.iter().map(String::as_str);
-        let patient = self.client.with_timeout(LINEARIZABLE_TIMEOUT);
-        match patient.routes(names(), ReadMode::Linearizable).await {
+        let impatient = self.client.with_timeout(LINEARIZABLE_TIMEOUT);
+        match impatient.routes(names(), ReadMode::Linearizable).await {
             Ok(answer) => Ok(answer),
             Err(_no_quorum) => self.client.routes(names(), ReadMode::Local).await,
         }
@@ -147,7 +139,7 @@ impl WatchTask {
     /// Probes the replica until it fails or has lost its quorum.
     async fn probe(&self, at: usize, endpoint: &Arc<Endpoint>) -> Cause {
         let shared = &self.client.shared;
-        let request = Request::read("/livez".to_owned(), Floor::NotIndexed);
+        let request = Request::read("/livez", Floor::NotIndexed);
         loop {
             sleep(self.options.probe).await;
             let deadline = Instant::now() + shared.options.attempt_timeout;
@@ -172,8 +164,9 @@ impl WatchTask {
 
     /// Publishes an answer, unless it is older than the last one.
     fn publish(&self, topics: &BTreeSet<String>, began_in: u64, answer: Answer<Routes>) {
-        let generation = self.client.history().borrow().generation;
-        if generation != began_in && !self.answers_present_history(&answer) {
+        let History { cluster, generation } = self.client.history().borrow().clone();
+        // If the history has changed during the read, only an answer from the new one counts.
+        if generation != began_in && cluster != answer.freshness.cluster {
             return;
         }
         let index = answer.freshness.index;
@@ -201,10 +194,5 @@ impl WatchTask {
             *table = Arc::new(next);
             news
         });
-    }
-
-    /// Whether an answer comes from the new history, if this changed during the read.
-    fn answers_present_history(&self, answer: &Answer<Routes>) -> bool {
-        self.client.history().borrow().cluster == answer.freshness.cluster
     }
 }

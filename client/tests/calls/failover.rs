@@ -5,12 +5,19 @@ use std::time::Duration;
 
 use hyper::Method;
 use signpost_client::types::{Conflict, Registration, TopicConfig, headers};
-use signpost_client::{BrokerIdentity, CallError, Cause, Client, Dial, Dialing, Options, ReadMode};
+use signpost_client::{CallError, Cause, Client, Dial, Dialing, Options, ReadMode};
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted};
 use tokio::time::{Instant, sleep};
 
-fn broker() -> BrokerIdentity {
-    BrokerIdentity { cluster: "C".into(), name: "broker-a".into(), id: 0 }
+use crate::{broker, cluster_with_route};
+
+/// A client that was told of these replicas only.
+fn client_of(fake: &FakeCluster, replicas: &[&str]) -> Client {
+    Client::with_dialer(replicas, Options::default(), Arc::new(fake.clone())).unwrap()
+}
+
+fn unauthorized() -> Scripted {
+    Scripted::problem(401, r#","reason":"unauthorized""#)
 }
 
 fn registration(seq: u64) -> Registration {
@@ -26,8 +33,7 @@ fn registration(seq: u64) -> Registration {
 async fn reads_go_on_whichever_replica_is_dead_or_hung() {
     for mode in [Mode::Dead, Mode::Hung, Mode::Mute] {
         for broken in 0..3 {
-            let fake = FakeCluster::new(3);
-            fake.put_route("t", &[("a", "h:1")]);
+            let fake = cluster_with_route(3);
             fake.set_mode(broken, mode);
             let client = fake.client_starting_at(broken, Options::default());
             let started = Instant::now();
@@ -44,8 +50,7 @@ async fn reads_go_on_whichever_replica_is_dead_or_hung() {
 
 #[tokio::test(start_paused = true)]
 async fn two_hung_of_three_cost_two_hedges() {
-    let fake = FakeCluster::new(3);
-    fake.put_route("t", &[("a", "h:1")]);
+    let fake = cluster_with_route(3);
     fake.set_mode(0, Mode::Hung);
     fake.set_mode(1, Mode::Hung);
     let client = fake.client(Options::default());
@@ -130,8 +135,7 @@ async fn what_a_proxy_says_by_itself_may_hide_a_write_that_happened() {
         let error = client.register(&broker(), &registration(2), false).await.unwrap_err();
         assert!(!error.is_definite(), "{status}: {error}");
         // A read just goes to the next.
-        let fake = FakeCluster::new(3);
-        fake.put_route("t", &[("a", "h:1")]);
+        let fake = cluster_with_route(3);
         fake.script(0, [Scripted::status(status)]);
         fake.client(Options::default()).route("t", ReadMode::Local).await.expect("next replica");
     }
@@ -139,8 +143,7 @@ async fn what_a_proxy_says_by_itself_may_hide_a_write_that_happened() {
 
 #[tokio::test(start_paused = true)]
 async fn a_proxy_removes_no_replica() {
-    let fake = FakeCluster::new(3);
-    fake.put_route("t", &[("a", "h:1")]);
+    let fake = cluster_with_route(3);
     fake.script(0, [Scripted::status(421)]);
     let client = fake.client(Options::default());
     client.route("t", ReadMode::Linearizable).await.expect("another replica answers");
@@ -152,7 +155,6 @@ async fn a_proxy_removes_no_replica() {
 
 #[tokio::test(start_paused = true)]
 async fn an_admin_token_finds_its_replica_or_is_refused_at_once() {
-    let unauthorized = || Scripted::problem(401, r#","reason":"unauthorized""#);
     let options = || Options { admin_token: Some("secret".into()), ..Options::default() };
     let fake = FakeCluster::new(3);
     (0..2).for_each(|n| fake.script(n, [unauthorized()]));
@@ -184,8 +186,7 @@ impl Dial for Encrypted {
 async fn a_new_certificate_finds_a_replica_that_knows_it() {
     for seed in 0..9 {
         let fake = FakeCluster::new(3);
-        let unknown = || Scripted::problem(401, r#","reason":"unauthorized""#);
-        (0..2).for_each(|n| fake.script(n, [unknown()]));
+        (0..2).for_each(|n| fake.script(n, [unauthorized()]));
         let options = Options { seed: Some(seed), ..Options::default() };
         let names = ["https://r0:1", "https://r1:1", "https://r2:1"];
         let client = Client::with_dialer(names, options, Arc::new(Encrypted(fake))).unwrap();
@@ -260,14 +261,10 @@ async fn retry_after_is_kept_to_within_the_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn a_removed_replica_is_dropped_and_the_one_it_names_is_asked() {
-    let fake = FakeCluster::new(3);
-    fake.put_route("t", &[("a", "h:1")]);
+    let fake = cluster_with_route(3);
     fake.set_mode(1, Mode::Dead);
     fake.script(0, [Scripted::problem(421, r#","reason":"removed","peers":["r2:1"]"#)]);
-    // This client was told of the first two only.
-    let names = ["http://r0:1", "http://r1:1"];
-    let dialer = std::sync::Arc::new(fake.clone());
-    let client = signpost_client::Client::with_dialer(names, Options::default(), dialer).unwrap();
+    let client = client_of(&fake, &["http://r0:1", "http://r1:1"]);
     for _ in 0..10 {
         let answer = client.route("t", ReadMode::Linearizable).await.expect("the named one");
         assert_eq!(answer.freshness.replica, "r2:1");
@@ -279,11 +276,8 @@ async fn a_removed_replica_is_dropped_and_the_one_it_names_is_asked() {
 
 #[tokio::test(start_paused = true)]
 async fn replicas_that_were_replaced_are_found_by_ordinary_answers() {
-    let fake = FakeCluster::new(6);
-    fake.put_route("t", &[("a", "h:1")]);
-    let dialer = std::sync::Arc::new(fake.clone());
-    let names = ["http://r0:1", "http://r1:1"];
-    let client = signpost_client::Client::with_dialer(names, Options::default(), dialer).unwrap();
+    let fake = cluster_with_route(6);
+    let client = client_of(&fake, &["http://r0:1", "http://r1:1"]);
     // Each pair takes the place of the one before, and one answer in between is enough.
     for (index, members) in [(7, [0, 1]), (9, [2, 3]), (12, [4, 5])] {
         fake.state().members = Some((index, members.to_vec()));
@@ -305,9 +299,7 @@ async fn replicas_that_were_replaced_are_found_by_ordinary_answers() {
 async fn a_client_of_one_replica_asks_that_one_alone() {
     let fake = FakeCluster::new(2);
     fake.state().members = Some((7, vec![0, 1]));
-    let dialer = std::sync::Arc::new(fake.clone());
-    let client =
-        signpost_client::Client::with_dialer(["r0:1"], Options::default(), dialer).unwrap();
+    let client = client_of(&fake, &["r0:1"]);
     client.cluster_status().await.expect("it is up");
     fake.set_mode(0, Mode::Dead);
     client.cluster_status().await.expect_err("the other one was not meant");
@@ -352,8 +344,7 @@ async fn a_404_that_no_replica_wrote_is_not_an_absent_topic() {
 
 #[tokio::test]
 async fn over_real_tcp() {
-    let fake = FakeCluster::new(1);
-    fake.put_route("t", &[("a", "h:1")]);
+    let fake = cluster_with_route(1);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let serving = fake.clone();
@@ -362,8 +353,7 @@ async fn over_real_tcp() {
             tokio::spawn(serving.clone().serve(0, Box::new(stream)));
         }
     });
-    let client =
-        signpost_client::Client::new([format!("http://{address}")], Options::default()).unwrap();
+    let client = Client::new([format!("http://{address}")], Options::default()).unwrap();
     let mut registration = registration(1);
     for n in 0..5000 {
         registration.topics.insert(format!("topic-{n}"), TopicConfig::default());

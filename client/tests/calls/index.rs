@@ -4,6 +4,8 @@ use hyper::Method;
 use signpost_client::{Options, ReadMode};
 use signpost_testkit::name_cluster::{FakeCluster, Mode};
 
+use crate::cluster_with_route;
+
 #[tokio::test(start_paused = true)]
 async fn local_reads_never_go_back_across_replicas() {
     let fake = FakeCluster::new(2);
@@ -31,8 +33,7 @@ async fn local_reads_never_go_back_across_replicas() {
 
 #[tokio::test(start_paused = true)]
 async fn a_linearizable_answer_below_the_highest_index_is_refused() {
-    let fake = FakeCluster::new(2);
-    fake.put_route("t", &[("a", "h:1")]);
+    let fake = cluster_with_route(2);
     fake.put_route("t", &[("b", "h:2")]);
     let client = fake.client(Options::default());
     client.route("t", ReadMode::Linearizable).await.unwrap();

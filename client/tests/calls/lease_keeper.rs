@@ -8,11 +8,13 @@ use std::time::Duration;
 use hyper::Method;
 use signpost_client::types::{Conflict, Registration, TopicConfig};
 use signpost_client::{
-    BrokerIdentity, CallError, Incarnations, LeaseKeeper, LeaseOptions, LeaseStatus, Options,
-    StopCause, TopicChange,
+    CallError, Incarnations, LeaseKeeper, LeaseOptions, LeaseStatus, Options, StopCause,
+    TopicChange,
 };
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted};
 use tokio::time::{sleep, timeout};
+
+use crate::broker;
 
 const TTL: Duration = Duration::from_secs(120);
 
@@ -26,11 +28,18 @@ fn keeper_after(
     incarnation: u64,
     address: &str,
 ) -> LeaseKeeper {
-    let broker = BrokerIdentity { cluster: "C".into(), name: "broker-a".into(), id: 0 };
     let registration = Registration { address: address.into(), ..Registration::default() };
     let options = LeaseOptions { incarnation, takeover: false, seed: Some(1) };
     let client = fake.client(Options::default());
-    LeaseKeeper::start_after(former, client, broker, registration, options)
+    LeaseKeeper::start_after(former, client, broker(), registration, options)
+}
+
+/// A cluster of so many replicas, and a keeper whose registration it has acknowledged.
+async fn registered(replicas: usize) -> (FakeCluster, LeaseKeeper) {
+    let fake = FakeCluster::new(replicas);
+    let keeper = keeper(&fake);
+    until(&keeper, |status| status.epoch.is_some() && status.settled).await;
+    (fake, keeper)
 }
 
 async fn until(keeper: &LeaseKeeper, what: impl FnMut(&LeaseStatus) -> bool) -> LeaseStatus {
@@ -45,9 +54,7 @@ fn change(topic: &str, config: Option<TopicConfig>) -> TopicChange {
 
 #[tokio::test(start_paused = true)]
 async fn registers_once_and_then_only_renews() {
-    let fake = FakeCluster::new(3);
-    let keeper = keeper(&fake);
-    until(&keeper, |status| status.epoch.is_some()).await;
+    let (fake, keeper) = registered(3).await;
     sleep(TTL * 30).await;
     assert_eq!(fake.count(&Method::PUT, "/v1/brokers"), 1);
     let beats = fake.count(&Method::POST, "/heartbeat");
@@ -59,9 +66,7 @@ async fn registers_once_and_then_only_renews() {
 
 #[tokio::test(start_paused = true)]
 async fn registers_again_after_its_lease_was_lost_and_keeps_its_topics() {
-    let fake = FakeCluster::new(3);
-    let keeper = keeper(&fake);
-    until(&keeper, |status| status.settled).await;
+    let (fake, keeper) = registered(3).await;
     keeper.change_topics(change("t", Some(TopicConfig::default())));
     until(&keeper, |status| status.settled).await;
     assert_eq!(fake.count(&Method::PATCH, "/topics"), 1);
@@ -96,9 +101,7 @@ async fn keeps_on_through_an_outage_and_starts_without_any_replica() {
 
 #[tokio::test(start_paused = true)]
 async fn stops_on_superseded_only() {
-    let fake = FakeCluster::new(1);
-    let keeper = keeper(&fake);
-    until(&keeper, |status| status.epoch.is_some()).await;
+    let (fake, keeper) = registered(1).await;
     let refusals = [
         Scripted::problem(409, r#","reason":"live-elsewhere""#),
         Scripted::problem(409, r#","reason":"of-a-later-version""#),
@@ -126,9 +129,7 @@ async fn stops_on_superseded_only() {
 #[tokio::test(start_paused = true)]
 async fn a_patch_of_unknown_outcome_ends_in_the_right_topics() {
     for executed in [false, true] {
-        let fake = FakeCluster::new(1);
-        let keeper = keeper(&fake);
-        until(&keeper, |status| status.settled).await;
+        let (fake, keeper) = registered(1).await;
         fake.script(0, [Scripted { executed, ..Scripted::status(504) }]);
         keeper.change_topics(change("t", Some(TopicConfig::default())));
         let status = until(&keeper, |status| status.registrations == 2 && status.settled).await;
@@ -143,9 +144,7 @@ async fn a_patch_of_unknown_outcome_ends_in_the_right_topics() {
 
 #[tokio::test(start_paused = true)]
 async fn a_change_waits_no_longer_than_for_the_request_in_flight() {
-    let fake = FakeCluster::new(1);
-    let keeper = keeper(&fake);
-    until(&keeper, |status| status.settled).await;
+    let (fake, keeper) = registered(1).await;
     let started = tokio::time::Instant::now();
     for n in 0..50 {
         keeper.change_topics(change(&format!("t{n}"), Some(TopicConfig::default())));
@@ -158,9 +157,7 @@ async fn a_change_waits_no_longer_than_for_the_request_in_flight() {
 
 #[tokio::test(start_paused = true)]
 async fn settled_means_every_change_asked_for_so_far() {
-    let fake = FakeCluster::new(1);
-    let keeper = keeper(&fake);
-    until(&keeper, |status| status.settled).await;
+    let (fake, keeper) = registered(1).await;
     fake.set_mode(0, Mode::Hung);
     keeper.change_topics(change("first", Some(TopicConfig::default())));
     sleep(Duration::from_millis(100)).await;
@@ -174,17 +171,13 @@ async fn settled_means_every_change_asked_for_so_far() {
 
 #[tokio::test(start_paused = true)]
 async fn unregisters_when_it_is_stopped_and_gives_up_in_time() {
-    let fake = FakeCluster::new(1);
-    let registered = keeper(&fake);
-    until(&registered, |status| status.epoch.is_some()).await;
+    let (fake, leaving) = registered(1).await;
     fake.script(0, [Scripted::status(503), Scripted { executed: true, ..Scripted::status(504) }]);
-    let cause = registered.stop(Duration::from_secs(5)).await;
+    let cause = leaving.stop(Duration::from_secs(5)).await;
     assert_eq!(cause, StopCause::Asked { unregistered: true });
     assert!(fake.state().tables.live.is_none());
 
-    let fake = FakeCluster::new(1);
-    let cut_off = keeper(&fake);
-    until(&cut_off, |status| status.epoch.is_some()).await;
+    let (fake, cut_off) = registered(1).await;
     fake.set_mode(0, Mode::Hung);
     let started = tokio::time::Instant::now();
     let cause = cut_off.stop(Duration::from_secs(2)).await;
@@ -211,9 +204,7 @@ async fn a_broker_that_has_moved_replaces_the_registration_of_its_own_disk_alone
         (vec![5], false),
         (vec![5, 8], false),
     ] {
-        let fake = FakeCluster::new(1);
-        let killed = keeper(&fake);
-        until(&killed, |status| status.epoch.is_some()).await;
+        let (fake, killed) = registered(1).await;
         drop(killed);
         let moved = keeper_after(former.clone(), &fake, 11, "h:2");
         let begun = tokio::time::Instant::now();
@@ -249,11 +240,10 @@ async fn a_new_disk_whose_clock_is_behind_gets_the_identity_once_nobody_alive_ho
     let ahead = keeper_after(Vec::new(), &fake, 1_000, "h:1");
     until(&ahead, |status| status.epoch.is_some()).await;
     let disk = Arc::new(Disk::default());
-    let broker = BrokerIdentity { cluster: "C".into(), name: "broker-a".into(), id: 0 };
     let registration = Registration { address: "h:2".into(), ..Registration::default() };
     let options = LeaseOptions { incarnation: 7, takeover: false, seed: Some(1) };
     let client = fake.client(Options::default());
-    let behind = LeaseKeeper::start_on(disk.clone(), client, broker, registration, options);
+    let behind = LeaseKeeper::start_on(disk.clone(), client, broker(), registration, options);
     let is_elsewhere = |status: &LeaseStatus| {
         let conflict = status.last_error.as_ref().and_then(CallError::conflict);
         conflict == Some(Conflict::LiveElsewhere)

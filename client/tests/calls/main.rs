@@ -5,3 +5,17 @@ mod failover;
 mod index;
 mod lease_keeper;
 mod watch;
+
+use signpost_client::BrokerIdentity;
+use signpost_testkit::name_cluster::FakeCluster;
+
+/// A cluster of so many replicas in which broker `a` has topic `t`.
+fn cluster_with_route(replicas: usize) -> FakeCluster {
+    let fake = FakeCluster::new(replicas);
+    fake.put_route("t", &[("a", "h:1")]);
+    fake
+}
+
+fn broker() -> BrokerIdentity {
+    BrokerIdentity { cluster: "C".into(), name: "broker-a".into(), id: 0 }
+}

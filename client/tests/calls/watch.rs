@@ -8,6 +8,8 @@ use signpost_client::{Options, RouteTable, RouteWatch, WatchError, WatchOptions}
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted, route};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::cluster_with_route;
+
 async fn until(watch: &RouteWatch, what: impl FnMut(&Arc<RouteTable>) -> bool) -> Arc<RouteTable> {
     let mut changes = watch.changes();
     let reached = timeout(Duration::from_secs(600), changes.wait_for(what)).await;
@@ -26,8 +28,7 @@ fn is(topic: &'static str, names: &'static str) -> impl Fn(&Arc<RouteTable>) -> 
 
 /// A cluster in which broker `a` has topic `t`, and a watch that has seen this.
 async fn watching(replicas: usize, options: WatchOptions) -> (FakeCluster, RouteWatch) {
-    let fake = FakeCluster::new(replicas);
-    fake.put_route("t", &[("a", "h:1")]);
+    let fake = cluster_with_route(replicas);
     let watch = fake.client(Options::default()).watch(["t"], options).unwrap();
     until(&watch, is("t", "a")).await;
     (fake, watch)
@@ -60,8 +61,7 @@ async fn a_change_arrives_at_once_and_one_request_waits_for_all() {
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_can_be_added_and_is_answered_at_once() {
-    let fake = FakeCluster::new(1);
-    fake.put_route("t", &[("a", "h:1")]);
+    let fake = cluster_with_route(1);
     let none: [&str; 0] = [];
     let watch = fake.client(Options::default()).watch(none, WatchOptions::default()).unwrap();
     sleep(Duration::from_secs(1)).await;
@@ -144,8 +144,7 @@ async fn the_backstop_finds_what_waiting_misses() {
 
 #[tokio::test(start_paused = true)]
 async fn works_without_a_quorum_and_under_overload() {
-    let fake = FakeCluster::new(1);
-    fake.put_route("t", &[("a", "h:1")]);
+    let fake = cluster_with_route(1);
     fake.script(0, (0..3).map(|_| Scripted::problem(503, "")));
     let watch = fake.client(Options::default()).watch(["t"], WatchOptions::default()).unwrap();
     until(&watch, is("t", "a")).await;

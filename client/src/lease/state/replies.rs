@@ -75,18 +75,15 @@ impl Lease {
                 }
                 SentRequest::Register | SentRequest::Unregister => self.back_off_write(now, pause),
             },
-            Refusal::Unknown => match kind {
-                SentRequest::Heartbeat => self.back_off_renewal(now, None),
-                SentRequest::Patch(_) => {
-                    self.need_registration();
-                    self.back_off_write(now, None);
+            Refusal::Unknown => {
+                match kind {
+                    SentRequest::Heartbeat => return self.back_off_renewal(now, None),
+                    SentRequest::Patch(_) => self.need_registration(),
+                    SentRequest::Register => self.may_be_registered = true,
+                    SentRequest::Unregister => {}
                 }
-                SentRequest::Register => {
-                    self.may_be_registered = true;
-                    self.back_off_write(now, None);
-                }
-                SentRequest::Unregister => self.back_off_write(now, None),
-            },
+                self.back_off_write(now, None);
+            }
         }
     }
 
