@@ -2,12 +2,10 @@
 //! own. The functions are pure. Source: RocketMQ `MessageBatch.generateFromList`.
 
 use bytes::Bytes;
-use signpost_remoting::message::batch::{BatchMessage, encode};
+use signpost_remoting::message::batch::{BatchMessage, FIXED_BYTES, encode};
 
 use crate::message::{InvalidMessage, Message};
 
-/// Bytes of an entry besides body and properties.
-const ENTRY_BYTES: usize = 22;
 /// What the producer itself adds to a message's properties at most: id (56 digits with IPv6),
 /// `WAIT`, and the names and separators of tag, keys and order key.
 const OWN_PROPERTIES_BYTES: usize = 128;
@@ -46,7 +44,7 @@ pub(crate) fn check<'a>(
         entries.push(BatchMessage { flag: message.flag, body, properties });
     }
     let bytes: usize =
-        entries.iter().map(|e| ENTRY_BYTES + e.body.len() + e.properties.len()).sum();
+        entries.iter().map(|e| FIXED_BYTES + e.body.len() + e.properties.len()).sum();
     if bytes > max_bytes {
         return wrong("batch", format!("has {bytes} bytes, more than {max_bytes}; split it"));
     }
@@ -83,7 +81,7 @@ fn entry_bytes_max(message: &Message) -> usize {
     let own: usize = message.properties.iter().map(|(n, v)| n.len() + v.len() + 2).sum();
     let properties =
         OWN_PROPERTIES_BYTES + text(&message.tag) + text(&message.order_key) + keys + own;
-    ENTRY_BYTES + message.body.len() + properties
+    FIXED_BYTES + message.body.len() + properties
 }
 
 #[cfg(test)]

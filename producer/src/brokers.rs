@@ -37,8 +37,8 @@ impl Brokers {
     ) -> Result<RemotingCommand, RequestError> {
         self.before(address, &mut request)?;
         let seen = (!self.hooks.is_empty()).then(|| request.clone());
-        let response = self.client.invoke(address, request, timeout).await;
-        let response = response.map_err(RequestError::Invoke)?;
+        let response =
+            self.client.invoke(address, request, timeout).await.map_err(RequestError::Invoke)?;
         if let Some(request) = seen {
             self.hooks.iter().for_each(|hook| hook.after(address, &request, &response));
         }

@@ -159,6 +159,7 @@ fn read(from: impl Read, limit_bytes: usize) -> Result<Vec<u8>, DecompressError>
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use signpost_testkit::random::Random;
 
     const LIMIT: usize = 1 << 20;
 
@@ -172,13 +173,8 @@ mod tests {
 
     #[test]
     fn a_body_that_would_grow_stays_as_it_is() {
-        let mut state = 1_u64;
-        let noise: Bytes = std::iter::repeat_with(|| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (state >> 56) as u8
-        })
-        .take(8192)
-        .collect();
+        let mut random = Random::new(1);
+        let noise: Bytes = (0..8192).map(|_| random.below(256) as u8).collect();
         for codec in [Codec::Zlib, Codec::Lz4, Codec::Zstd] {
             assert_eq!(with(codec).apply(&noise), (noise.clone(), 0), "{codec:?}");
         }

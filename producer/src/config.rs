@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use signpost_client::WatchOptions;
 use signpost_remoting::client::ClientOptions;
+use signpost_remoting::message::has_legal_characters;
 use signpost_remoting::response;
 use tokio::sync::Semaphore;
 
@@ -131,14 +132,13 @@ impl ProducerConfig {
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         let wrong =
             |field, expected: &str| Err(ConfigError { field, expected: expected.to_owned() });
-        let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"%|-_".contains(&byte);
         if self.group.is_empty() || self.group.len() > MAX_GROUP_BYTES {
             return wrong("group", "expected 1 to 120 bytes");
         }
         if self.group == NOBODYS_GROUP {
             return wrong("group", "expected a name of your own, not DEFAULT_PRODUCER");
         }
-        if !self.group.bytes().all(legal) {
+        if !has_legal_characters(&self.group) {
             return wrong("group", "expected letters, digits, and any of % | - _");
         }
         if self.send_timeout.is_zero() || self.attempt_timeout.is_zero() {

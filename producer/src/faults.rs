@@ -180,8 +180,8 @@ mod tests {
         (FaultTable::new(rules), "broker-a", Instant::now())
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn half_a_second_and_still_unreachable_keeps_a_broker_out_for_three_seconds() {
+    #[test]
+    fn half_a_second_and_still_unreachable_keeps_a_broker_out_for_three_seconds() {
         let rules = FaultAvoidance {
             latency_max: vec![ms(50), ms(500)],
             not_available: vec![ms(0), ms(3_000)],
@@ -197,8 +197,8 @@ mod tests {
         assert!(faults.is_available("broker-b", now), "another one is not affected");
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn the_arrays_are_those_of_rocketmq_5() {
+    #[test]
+    fn the_arrays_are_those_of_rocketmq_5() {
         for (latency, out) in [
             (0, 0),
             (99, 0),
@@ -220,8 +220,8 @@ mod tests {
         assert!(faults.is_available(broker, now + ms(10_000)));
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_later_verdict_lengthens_the_time_and_never_shortens_it() {
+    #[test]
+    fn a_later_verdict_lengthens_the_time_and_never_shortens_it() {
         let (mut faults, broker, now) = table(FaultAvoidance::default());
         faults.record(broker, ms(1_800), Verdict::Answered, now);
         faults.record(broker, ms(1), Verdict::Answered, now + ms(100));
@@ -233,8 +233,8 @@ mod tests {
         assert!(faults.brokers.is_empty(), "nothing is held against it any more");
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_failed_broker_is_unreachable_until_it_answers_or_is_probed() {
+    #[test]
+    fn a_failed_broker_is_unreachable_until_it_answers_or_is_probed() {
         let rules = FaultAvoidance { detector: Some(Detector::default()), ..Default::default() };
         let (mut faults, broker, now) = table(rules);
         assert!(faults.due_probes(now).is_empty());

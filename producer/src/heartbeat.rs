@@ -47,7 +47,8 @@ impl Heartbeats {
     pub(crate) fn start(
         brokers: Arc<Brokers>,
         routes: watch::Receiver<Arc<RouteTable>>,
-        (group, client_id): (String, String),
+        group: String,
+        client_id: String,
         interval: Duration,
     ) -> Self {
         let stop = CancellationToken::new();
@@ -92,17 +93,15 @@ impl Task {
         let mut due_at = Instant::now() + self.interval;
         loop {
             let masters = masters(&self.routes.borrow_and_update());
-            let is_due = Instant::now() >= due_at;
-            let now: BTreeSet<_> = match is_due {
-                true => masters.clone(),
-                false => masters.difference(&self.known).cloned().collect(),
-            };
-            if is_due {
+            let due = if Instant::now() >= due_at {
                 due_at = Instant::now() + self.interval;
-            }
+                masters.clone()
+            } else {
+                masters.difference(&self.known).cloned().collect()
+            };
             // Brokers that have left all routes get no more requests, not even the one that unregisters.
             self.known = masters;
-            self.send_to(&now, beat, HEARTBEAT_TIMEOUT).await;
+            self.send_to(&due, beat, HEARTBEAT_TIMEOUT).await;
             tokio::select! {
                 () = sleep_until(due_at) => {}
                 changed = self.routes.changed() => if changed.is_err() { return },

@@ -1,7 +1,9 @@
 //! [`Message`]: what is sent, its check (RocketMQ `Validators`) and its properties.
 
 use bytes::Bytes;
-use signpost_remoting::message::{MAX_PROPERTIES_BYTES, MAX_TOPIC_BYTES, properties};
+use signpost_remoting::message::{
+    MAX_PROPERTIES_BYTES, MAX_TOPIC_BYTES, has_legal_characters, properties,
+};
 
 /// Properties that the producer or the broker set themselves.
 const RESERVED: &[&str] = &[
@@ -19,7 +21,7 @@ const RESERVED: &[&str] = &[
     "PGROUP",
     "MIN_OFFSET",
     "MAX_OFFSET",
-    "ORIGIN_MESSAGE_ID",
+    properties::ORIGIN_MESSAGE_ID,
 ];
 
 /// Topics that only brokers write to (RocketMQ `TopicValidator.isNotAllowedSendTopic`).
@@ -190,8 +192,7 @@ pub(crate) fn check_topic(topic: &str) -> Result<(), InvalidMessage> {
         let bytes = topic.len();
         return wrong(format!("has {bytes} bytes; expected 1 to {MAX_TOPIC_BYTES}"));
     }
-    let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"%|-_".contains(&byte);
-    if !topic.bytes().all(legal) {
+    if !has_legal_characters(topic) {
         return wrong("expected letters, digits, and any of % | - _".to_owned());
     }
     Ok(())

@@ -1,8 +1,11 @@
 //! [`Outgoing`]: a message on its way, from its check to its place among the sends that are under way.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use signpost_remoting::message::id::unique_id;
 use signpost_remoting::message::properties;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
@@ -12,7 +15,7 @@ use crate::compression::Compression;
 use crate::hooks::{CommunicationMode, MessageType};
 use crate::message::Message;
 use crate::outcome::{Cause, SendError};
-use crate::producer::{Inner, wall_clock_ms};
+use crate::producer::Inner;
 use crate::queues::Destination;
 use crate::routes::Topic;
 use crate::selector::{ByKey, QueueSelector};
@@ -113,6 +116,11 @@ impl Inner {
         })
     }
 
+    /// An id that no other message has.
+    fn next_message_id(&self, now_ms: i64) -> String {
+        unique_id(&self.process, now_ms, self.counter.fetch_add(1, Ordering::Relaxed))
+    }
+
     /// The queue that the selector chooses, or else the one of the message's order key; None if it has neither.
     async fn only_queue(
         &self,
@@ -127,10 +135,10 @@ impl Inner {
         };
         let queues = self.routes.queues(topic, deadline).await.map_err(SendError::early)?;
         let index = selector.select(message, &queues);
-        match index.and_then(|index| queues.nth(topic.name(), index)) {
+        match index.and_then(|index| queues.nth(&topic.name, index)) {
             Some((queue, Some(address))) => Ok(Some(Destination { queue, address })),
             Some((queue, None)) => Err(SendError::early(Cause::QueueGone(queue))),
-            None => Err(SendError::early(Cause::NotSelected { topic: topic.name().to_owned() })),
+            None => Err(SendError::early(Cause::NotSelected { topic: topic.name.clone() })),
         }
     }
 
@@ -153,6 +161,12 @@ impl Inner {
         let bytes = body_bytes.min(self.config.max_in_flight_bytes);
         Ok([one, acquire(&self.bytes, bytes).await?])
     }
+}
+
+/// Now, in ms since 1970.
+fn wall_clock_ms() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 impl Outgoing {

@@ -2,12 +2,11 @@
 
 use std::fmt;
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::AtomicU16;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use signpost_client::{Client as Names, RouteTable, RouteWatch};
-use signpost_remoting::message::id::{Process, unique_id};
+use signpost_remoting::message::id::Process;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -38,8 +37,9 @@ pub(crate) struct Inner {
     pub(crate) bytes: Arc<Semaphore>,
     faults: Option<Arc<Mutex<FaultTable>>>,
     heartbeats: Heartbeats,
-    process: Process,
-    counter: AtomicU16,
+    /// What the ids of messages are made of.
+    pub(crate) process: Process,
+    pub(crate) counter: AtomicU16,
     _ends_detector: DropGuard,
 }
 
@@ -86,7 +86,8 @@ impl Producer {
         let heartbeats = Heartbeats::start(
             Arc::clone(&brokers),
             routes.changes(),
-            (config.group.clone(), client_id),
+            config.group.clone(),
+            client_id,
             config.heartbeat_interval,
         );
         let faults = config.fault_avoidance.clone();
@@ -248,17 +249,6 @@ impl Inner {
         let table = self.faults.as_ref()?;
         Some(table.lock().unwrap_or_else(PoisonError::into_inner))
     }
-
-    /// An id that no other message has.
-    pub(crate) fn next_message_id(&self, now_ms: i64) -> String {
-        unique_id(&self.process, now_ms, self.counter.fetch_add(1, Ordering::Relaxed))
-    }
-}
-
-/// Now, in ms since 1970.
-pub(crate) fn wall_clock_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// The outcome of the one message.

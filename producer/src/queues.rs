@@ -76,7 +76,7 @@ impl TopicQueues {
         let broker = |entry: &str| {
             let (name, queues) = entry.trim().split_once(':')?;
             let count = queues.parse().ok().filter(|n| (1..=ORDER_QUEUES_MAX).contains(n))?;
-            let (broker_name, address) = (name.to_owned(), master(route, name));
+            let (broker_name, address) = (name.to_owned(), master(route, name).map(Arc::from));
             Some(BrokerQueues { broker_name, address, count })
         };
         Self { brokers: conf.split(';').filter_map(broker).collect() }
@@ -94,7 +94,7 @@ impl TopicQueues {
             route.queue_datas.iter().filter(|data| data.is_writable()).collect();
         datas.sort_by(|a, b| a.broker_name.cmp(&b.broker_name));
         let broker = |data: &&QueueData| {
-            let address = Some(master(route, &data.broker_name)?);
+            let address = Some(master(route, &data.broker_name)?.into());
             let (broker_name, count) = (data.broker_name.clone(), count(data));
             (count > 0).then_some(BrokerQueues { broker_name, address, count })
         };
@@ -194,9 +194,8 @@ impl TopicQueues {
 }
 
 /// The address of a broker's master.
-fn master(route: &Route, name: &str) -> Option<Arc<str>> {
-    let mut brokers = route.broker_datas.iter();
-    Some(brokers.find(|known| known.broker_name == name)?.master()?.into())
+pub(crate) fn master<'r>(route: &'r Route, name: &str) -> Option<&'r str> {
+    route.broker_datas.iter().find(|known| known.broker_name == name)?.master()
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::message::check_topic;
 use crate::outcome::Cause;
-use crate::queues::TopicQueues;
+use crate::queues::{TopicQueues, master};
 
 /// The route cache.
 pub(crate) struct Routes {
@@ -24,7 +24,7 @@ pub(crate) struct Routes {
 
 /// What is remembered of a topic besides its route.
 pub(crate) struct Topic {
-    name: String,
+    pub(crate) name: String,
     /// Counts the sends to this topic, for round robin.
     turn: AtomicUsize,
     /// The queues that were computed last, and the route table that they were computed from.
@@ -39,19 +39,11 @@ pub(crate) fn masters(table: &RouteTable) -> BTreeSet<Arc<str>> {
 
 /// Any topic that this broker serves, and the address of the broker's master.
 pub(crate) fn any_topic_of<'a>(table: &'a RouteTable, broker: &str) -> Option<(&'a str, &'a str)> {
-    table.routes.iter().find_map(|(topic, route)| {
-        let mut brokers = route.as_ref()?.broker_datas.iter();
-        let master = brokers.find(|known| known.broker_name == broker)?.master()?;
-        Some((topic.as_str(), master))
-    })
+    let mut routes = table.routes.iter();
+    routes.find_map(|(topic, route)| Some((topic.as_str(), master(route.as_ref()?, broker)?)))
 }
 
 impl Topic {
-    /// Its name.
-    pub(crate) fn name(&self) -> &str {
-        &self.name
-    }
-
     /// The number of the next send, for round robin.
     pub(crate) fn next_turn(&self) -> usize {
         self.turn.fetch_add(1, Ordering::Relaxed)

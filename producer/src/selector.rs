@@ -20,7 +20,8 @@ pub struct ByKey<'a>(pub &'a str);
 
 impl QueueSelector for ByKey<'_> {
     fn select(&self, _message: &Message, queues: &TopicQueues) -> Option<usize> {
-        index_of_key(self.0, queues)
+        let count = i32::try_from(queues.len()).ok().filter(|count| *count > 0)?;
+        usize::try_from((hash_code(self.0) % count).unsigned_abs()).ok()
     }
 }
 
@@ -36,12 +37,6 @@ impl<F: Fn(&Message, &TopicQueues) -> Option<usize> + Send + Sync> QueueSelector
     fn select(&self, message: &Message, queues: &TopicQueues) -> Option<usize> {
         self(message, queues)
     }
-}
-
-/// The index of a key's queue.
-pub(crate) fn index_of_key(key: &str, queues: &TopicQueues) -> Option<usize> {
-    let count = i32::try_from(queues.len()).ok().filter(|count| *count > 0)?;
-    usize::try_from((hash_code(key) % count).unsigned_abs()).ok()
 }
 
 #[cfg(test)]

@@ -124,7 +124,7 @@ impl Inner {
         if let Some(Destination { queue, .. }) = &outgoing.only {
             return queues.find(queue).ok_or_else(|| Cause::QueueGone(queue.clone()));
         }
-        let (name, turn) = (topic.name(), topic.next_turn());
+        let (name, turn) = (&*topic.name, topic.next_turn());
         let preferred = self.faults().and_then(|faults| {
             let now = Instant::now();
             let available = |broker: &str| faults.is_available(broker, now);

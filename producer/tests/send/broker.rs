@@ -11,8 +11,9 @@ use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// What the broker does with sends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Mode {
+    #[default]
     Up,
     /// Stores nothing and answers this code.
     Answers(i32),
@@ -34,6 +35,7 @@ pub(crate) struct Broker {
     shutdown: Option<DropGuard>,
 }
 
+#[derive(Default)]
 struct State {
     stored: Mutex<Vec<Stored>>,
     seen: Mutex<usize>,
@@ -54,12 +56,7 @@ impl Broker {
     pub(crate) async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let state = Arc::new(State {
-            others: Mutex::default(),
-            changed: tokio::sync::watch::Sender::new(Mode::Up),
-            stored: Mutex::default(),
-            seen: Mutex::default(),
-        });
+        let state = Arc::new(State::default());
         let shutdown = CancellationToken::new();
         let limits = ServerLimits { drain: std::time::Duration::ZERO, ..ServerLimits::default() };
         tokio::spawn(serve(listener, Arc::clone(&state) as _, limits, shutdown.clone()));
@@ -127,34 +124,27 @@ impl Handler for State {
         }
         *self.seen.lock().unwrap() += 1;
         let mode = *self.changed.borrow();
+        let code = match mode {
+            Mode::Answers(code) => return Reply::Now(RemotingCommand::error(code, "as told")),
+            Mode::Hung => return Reply::Nothing,
+            Mode::StoresAndAnswers(code) => code,
+            Mode::Up | Mode::Slow | Mode::Mute | Mode::Bare => 0,
+        };
+        let answer = RemotingCommand::response(code).with_ext(self.store(&request).encode());
         match mode {
-            Mode::Up => {
-                let response = self.store(&request);
-                Reply::Now(RemotingCommand::response(0).with_ext(response.encode()))
-            }
-            Mode::Answers(code) => Reply::Now(RemotingCommand::error(code, "as told")),
-            Mode::StoresAndAnswers(code) => {
-                let response = self.store(&request);
-                Reply::Now(RemotingCommand::response(code).with_ext(response.encode()))
-            }
-            Mode::Hung => Reply::Nothing,
             Mode::Slow => {
                 let mut changed = self.changed.subscribe();
-                let response = self.store(&request).encode();
                 Reply::later(async move {
                     changed.wait_for(|mode| *mode != Mode::Slow).await.expect("the broker lives");
-                    RemotingCommand::response(0).with_ext(response)
+                    answer
                 })
             }
             Mode::Mute => {
-                self.store(&request);
                 connection.close();
                 Reply::Nothing
             }
-            Mode::Bare => {
-                self.store(&request);
-                Reply::Now(RemotingCommand::response(0))
-            }
+            Mode::Bare => Reply::Now(RemotingCommand::response(code)),
+            _ => Reply::Now(answer),
         }
     }
 }

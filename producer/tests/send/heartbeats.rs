@@ -5,7 +5,7 @@ use std::time::Duration;
 use signpost_producer::ProducerConfig;
 
 use crate::broker::{Broker, Mode};
-use crate::{config, message, put, stage, until};
+use crate::{config, stage, until};
 
 const HEART_BEAT: i32 = 34;
 const UNREGISTER_CLIENT: i32 = 35;
@@ -18,7 +18,7 @@ async fn all_masters_of_the_topics_in_use_are_told_and_at_the_end_too() {
         ..config()
     };
     let stage = stage(2, often).await;
-    stage.producer.send(&message("x")).await.unwrap();
+    stage.send("x").await.unwrap();
     for broker in &stage.brokers {
         let beats = until("three heartbeats", || {
             let beats = broker.others(HEART_BEAT);
@@ -43,13 +43,11 @@ async fn all_masters_of_the_topics_in_use_are_told_and_at_the_end_too() {
 #[tokio::test]
 async fn a_broker_that_enters_a_route_is_told_at_once_and_no_hung_one_holds_up_the_others() {
     let stage = stage(1, config()).await;
-    stage.producer.send(&message("x")).await.unwrap();
+    stage.send("x").await.unwrap();
     until("the first", || stage.brokers[0].others(HEART_BEAT).pop()).await;
     stage.brokers[0].set(Mode::Hung);
     let late = Broker::start().await;
-    let both =
-        [("b0".into(), stage.brokers[0].address.clone()), ("b1".into(), late.address.clone())];
-    put(&stage.names, "t", &both);
+    stage.names.put_route("t", &[("b0", &stage.brokers[0].address), ("b1", &late.address)]);
     until("the second", || late.others(HEART_BEAT).pop()).await;
     drop(stage.producer);
     until("it unregisters without close", || late.others(UNREGISTER_CLIENT).pop()).await;

@@ -96,7 +96,7 @@ async fn hooks_are_called_around_each_attempt() {
         rpc: vec![Arc::clone(&recorder) as _],
     };
     let stage = stage(1, ProducerConfig { hooks, ..config() }).await;
-    stage.producer.send(&message("x")).await.unwrap();
+    stage.send("x").await.unwrap();
     let all = ["check 1", "before b0 Normal", "request", "response 0", "after Sync 1"];
     assert_eq!(recorder.seen(), all);
     let stored = &stage.brokers[0].stored()[0];
@@ -106,7 +106,7 @@ async fn hooks_are_called_around_each_attempt() {
     assert_eq!(recorder.seen(), ["check 1", "before b0 Delay", "request", "after OneWay 0"]);
 
     stage.brokers[0].set(Mode::Answers(14));
-    stage.producer.send(&message("x")).await.unwrap_err();
+    stage.send("x").await.unwrap_err();
     let seen = recorder.seen();
     assert_eq!(seen.iter().filter(|what| *what == "response 14").count(), 3, "{seen:?}");
     assert_eq!(seen.iter().filter(|what| *what == "after Sync 0").count(), 3, "{seen:?}");
@@ -117,7 +117,7 @@ async fn a_refused_send_surely_failed_and_was_tried_as_often_as_any_other() {
     let recorder = Arc::new(Recorder::default());
     let hooks = Hooks { check_forbidden: vec![Arc::clone(&recorder) as _], ..Hooks::default() };
     let stage = stage(1, ProducerConfig { hooks, ..config() }).await;
-    let error = stage.producer.send(&message("fail")).await.unwrap_err();
+    let error = stage.send("fail").await.unwrap_err();
     assert!(
         matches!(error.cause(), Cause::Forbidden { hook, .. } if hook == "recorder"),
         "{error}"
@@ -132,10 +132,10 @@ async fn errors_of_watching_hooks_stop_nothing_and_those_of_rpc_hooks_everything
     let recorder = Arc::new(Recorder::default());
     let hooks = Hooks { send_message: vec![Arc::clone(&recorder) as _], ..Hooks::default() };
     let watched = stage(1, ProducerConfig { hooks, ..config() }).await;
-    watched.producer.send(&message("fail")).await.expect("it is only logged");
+    watched.send("fail").await.expect("it is only logged");
     let hooks = Hooks { rpc: vec![Arc::clone(&recorder) as _], ..Hooks::default() };
     let signed = stage(2, ProducerConfig { hooks, ..config() }).await;
-    let error = signed.producer.send(&message("fail")).await.unwrap_err();
+    let error = signed.send("fail").await.unwrap_err();
     assert!(matches!(error.cause(), Cause::Hook { .. }) && error.is_definite(), "{error}");
     assert_eq!(error.attempts().len(), 1, "it would fail everywhere");
 }

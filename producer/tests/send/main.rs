@@ -11,8 +11,8 @@ mod way;
 use std::future::ready;
 use std::time::Duration;
 
-use broker::Broker;
-use signpost_producer::{Message, Producer, ProducerConfig};
+use broker::{Broker, Mode};
+use signpost_producer::{Message, Producer, ProducerConfig, SendError, Sent};
 use signpost_testkit::name_cluster::FakeCluster;
 use signpost_testkit::wait;
 
@@ -20,6 +20,23 @@ struct Stage {
     names: FakeCluster,
     brokers: Vec<Broker>,
     producer: Producer,
+}
+
+impl Stage {
+    /// Tells all brokers what to do with sends.
+    fn set_all(&self, mode: Mode) {
+        self.brokers.iter().for_each(|broker| broker.set(mode));
+    }
+
+    /// Sends a message with this body to topic `t`.
+    async fn send(&self, body: impl ToString) -> Result<Sent, SendError> {
+        self.producer.send(&message(&body.to_string())).await
+    }
+}
+
+fn producer_of(names: &FakeCluster, config: ProducerConfig) -> Producer {
+    let client = names.client(signpost_client::Options::default());
+    Producer::start(&client, config).expect("a sound configuration")
 }
 
 fn config() -> ProducerConfig {
@@ -37,18 +54,10 @@ async fn stage(brokers: usize, config: ProducerConfig) -> Stage {
     for _ in 0..brokers {
         started.push(Broker::start().await);
     }
-    let stage_route = |stage: &[Broker]| -> Vec<(String, String)> {
-        stage.iter().enumerate().map(|(n, b)| (format!("b{n}"), b.address.clone())).collect()
-    };
-    put(&names, "t", &stage_route(&started));
-    let client = names.client(signpost_client::Options::default());
-    let producer = Producer::start(&client, config).expect("a sound configuration");
-    Stage { names, brokers: started, producer }
-}
-
-fn put(names: &FakeCluster, topic: &str, brokers: &[(String, String)]) {
-    let brokers: Vec<_> = brokers.iter().map(|(n, a)| (n.as_str(), a.as_str())).collect();
-    names.put_route(topic, &brokers);
+    let labels: Vec<_> = (0..brokers).map(|n| format!("b{n}")).collect();
+    let route = labels.iter().zip(&started).map(|(name, broker)| (&**name, &*broker.address));
+    names.put_route("t", &route.collect::<Vec<_>>());
+    Stage { producer: producer_of(&names, config), names, brokers: started }
 }
 
 fn message(body: &str) -> Message {

@@ -42,7 +42,7 @@ async fn async_sends_are_bounded_by_count_and_by_bytes() {
         for pending in [first, second, third.await.expect("there is room again")] {
             pending.await.expect("sent");
         }
-        stage.producer.send(&message("12345678901")).await.expect("the largest still goes, alone");
+        stage.send("12345678901").await.expect("the largest still goes, alone");
     }
 }
 
@@ -74,7 +74,7 @@ async fn closing_waits_for_what_is_under_way_and_refuses_the_rest() {
         stage.brokers[0].set(Mode::Up);
     });
     sent.expect("not cut off");
-    let error = stage.producer.send(&message("late")).await.unwrap_err();
+    let error = stage.send("late").await.unwrap_err();
     assert!(matches!(error.cause(), Cause::Closed) && error.is_definite(), "{error}");
 }
 

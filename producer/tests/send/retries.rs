@@ -11,15 +11,15 @@ use crate::{Stage, config, message, stage, until};
 #[tokio::test]
 async fn an_async_send_is_retried_after_no_answer_and_not_after_an_error() {
     let stage = stage(4, config()).await;
-    stage.brokers.iter().for_each(|broker| broker.set(Mode::Answers(14)));
+    stage.set_all(Mode::Answers(14));
     let error = stage.producer.send_async(&message("x")).await.unwrap().await.unwrap_err();
     assert_eq!(error.attempts().len(), 1, "an answer is an answer: {error:?}");
-    stage.brokers.iter().for_each(|broker| broker.set(Mode::Mute));
+    stage.set_all(Mode::Mute);
     let error = stage.producer.send_async(&message("x")).await.unwrap().await.unwrap_err();
     assert_eq!(error.attempts().len(), 3, "two retries: {error:?}");
     let once = ProducerConfig { async_retries: 0, ..config() };
     let stage = crate::stage(2, once).await;
-    stage.brokers.iter().for_each(|broker| broker.set(Mode::Mute));
+    stage.set_all(Mode::Mute);
     let error = stage.producer.send_async(&message("x")).await.unwrap().await.unwrap_err();
     assert_eq!(error.attempts().len(), 1, "{error:?}");
 }
@@ -29,8 +29,8 @@ async fn which_answers_are_tried_elsewhere_can_be_chosen() {
     let chosen = ProducerConfig { retry_codes: [13].into(), ..config() };
     let stage = stage(2, chosen).await;
     for (code, attempts) in [(13, 3), (14, 1)] {
-        stage.brokers.iter().for_each(|broker| broker.set(Mode::Answers(code)));
-        let error = stage.producer.send(&message("x")).await.unwrap_err();
+        stage.set_all(Mode::Answers(code));
+        let error = stage.send("x").await.unwrap_err();
         assert_eq!(error.attempts().len(), attempts, "{code}: {error:?}");
     }
 }
@@ -41,7 +41,7 @@ async fn what_is_stored_less_safely_is_sent_again_only_if_wished() {
     let stage = stage(2, again).await;
     stage.brokers[0].set(Mode::StoresAndAnswers(10));
     for _ in 0..4 {
-        let sent = stage.producer.send(&message("x")).await.unwrap();
+        let sent = stage.send("x").await.unwrap();
         assert_eq!((sent.status, sent.queue.broker_name.as_str()), (SendStatus::Ok, "b1"));
     }
     assert!(!stage.brokers[0].stored().is_empty(), "it was tried there first");
@@ -51,7 +51,7 @@ async fn what_is_stored_less_safely_is_sent_again_only_if_wished() {
         stage.brokers[0].set(Mode::StoresAndAnswers(10));
         let mut stored = 0;
         for _ in 0..8 {
-            stored += usize::from(stage.producer.send(&message("x")).await.is_ok());
+            stored += usize::from(stage.send("x").await.is_ok());
         }
         assert!(stored > 0, "{second:?}");
     }
@@ -85,7 +85,7 @@ async fn until_touched(stage: &Stage) -> (Instant, Instant) {
     let before = stage.brokers[0].seen();
     loop {
         let begun = Instant::now();
-        stage.producer.send(&message("x")).await.unwrap();
+        stage.send("x").await.unwrap();
         if stage.brokers[0].seen() > before {
             return (begun, Instant::now());
         }
@@ -98,7 +98,7 @@ async fn left_alone_until(stage: &Stage, end: Instant) -> usize {
     let seen = stage.brokers[0].seen();
     let mut sends = 0;
     while Instant::now() < end {
-        stage.producer.send(&message("x")).await.unwrap();
+        stage.send("x").await.unwrap();
         sends += 1;
         let was_left_alone = stage.brokers[0].seen() == seen;
         // Looked at in this order: what it may do after the end proves nothing.
@@ -131,11 +131,11 @@ async fn a_broker_that_failed_is_left_alone_for_a_while_and_used_again_after() {
 #[tokio::test]
 async fn when_all_are_left_out_messages_are_sent_all_the_same() {
     let stage = avoiding(None).await;
-    stage.brokers.iter().for_each(|broker| broker.set(Mode::Answers(14)));
-    let error = stage.producer.send(&message("x")).await.unwrap_err();
+    stage.set_all(Mode::Answers(14));
+    let error = stage.send("x").await.unwrap_err();
     assert_eq!(error.attempts().len(), 3);
-    stage.brokers.iter().for_each(|broker| broker.set(Mode::Up));
-    stage.producer.send(&message("x")).await.expect("there is nothing better");
+    stage.set_all(Mode::Up);
+    stage.send("x").await.expect("there is nothing better");
 }
 
 #[tokio::test]

@@ -2,32 +2,30 @@
 
 use std::time::{Duration, Instant};
 
-use signpost_client::types::QueueData;
-use signpost_producer::{Cause, FaultAvoidance, Message, Producer, ProducerConfig};
+use signpost_producer::{Cause, FaultAvoidance, Message, ProducerConfig};
 use signpost_testkit::name_cluster;
 use signpost_testkit::wait::PATIENCE;
 use tokio::time::timeout;
 
 use crate::broker::{Broker, Mode};
-use crate::{config, message, put, stage, until};
+use crate::{config, message, producer_of, stage, until};
 
 #[tokio::test]
 async fn works_on_from_the_last_routes_when_no_name_replica_answers() {
     let stage = stage(2, config()).await;
-    stage.producer.send(&message("x")).await.unwrap();
+    stage.send("x").await.unwrap();
     for mode in [name_cluster::Mode::Dead, name_cluster::Mode::Hung] {
         (0..3).for_each(|n| stage.names.set_mode(n, mode));
         for n in 0..8 {
             let started = Instant::now();
-            let sent = stage.producer.send(&message(&n.to_string())).await.unwrap();
+            let sent = stage.send(n).await.unwrap();
             assert_eq!(sent.attempts, 1);
             assert!(started.elapsed() < Duration::from_secs(1), "no send waits for a route");
         }
     }
     // A topic never heard of cannot be found then, and says why.
     let short = ProducerConfig { send_timeout: Duration::from_millis(200), ..config() };
-    let client = stage.names.client(signpost_client::Options::default());
-    let producer = Producer::start(&client, short).unwrap();
+    let producer = producer_of(&stage.names, short);
     let error = producer.send(&message("x")).await.unwrap_err();
     assert!(matches!(error.cause(), Cause::RouteUnknown { .. }) && error.is_definite(), "{error}");
 }
@@ -39,13 +37,8 @@ async fn a_topic_that_does_not_exist_takes_the_default_topics_route() {
     let error = stage.producer.send(&new).await.unwrap_err();
     assert!(matches!(error.cause(), Cause::NoRoute { .. }) && error.is_definite(), "{error}");
     let mut route = name_cluster::route(&[("b0", &stage.brokers[0].address)]);
-    route.queue_datas = vec![QueueData {
-        broker_name: "b0".into(),
-        perm: 7,
-        read_queue_nums: 8,
-        write_queue_nums: 8,
-        topic_sys_flag: 0,
-    }];
+    let queues = &mut route.queue_datas[0];
+    (queues.perm, queues.read_queue_nums, queues.write_queue_nums) = (7, 8, 8);
     stage.names.state().tables.put_route("TBW102", Some(route));
     stage.names.put_route("wakes-nobody", &[]);
     let mut routes = stage.producer.routes();
@@ -63,7 +56,7 @@ async fn a_route_change_is_learnt_while_all_sends_and_heartbeats_hang() {
     let often =
         ProducerConfig { heartbeat_interval: Duration::from_millis(50), retries: 0, ..config() };
     let stage = stage(1, often).await;
-    stage.producer.send(&message("x")).await.unwrap();
+    stage.send("x").await.unwrap();
     stage.brokers[0].set(Mode::Hung);
     let hanging: Vec<_> = (0..50)
         .map(|n| {
@@ -74,14 +67,14 @@ async fn a_route_change_is_learnt_while_all_sends_and_heartbeats_hang() {
     until("they hang", || (stage.brokers[0].seen() > 50).then_some(())).await;
     let well = Broker::start().await;
     let changed_at = Instant::now();
-    put(&stage.names, "t", &[("b1".into(), well.address.clone())]);
+    stage.names.put_route("t", &[("b1", &well.address)]);
     let mut routes = stage.producer.routes();
     let told = routes.wait_for(|table| {
         let route = table.routes.get("t").and_then(Option::as_ref);
         route.is_some_and(|route| route.broker_datas.iter().any(|data| data.broker_name == "b1"))
     });
     timeout(PATIENCE, told).await.expect("in time").expect("the watch lives");
-    let sent = stage.producer.send(&message("y")).await.unwrap();
+    let sent = stage.send("y").await.unwrap();
     assert_eq!((sent.queue.broker_name.as_str(), sent.attempts), ("b1", 1));
     assert!(changed_at.elapsed() < Duration::from_secs(2), "{:?}", changed_at.elapsed());
     assert!(hanging.iter().any(|send| !send.is_finished()), "they hung all the while");
@@ -104,7 +97,7 @@ async fn waiting_for_a_route_is_not_held_against_the_broker() {
     (0..3).for_each(|n| stage.names.set_mode(n, name_cluster::Mode::Up));
     first.await.unwrap().unwrap();
     for _ in 0..16 {
-        stage.producer.send(&message("x")).await.unwrap();
+        stage.send("x").await.unwrap();
     }
     assert!(stage.brokers.iter().all(|broker| broker.seen() >= 4), "both are used");
 }

@@ -8,7 +8,7 @@ use signpost_remoting::message::properties;
 use signpost_testkit::name_cluster::FakeCluster;
 
 use crate::broker::Mode;
-use crate::{config, message, stage, until};
+use crate::{config, message, producer_of, stage, until};
 
 #[tokio::test]
 async fn a_message_arrives_as_it_was_sent() {
@@ -40,7 +40,7 @@ async fn sends_go_round_over_all_queues_and_ids_are_unique() {
     let mut ids = BTreeSet::new();
     let mut queues = BTreeSet::new();
     for n in 0..12 {
-        let sent = stage.producer.send(&message(&n.to_string())).await.unwrap();
+        let sent = stage.send(n).await.unwrap();
         queues.insert(sent.queue);
         ids.insert(sent.message_id);
     }
@@ -62,7 +62,7 @@ async fn another_broker_is_tried_after_each_failure_that_calls_for_it() {
         let stage = stage(2, config()).await;
         stage.brokers[0].set(mode);
         for n in 0..8 {
-            let sent = stage.producer.send(&message(&n.to_string())).await;
+            let sent = stage.send(n).await;
             let sent = sent.unwrap_or_else(|error| panic!("{mode:?}: {error}"));
             assert_eq!(sent.queue.broker_name, "b1", "{mode:?}");
             assert!(sent.attempts <= 2, "{mode:?}: the failed broker is not tried again");
@@ -75,8 +75,8 @@ async fn another_broker_is_tried_after_each_failure_that_calls_for_it() {
 async fn what_would_fail_everywhere_is_not_tried_elsewhere() {
     for code in [3, 13, 29] {
         let stage = stage(3, config()).await;
-        stage.brokers.iter().for_each(|broker| broker.set(Mode::Answers(code)));
-        let error = stage.producer.send(&message("x")).await.unwrap_err();
+        stage.set_all(Mode::Answers(code));
+        let error = stage.send("x").await.unwrap_err();
         assert!(error.is_definite() && error.attempts().len() == 1, "{code}: {error}");
         assert!(matches!(error.cause(), Cause::Broker { code: answered, .. } if *answered == code));
     }
@@ -85,8 +85,8 @@ async fn what_would_fail_everywhere_is_not_tried_elsewhere() {
 #[tokio::test]
 async fn three_attempts_in_all_at_three_brokers() {
     let stage = stage(4, config()).await;
-    stage.brokers.iter().for_each(|broker| broker.set(Mode::Answers(14)));
-    let error = stage.producer.send(&message("x")).await.unwrap_err();
+    stage.set_all(Mode::Answers(14));
+    let error = stage.send("x").await.unwrap_err();
     assert!(error.is_definite());
     let tried: BTreeSet<_> = error.attempts().iter().map(|a| &a.queue.broker_name).collect();
     assert_eq!((error.attempts().len(), tried.len()), (3, 3), "{error:?}");
@@ -101,7 +101,7 @@ async fn an_outcome_that_is_not_known_says_so_even_when_a_later_attempt_surely_f
         stage.brokers[1].set(second);
         let mut unknown = 0;
         for n in 0..8 {
-            let error = stage.producer.send(&message(&n.to_string())).await.unwrap_err();
+            let error = stage.send(n).await.unwrap_err();
             let touched = error.attempts().iter().any(|a| a.queue.broker_name == "b0");
             assert_eq!(!error.is_definite(), touched, "{error:?}");
             unknown += usize::from(touched);
@@ -111,7 +111,7 @@ async fn an_outcome_that_is_not_known_says_so_even_when_a_later_attempt_surely_f
     for mode in [Mode::Answers(1), Mode::Answers(4711), Mode::Bare] {
         let stage = stage(1, config()).await;
         stage.brokers[0].set(mode);
-        let error = stage.producer.send(&message("x")).await.unwrap_err();
+        let error = stage.send("x").await.unwrap_err();
         assert!(matches!(error, SendError::Unknown { .. }), "{mode:?}: {error}");
         if mode == Mode::Bare {
             assert_eq!(stage.brokers[0].stored().len(), 1, "it was stored: not sent again");
@@ -126,7 +126,7 @@ async fn without_retries_of_unknown_outcomes_nothing_is_stored_twice() {
     stage.brokers[0].set(Mode::Mute);
     let mut unknown = 0;
     for n in 0..8 {
-        match stage.producer.send(&message(&n.to_string())).await {
+        match stage.send(n).await {
             Ok(sent) => assert_eq!(sent.queue.broker_name, "b1"),
             Err(SendError::Unknown { .. }) => unknown += 1,
             Err(failed) => panic!("{failed}"),
@@ -147,8 +147,8 @@ async fn statuses_of_stored_messages_are_told() {
     ];
     for (code, status) in statuses {
         let stage = stage(2, config()).await;
-        stage.brokers.iter().for_each(|broker| broker.set(Mode::StoresAndAnswers(code)));
-        let sent = stage.producer.send(&message("x")).await.unwrap();
+        stage.set_all(Mode::StoresAndAnswers(code));
+        let sent = stage.send("x").await.unwrap();
         assert_eq!((sent.status, sent.attempts), (status, 1));
     }
 }
@@ -159,15 +159,14 @@ async fn a_hung_broker_cannot_eat_the_budget() {
     stage.brokers[0].set(Mode::Hung);
     for n in 0..4 {
         let started = Instant::now();
-        stage.producer.send(&message(&n.to_string())).await.unwrap();
+        stage.send(n).await.unwrap();
         assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
     }
     // All hung: the send's own deadline holds.
     stage.brokers[1].set(Mode::Hung);
     let short =
         ProducerConfig { send_timeout: Duration::from_millis(500), retries: 100, ..config() };
-    let client = stage.names.client(signpost_client::Options::default());
-    let producer = Producer::start(&client, short).unwrap();
+    let producer = producer_of(&stage.names, short);
     let started = Instant::now();
     let error = producer.send(&message("x")).await.unwrap_err();
     assert!(!error.is_definite());
