@@ -1,56 +1,8 @@
-//! Reads what brokers tell consumers and tools. The functions are pure.
+//! Reads the tables of offsets that brokers send to consumers and tools. The functions are pure.
 
-use std::collections::BTreeMap;
-
-use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use signpost_producer::MessageQueue;
-
-/// The answer to 41.
-#[derive(Deserialize)]
-pub(crate) struct Locked {
-    #[serde(default, rename = "lockOKMQSet")]
-    pub(crate) queues: Vec<IgnoredAny>,
-}
-
-/// The answer to 201.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Groups {
-    pub(crate) subscription_group_table: BTreeMap<String, IgnoredAny>,
-}
-
-/// The answer to 203.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Connections {
-    pub(crate) connection_set: Vec<Connected>,
-    #[serde(default)]
-    pub(crate) subscription_table: BTreeMap<String, IgnoredAny>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Connected {
-    pub(crate) client_id: String,
-    pub(crate) client_addr: String,
-}
-
-/// A value in the answer to 208.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Offsets {
-    pub(crate) broker_offset: i64,
-    pub(crate) consumer_offset: i64,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct QueueKey {
-    topic: String,
-    broker_name: String,
-    queue_id: u32,
-}
+use signpost_remoting::body::QueueRef;
 
 /// Reads the `offsetTable` of 208 and 220. Its keys are objects, `{{"topic":…}:…}`, which is not JSON. But each key and
 /// each value is.
@@ -65,7 +17,8 @@ pub(crate) fn offset_table<V: DeserializeOwned>(
     }
     let mut table = Vec::new();
     while !skip(&mut rest, b'}') {
-        let QueueKey { topic, broker_name, queue_id } = value(&mut rest)?;
+        let QueueRef { topic, broker_name, queue_id } = value(&mut rest)?;
+        let queue_id = queue_id.try_into().map_err(|_| "a queue's id is negative")?;
         if !skip(&mut rest, b':') {
             return Err("a queue in the offsetTable has no value".into());
         }

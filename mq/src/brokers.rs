@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use signpost_producer::MessageQueue;
-use signpost_remoting::body::heartbeat::TAG;
+use signpost_remoting::body::consumers::LockedQueues;
+use signpost_remoting::body::heartbeat::{SUBSCRIBE_ALL, TAG};
 use signpost_remoting::body::{LockBatch, QueueRef, Subscription};
-use signpost_remoting::broker::{OffsetResponseHeader, SendBackHeader};
+use signpost_remoting::broker::{
+    ConsumerGroupHeader, GetGroupHeader, OffsetResponseHeader, SendBackHeader, TopicHeader,
+};
 use signpost_remoting::message::{FIXED_BYTES, StoredMessage};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::{
@@ -15,7 +18,6 @@ use signpost_remoting::{
 };
 use tokio::time::Instant;
 
-use crate::bodies::Locked;
 use crate::error::Error;
 
 /// What a pull may take beyond its hold. Stock brokers look at held pulls every 5 s.
@@ -29,6 +31,16 @@ pub(crate) struct Brokers {
 
 pub(crate) fn command(code: i32, ext: ExtFields) -> RemotingCommand {
     RemotingCommand::request(code).with_ext(ext)
+}
+
+/// A request whose header names only a consumer group.
+pub(crate) fn about_group(code: i32, group: &str) -> RemotingCommand {
+    command(code, ConsumerGroupHeader { consumer_group: group.to_owned(), topic: None }.to_ext())
+}
+
+/// A request whose header names only a topic.
+pub(crate) fn about_topic(code: i32, topic: &str) -> RemotingCommand {
+    command(code, TopicHeader { topic: topic.to_owned() }.to_ext())
 }
 
 impl Brokers {
@@ -180,7 +192,7 @@ impl QueueCalls<'_> {
         match self.brokers.call(&self.address, request.clone()).await {
             // 5.x creates a group when it is looked up, but not when its progress arrives.
             Err(error) if error.code() == Some(response::SUBSCRIPTION_GROUP_NOT_EXIST) => {
-                let ext = ExtFields::new().with("group", self.group);
+                let ext = GetGroupHeader { group: self.group.to_owned() }.to_ext();
                 let look_up = command(request::GET_SUBSCRIPTIONGROUP_CONFIG, ext);
                 self.brokers.call(&self.address, look_up).await.map_err(|_| error)?;
                 self.brokers.call(&self.address, request).await.map(drop)
@@ -211,7 +223,7 @@ impl QueueCalls<'_> {
             sys_flag: sys_flag::SUBSCRIPTION | if hold.is_zero() { 0 } else { sys_flag::SUSPEND },
             commit_offset: 0,
             suspend_timeout_ms: i64::try_from(hold.as_millis()).unwrap_or(i64::MAX),
-            subscription: Some(expression.map_or("*", String::as_str).to_owned()),
+            subscription: Some(expression.map_or(SUBSCRIBE_ALL, String::as_str).to_owned()),
             sub_version: subscription.sub_version,
             expression_type: Some(TAG.to_owned()),
             max_msg_bytes: Some(number(most.bytes)),
@@ -226,11 +238,10 @@ impl QueueCalls<'_> {
         let request = command(request::PULL_MESSAGE, header.to_ext());
         let more_time = if hold.is_zero() { hold } else { hold + HOLD_SLACK };
         let answer = self.brokers.call_for(&self.address, request, more_time, &expected).await?;
-        let malformed = |problem: String| Error::malformed(&self.address, problem);
         let offsets = PullResponse::from_ext(&answer.ext);
-        let mut offsets = offsets.map_err(|error| malformed(error.to_string()))?;
+        let mut offsets = offsets.map_err(|error| Error::malformed(&self.address, error))?;
         if offsets.next_begin_offset < 0 {
-            return Err(malformed("the next offset is negative".to_owned()));
+            return Err(Error::malformed(&self.address, "the next offset is negative"));
         }
         let (mut body, mut records) = (answer.body, Vec::new());
         records.reserve(most.messages.min(body.len() / FIXED_BYTES));
@@ -239,7 +250,8 @@ impl QueueCalls<'_> {
                 Ok(record) => records.push(record),
                 // What lies before a damaged record is delivered. The queue then waits there, and skips nothing.
                 Err(error) => {
-                    let damaged = || malformed(format!("offset {offset}: {error}"));
+                    let damaged =
+                        || Error::malformed(&self.address, format!("offset {offset}: {error}"));
                     let last: &StoredMessage = records.last().ok_or_else(damaged)?;
                     offsets.next_begin_offset = last.queue_offset.saturating_add(1);
                     break;
@@ -262,7 +274,7 @@ impl QueueCalls<'_> {
     /// Takes or renews the queue's lock. False: another member has it.
     pub(crate) async fn lock(&self, client_id: &str) -> Result<bool, Error> {
         let request = self.locking(request::LOCK_BATCH_MQ, client_id);
-        Ok(!self.brokers.json::<Locked>(&self.address, request).await?.queues.is_empty())
+        Ok(!self.brokers.json::<LockedQueues>(&self.address, request).await?.locked.is_empty())
     }
 
     /// Gives the lock back, if this client has it.

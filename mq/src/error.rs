@@ -7,6 +7,7 @@ use signpost_client::types::MissingBroker;
 use signpost_client::{CallError, WatchError};
 use signpost_producer::DecompressError;
 use signpost_remoting::InvokeError;
+use signpost_remoting::message::has_legal_characters;
 
 /// Why a call has failed.
 #[derive(Debug, thiserror::Error)]
@@ -93,8 +94,7 @@ fn reasons(missing: &[MissingBroker]) -> String {
 
 /// Checks the name of a topic or a group, as RocketMQ's `Validators` does.
 pub(crate) fn check_name(what: &str, name: &str, max_bytes: usize) -> Result<(), Error> {
-    let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"%|-_".contains(&byte);
-    if (1..=max_bytes).contains(&name.len()) && name.bytes().all(legal) {
+    if (1..=max_bytes).contains(&name.len()) && has_legal_characters(name) {
         return Ok(());
     }
     Err(Error::Invalid(format!(

@@ -4,12 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::de::IgnoredAny;
 use signpost_client::ReadMode;
 use signpost_producer::MessageQueue;
-use signpost_remoting::{ExtFields, RemotingCommand, request, response};
+use signpost_remoting::body::ConsumerConnections;
+use signpost_remoting::body::group::AllGroups;
+use signpost_remoting::body::stats::Progress;
+use signpost_remoting::{RemotingCommand, request, response};
 
-use crate::bodies::{self, Connections, Groups, Offsets};
-use crate::brokers::{Brokers, command};
+use crate::bodies::offset_table;
+use crate::brokers::{Brokers, about_group};
 use crate::client::Client;
 use crate::error::{Error, check_group};
 
@@ -111,7 +115,8 @@ async fn groups_at(
         Some(group) => [group.to_owned()].into(),
         None => {
             let request = RemotingCommand::request(request::GET_ALL_SUBSCRIPTIONGROUP_CONFIG);
-            let all: Groups = brokers.json(address, request).await?;
+            let all: AllGroups<BTreeMap<String, IgnoredAny>> =
+                brokers.json(address, request).await?;
             all.subscription_group_table.into_keys().collect()
         }
     };
@@ -120,17 +125,17 @@ async fn groups_at(
 }
 
 async fn group_at(brokers: &Brokers, address: &str, group: String) -> Result<GroupStatus, Error> {
-    let request = |code| command(code, ExtFields::new().with("consumerGroup", &group));
+    let request = |code| about_group(code, &group);
     let connections = brokers.json(address, request(request::GET_CONSUMER_CONNECTION_LIST)).await;
-    let connections: Connections = match connections {
-        Err(error) if error.code() == Some(response::CONSUMER_NOT_ONLINE) => Connections::default(),
+    let connections: ConsumerConnections<IgnoredAny> = match connections {
+        Err(error) if error.code() == Some(response::CONSUMER_NOT_ONLINE) => Default::default(),
         other => other?,
     };
     let members = connections.connection_set.into_iter();
     let members =
         members.map(|one| GroupMember { client_id: one.client_id, address: one.client_addr });
     let stats = brokers.call(address, request(request::GET_CONSUME_STATS)).await?;
-    let offsets = bodies::offset_table::<Offsets>(&stats.body);
+    let offsets = offset_table::<Progress>(&stats.body);
     let offsets = offsets.map_err(|problem| Error::malformed(address, problem))?;
     let queues = offsets.into_iter().map(|(queue, at)| QueueLag {
         queue,

@@ -9,11 +9,11 @@ use futures_util::future::join_all;
 use signpost_client::types::{BrokerData, QueueData, Route};
 use signpost_client::{RouteTable, RouteWatch};
 use signpost_remoting::body::{ClusterInfo, TopicList, TopicRouteData};
-use signpost_remoting::{ExtFields, RemotingCommand, request, response};
+use signpost_remoting::{RemotingCommand, request, response};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::brokers::{Brokers, command};
+use crate::brokers::{Brokers, about_topic};
 use crate::error::Error;
 
 /// The first pause after a topic was added. It doubles up to the poll interval. So a topic that is being created, as a
@@ -72,8 +72,7 @@ impl NameServers {
 
     /// The route of a topic. None: no server that answers has it.
     pub(crate) async fn route(&self, topic: &str) -> Result<Option<Route>, Error> {
-        let ext = ExtFields::new().with("topic", topic);
-        let request = command(request::GET_ROUTEINFO_BY_TOPIC, ext);
+        let request = about_topic(request::GET_ROUTEINFO_BY_TOPIC, topic);
         match self.ask(request, TopicRouteData::from_json).await {
             Ok(data) => Ok(Some(route_of(data))),
             Err(error) if error.code() == Some(response::TOPIC_NOT_EXIST) => Ok(None),
@@ -99,8 +98,7 @@ impl NameServers {
 
     /// Deletes a topic at every server, because stock servers know nothing of each other.
     pub(crate) async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
-        let ext = ExtFields::new().with("topic", topic);
-        let request = command(request::DELETE_TOPIC_IN_NAMESRV, ext);
+        let request = about_topic(request::DELETE_TOPIC_IN_NAMESRV, topic);
         let each = self.addresses.iter().map(|at| self.requests.call(at, request.clone()));
         join_all(each).await.into_iter().try_for_each(|answer| answer.map(drop))
     }

@@ -7,9 +7,9 @@ use signpost_client::types::{Route, TopicChanged, TopicSettings};
 use signpost_producer::MessageQueue;
 use signpost_remoting::broker::CreateTopicHeader;
 use signpost_remoting::message::MAX_TOPIC_BYTES;
-use signpost_remoting::{ExtFields, request};
+use signpost_remoting::request;
 
-use crate::brokers::command;
+use crate::brokers::{about_topic, command};
 use crate::client::{Client, Names};
 use crate::error::{Error, check_name};
 
@@ -80,8 +80,7 @@ impl Client {
         let (route, brokers) =
             (servers.route(topic).await?.unwrap_or_default(), self.brokers(None));
         for address in route.broker_datas.iter().filter_map(|broker| broker.master()) {
-            let ext = ExtFields::new().with("topic", topic);
-            brokers.call(address, command(request::DELETE_TOPIC_IN_BROKER, ext)).await?;
+            brokers.call(address, about_topic(request::DELETE_TOPIC_IN_BROKER, topic)).await?;
         }
         servers.delete_topic(topic).await
     }

@@ -1,10 +1,8 @@
-//! [`ConsumerBuilder`]: the settings of a consumer, their check, and its start.
+//! [`ConsumerBuilder`]: sets a consumer up, and starts it.
 
-use std::collections::BTreeMap;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use signpost_client::WatchOptions;
 use signpost_remoting::Handler;
@@ -16,58 +14,11 @@ use tokio_util::sync::CancellationToken;
 use super::held::{Inbox, Shared};
 use super::progress_file::ProgressFile;
 use super::received::RETRY_PREFIX;
+use super::settings::{Settings, StartFrom, unix_ms};
 use super::{Allocation, Consumer, PullConsumer};
 use crate::brokers::Amount;
 use crate::client::Client;
-use crate::error::{Error, check_group, check_name};
-
-/// RocketMQ's default for the retries of a message.
-const RETRIES: u32 = 16;
-
-/// A place in a queue.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum StartFrom {
-    /// The oldest message that the broker has.
-    #[default]
-    First,
-    /// The next message to arrive.
-    Last,
-    /// The first message that was stored at this time or later.
-    Time(SystemTime),
-}
-
-/// What a consumer was told.
-#[derive(Debug)]
-pub(super) struct Settings {
-    pub(super) group: String,
-    pub(super) client_id: String,
-    /// By topic. A member that shares queues also has its group's retry topic here.
-    pub(super) subscriptions: BTreeMap<String, Subscription>,
-    pub(super) start_from: StartFrom,
-    pub(super) allocation: Allocation,
-    pub(super) is_ordered: bool,
-    pub(super) is_broadcast: bool,
-    /// The program chooses the queues and stores the progress.
-    pub(super) is_pull: bool,
-    pub(super) leaves_retries: bool,
-    max_retries: Option<u32>,
-    pub(super) retry_pause: Duration,
-    pub(super) buffer: Amount,
-    pub(super) commit_interval: Duration,
-    pub(super) handover_timeout: Duration,
-}
-
-impl Settings {
-    /// Whether a queue is read only while this member has its lock at the broker.
-    pub(super) fn needs_locks(&self) -> bool {
-        self.is_ordered && !self.is_broadcast
-    }
-
-    /// As in Java, an ordered consumer gives no message up unless it is told to.
-    pub(super) fn max_retries(&self) -> u32 {
-        self.max_retries.unwrap_or(if self.is_ordered { u32::MAX } else { RETRIES })
-    }
-}
+use crate::error::{Error, check_name};
 
 /// The settings of a consumer: see [`Client::consumer`]. Mistakes in them are reported by the start.
 #[derive(Debug)]
@@ -82,23 +33,7 @@ pub struct ConsumerBuilder {
 impl Client {
     /// Begins to set up a consumer of this group. All members of a group must subscribe to the same topics and tags.
     pub fn consumer(&self, group: impl Into<String>) -> ConsumerBuilder {
-        let random = RandomState::new().build_hasher().finish();
-        let settings = Settings {
-            group: group.into(),
-            client_id: format!("signpost@{}#{random:016x}", std::process::id()),
-            subscriptions: BTreeMap::new(),
-            start_from: StartFrom::default(),
-            allocation: Allocation::default(),
-            is_ordered: false,
-            is_broadcast: false,
-            is_pull: false,
-            leaves_retries: false,
-            max_retries: None,
-            retry_pause: Duration::from_secs(1),
-            buffer: Amount { messages: 1000, bytes: 16 << 20 },
-            commit_interval: Duration::from_secs(1),
-            handover_timeout: Duration::from_secs(10),
-        };
+        let settings = Settings::new(group.into());
         ConsumerBuilder { client: self.clone(), settings, topics: Vec::new(), progress_file: None }
     }
 }
@@ -217,7 +152,7 @@ impl ConsumerBuilder {
         handler: Option<Arc<dyn Handler>>,
     ) -> Result<(Arc<Shared>, Inbox), Error> {
         let Self { client, mut settings, mut topics, progress_file } = self;
-        check(&settings)?;
+        settings.check()?;
         if !settings.is_broadcast && !settings.is_pull {
             topics.push((format!("{RETRY_PREFIX}{}", settings.group), SUBSCRIBE_ALL.to_owned()));
         }
@@ -250,28 +185,6 @@ impl ConsumerBuilder {
         };
         Ok((Arc::new(shared), Inbox(inbox.into())))
     }
-}
-
-fn check(settings: &Settings) -> Result<(), Error> {
-    check_group(&settings.group)?;
-    let problem = if !(1..=255).contains(&settings.client_id.len()) {
-        "client_id: expected 1 to 255 bytes"
-    } else if settings.buffer.messages == 0 || settings.buffer.bytes == 0 {
-        "buffer: expected at least one message and one byte"
-    } else if settings.commit_interval.is_zero() {
-        "commit_interval: expected more than zero"
-    } else if matches!(settings.allocation, Allocation::ConsistentHash { virtual_nodes: 0 }) {
-        "allocation: without virtual nodes no member would get a queue"
-    } else {
-        return Ok(());
-    };
-    Err(Error::Invalid(problem.into()))
-}
-
-/// A time in ms since 1970.
-pub(super) fn unix_ms(time: SystemTime) -> i64 {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// Refuses the usual slips, for the group's progress passes every message that the tags do not match.

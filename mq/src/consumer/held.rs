@@ -11,9 +11,9 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::builder::Settings;
 use super::marks::Marks;
 use super::progress_file::ProgressFile;
+use super::settings::{Settings, unix_ms};
 use super::window::{Ticket, Window};
 use super::{Received, StartFrom, lock};
 use crate::brokers::{Brokers, QueueCalls};
@@ -284,7 +284,7 @@ impl HeldQueue {
         match place {
             StartFrom::First => calls.first().await,
             StartFrom::Last => calls.end().await,
-            StartFrom::Time(time) => calls.at_time(super::builder::unix_ms(time)).await,
+            StartFrom::Time(time) => calls.at_time(unix_ms(time)).await,
         }
     }
 

@@ -13,17 +13,17 @@ use signpost_remoting::body::Heartbeat;
 use signpost_remoting::body::consumers::ConsumerIds;
 use signpost_remoting::body::heartbeat::ConsumerData;
 use signpost_remoting::broker::UnregisterClientHeader;
-use signpost_remoting::{ExtFields, RemotingCommand, request};
+use signpost_remoting::{RemotingCommand, request};
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep};
 
-use super::builder::Settings;
 use super::held::Shared;
 use super::notices::Notices;
 use super::received::RETRY_PREFIX;
+use super::settings::Settings;
 use super::{StartFrom, lock, reader};
-use crate::brokers::command;
+use crate::brokers::{about_group, command};
 use crate::error::Error;
 use crate::topics::readable;
 
@@ -218,9 +218,8 @@ impl Member {
             if !self.joined.contains_key(address) {
                 continue;
             }
-            let ext = ExtFields::new().with("consumerGroup", &settings.group);
-            let answer = brokers.call(address, command(request::GET_CONSUMER_LIST_BY_GROUP, ext));
-            let list = answer.await.and_then(|answer| {
+            let request = about_group(request::GET_CONSUMER_LIST_BY_GROUP, &settings.group);
+            let list = brokers.call(address, request).await.and_then(|answer| {
                 ConsumerIds::from_json(&answer.body).map_err(|why| Error::malformed(address, why))
             });
             match list.map(|list| list.consumer_id_list) {
