@@ -1,8 +1,6 @@
 //! Access control, which half of the seeds enforce: an operator sets it up before the first fault. From then on there are
 //! also clients and a stock broker that may not do what they try.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use signpost_chaos::access::operator::AccessOperator;
@@ -14,9 +12,12 @@ use signpost_client::types::AccessMode;
 use signpost_namesrv::routes::command::BrokerKey;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{ADMIN_TOKEN, http_address, remoting_address};
+use crate::network::{http_address, remoting_address};
 use crate::workload::{CLUSTER, Client, Shared};
 use crate::world::stream::Nic;
+
+/// What operators show.
+pub(crate) const ADMIN_TOKEN: &str = "the-simulations-own-token";
 
 /// `open` or `enforced`, for all seeds.
 pub(crate) const CHOICE: &str = "SIGNPOST_ACCESS";
@@ -44,27 +45,17 @@ pub(crate) fn proof(seed: u64) -> ClientProof {
     if is_enforced(seed) { ClientProof::Own } else { ClientProof::Nothing }
 }
 
-/// What came of setting it up, once that is known.
-pub(crate) type SetUp = Arc<OnceLock<Result<(), String>>>;
-
 /// Creates the credentials, and has access control enforced.
-pub(crate) async fn enforce(clients: Shared, done: SetUp) {
-    // Nobody else sets it.
-    let _ = done.set(operator(&clients).enforce(&[CLUSTER], SET_UP_WITHIN).await);
+pub(crate) async fn enforce(clients: Shared) -> Result<(), String> {
+    operator(&clients).enforce(&[CLUSTER], SET_UP_WITHIN).await
 }
 
 /// Sets another mode for a while.
-pub(crate) async fn relax(
-    clients: Shared,
-    mode: AccessMode,
-    hold: Duration,
-    done: Arc<AtomicBool>,
-) {
+pub(crate) async fn relax(clients: Shared, mode: AccessMode, hold: Duration) {
     let mut operator = operator(&clients);
     while operator.set_mode(mode, MODE_PATIENCE).await.is_err() {}
     sleep(hold).await;
     while operator.set_mode(AccessMode::Enforced, MODE_PATIENCE).await.is_err() {}
-    done.store(true, Ordering::Relaxed);
 }
 
 fn operator(clients: &Shared) -> AccessOperator<Nic, impl Fn() -> Vec<String> + use<>> {

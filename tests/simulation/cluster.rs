@@ -1,87 +1,30 @@
-//! The replicas as hosts of the simulated world: the real `raft` and `namesrv` code, as `signpost
-//! namesrv` puts it together, on simulated disks that outlive a crash. Three replicas bootstrap the cluster; others
-//! may replace them.
+//! The replicas of a run, and what can be done to them. Three replicas bootstrap the cluster; others may replace them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use signpost_chaos::access::proofs::SECRETS_KEY;
-use signpost_namesrv::config::NodeConfig;
-use signpost_namesrv::http::{self, AdminToken, ServeLimits};
-use signpost_namesrv::node::Assembly;
+use signpost_chaos::checks::convergence::ReplicaState;
+use signpost_chaos::random::Random;
 use signpost_namesrv::service::NameService;
-use signpost_raft::config::Config;
 use signpost_raft::disk::simulated::{Loss, SimulatedDisk};
 use signpost_raft::machine::{NodeId, Term};
-use signpost_raft::replica::Replica;
 use signpost_raft::status::Role;
 use signpost_raft::store::journal::{JournalRecord, read_journal};
 use signpost_testkit::lock;
-use signpost_tls::PortSecurity;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
-use uuid::Uuid;
 
-use crate::access;
-use crate::faults::is_gentle;
 use crate::logs;
-use crate::network::{ClientListener, PeerListener, SimulatedNetwork, StockListener};
-use crate::world::stream::Nic;
-use crate::world::{Death, Ended, World};
-use signpost_chaos::checks::convergence::ReplicaState;
-use signpost_chaos::random::Random;
-
-/// Those that bootstrap the cluster.
-const BOOTSTRAPPING: RangeInclusive<NodeId> = 1..=3;
-
-/// The longest election time: the product's default.
-pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(250);
-
-const PEER_PORT: u16 = 7876;
-const HTTP_PORT: u16 = 8876;
-
-const REMOTING_PORT: u16 = 9876;
-
-/// What operators show.
-pub(crate) const ADMIN_TOKEN: &str = "the-simulations-own-token";
+use crate::network::host;
+use crate::node::{BOOTSTRAPPING, Node, SECRETS_KEY_FILE};
+use crate::world::{Death, World};
 
 /// With the first, a replica that was away for a second is sent a snapshot. With the last there are
 /// hardly any, and what they synchronise does not hide what nobody else did.
 const SNAPSHOT_EVERY_ENTRIES: [u64; 3] = [15, 60, 1_000];
-const LOG_KEEP_ENTRIES: u64 = 3;
-
-/// The file with the key that encrypts signing secrets. All replicas read it.
-const SECRETS_KEY_FILE: &str = "secrets.key";
-
-/// All hosts of the simulated network.
-const NETWORK: &str = "10.0.0.0/8";
-
-/// The name of a replica's host.
-fn host(node: NodeId) -> String {
-    format!("replica-{node}")
-}
-
-/// Where a replica's peers dial it.
-pub(crate) fn peer_address(node: NodeId) -> String {
-    format!("{}:{PEER_PORT}", host(node))
-}
-
-/// Where clients dial a replica.
-pub(crate) fn http_address(node: NodeId) -> String {
-    format!("{}:{HTTP_PORT}", host(node))
-}
-
-/// Where stock programs dial a replica.
-pub(crate) fn remoting_address(node: NodeId) -> String {
-    format!("{}:{REMOTING_PORT}", host(node))
-}
-
-/// Between two looks whether a replica has data yet, so that it may serve stock programs.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The replicas that clients know of.
 #[derive(Debug, Clone)]
@@ -91,34 +34,13 @@ impl Members {
     pub(crate) fn all(&self) -> Vec<NodeId> {
         lock(&self.0).clone()
     }
-
-    fn change(&self, change: impl FnOnce(&mut Vec<NodeId>)) {
-        change(&mut lock(&self.0));
-    }
-}
-
-/// What outlives a replica's process.
-struct Node {
-    id: NodeId,
-    seed: u64,
-    disk: Mutex<SimulatedDisk>,
-    sync_latency: RangeInclusive<Duration>,
-    snapshot_every_entries: u64,
-    journal: PathBuf,
-    /// Of a replica that joined: who was there then.
-    joins: Option<Vec<NodeId>>,
-    starts: AtomicU64,
-    /// Ends the process gracefully.
-    stop: Mutex<CancellationToken>,
-    /// Only looked at from outside; a process that crashed leaves nothing behind in here.
-    service: Mutex<Weak<NameService>>,
 }
 
 /// The replicas of one run.
 pub(crate) struct Cluster {
     seed: u64,
     nodes: BTreeMap<NodeId, Arc<Node>>,
-    members: Members,
+    pub(crate) members: Members,
     /// Those that never come back.
     gone: BTreeSet<NodeId>,
     sync_latency: RangeInclusive<Duration>,
@@ -164,9 +86,9 @@ impl Cluster {
             snapshot_every_entries: self.snapshot_every_entries,
             journal: self.dir.path().join(format!("journal-{id}")),
             joins,
-            starts: AtomicU64::new(0),
+            starts: Default::default(),
             stop: Mutex::default(),
-            service: Mutex::new(Weak::new()),
+            service: Mutex::default(),
         };
         self.nodes.insert(id, Arc::new(node));
     }
@@ -175,7 +97,7 @@ impl Cluster {
     pub(crate) fn join(&mut self, world: &mut World) -> NodeId {
         let id = self.nodes.keys().max().map_or(1, |highest| highest + 1);
         self.add(id, Some(self.members.all()));
-        self.members.change(|members| members.push(id));
+        lock(&self.members.0).push(id);
         self.restart(world, id);
         id
     }
@@ -188,7 +110,7 @@ impl Cluster {
 
     /// Clients no longer ask it.
     pub(crate) fn forget(&mut self, id: NodeId) {
-        self.members.change(|members| members.retain(|member| *member != id));
+        lock(&self.members.0).retain(|member| *member != id);
     }
 
     /// Kills a replica; its disk keeps what was synchronised, and what `loss` leaves of the rest.
@@ -236,10 +158,6 @@ impl Cluster {
         failed
     }
 
-    pub(crate) fn members(&self) -> &Members {
-        &self.members
-    }
-
     /// The members that are there, or will be.
     pub(crate) fn present(&self) -> Vec<NodeId> {
         let members = self.members.all();
@@ -263,11 +181,11 @@ impl Cluster {
     }
 
     /// The state of the living members.
-    pub(crate) fn standings(&self) -> Vec<ReplicaState> {
+    pub(crate) fn states(&self) -> Vec<ReplicaState> {
         let members = self.members.all();
         let nodes = self.nodes.values().filter(|node| members.contains(&node.id));
         let services = nodes.filter_map(|node| node.service());
-        let standing = |service: Arc<NameService>| {
+        let state = |service: Arc<NameService>| {
             let (status, view) = (service.status(), service.reads().peek());
             ReplicaState {
                 node: status.node_id,
@@ -276,7 +194,7 @@ impl Cluster {
                 digest: view.tables.digest(),
             }
         };
-        services.map(standing).collect()
+        services.map(state).collect()
     }
 
     /// Everything that each replica has applied, in all its lives.
@@ -288,118 +206,5 @@ impl Cluster {
             Err(error) => Err(format!("the journal of replica {id}: {error}")),
         };
         nodes.map(read).collect()
-    }
-}
-
-/// Serves RocketMQ's protocol, from when the replica has data.
-async fn serve_stock(service: Arc<NameService>, nic: Nic, shutdown: CancellationToken) {
-    while !service.status().initialized {
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = tokio::time::sleep(LOOK_INTERVAL) => {}
-        }
-    }
-    let listener = StockListener(nic.bind(REMOTING_PORT));
-    signpost_namesrv::gateway::listener::serve_on(service, listener, shutdown).await;
-}
-
-impl Node {
-    fn service(&self) -> Option<Arc<NameService>> {
-        lock(&self.service).upgrade()
-    }
-
-    fn crash_disk(&self, loss: Loss) {
-        let mut disk = lock(&self.disk);
-        let found = disk.crash(loss);
-        found.set_sync_latency(Some(self.sync_latency.clone()));
-        *disk = found;
-    }
-
-    /// One life of the replica's process. Ends when it is asked to, or when the replica cannot go on.
-    async fn run(self: Arc<Self>, nic: Nic) -> Ended {
-        let start = self.starts.fetch_add(1, Ordering::Relaxed);
-        let chance = Random::fork(self.seed, 1_000 * self.id + start).next();
-        let (peers, clients) = (nic.bind(PEER_PORT), nic.bind(HTTP_PORT));
-        let nic_of_stock = nic.clone();
-        let disk = lock(&self.disk).clone();
-        let stop = lock(&self.stop).clone();
-        let (assembly, machine) =
-            Assembly::new(self.node_config()).map_err(|error| error.to_string())?;
-        let replica = Replica::open(
-            self.raft_config(chance),
-            Arc::new(disk),
-            Arc::new(SimulatedNetwork(nic)),
-            Box::new(PeerListener(peers)),
-            machine,
-        )
-        .await
-        .map_err(|error| error.to_string())?;
-        let service = assembly.start_on(&replica);
-        service.dial_brokers_over(Arc::new(SimulatedNetwork(nic_of_stock.clone())));
-        *lock(&self.service) = Arc::downgrade(&service);
-        let token = AdminToken::new(ADMIN_TOKEN)?;
-        let router = http::router(Arc::clone(&service), token);
-        let (limits, closing) = (ServeLimits::default(), CancellationToken::new());
-        let plain = PortSecurity::Plain;
-        let http = http::serve(ClientListener(clients), plain, router, limits, closing.clone());
-        let http = tokio::spawn(http);
-        let stock = serve_stock(Arc::clone(&service), nic_of_stock, closing.clone());
-        let stock = tokio::spawn(stock);
-        tokio::select! {
-            () = stop.cancelled() => {}
-            why = replica.failed() => return Err(format!("replica {} stopped: {why}", self.id)),
-        }
-        closing.cancel();
-        service.shutdown().await;
-        http.await.map_err(|error| error.to_string())?;
-        stock.await.map_err(|error| error.to_string())?;
-        replica.shutdown().await;
-        Ok(())
-    }
-
-    fn peers(&self) -> BTreeMap<NodeId, String> {
-        let mut known = self.joins.clone().unwrap_or_else(|| BOOTSTRAPPING.collect());
-        known.push(self.id);
-        known.into_iter().map(|id| (id, peer_address(id))).collect()
-    }
-
-    fn raft_config(&self, chance: u64) -> Config {
-        Config {
-            node_id: self.id,
-            cluster_name: "simulation".into(),
-            peers: self.peers(),
-            http_advertise: http_address(self.id),
-            remoting_advertise: String::new(),
-            join: self.joins.is_some(),
-            election_timeout_min: Duration::from_millis(150),
-            election_timeout_max: ELECTION_MAX,
-            heartbeat_interval: Duration::from_millis(50),
-            snapshot_every_entries: self.snapshot_every_entries,
-            log_keep_entries: LOG_KEEP_ENTRIES,
-            log_bytes_max: 1 << 30,
-            proposals_max: 1_000,
-            seed: chance,
-            fresh_disk_id: Uuid::from_u64_pair(self.id, chance),
-            journal: Some(self.journal.clone()),
-        }
-    }
-
-    fn node_config(&self) -> NodeConfig {
-        let mut config = NodeConfig::new(self.id, "simulation");
-        if is_gentle(self.seed) {
-            config.brake.share = 1.0;
-        }
-        if access::is_enforced(self.seed) {
-            let network = NETWORK.parse().expect("a network");
-            config.remoting.trusted_networks = vec![network];
-            config.remoting.secrets_key_file = Some(self.journal.with_file_name(SECRETS_KEY_FILE));
-        }
-        let timings = &mut config.timings;
-        timings.lease_ttl = Duration::from_secs(3);
-        timings.first_scan = Duration::from_millis(100);
-        timings.scan_interval = Duration::from_millis(100);
-        timings.election_timeout_max = ELECTION_MAX;
-        timings.call_timeout = Duration::from_secs(2);
-        config
     }
 }

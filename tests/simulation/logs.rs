@@ -47,18 +47,12 @@ pub(crate) fn excuse(host: HostId) {
 
 /// And no longer, unless it has another excuse.
 pub(crate) fn end_excuse(host: HostId) {
-    let mut excused = lock(&EXCUSED);
-    let left = excused.get(&host).map_or(0, |excuses| excuses - 1);
-    if left == 0 {
-        excused.remove(&host)
-    } else {
-        excused.insert(host, left)
-    };
+    lock(&EXCUSED).entry(host).and_modify(|excuses| *excuses = excuses.saturating_sub(1));
 }
 
 /// Whether a replica's errors are expected.
 pub(crate) fn is_excused(host: HostId) -> bool {
-    lock(&EXCUSED).contains_key(&host)
+    lock(&EXCUSED).get(&host).is_some_and(|excuses| *excuses > 0)
 }
 
 /// What there was to complain of.

@@ -29,7 +29,7 @@
 //! | --- | --- |
 //! | [`run`] | one seed, from the bootstrap to the verdict |
 //! | [`world`] | hosts, their clocks, and the network between them |
-//! | [`cluster`], [`network`] | the replicas as hosts, and their network interface |
+//! | [`cluster`], [`node`], [`network`] | all replicas; one of them as a host; their addresses and ports |
 //! | [`faults`] | what goes wrong, and when |
 //! | [`workload`] | what the clients do, over real HTTP |
 //! | [`steady`] | when the cluster was steady |
@@ -51,6 +51,7 @@ mod faults;
 mod group;
 mod logs;
 mod network;
+mod node;
 mod operator;
 mod report;
 mod run;
@@ -67,7 +68,8 @@ use rand::rngs::StdRng;
 use signpost_testkit::random::number_from;
 use signpost_testkit::{harness, needs};
 
-use report::{Report, SEED, each_in_its_process, total};
+use counters::Counters;
+use report::{Report, SEED, each_in_its_process};
 
 const SEEDS: &str = "SIGNPOST_SEEDS";
 /// Where the seeds end that `cargo test` has time for.
@@ -165,12 +167,12 @@ fn seeds() -> Result<(), String> {
         true
     };
     let mut reports = each_in_its_process(&seeds, &[], tell);
-    let total = total(&reports);
-    println!("all {} seeds: {total:?}", reports.len());
+    let total = Counters::total(reports.iter().map(|report| &report.counters));
+    println!("all {} seeds: {:?}", reports.len(), total.0);
     let mut wrong: Vec<String> = reports.iter().filter_map(fault_of).collect();
     if usual {
         for (name, least) in LEAST_OF_ALL {
-            let times = total.get(name).copied().unwrap_or(0);
+            let times = total.get(name);
             if times < least {
                 wrong.push(format!("all together: {name} {times}, expected {least} at least"));
             }
@@ -189,13 +191,14 @@ fn fault_of(report: &Report) -> Option<String> {
     if !report.violations.is_empty() {
         return Some(report.to_string());
     }
-    let little = LEAST_OF_EACH.iter().find(|(name, least)| report.counter(name) < *least)?;
+    let little = LEAST_OF_EACH.iter().find(|(name, least)| report.counters.get(name) < *least)?;
     Some(format!("seed {}: too few {}: {report}", report.seed, little.0))
 }
 
 /// Each planted bug is found by a checker, within so many seeds.
 #[cfg(feature = "planted-bugs")]
 fn planted() -> Result<(), String> {
+    use signpost_chaos::checks::findings::Violation;
     use signpost_raft::planted::Bug;
 
     // By more than the replicas' own complaints: a checker must see it in what clients were told,
@@ -218,19 +221,14 @@ fn planted() -> Result<(), String> {
             found.cloned()
         };
         // With access control other seeds would find it, and perhaps later.
-        let environment = [(report::PLANTED, bug.name()), (access::CHOICE, "open")];
+        let environment = [("SIGNPOST_PLANTED", bug.name()), (access::CHOICE, "open")];
         let reports =
             each_in_its_process(&seeds, &environment, |report| by_checker(report).is_none());
         let found = reports.iter().find_map(|report| Some((report.seed, by_checker(report)?)));
-        let Some((seed, violation)) = found else {
+        let Some((seed, Violation { check, text })) = found else {
             return Err(format!("{} was not found in {} seeds", bug.name(), reports.len()));
         };
-        println!(
-            "{} found by seed {seed}: {} says {}",
-            bug.name(),
-            violation.check,
-            violation.text
-        );
+        println!("{} found by seed {seed}: {check} says {text}", bug.name());
     }
     Ok(())
 }

@@ -1,50 +1,66 @@
-//! The replicas' network interface over the simulated network: the peers' connections of `signpost-raft`, and the
-//! listeners of the HTTP API and of port 9876.
+//! The replicas' addresses, and the simulated network as their ports need it: for peers, for the HTTP API and for stock
+//! programs.
 
 use std::io;
 use std::net::SocketAddr;
 
-use signpost_raft::network::{Listener, Network, NetworkFuture, Stream};
+use signpost_raft::machine::NodeId;
+use signpost_raft::network::{self, Network, NetworkFuture};
 
-use crate::world::stream::{self, Nic};
+use crate::world::stream::{Listener, Nic, Stream};
 
-/// Dials through the simulated network.
-pub(crate) struct SimulatedNetwork(pub(crate) Nic);
+pub(crate) const PEER_PORT: u16 = 7876;
+pub(crate) const HTTP_PORT: u16 = 8876;
+pub(crate) const REMOTING_PORT: u16 = 9876;
 
-impl Network for SimulatedNetwork {
-    fn dial<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Box<dyn Stream>> {
+/// The name of a replica's host.
+pub(crate) fn host(node: NodeId) -> String {
+    format!("replica-{node}")
+}
+
+/// Where a replica's peers dial it.
+pub(crate) fn peer_address(node: NodeId) -> String {
+    format!("{}:{PEER_PORT}", host(node))
+}
+
+/// Where clients dial a replica.
+pub(crate) fn http_address(node: NodeId) -> String {
+    format!("{}:{HTTP_PORT}", host(node))
+}
+
+/// Where stock programs dial a replica.
+pub(crate) fn remoting_address(node: NodeId) -> String {
+    format!("{}:{REMOTING_PORT}", host(node))
+}
+
+impl Network for Nic {
+    fn dial<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Box<dyn network::Stream>> {
         Box::pin(async move {
-            let stream = self.0.dial(address).await?;
-            Ok(Box::new(stream) as Box<dyn Stream>)
+            let stream = Nic::dial(self, address).await?;
+            Ok(Box::new(stream) as Box<dyn network::Stream>)
         })
     }
 }
 
-/// Accepts peers from the simulated network.
-pub(crate) struct PeerListener(pub(crate) stream::Listener);
-
-impl Listener for PeerListener {
-    fn accept(&mut self) -> NetworkFuture<'_, (Box<dyn Stream>, SocketAddr)> {
+impl network::Listener for Listener {
+    fn accept(&mut self) -> NetworkFuture<'_, (Box<dyn network::Stream>, SocketAddr)> {
         Box::pin(async move {
-            let (stream, from) = self.0.accept().await?;
-            Ok((Box::new(stream) as Box<dyn Stream>, from))
+            let (stream, from) = Listener::accept(self).await?;
+            Ok((Box::new(stream) as Box<dyn network::Stream>, from))
         })
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.0.local_addr())
+        Ok(self.address())
     }
 }
 
-/// Accepts clients from the simulated network.
-pub(crate) struct ClientListener(pub(crate) stream::Listener);
-
-impl axum::serve::Listener for ClientListener {
-    type Io = stream::Stream;
+impl axum::serve::Listener for Listener {
+    type Io = Stream;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (stream::Stream, SocketAddr) {
-        match self.0.accept().await {
+    async fn accept(&mut self) -> (Stream, SocketAddr) {
+        match Listener::accept(self).await {
             Ok(accepted) => accepted,
             // Of an earlier life: there is nothing left to accept.
             Err(_) => std::future::pending().await,
@@ -52,17 +68,14 @@ impl axum::serve::Listener for ClientListener {
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.0.local_addr())
+        Ok(self.address())
     }
 }
 
-/// Accepts stock programs from the simulated network.
-pub(crate) struct StockListener(pub(crate) stream::Listener);
+impl signpost_remoting::server::Listener for Listener {
+    type Io = Stream;
 
-impl signpost_remoting::server::Listener for StockListener {
-    type Io = stream::Stream;
-
-    async fn accept(&mut self) -> io::Result<(stream::Stream, SocketAddr)> {
-        self.0.accept().await
+    async fn accept(&mut self) -> io::Result<(Stream, SocketAddr)> {
+        Listener::accept(self).await
     }
 }

@@ -1,7 +1,5 @@
 //! What operators do meanwhile, by the calls of docs/HTTP.md that need the admin token.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hyper::Method;
@@ -10,7 +8,8 @@ use signpost_local::http::{Answer, Caller, Reply, Request};
 use signpost_raft::machine::NodeId;
 use tokio::time::sleep;
 
-use crate::cluster::{ADMIN_TOKEN, http_address, peer_address};
+use crate::access::ADMIN_TOKEN;
+use crate::network::{http_address, peer_address};
 use crate::workload::Shared;
 use crate::world::stream::Nic;
 
@@ -48,7 +47,7 @@ pub(crate) async fn elect(clients: Shared, replica: NodeId, group: &str) {
 }
 
 /// Adds a replica, lets it vote, and removes another one; tries until all that is done.
-pub(crate) async fn replace(clients: Shared, old: NodeId, new: NodeId, done: Arc<AtomicBool>) {
+pub(crate) async fn replace(clients: Shared, old: NodeId, new: NodeId) {
     let mut caller = Caller::new(clients.nic.clone());
     loop {
         for replica in clients.members.all() {
@@ -62,10 +61,7 @@ pub(crate) async fn replace(clients: Shared, old: NodeId, new: NodeId, done: Arc
                     let body = json!({ "id": new, "peer": peer_address(new) });
                     Request::new(Method::POST, "/v1/cluster/members", Some(body))
                 }
-                (Some("voter"), None) => {
-                    done.store(true, Ordering::Relaxed);
-                    return;
-                }
+                (Some("voter"), None) => return,
                 (Some("voter"), Some(_)) => {
                     Request::new(Method::DELETE, format!("/v1/cluster/members/{old}"), None)
                 }

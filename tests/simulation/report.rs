@@ -1,21 +1,17 @@
 //! What a seed found, and running seeds each in a process of its own.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde::{Deserialize, Serialize};
-
 use signpost_chaos::checks::findings::Violation;
+
+use crate::counters::Counters;
 
 /// The seed that a process runs.
 pub(crate) const SEED: &str = "SIGNPOST_SEED";
-
-/// The bugs that it is built with (`raft/src/planted.rs`).
-#[cfg(feature = "planted-bugs")]
-pub(crate) const PLANTED: &str = "SIGNPOST_PLANTED";
 
 /// Begins the line on which a process reports.
 const MARK: &str = "simulation-report: ";
@@ -24,20 +20,16 @@ const MARK: &str = "simulation-report: ";
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(crate) seed: u64,
-    pub(crate) counters: BTreeMap<String, u64>,
+    pub(crate) counters: Counters,
     pub(crate) violations: Vec<Violation>,
     /// Of the whole history.
     pub(crate) fingerprint: String,
 }
 
 impl Report {
-    pub(crate) fn failed(seed: u64, violation: Violation) -> Report {
-        let (counters, fingerprint) = (BTreeMap::new(), String::new());
-        Report { seed, counters, violations: vec![violation], fingerprint }
-    }
-
-    pub(crate) fn counter(&self, name: &str) -> u64 {
-        self.counters.get(name).copied().unwrap_or(0)
+    pub(crate) fn failed(seed: u64, check: &str, why: String) -> Report {
+        let (counters, fingerprint) = Default::default();
+        Report { seed, counters, violations: vec![Violation::new(check, why)], fingerprint }
     }
 
     /// What the process that started this one reads.
@@ -50,7 +42,7 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "seed {}:", self.seed)?;
-        for (name, times) in &self.counters {
+        for (name, times) in &self.counters.0 {
             write!(formatter, " {name} {times},")?;
         }
         write!(formatter, " history {}", self.fingerprint)?;
@@ -68,15 +60,6 @@ impl fmt::Display for Report {
     }
 }
 
-/// Adds up the counters.
-pub(crate) fn total(reports: &[Report]) -> BTreeMap<String, u64> {
-    let mut total = BTreeMap::new();
-    for (name, times) in reports.iter().flat_map(|report| &report.counters) {
-        *total.entry(name.clone()).or_insert(0) += times;
-    }
-    total
-}
-
 /// Runs seeds, each in its own process, as many at once as there are processors. `told` is called with
 /// each as it ends; `false` from it ends the rest.
 pub(crate) fn each_in_its_process(
@@ -90,7 +73,8 @@ pub(crate) fn each_in_its_process(
         for _ in 0..at_once.min(seeds.len()) {
             scope.spawn(|| {
                 while let Some(seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let report = in_its_process(*seed, environment);
+                    let report = in_its_process(*seed, environment)
+                        .unwrap_or_else(|why| Report::failed(*seed, "process", why));
                     if !told(&report) {
                         next.store(seeds.len(), Ordering::Relaxed);
                     }
@@ -104,31 +88,21 @@ pub(crate) fn each_in_its_process(
     reports
 }
 
-fn in_its_process(seed: u64, environment: &[(&str, &str)]) -> Report {
-    let failed = |why: String| Report::failed(seed, Violation::new("process", why));
-    let program = match std::env::current_exe() {
-        Ok(program) => program,
-        Err(error) => return failed(format!("this program is not to be found: {error}")),
-    };
-    let ended = Command::new(program)
+fn in_its_process(seed: u64, environment: &[(&str, &str)]) -> Result<Report, String> {
+    let program = std::env::current_exe()
+        .map_err(|error| format!("this program is not to be found: {error}"))?;
+    let output = Command::new(program)
         .env(SEED, seed.to_string())
         .envs(environment.iter().copied())
         .stdin(Stdio::null())
-        .output();
-    let output = match ended {
-        Ok(output) => output,
-        Err(error) => return failed(format!("it did not start: {error}")),
-    };
+        .output()
+        .map_err(|error| format!("it did not start: {error}"))?;
     let said = String::from_utf8_lossy(&output.stdout);
-    let line = said.lines().find_map(|line| line.strip_prefix(MARK));
-    match line.map(serde_json::from_str) {
-        Some(Ok(report)) => report,
-        Some(Err(error)) => failed(format!("its report is unreadable: {error}")),
-        None => {
-            let complained = String::from_utf8_lossy(&output.stderr);
-            let end: Vec<&str> = complained.lines().rev().take(20).collect();
-            let end: Vec<&str> = end.into_iter().rev().collect();
-            failed(format!("it ended with {} and no report:\n{}", output.status, end.join("\n")))
-        }
-    }
+    let Some(line) = said.lines().find_map(|line| line.strip_prefix(MARK)) else {
+        let complained = String::from_utf8_lossy(&output.stderr);
+        let lines: Vec<&str> = complained.lines().collect();
+        let end = lines[lines.len().saturating_sub(20)..].join("\n");
+        return Err(format!("it ended with {} and no report:\n{end}", output.status));
+    };
+    serde_json::from_str(line).map_err(|error| format!("its report is unreadable: {error}"))
 }

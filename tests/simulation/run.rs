@@ -1,33 +1,30 @@
 //! One seed: builds the cluster, lets clients and faults loose on it for 60 virtual seconds, heals it,
 //! cuts the power of all, and judges.
 
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use signpost_raft::machine::{NodeId, Term};
-
-use crate::access::{self, SetUp};
-use crate::cluster::{Cluster, ELECTION_MAX};
-use crate::counters::{count, count_entries, fingerprint, skips};
-use crate::faults::{CLOCKS_QUICK_PERCENT, Faults, Targets};
-use crate::report::Report;
-use crate::steady::Steady;
-use crate::workload::{Client, Shared};
-use crate::world::World;
-use crate::world::net::HostId;
-use crate::{group, logs};
+use futures_util::FutureExt as _;
 use signpost_chaos::checks::convergence::{Convergence, is_uniform};
 use signpost_chaos::checks::findings::Violation;
 use signpost_chaos::checks::stock::{self, DepartureBounds};
 use signpost_chaos::checks::{self, Evidence, agreement};
 use signpost_chaos::history::Operation;
 use signpost_chaos::random::Random;
+use signpost_raft::machine::{NodeId, Term};
+
+use crate::access;
+use crate::cluster::Cluster;
+use crate::counters::{Counters, count_calls, count_entries, fingerprint, skips};
+use crate::faults::{CLOCKS_QUICK_PERCENT, Faults, Targets};
+use crate::node::ELECTION_MAX;
+use crate::report::Report;
+use crate::steady::Steady;
+use crate::workload::{CLIENTS_HOST, Client, Shared};
+use crate::world::World;
+use crate::{group, logs};
 
 const CLIENTS: u64 = 5;
-
-/// All clients, and the operators, live on one host. Its clock is the world's.
-pub(crate) const CLIENTS_HOST: HostId = 200;
 
 /// A file to write the history of a seed to.
 const HISTORY: &str = "SIGNPOST_HISTORY";
@@ -74,7 +71,7 @@ const LAST_CALLS: Duration = Duration::from_secs(3);
 pub(crate) fn run(seed: u64) -> Report {
     let mut running = match Running::start(seed) {
         Ok(running) => running,
-        Err(why) => return Report::failed(seed, Violation::new("run", why)),
+        Err(why) => return Report::failed(seed, "run", why),
     };
     let stopped = running.drive().err();
     let mut report = running.judge();
@@ -92,7 +89,7 @@ struct Running {
     faults: Faults,
     convergences: Vec<Convergence>,
     leader: Option<(Term, NodeId)>,
-    leader_changes: u64,
+    counters: Counters,
     steady: Steady,
     /// The longest time that a message takes while all is well.
     latency: Duration,
@@ -108,7 +105,7 @@ impl Running {
         let tick = Duration::from_millis(*random.pick(&TICKS_MS));
         let mut world = World::new(Random::fork(seed, 5), tick, latency_us);
         let cluster = Cluster::start(&mut world, seed)?;
-        let (members, known) = (cluster.members().clone(), Arc::new(OnceLock::new()));
+        let (members, known) = (cluster.members.clone(), Arc::new(OnceLock::new()));
         let tell = Arc::clone(&known);
         world.boot(CLIENTS_HOST, "clients", |nic| async move {
             let _ = tell.set(Shared::new(members, nic, access::proof(seed)));
@@ -131,7 +128,7 @@ impl Running {
             faults,
             convergences: Vec::new(),
             leader: None,
-            leader_changes: 0,
+            counters: Counters::default(),
             steady: Steady::default(),
             latency: Duration::from_micros(latency_us.1),
             resting: Duration::ZERO,
@@ -139,8 +136,8 @@ impl Running {
     }
 
     fn targets(&mut self) -> (&mut Faults, Targets<'_>) {
-        let Running { world, cluster, clients, faults, .. } = self;
-        (faults, Targets { world, cluster, clients })
+        let Running { world, cluster, clients, faults, counters, .. } = self;
+        (faults, Targets { world, cluster, clients, counters })
     }
 
     fn drive(&mut self) -> Result<(), String> {
@@ -163,10 +160,10 @@ impl Running {
             self.heal();
         }
         self.await_operators()?;
-        self.rest("after the last fault", CLIENTS + 1)?;
+        self.rest("after the last fault", CLIENTS + 1);
         self.cut_power();
         self.heal();
-        self.rest("after a power cut at rest", CLIENTS + 2)?;
+        self.rest("after a power cut at rest", CLIENTS + 2);
         self.await_group()
     }
 
@@ -185,12 +182,14 @@ impl Running {
 
     /// Has access control set up. Then come those whom it is to keep out.
     fn enforce_access(&mut self) -> Result<(), String> {
-        let done = SetUp::default();
-        self.world.spawn(CLIENTS_HOST, access::enforce(self.clients.clone(), Arc::clone(&done)));
-        while done.get().is_none() {
+        let mut operator = self.world.spawn(CLIENTS_HOST, access::enforce(self.clients.clone()));
+        let enforced = loop {
+            if let Some(ended) = (&mut operator).now_or_never() {
+                break ended;
+            }
             self.step();
-        }
-        done.get().cloned().unwrap_or(Ok(()))?;
+        };
+        enforced.map_err(|panic| panic.to_string())??;
         self.work_until(self.world.now() + ENFORCED_BEFORE);
         for intruder in access::intruders(self.seed, &self.clients) {
             self.world.spawn(CLIENTS_HOST, intruder.work(WORK));
@@ -237,7 +236,8 @@ impl Running {
     fn step(&mut self) {
         for (id, how) in self.world.step() {
             tracing::info!(host = id, ?how, "a program ended");
-            self.wrong.extend(self.faults.ended(id, &how));
+            let unexpected = how.err().filter(|_| !logs::is_excused(id));
+            self.wrong.extend(unexpected.map(|why| format!("replica {id} ended: {why}")));
         }
         let (faults, mut targets) = self.targets();
         faults.step_members(&mut targets, false);
@@ -249,22 +249,17 @@ impl Running {
         self.steady.look(now, leader, disturbed);
         if self.leader < leader {
             self.leader = leader;
-            self.leader_changes += 1;
+            self.counters.add("leader changes", 1);
         }
     }
 
     /// Waits until a new registration is acknowledged and all replicas have the same state; `auditor`
     /// then reads everything at each of them.
-    fn rest(&mut self, when: &str, auditor: u64) -> Result<(), String> {
-        const WORKING: u8 = 0;
-        let done = Arc::new(AtomicU8::new(WORKING));
+    fn rest(&mut self, when: &str, auditor: u64) {
         let begun = self.world.now();
         let client = Client::new(auditor, self.seed, self.clients.clone());
-        let told = Arc::clone(&done);
-        self.world.spawn(CLIENTS_HOST, async move {
-            let well = client.audit(begun + REST_WITHIN, begun + REST_AT_LAST).await;
-            told.store(if well { 1 } else { 2 }, Ordering::Relaxed);
-        });
+        let audit = client.audit(begun + REST_WITHIN, begun + REST_AT_LAST);
+        let (mut audit, mut is_answered) = (self.world.spawn(CLIENTS_HOST, audit), None);
         let deadline = begun + REST_AT_LAST + LAST_CALLS;
         let failed = loop {
             self.step();
@@ -272,27 +267,28 @@ impl Running {
                 continue;
             }
             let now = self.world.now();
-            let replicas = self.cluster.standings();
+            let replicas = self.cluster.states();
             let still =
-                now > begun + LAST_CALLS && replicas.len() == self.cluster.members().all().len();
-            match done.load(Ordering::Relaxed) {
-                2 => break Some("the audit's calls were not answered"),
-                1 if still && is_uniform(&replicas) => break None,
+                now > begun + LAST_CALLS && replicas.len() == self.cluster.members.all().len();
+            is_answered = is_answered
+                .or_else(|| (&mut audit).now_or_never().map(|ended| ended.unwrap_or(false)));
+            match is_answered {
+                Some(false) => break Some("the audit's calls were not answered"),
+                Some(true) if still && is_uniform(&replicas) => break None,
                 _ if now > deadline => break Some("the replicas did not come to stand alike"),
                 _ => {}
             }
         };
-        let (at, replicas) = (self.world.now(), self.cluster.standings());
+        let (at, replicas) = (self.world.now(), self.cluster.states());
         self.resting += at - begun;
         let failed = failed.map(str::to_owned);
         self.convergences.push(Convergence { when: when.to_owned(), at, failed, replicas });
-        Ok(())
     }
 
     fn judge(self) -> Report {
         let journals = match self.cluster.journals() {
             Ok(journals) => journals,
-            Err(why) => return Report::failed(self.seed, Violation::new("run", why)),
+            Err(why) => return Report::failed(self.seed, "run", why),
         };
         let evidence = Evidence {
             operations: self.clients.recorder.take().0,
@@ -313,25 +309,18 @@ impl Running {
         let bounds = DepartureBounds { steady: self.steady.times(), refused, silent: SILENT };
         let late = stock::late(&evidence.operations, &evidence.lifetimes, &bounds);
         violations.extend(checks::told(late.violations));
-        let mut counters = count(&evidence.operations);
-        counters.insert("dead brokers looked for in steady times".into(), late.judged);
-        let faults = self.faults.counts();
-        counters.insert("faults".into(), faults.values().sum());
-        counters.extend(faults.iter().map(|(name, times)| (format!("fault: {name}"), *times)));
-        counters.extend(self.faults.effects().iter().map(|(name, times)| ((*name).into(), *times)));
-        counters.insert("silent brokers".into(), self.clients.silences());
-        counters.insert("leader changes".into(), self.leader_changes);
-        let enforced = u64::from(access::is_enforced(self.seed));
-        counters.insert("access control enforced".into(), enforced);
-        counters.insert("seconds until rest".into(), self.resting.as_secs());
+        let mut counters = self.counters;
+        count_calls(&evidence.operations, &mut counters);
+        counters.add("dead brokers looked for in steady times", late.judged);
+        counters.add("silent brokers", self.clients.silences());
+        counters.add("access control enforced", access::is_enforced(self.seed).into());
+        counters.add("seconds until rest", self.resting.as_secs());
         if let (Some(truth), _) = agreement::check(&evidence.journals) {
-            counters.extend(count_entries(&truth));
-            counters.insert("snapshots installed".into(), skips(&evidence, &truth));
+            count_entries(&truth, &mut counters);
+            counters.add("snapshots installed", skips(&evidence, &truth));
             if let Some(logs) = self.faults.group.as_ref().map(group::BrokerGroup::logs) {
-                let (wrong, elections) = group::checks::check(&truth, &logs);
-                violations.extend(checks::told(wrong));
-                counters.extend(elections);
-                counters.insert("messages that a group acknowledged".into(), logs.count());
+                violations.extend(checks::told(group::checks::check(&truth, &logs, &mut counters)));
+                counters.add("messages that a group acknowledged", logs.count());
             }
         }
         Report { seed: self.seed, counters, violations, fingerprint: fingerprint(&evidence) }

@@ -12,7 +12,7 @@ use signpost_testkit::lock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::remoting_address;
+use crate::network::remoting_address;
 use crate::workload::Shared;
 use crate::world::stream::Nic;
 
@@ -23,19 +23,8 @@ const FIRST_PORT: u16 = 10_911;
 /// Clients of other kinds have other numbers.
 const FIRST_CLIENT: u64 = 1_000;
 
-/// The brokers of a run, and every process that there was.
-#[derive(Clone, Default)]
-pub(crate) struct Lives(Arc<Mutex<Vec<BrokerLifetime>>>);
-
-impl Lives {
-    pub(crate) fn take(&self) -> Vec<BrokerLifetime> {
-        std::mem::take(&mut *lock(&self.0))
-    }
-
-    fn change(&self, change: impl FnOnce(&mut Vec<BrokerLifetime>)) {
-        change(&mut lock(&self.0));
-    }
-}
+/// Every process of a stock broker that there was in a run.
+pub(crate) type Lifetimes = Arc<Mutex<Vec<BrokerLifetime>>>;
 
 /// What can be done to a broker's process.
 pub(crate) struct Handle {
@@ -60,7 +49,7 @@ impl Handle {
 pub(crate) fn process(
     number: u64,
     shared: Shared,
-    lifetimes: Lives,
+    lifetimes: Lifetimes,
 ) -> (Handle, impl Future<Output = ()> + Send + 'static) {
     let (kill, closed) = (CancellationToken::new(), watch::Sender::new(0));
     let (killed, closings) = (kill.clone(), closed.subscribe());
@@ -75,13 +64,9 @@ pub(crate) fn process(
             may_be_dialled: true,
             lease_ttl: LEASE_TTL,
         };
-        lifetimes.change(|lifetimes| lifetimes.push(life));
-        let address = listener.local_addr();
-        let accepting = async {
-            while let Ok(accepted) = listener.accept().await {
-                drop(accepted);
-            }
-        };
+        lock(&lifetimes).push(life);
+        let address = listener.address();
+        let accepting = async { while listener.accept().await.is_ok() {} };
         let topics = [0, 1].map(|topic| format!("topic-{topic}-of-{}", key.name));
         let connections = shared.members.all().into_iter().map(|node| {
             let (client, key, connect) = (FIRST_CLIENT + number, key.clone(), shared.nic.clone());
@@ -97,11 +82,9 @@ pub(crate) fn process(
         };
         drop(listener);
         let ended = Some((closing, shared.recorder.now()));
-        lifetimes.change(|lifetimes| {
-            if let Some(life) = lifetimes.iter_mut().rev().find(|life| life.key == key) {
-                life.ended = ended;
-            }
-        });
+        if let Some(life) = lock(&lifetimes).iter_mut().rev().find(|life| life.key == key) {
+            life.ended = ended;
+        }
     };
     (Handle { kill, closed }, run)
 }

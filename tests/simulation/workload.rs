@@ -15,8 +15,13 @@ use signpost_namesrv::routes::command::{BrokerKey, Register, RouteCommand};
 use signpost_raft::machine::NodeId;
 use tokio::time::sleep;
 
-use crate::cluster::{Members, http_address};
+use crate::cluster::Members;
+use crate::network::http_address;
+use crate::world::net::HostId;
 use crate::world::stream::Nic;
+
+/// All clients, and the operators, live on one host. Its clock is the world's.
+pub(crate) const CLIENTS_HOST: HostId = 200;
 
 /// How long a replica may take to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -24,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// The longest pause between two calls. Each run has one of these for all its clients.
 const PAUSES_MS: [u64; 3] = [60, 150, 300];
 
-/// The longest pause of an intruder between two calls. Most of his calls take no effect, so a few are enough.
+/// The longest pause of an intruder between two calls. Most of its calls take no effect, so a few are enough.
 const INTRUDER_PAUSE_MS: u64 = 2_000;
 
 /// All clients use the same topics and keys, so that they conflict.

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
+use signpost_chaos::random::Random;
 use signpost_raft::machine::NodeId;
 
 use super::Targets;
-use signpost_chaos::random::Random;
 
 const USUAL: u64 = 1_000;
 /// The quickest is so much too quick.
@@ -36,29 +36,26 @@ impl Clocks {
         Clocks { random, next: first, wrong: None, jumped: None }
     }
 
-    /// Answers what began, if anything did.
-    pub(super) fn step(&mut self, targets: &mut Targets<'_>) -> Option<&'static str> {
+    pub(super) fn step(&mut self, targets: &mut Targets<'_>) {
         let now = targets.world.now();
         if self.wrong.is_some_and(|(_, until)| until <= now) {
             self.heal(targets);
             self.next = now + self.random.millis(GAP_MS.0, GAP_MS.1);
         }
         if self.wrong.is_some() || now < self.next {
-            return None;
+            return;
         }
-        let leader = targets.cluster.leader().map(|(_, leader)| leader);
-        let any = *self.random.pick(&targets.cluster.present());
-        let victim = if self.random.percent(50) { leader.unwrap_or(any) } else { any };
+        let victim = targets.victim(&mut self.random, 50);
         if self.random.percent(30) {
             targets.world.jump(victim, self.random.millis(JUMP_MS.0, JUMP_MS.1));
             self.next = now + self.random.millis(GAP_MS.0, GAP_MS.1);
             self.jumped = Some(now);
-            return Some("clock jump");
+            return targets.counters.add_fault("clock jump");
         }
         // Until it ends, or its process does.
         targets.world.set_rate(victim, *self.random.pick(&RATES));
         self.wrong = Some((victim, now + self.random.millis(HOLD_MS.0, HOLD_MS.1)));
-        Some("clock rate")
+        targets.counters.add_fault("clock rate");
     }
 
     /// One is quick or slow now, or has just jumped.

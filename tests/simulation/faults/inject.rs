@@ -10,7 +10,7 @@ use signpost_raft::machine::{NodeId, Term};
 use super::kind::FaultKind;
 use super::{FaultCourse, Faults, Recovery, Targets};
 use crate::operator;
-use crate::run::CLIENTS_HOST;
+use crate::workload::CLIENTS_HOST;
 use crate::world::net::{HostId, Link};
 use crate::world::{Death, World};
 
@@ -22,7 +22,7 @@ impl Faults {
         leader: Option<(Term, NodeId)>,
         targets: &mut Targets<'_>,
     ) -> (FaultCourse, Recovery) {
-        let Targets { world, cluster, clients } = targets;
+        let Targets { world, cluster, clients, .. } = targets;
         let mut others = cluster.present();
         self.random.shuffle(&mut others);
         let leader = leader.map_or(others[0], |(_, leader)| leader);
@@ -123,7 +123,7 @@ impl Faults {
         let nodes = targets.cluster.present();
         for from in &nodes {
             for to in nodes.iter().filter(|to| *to != from) {
-                set_link(targets.world, (*from, *to), &change);
+                targets.world.net().set_link(*from, *to, &change);
             }
         }
         Recovery::RepairLinks
@@ -137,11 +137,7 @@ fn freeze(world: &mut World, nodes: Vec<NodeId>) -> Recovery {
     Recovery::Thaw(nodes)
 }
 
-fn set_link(world: &World, (from, to): (HostId, HostId), change: impl FnOnce(&mut Link)) {
-    world.net().set_link(from, to, change);
-}
-
 fn cut(world: &World, links: Vec<(HostId, HostId)>) -> Recovery {
-    links.into_iter().for_each(|ends| set_link(world, ends, |link| link.cut = true));
+    links.into_iter().for_each(|(from, to)| world.net().set_link(from, to, |link| link.cut = true));
     Recovery::RepairLinks
 }

@@ -1,19 +1,17 @@
 //! A replica is lost for ever, or sent away while it lives, and another one takes its place; while
 //! other faults go on.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use signpost_chaos::random::Random;
 use signpost_raft::disk::simulated::Loss;
 use signpost_raft::machine::NodeId;
+use tokio::task::JoinHandle;
 
 use super::Targets;
 use crate::logs;
 use crate::operator;
-use crate::run::CLIENTS_HOST;
 use crate::world::Death;
-use signpost_chaos::random::Random;
 
 /// So many of a hundred runs have one.
 const RUNS_PERCENT: u64 = 50;
@@ -40,16 +38,9 @@ enum Progress {
     Working {
         old: NodeId,
         lost: bool,
-        done: Arc<AtomicBool>,
+        operator: JoinHandle<()>,
     },
     Over,
-}
-
-/// What came of a step.
-#[derive(Default)]
-pub(super) struct StepResult {
-    pub(super) began: Option<&'static str>,
-    pub(super) done: Option<&'static str>,
 }
 
 impl Replacement {
@@ -66,7 +57,7 @@ impl Replacement {
         matches!(self.progress, Progress::Opening { .. } | Progress::Working { .. })
     }
 
-    pub(super) fn step(&mut self, targets: &mut Targets<'_>, may_begin: bool) -> StepResult {
+    pub(super) fn step(&mut self, targets: &mut Targets<'_>, may_begin: bool) {
         let now = targets.world.now();
         match &self.progress {
             Progress::Due(at) if *at <= now && may_begin => self.begin(targets),
@@ -75,24 +66,21 @@ impl Replacement {
                 // Whether it has noticed or not: nobody trusts that disk again.
                 targets.cluster.bury(targets.world, old, Death::Killed);
                 self.work(targets, old, true);
-                StepResult::default()
             }
-            Progress::Working { old, lost, done } if done.load(Ordering::Relaxed) => {
+            Progress::Working { old, lost, operator } if operator.is_finished() => {
                 let (old, lost) = (*old, *lost);
                 targets.cluster.bury(targets.world, old, Death::Killed);
                 targets.cluster.forget(old);
                 self.progress = Progress::Over;
                 let done = if lost { "lost members replaced" } else { "live members replaced" };
-                StepResult { done: Some(done), ..StepResult::default() }
+                targets.counters.add(done, 1);
             }
-            _ => StepResult::default(),
+            _ => {}
         }
     }
 
-    fn begin(&mut self, targets: &mut Targets<'_>) -> StepResult {
-        let leader = targets.cluster.leader().map(|(_, leader)| leader);
-        let any = *self.random.pick(&targets.cluster.present());
-        let old = if self.random.percent(40) { leader.unwrap_or(any) } else { any };
+    fn begin(&mut self, targets: &mut Targets<'_>) {
+        let old = targets.victim(&mut self.random, 40);
         let began = match self.random.below(3) {
             0 => {
                 targets.cluster.bury(targets.world, old, Death::PowerCut);
@@ -113,14 +101,12 @@ impl Replacement {
             }
         };
         tracing::info!(replica = old, what = began, "fault begins");
-        StepResult { began: Some(began), ..StepResult::default() }
+        targets.counters.add_fault(began);
     }
 
     fn work(&mut self, targets: &mut Targets<'_>, old: NodeId, lost: bool) {
         let new = targets.cluster.join(targets.world);
-        let done = Arc::new(AtomicBool::new(false));
-        let work = operator::replace(targets.clients.clone(), old, new, Arc::clone(&done));
-        targets.world.spawn(CLIENTS_HOST, work);
-        self.progress = Progress::Working { old, lost, done };
+        let operator = targets.spawn(operator::replace(targets.clients.clone(), old, new));
+        self.progress = Progress::Working { old, lost, operator };
     }
 }

@@ -18,11 +18,14 @@ mod kind;
 mod members;
 mod stock;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use signpost_chaos::history::BrokerLifetime;
+use signpost_chaos::random::Random;
 use signpost_raft::disk::simulated::Loss;
 use signpost_raft::machine::{NodeId, Term};
+use signpost_testkit::lock;
+use tokio::task::JoinHandle;
 
 use self::access::ModeChanges;
 use self::clocks::Clocks;
@@ -31,12 +34,11 @@ use self::kind::FaultKind;
 use self::members::Replacement;
 use self::stock::StockBrokers;
 use crate::cluster::Cluster;
+use crate::counters::Counters;
 use crate::group::BrokerGroup;
-use crate::workload::Shared;
+use crate::workload::{CLIENTS_HOST, Shared};
 use crate::world::net::HostId;
-use crate::world::{Death, Ended, World};
-use signpost_chaos::history::BrokerLifetime;
-use signpost_chaos::random::Random;
+use crate::world::{Death, World};
 
 /// Between two faults; short enough, at times, to begin before the cluster has recovered.
 const GAP_MS: (u64, u64) = (50, 1_200);
@@ -64,11 +66,26 @@ pub(crate) fn is_gentle(seed: u64) -> bool {
     seed % GENTLE_EVERY == 1
 }
 
-/// What faults happen to.
+/// What faults happen to, and where they and their effects are counted.
 pub(crate) struct Targets<'a> {
     pub(crate) world: &'a mut World,
     pub(crate) cluster: &'a mut Cluster,
     pub(crate) clients: &'a Shared,
+    pub(crate) counters: &'a mut Counters,
+}
+
+impl Targets<'_> {
+    /// Runs something on the clients' host.
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+        self.world.spawn(CLIENTS_HOST, work)
+    }
+
+    /// The leader in so many of a hundred cases, if there is one. Otherwise any member.
+    fn victim(&self, random: &mut Random, leader_percent: u64) -> NodeId {
+        let leader = self.cluster.leader().map(|(_, leader)| leader);
+        let any = *random.pick(&self.cluster.present());
+        if random.percent(leader_percent) { leader.unwrap_or(any) } else { any }
+    }
 }
 
 /// What ends a fault.
@@ -120,9 +137,6 @@ pub(crate) struct Faults {
     pub(crate) group: Option<BrokerGroup>,
     replacement: Replacement,
     modes: ModeChanges,
-    counts: BTreeMap<&'static str, u64>,
-    /// The effects of faults, as far as their kinds do not imply them.
-    effects: BTreeMap<&'static str, u64>,
 }
 
 impl Faults {
@@ -141,24 +155,12 @@ impl Faults {
             group: BrokerGroup::of(seed, first),
             replacement: Replacement::new(Random::fork(seed, 4)),
             modes: ModeChanges::new(seed, first),
-            counts: BTreeMap::new(),
-            effects: BTreeMap::new(),
         }
     }
 
     /// The processes of stock brokers.
     pub(crate) fn lifetimes(&self) -> Vec<BrokerLifetime> {
-        self.stock.lifetimes().take()
-    }
-
-    /// How many there were, by kind.
-    pub(crate) fn counts(&self) -> &BTreeMap<&'static str, u64> {
-        &self.counts
-    }
-
-    /// Their effects.
-    pub(crate) fn effects(&self) -> &BTreeMap<&'static str, u64> {
-        &self.effects
+        lock(&self.stock.lifetimes).clone()
     }
 
     /// Begins and ends what is due.
@@ -172,23 +174,18 @@ impl Faults {
             let kind = self.draw();
             self.inject(kind, targets);
         }
-        let (clocks, stock) = (self.clocks.step(targets), self.stock.step(targets));
-        let group = self.group.as_mut().and_then(|group| group.step(targets));
-        for name in [clocks, stock, group, self.modes.step(targets)].into_iter().flatten() {
-            *self.counts.entry(name).or_default() += 1;
+        self.clocks.step(targets);
+        self.stock.step(targets);
+        if let Some(group) = &mut self.group {
+            group.step(targets);
         }
+        self.modes.step(targets);
         self.step_members(targets, true);
     }
 
     /// Goes on with the change of members that is under way, and begins one if that is due and wanted.
     pub(crate) fn step_members(&mut self, targets: &mut Targets<'_>, may_begin: bool) {
-        let told = self.replacement.step(targets, may_begin);
-        if let Some(name) = told.began {
-            *self.counts.entry(name).or_default() += 1;
-        }
-        if let Some(name) = told.done {
-            *self.effects.entry(name).or_default() += 1;
-        }
+        self.replacement.step(targets, may_begin);
     }
 
     /// Whether no operator is changing members or access control.
@@ -210,15 +207,6 @@ impl Faults {
             || self.active.as_ref().is_some_and(|active| !one_away(active))
     }
 
-    /// A replica's program ended by itself. Answers what is wrong with that, if anything.
-    pub(crate) fn ended(&mut self, id: NodeId, how: &Ended) -> Option<String> {
-        match how {
-            Ok(()) => None,
-            Err(_) if crate::logs::is_excused(id) => None,
-            Err(why) => Some(format!("replica {id} ended: {why}")),
-        }
-    }
-
     /// Cuts the power of all, until [`Faults::heal`].
     pub(crate) fn cut_power(&mut self, targets: &mut Targets<'_>) {
         self.end(targets);
@@ -229,7 +217,7 @@ impl Faults {
     pub(crate) fn heal(&mut self, targets: &mut Targets<'_>) {
         self.end(targets);
         self.clocks.heal(targets);
-        self.stock.heal(targets);
+        self.stock.start(targets, Duration::MAX);
         if let Some(group) = &mut self.group {
             group.heal(targets, Duration::MAX);
         }
@@ -254,7 +242,7 @@ impl Faults {
         let (course, recovery) = self.begin(kind, leader, targets);
         let (from, to) = kind.holds_ms();
         let until = now + self.random.millis(from, to);
-        *self.counts.entry(kind.name()).or_default() += 1;
+        targets.counters.add_fault(kind.name());
         self.active = Some(Active { kind, until, course, recovery, leader });
         tracing::info!(fault = kind.name(), ?leader, "fault begins");
     }
@@ -264,16 +252,15 @@ impl Faults {
         let Some(Active { kind, course, recovery, leader, .. }) = self.active.take() else {
             return;
         };
-        let Targets { world, cluster, .. } = targets;
+        let Targets { world, cluster, counters, .. } = targets;
         self.next = world.now() + self.random.millis(self.gap_ms.0, self.gap_ms.1);
         if kind == FaultKind::ClientsCut {
             self.half_open_until = world.now() + HALF_OPEN_FOR;
         }
         let now_leads = cluster.leader();
         let deposed = leader.is_some_and(|was| now_leads.is_some_and(|now| now.0 > was.0));
-        let struck = leader.is_some();
-        if let Some(effect) = effect(kind, struck, deposed) {
-            *self.effects.entry(effect).or_default() += 1;
+        if let Some(effect) = effect(kind, leader.is_some(), deposed) {
+            counters.add(effect, 1);
         }
         if let FaultCourse::Rolls { stopping: Some((id, _)), .. } = course {
             world.kill(id, Death::Killed);
@@ -288,7 +275,7 @@ impl Faults {
             Recovery::RepairLinks => world.net().repair(),
             Recovery::Heal(node, loss) => {
                 if cluster.heal(world, node, loss) || kind == FaultKind::SlowDisk {
-                    *self.effects.entry("disk faults that struck").or_default() += 1;
+                    counters.add("disk faults that struck", 1);
                 }
             }
         }
@@ -301,7 +288,6 @@ impl Faults {
         let Targets { world, cluster, .. } = targets;
         let now = world.now();
         match &mut active.course {
-            FaultCourse::Holds => {}
             FaultCourse::Flaps { links, cut, next } if *next <= now => {
                 *cut = !*cut;
                 *next = now + self.random.millis(FLAP_MS.0, FLAP_MS.1);
@@ -309,7 +295,7 @@ impl Faults {
                     world.net().set_link(*from, *to, |link| link.cut = *cut);
                 }
             }
-            FaultCourse::Flaps { .. } => {}
+            FaultCourse::Holds | FaultCourse::Flaps { .. } => {}
             FaultCourse::Rolls { left, stopping, next } => match stopping {
                 Some((id, since)) => {
                     if now > *since + STOP_WITHIN {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Targets;
-use crate::run::CLIENTS_HOST;
-use crate::stock::{BROKERS, Handle, Lives, process};
-use crate::workload::Client;
 use signpost_chaos::random::Random;
+
+use super::Targets;
+use crate::stock::{BROKERS, Handle, Lifetimes, process};
+use crate::workload::Client;
 
 /// Between two of these.
 const GAP_MS: (u64, u64) = (500, 4_000);
@@ -29,7 +29,7 @@ pub(super) struct StockBrokers {
     running: BTreeMap<u64, Handle>,
     /// Who is away, and until when.
     away: BTreeMap<u64, Duration>,
-    lifetimes: Lives,
+    pub(super) lifetimes: Lifetimes,
 }
 
 impl StockBrokers {
@@ -42,56 +42,43 @@ impl StockBrokers {
             next: first + Duration::from_secs(2),
             running: BTreeMap::new(),
             away: (0..BROKERS).map(|number| (number, first)).collect(),
-            lifetimes: Lives::default(),
+            lifetimes: Lifetimes::default(),
         }
     }
 
-    pub(super) fn lifetimes(&self) -> &Lives {
-        &self.lifetimes
-    }
-
-    /// Does what is due; answers what, by the name that it is counted under.
-    pub(super) fn step(&mut self, targets: &mut Targets<'_>) -> Option<&'static str> {
+    /// Does what is due.
+    pub(super) fn step(&mut self, targets: &mut Targets<'_>) {
         let now = targets.world.now();
         self.start(targets, now);
         if now < self.next || self.running.is_empty() {
-            return None;
+            return;
         }
         self.next = now + self.random.millis(GAP_MS.0, GAP_MS.1);
         let numbers: Vec<u64> = self.running.keys().copied().collect();
         let number = *self.random.pick(&numbers);
         if self.random.percent(40) {
             self.running[&number].close_connections();
-            return Some("broker's connections closed");
+            return targets.counters.add_fault("broker's connections closed");
         }
         if let Some(handle) = self.running.remove(&number) {
             handle.kill();
         }
         self.killed += 1;
         let watcher = Client::new(WATCHERS + self.killed, self.seed, targets.clients.clone());
-        targets.world.spawn(CLIENTS_HOST, watcher.watch_brokers(now + WATCHED));
+        targets.spawn(watcher.watch_brokers(now + WATCHED));
         let (from, to) = *self.random.pick(&AWAY_MS);
         self.away.insert(number, now + self.random.millis(from, to));
-        Some("broker killed")
-    }
-
-    /// All are there again.
-    pub(super) fn heal(&mut self, targets: &mut Targets<'_>) {
-        self.start(targets, Duration::MAX);
+        targets.counters.add_fault("broker killed");
     }
 
     /// Starts those whose time away is over by then.
-    fn start(&mut self, targets: &mut Targets<'_>, by: Duration) {
-        let back: Vec<u64> = self
-            .away
-            .iter()
-            .filter(|(_, until)| **until <= by)
-            .map(|(number, _)| *number)
-            .collect();
-        for number in back {
-            self.away.remove(&number);
+    pub(super) fn start(&mut self, targets: &mut Targets<'_>, by: Duration) {
+        let (back, away): (BTreeMap<_, _>, _) =
+            std::mem::take(&mut self.away).into_iter().partition(|(_, until)| *until <= by);
+        self.away = away;
+        for number in back.into_keys() {
             let (handle, run) = process(number, targets.clients.clone(), self.lifetimes.clone());
-            targets.world.spawn(CLIENTS_HOST, run);
+            targets.spawn(run);
             self.running.insert(number, handle);
         }
     }

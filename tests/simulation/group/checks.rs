@@ -1,18 +1,17 @@
 //! What must hold of a group (docs/GROUPS.md): in the tables at each log index, and in the members' logs. The functions
 //! are pure.
 
-use std::collections::BTreeMap;
-
 use signpost_chaos::checks::findings::Violation;
 use signpost_chaos::checks::truth::Truth;
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_namesrv::routes::group::Group;
 
 use super::{Logs, NAME};
+use crate::counters::Counters;
 
-/// The violations, and how many elections there were for each cause.
-pub(crate) fn check(truth: &Truth, logs: &Logs) -> (Vec<Violation>, BTreeMap<String, u64>) {
-    let (mut wrong, mut elections) = (of_messages(logs), BTreeMap::new());
+/// Returns the violations, and counts the elections by their causes.
+pub(crate) fn check(truth: &Truth, logs: &Logs, counters: &mut Counters) -> Vec<Violation> {
+    let mut wrong = of_messages(logs);
     let entries = truth.entries();
     let changes =
         entries.filter(|(_, entry)| matches!(entry.command, RouteCommand::ChangeGroup { .. }));
@@ -22,11 +21,11 @@ pub(crate) fn check(truth: &Truth, logs: &Logs) -> (Vec<Violation>, BTreeMap<Str
         let why = before.as_ref().and_then(|before| of_change(before, after));
         wrong.extend(why.map(|why| format!("at index {index} {why}: {before:?} became {after:?}")));
         if let Some(election) = after.elections.last().filter(|last| last.index == index) {
-            *elections.entry(format!("elections: {:?}", election.cause)).or_default() += 1;
+            counters.add(&format!("elections: {:?}", election.cause), 1);
         }
         before = Some(Group::clone(after));
     });
-    (wrong.into_iter().map(|why| Violation::new("groups", why)).collect(), elections)
+    wrong.into_iter().map(|why| Violation::new("groups", why)).collect()
 }
 
 fn of_change(before: &Group, after: &Group) -> Option<&'static str> {

@@ -25,7 +25,6 @@ use self::logs::MEMBERS;
 use self::process::Process;
 use crate::faults::Targets;
 use crate::operator;
-use crate::run::CLIENTS_HOST;
 
 /// The brokers' name.
 const NAME: &str = "group";
@@ -65,12 +64,12 @@ impl BrokerGroup {
         lock(&self.logs)
     }
 
-    /// Does what is due, and returns the name under which it is counted.
-    pub(crate) fn step(&mut self, targets: &mut Targets<'_>) -> Option<&'static str> {
+    /// Does what is due.
+    pub(crate) fn step(&mut self, targets: &mut Targets<'_>) {
         let now = targets.world.now();
         self.heal(targets, now);
         if now < self.next {
-            return None;
+            return;
         }
         self.next = now + self.random.millis(GAP_MS.0, GAP_MS.1);
         let master = lock(&self.logs).master().filter(|_| self.random.percent(60));
@@ -78,7 +77,7 @@ impl BrokerGroup {
         let until = now + self.random.millis(HOLDS_MS.0, HOLDS_MS.1);
         self.until[number] = self.until[number].max(Some(until));
         let mut logs = lock(&self.logs);
-        Some(match self.random.below(8) {
+        let fault = match self.random.below(8) {
             0..3 => {
                 self.processes[number] = None;
                 logs.end_process(number);
@@ -94,11 +93,11 @@ impl BrokerGroup {
             }
             _ => {
                 let replica = *self.random.pick(&targets.cluster.present());
-                let elect = operator::elect(targets.clients.clone(), replica, NAME);
-                targets.world.spawn(CLIENTS_HOST, elect);
+                targets.spawn(operator::elect(targets.clients.clone(), replica, NAME));
                 "operator elects"
             }
-        })
+        };
+        targets.counters.add_fault(fault);
     }
 
     /// Ends the faults whose time is over by then.
@@ -113,8 +112,7 @@ impl BrokerGroup {
                 continue;
             }
             if self.starts == 0 {
-                let finish = operator::finish_upgrade(targets.clients.clone());
-                targets.world.spawn(CLIENTS_HOST, finish);
+                targets.spawn(operator::finish_upgrade(targets.clients.clone()));
             }
             self.starts += 1;
             let process =
@@ -122,7 +120,7 @@ impl BrokerGroup {
             let run = process.run(Random::fork(self.seed, FIRST_STREAM + self.starts));
             let kill = CancellationToken::new();
             self.processes[number] = Some(kill.clone().drop_guard());
-            targets.world.spawn(CLIENTS_HOST, async move {
+            targets.spawn(async move {
                 tokio::select! {
                     biased;
                     () = kill.cancelled() => {}

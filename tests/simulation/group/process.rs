@@ -15,9 +15,9 @@ use tokio::time::sleep;
 
 use super::NAME;
 use super::logs::Logs;
-use crate::cluster::remoting_address;
+use crate::network::remoting_address;
 use crate::workload::{CLUSTER, Shared};
-use crate::world::stream::Nic;
+use crate::world::stream::Stream;
 
 const FIRST_PORT: u16 = 10_931;
 const WRITE_INTERVAL: Duration = Duration::from_millis(50);
@@ -28,7 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// The highest number that a replica can have in a run. Replicas that join get heartbeats too.
 const REPLICAS_MAX: NodeId = 4;
 
-type Connection = Option<RemotingConnection<<Nic as signpost_local::http::Connect>::Stream>>;
+type Connection = Option<RemotingConnection<Stream>>;
 
 pub(super) struct Process {
     pub(super) number: usize,
@@ -60,9 +60,8 @@ impl Process {
         let mut claim = None;
         while lock(&self.logs).members[self.number].id.is_none() {
             let Some(id) = claim else {
-                let answer = self
-                    .ask(controller, self.request(request::CONTROLLER_GET_NEXT_BROKER_ID))
-                    .await;
+                let asked = self.request(request::CONTROLLER_GET_NEXT_BROKER_ID);
+                let answer = self.ask(controller, asked).await;
                 claim = answer.ext.get("nextBrokerId").and_then(|id| id.parse::<u64>().ok());
                 continue;
             };
@@ -97,9 +96,8 @@ impl Process {
             } else if epoch == 0 {
                 self.ask(controller, self.request(request::CONTROLLER_ELECT_MASTER)).await;
             }
-            self.learn(
-                &self.ask(controller, self.request(request::CONTROLLER_GET_REPLICA_INFO)).await,
-            );
+            let asked = self.request(request::CONTROLLER_GET_REPLICA_INFO);
+            self.learn(&self.ask(controller, asked).await);
         }
     }
 

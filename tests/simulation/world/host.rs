@@ -1,12 +1,11 @@
 //! One host: a runtime of its own, a clock of its own, one life after another.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::task::Waker;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
-use tokio::task::yield_now;
+use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{Instant, advance, sleep_until};
 
 use super::Ended;
@@ -57,10 +56,11 @@ impl Host {
         self.rate_permille = USUAL_RATE;
     }
 
-    pub(super) fn spawn(&mut self, work: impl Future<Output = ()> + Send + 'static) {
-        if let Some(life) = &self.life {
-            life.runtime.spawn(work);
-        }
+    pub(super) fn spawn<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.life.as_ref().expect("a host that lives").runtime.spawn(work)
     }
 
     pub(super) fn kill(&mut self) {

@@ -20,7 +20,6 @@ pub(crate) mod proof;
 pub(crate) mod stream;
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -28,6 +27,7 @@ use host::Host;
 use net::{HostId, Net};
 use signpost_chaos::random::Random;
 use stream::Nic;
+use tokio::task::JoinHandle;
 
 /// The host that runs now. The log names it.
 static RUNNING: AtomicU64 = AtomicU64::new(0);
@@ -74,6 +74,10 @@ impl World {
         &self.net
     }
 
+    fn host(&mut self, id: HostId) -> &mut Host {
+        self.hosts.get_mut(&id).expect("a host that was booted")
+    }
+
     /// Begins a life of a host, which is made if there is none of this number.
     pub(crate) fn boot<F>(&mut self, id: HostId, name: &str, program: impl FnOnce(Nic) -> F)
     where
@@ -86,9 +90,13 @@ impl World {
         RUNNING.store(0, Ordering::Relaxed);
     }
 
-    /// Runs something beside a host's program.
-    pub(crate) fn spawn(&mut self, id: HostId, work: impl Future<Output = ()> + Send + 'static) {
-        self.hosts.get_mut(&id).expect("a host that was booted").spawn(work);
+    /// Runs something beside the program of a host that lives.
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        id: HostId,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.hosts[&id].spawn(work)
     }
 
     /// Ends a host's life, if it has one.
@@ -112,24 +120,24 @@ impl World {
     /// Stops a host in its tracks.
     pub(crate) fn freeze(&mut self, id: HostId) {
         self.net.freeze(id);
-        self.hosts.get_mut(&id).expect("a host that was booted").freeze();
+        self.host(id).freeze();
     }
 
     /// Lets it go on.
     pub(crate) fn thaw(&mut self, id: HostId) {
         let timers_first = self.random.percent(50);
         let woken = self.net.thaw(id);
-        self.hosts.get_mut(&id).expect("a host that was booted").thaw(woken, timers_first);
+        self.host(id).thaw(woken, timers_first);
     }
 
     /// Sets the rate of its clock, in thousandths of the world's.
     pub(crate) fn set_rate(&mut self, id: HostId, permille: u64) {
-        self.hosts.get_mut(&id).expect("a host that was booted").set_rate(permille);
+        self.host(id).set_rate(permille);
     }
 
     /// Its clock jumps ahead.
     pub(crate) fn jump(&mut self, id: HostId, by: Duration) {
-        self.hosts.get_mut(&id).expect("a host that was booted").jump(by);
+        self.host(id).jump(by);
     }
 
     /// One tick. Answers whose programs ended by themselves in it.

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::Waker;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
 use signpost_chaos::random::Random;
 use signpost_testkit::lock;
 
-use super::pipes::{Backlog, Due, HostState, Item, NetworkState, Pipe, PipeId};
+use super::pipes::{Backlog, Due, Item, NetworkState, Pipe, PipeId};
 pub(crate) use super::pipes::{HostId, Latency, Link};
 use super::stream::{Nic, Stream, address};
 
@@ -74,12 +74,7 @@ impl Net {
         let mut state = self.state();
         state.names.insert(name.to_owned(), id);
         state.names.insert(address(id, 0).ip().to_string(), id);
-        let host = state.hosts.entry(id).or_insert_with(|| HostState {
-            life: 0,
-            powered: true,
-            frozen: false,
-            asleep: Vec::new(),
-        });
+        let host = state.hosts.entry(id).or_default();
         host.powered = true;
         Nic { net: self.clone(), host: id, life: host.life }
     }
@@ -159,24 +154,23 @@ impl Net {
 
     /// Makes every link as it usually is.
     pub(crate) fn repair(&self) {
-        let cut: Vec<(HostId, HostId)> = {
-            let mut state = self.state();
-            let links = std::mem::take(&mut state.links);
-            links.into_iter().filter_map(|(ends, link)| link.cut.then_some(ends)).collect()
-        };
         let mut state = self.state();
-        cut.into_iter().for_each(|(from, to)| state.resume(from, to));
+        for ((from, to), link) in std::mem::take(&mut state.links) {
+            if link.cut {
+                state.resume(from, to);
+            }
+        }
     }
 
     /// Listens, in place of an earlier listener.
-    pub(super) fn bind(&self, host: HostId, life: u64, port: u16) {
+    pub(super) fn bind(&self, &Nic { host, life, .. }: &Nic, port: u16) {
         let backlog = Backlog { life, ..Backlog::default() };
         let former = self.state().backlogs.insert((host, port), backlog);
         drop(former);
     }
 
     /// Whoever dials it is refused from now on.
-    pub(super) fn unbind(&self, host: HostId, life: u64, port: u16) {
+    pub(super) fn unbind(&self, &Nic { host, life, .. }: &Nic, port: u16) {
         let mut state = self.state();
         let own = state.backlogs.get(&(host, port)).is_some_and(|backlog| backlog.life == life);
         let backlog = if own { state.backlogs.remove(&(host, port)) } else { None };
@@ -186,21 +180,20 @@ impl Net {
 
     pub(super) fn accept(
         &self,
-        host: HostId,
-        life: u64,
+        nic: &Nic,
         port: u16,
         waker: &Waker,
-    ) -> Option<io::Result<(Stream, HostId)>> {
+    ) -> Poll<io::Result<(Stream, HostId)>> {
         let mut state = self.state();
-        let backlog = state.backlogs.get_mut(&(host, port)).filter(|backlog| backlog.life == life);
-        let Some(backlog) = backlog else {
-            return Some(Err(io::ErrorKind::NotConnected.into()));
+        let backlog = state.backlogs.get_mut(&(nic.host, port));
+        let Some(backlog) = backlog.filter(|backlog| backlog.life == nic.life) else {
+            return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
-        let next = backlog.streams.pop_front();
-        if next.is_none() {
+        let Some(next) = backlog.streams.pop_front() else {
             backlog.waker = Some(waker.clone());
-        }
-        next.map(Ok)
+            return Poll::Pending;
+        };
+        Poll::Ready(Ok(next))
     }
 
     pub(super) fn dial(&self, nic: &Nic, name: &str, port: u16) -> io::Result<Stream> {
@@ -215,17 +208,17 @@ impl Net {
     }
 
     /// Whether the other end has taken a connection.
-    pub(super) fn connected(&self, incoming: PipeId, waker: &Waker) -> Option<io::Result<()>> {
+    pub(super) fn connected(&self, incoming: PipeId, waker: &Waker) -> Poll<io::Result<()>> {
         let mut state = self.state();
         let Some(pipe) = state.pipes.get_mut(&incoming) else {
-            return Some(Err(io::ErrorKind::NotConnected.into()));
+            return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
         match (pipe.accepted, pipe.reset) {
-            (_, true) => Some(Err(io::ErrorKind::ConnectionRefused.into())),
-            (true, _) => Some(Ok(())),
+            (_, true) => Poll::Ready(Err(io::ErrorKind::ConnectionRefused.into())),
+            (true, _) => Poll::Ready(Ok(())),
             _ => {
                 pipe.reader = Some(waker.clone());
-                None
+                Poll::Pending
             }
         }
     }
@@ -236,20 +229,20 @@ impl Net {
         incoming: PipeId,
         most: usize,
         waker: &Waker,
-    ) -> Option<io::Result<Bytes>> {
+    ) -> Poll<io::Result<Bytes>> {
         self.change(|state| {
             let Some(pipe) = state.pipes.get_mut(&incoming) else {
-                return Some(Err(io::ErrorKind::NotConnected.into()));
+                return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
             };
             if pipe.reset {
-                return Some(Err(io::ErrorKind::ConnectionReset.into()));
+                return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
             let Some(first) = pipe.ready.front_mut() else {
                 if pipe.fin {
-                    return Some(Ok(Bytes::new()));
+                    return Poll::Ready(Ok(Bytes::new()));
                 }
                 pipe.reader = Some(waker.clone());
-                return None;
+                return Poll::Pending;
             };
             let taken = if first.len() > most {
                 first.split_to(most)
@@ -259,34 +252,34 @@ impl Net {
             pipe.bytes -= taken.len();
             let (from, writer) = (pipe.from, pipe.writer.take());
             state.wake(from, writer);
-            Some(Ok(taken))
+            Poll::Ready(Ok(taken))
         })
     }
 
     pub(super) fn write(
         &self,
-        stream: (PipeId, PipeId),
+        stream: &Stream,
         bytes: &[u8],
         waker: &Waker,
-    ) -> Option<io::Result<usize>> {
-        let (incoming, outgoing) = stream;
+    ) -> Poll<io::Result<usize>> {
+        let Stream { incoming, outgoing, .. } = *stream;
         let mut state = self.state();
         let reset = state.pipes.get(&incoming).is_none_or(|pipe| pipe.reset);
         let pipe = state.pipes.get_mut(&outgoing).filter(|pipe| !pipe.writer_gone && !reset);
         let Some(pipe) = pipe else {
-            return Some(Err(io::ErrorKind::BrokenPipe.into()));
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         };
         if pipe.bytes >= WINDOW {
             pipe.writer = Some(waker.clone());
-            return None;
+            return Poll::Pending;
         }
         let taken = bytes.len().min(WINDOW - pipe.bytes);
         if taken == 0 {
-            return Some(Ok(0));
+            return Poll::Ready(Ok(0));
         }
         pipe.bytes += taken;
         state.send(outgoing, Item::Data(Bytes::copy_from_slice(&bytes[..taken])));
-        Some(Ok(taken))
+        Poll::Ready(Ok(taken))
     }
 
     /// Nothing more will be written.

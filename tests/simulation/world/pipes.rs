@@ -58,6 +58,7 @@ pub(super) enum Item {
     Reset,
 }
 
+#[derive(Default)]
 pub(super) struct Pipe {
     pub(super) from: HostId,
     pub(super) to: HostId,
@@ -77,6 +78,7 @@ pub(super) struct Pipe {
     pub(super) writer_gone: bool,
 }
 
+#[derive(Default)]
 pub(super) struct HostState {
     /// Grows with each process.
     pub(super) life: u64,
@@ -117,23 +119,7 @@ pub(super) struct NetworkState {
 
 impl Pipe {
     pub(super) fn new(from: HostId, to: HostId, twin: PipeId) -> Pipe {
-        Pipe {
-            from,
-            to,
-            twin,
-            pending: VecDeque::new(),
-            last: Duration::ZERO,
-            not_before: Duration::ZERO,
-            bytes: 0,
-            ready: VecDeque::new(),
-            accepted: false,
-            fin: false,
-            reset: false,
-            reader: None,
-            writer: None,
-            reader_gone: false,
-            writer_gone: false,
-        }
+        Pipe { from, to, twin, ..Pipe::default() }
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -165,11 +151,11 @@ impl NetworkState {
         Link { latency_us: self.latency, loss_percent: 0, cut: false, refuses: false }
     }
 
-    pub(super) fn link(&self, from: HostId, to: HostId) -> Link {
+    fn link(&self, from: HostId, to: HostId) -> Link {
         self.links.get(&(from, to)).copied().unwrap_or_else(|| self.usual_link())
     }
 
-    pub(super) fn schedule(&mut self, at: Duration, due: Due) {
+    fn schedule(&mut self, at: Duration, due: Due) {
         let number = self.next_number();
         self.due.insert((at, number), due);
     }
@@ -182,7 +168,7 @@ impl NetworkState {
         }
     }
 
-    pub(super) fn takes(&mut self, from: HostId, to: HostId) -> Duration {
+    fn takes(&mut self, from: HostId, to: HostId) -> Duration {
         let Link { latency_us: (least, most), loss_percent, .. } = self.link(from, to);
         let mut takes = Duration::from_micros(least + self.random.below(most - least + 1));
         if loss_percent > 0 && self.random.percent(loss_percent) {
@@ -274,7 +260,7 @@ impl NetworkState {
     }
 
     /// A cut link has swallowed something.
-    pub(super) fn stall(&mut self, number: PipeId) {
+    fn stall(&mut self, number: PipeId) {
         if self.stalled.insert(number) && self.random.percent(GIVEN_UP_PERCENT) {
             let after = self.random.millis(GIVEN_UP_AFTER_MS.0, GIVEN_UP_AFTER_MS.1);
             self.schedule(self.now + after, Due::GivingUp(number));

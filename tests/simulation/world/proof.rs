@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use signpost_chaos::random::Random;
 use signpost_testkit::lock;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep};
@@ -10,7 +11,6 @@ use tokio::time::{Instant, sleep};
 use super::net::HostId;
 use super::stream::Nic;
 use super::{Death, Ended, World};
-use signpost_chaos::random::Random;
 
 const SERVER: HostId = 1;
 const CLIENT: HostId = 2;
@@ -47,10 +47,6 @@ pub(crate) fn all() -> Result<(), String> {
         }
     }
     Ok(())
-}
-
-fn world(seed: u64) -> World {
-    World::new(Random::fork(seed, 0), Duration::from_millis(1), (1_000, 5_000))
 }
 
 fn run(world: &mut World, ms: u64) -> Result<(), String> {
@@ -114,12 +110,10 @@ async fn ask(nic: Nic, seen: Seen) -> Ended {
 }
 
 fn pair(seed: u64) -> (World, Seen, Seen) {
-    let mut world = world(seed);
+    let mut world = World::new(Random::fork(seed, 0), Duration::from_millis(1), (1_000, 5_000));
     let (served, heard) = (Seen::default(), Seen::default());
-    let seen = served.clone();
-    world.boot(SERVER, "server", |nic| serve(nic, seen));
-    let seen = heard.clone();
-    world.boot(CLIENT, "client", |nic| ask(nic, seen));
+    world.boot(SERVER, "server", |nic| serve(nic, served.clone()));
+    world.boot(CLIENT, "client", |nic| ask(nic, heard.clone()));
     (world, served, heard)
 }
 
@@ -184,11 +178,10 @@ fn refused(seed: u64) -> Result<(), String> {
     world.boot(CLIENT, "client", |nic| async move {
         let began = Instant::now();
         loop {
-            let dialled = nic.dial("server:80").await;
-            noted.note(
-                dialled.map_or_else(|error| error.kind().to_string(), |_| "accepted".into()),
-                began,
-            );
+            match nic.dial("server:80").await {
+                Ok(_) => noted.note("accepted", began),
+                Err(error) => noted.note(error.kind().to_string(), began),
+            }
             sleep(Duration::from_millis(10)).await;
         }
     });

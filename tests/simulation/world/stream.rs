@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use signpost_local::http::Connect;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -23,7 +23,7 @@ pub(crate) struct Nic {
 impl Nic {
     /// Listens on a port.
     pub(crate) fn bind(&self, port: u16) -> Listener {
-        self.net.bind(self.host, self.life, port);
+        self.net.bind(self, port);
         Listener { nic: self.clone(), port }
     }
 
@@ -38,11 +38,7 @@ impl Nic {
         let parsed = ends.and_then(|(name, port)| Some((name, port.parse::<u16>().ok()?)));
         let (name, port) = parsed.ok_or(io::ErrorKind::InvalidInput)?;
         let stream = self.net.dial(self, name, port)?;
-        poll_fn(|context| match self.net.connected(stream.incoming, context.waker()) {
-            Some(connected) => Poll::Ready(connected),
-            None => Poll::Pending,
-        })
-        .await?;
+        poll_fn(|context| self.net.connected(stream.incoming, context.waker())).await?;
         Ok(stream)
     }
 }
@@ -63,23 +59,19 @@ pub(crate) struct Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        self.nic.net.unbind(self.nic.host, self.nic.life, self.port);
+        self.nic.net.unbind(&self.nic, self.port);
     }
 }
 
 impl Listener {
     pub(crate) async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
-        let Nic { net, host, life } = &self.nic;
         let accepted =
-            poll_fn(|context| match net.accept(*host, *life, self.port, context.waker()) {
-                Some(accepted) => Poll::Ready(accepted),
-                None => Poll::Pending,
-            });
+            poll_fn(|context| self.nic.net.accept(&self.nic, self.port, context.waker()));
         let (stream, from) = accepted.await?;
         Ok((stream, address(from, 0)))
     }
 
-    pub(crate) fn local_addr(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         address(self.nic.host, self.port)
     }
 }
@@ -101,14 +93,9 @@ impl AsyncRead for Stream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        match self.nic.net.read(self.incoming, buffer.remaining(), context.waker()) {
-            Some(Ok(bytes)) => {
-                buffer.put_slice(&bytes);
-                Poll::Ready(Ok(()))
-            }
-            Some(Err(error)) => Poll::Ready(Err(error)),
-            None => Poll::Pending,
-        }
+        let read = self.nic.net.read(self.incoming, buffer.remaining(), context.waker());
+        buffer.put_slice(&ready!(read)?);
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -118,11 +105,7 @@ impl AsyncWrite for Stream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let pipes = (self.incoming, self.outgoing);
-        match self.nic.net.write(pipes, bytes, context.waker()) {
-            Some(written) => Poll::Ready(written),
-            None => Poll::Pending,
-        }
+        self.nic.net.write(&self, bytes, context.waker())
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -1,0 +1,175 @@
+//! One replica as a host of the simulated world: the real `raft` and `namesrv` code, as `signpost namesrv` puts it
+//! together, on a simulated disk that outlives a crash.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use signpost_chaos::random::Random;
+use signpost_namesrv::config::NodeConfig;
+use signpost_namesrv::http::{self, AdminToken, ServeLimits};
+use signpost_namesrv::node::Assembly;
+use signpost_namesrv::service::NameService;
+use signpost_raft::config::Config;
+use signpost_raft::disk::simulated::{Loss, SimulatedDisk};
+use signpost_raft::machine::NodeId;
+use signpost_raft::replica::Replica;
+use signpost_testkit::lock;
+use signpost_tls::PortSecurity;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use crate::access::{self, ADMIN_TOKEN};
+use crate::faults::is_gentle;
+use crate::network::{HTTP_PORT, PEER_PORT, REMOTING_PORT, http_address, peer_address};
+use crate::world::Ended;
+use crate::world::stream::Nic;
+
+/// Those that bootstrap the cluster.
+pub(crate) const BOOTSTRAPPING: RangeInclusive<NodeId> = 1..=3;
+
+/// The longest election time: the product's default.
+pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(250);
+
+const LOG_KEEP_ENTRIES: u64 = 3;
+
+/// The file with the key that encrypts signing secrets. All replicas read it.
+pub(crate) const SECRETS_KEY_FILE: &str = "secrets.key";
+
+/// All hosts of the simulated network.
+const NETWORK: &str = "10.0.0.0/8";
+
+/// Between two looks whether a replica has data yet, so that it may serve stock programs.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// What outlives a replica's process.
+pub(crate) struct Node {
+    pub(crate) id: NodeId,
+    pub(crate) seed: u64,
+    pub(crate) disk: Mutex<SimulatedDisk>,
+    pub(crate) sync_latency: RangeInclusive<Duration>,
+    pub(crate) snapshot_every_entries: u64,
+    pub(crate) journal: PathBuf,
+    /// Of a replica that joined: who was there then.
+    pub(crate) joins: Option<Vec<NodeId>>,
+    pub(crate) starts: AtomicU64,
+    /// Ends the process gracefully.
+    pub(crate) stop: Mutex<CancellationToken>,
+    /// Only looked at from outside; a process that crashed leaves nothing behind in here.
+    pub(crate) service: Mutex<Weak<NameService>>,
+}
+
+impl Node {
+    pub(crate) fn service(&self) -> Option<Arc<NameService>> {
+        lock(&self.service).upgrade()
+    }
+
+    pub(crate) fn crash_disk(&self, loss: Loss) {
+        let mut disk = lock(&self.disk);
+        let found = disk.crash(loss);
+        found.set_sync_latency(Some(self.sync_latency.clone()));
+        *disk = found;
+    }
+
+    /// One life of the replica's process. Ends when it is asked to, or when the replica cannot go on.
+    pub(crate) async fn run(self: Arc<Self>, nic: Nic) -> Ended {
+        let start = self.starts.fetch_add(1, Ordering::Relaxed);
+        let chance = Random::fork(self.seed, 1_000 * self.id + start).next();
+        let (peers, clients) = (nic.bind(PEER_PORT), nic.bind(HTTP_PORT));
+        let disk = lock(&self.disk).clone();
+        let stop = lock(&self.stop).clone();
+        let (assembly, machine) =
+            Assembly::new(self.node_config()).map_err(|error| error.to_string())?;
+        let replica = Replica::open(
+            self.raft_config(chance),
+            Arc::new(disk),
+            Arc::new(nic.clone()),
+            Box::new(peers),
+            machine,
+        )
+        .await
+        .map_err(|error| error.to_string())?;
+        let service = assembly.start_on(&replica);
+        service.dial_brokers_over(Arc::new(nic.clone()));
+        *lock(&self.service) = Arc::downgrade(&service);
+        let token = AdminToken::new(ADMIN_TOKEN)?;
+        let router = http::router(Arc::clone(&service), token);
+        let (limits, closing) = (ServeLimits::default(), CancellationToken::new());
+        let plain = PortSecurity::Plain;
+        let http = http::serve(clients, plain, router, limits, closing.clone());
+        let http = tokio::spawn(http);
+        let stock = serve_stock(Arc::clone(&service), nic, closing.clone());
+        let stock = tokio::spawn(stock);
+        tokio::select! {
+            () = stop.cancelled() => {}
+            why = replica.failed() => return Err(format!("replica {} stopped: {why}", self.id)),
+        }
+        closing.cancel();
+        service.shutdown().await;
+        http.await.map_err(|error| error.to_string())?;
+        stock.await.map_err(|error| error.to_string())?;
+        replica.shutdown().await;
+        Ok(())
+    }
+
+    fn peers(&self) -> BTreeMap<NodeId, String> {
+        let mut known = self.joins.clone().unwrap_or_else(|| BOOTSTRAPPING.collect());
+        known.push(self.id);
+        known.into_iter().map(|id| (id, peer_address(id))).collect()
+    }
+
+    fn raft_config(&self, chance: u64) -> Config {
+        Config {
+            node_id: self.id,
+            cluster_name: "simulation".into(),
+            peers: self.peers(),
+            http_advertise: http_address(self.id),
+            remoting_advertise: String::new(),
+            join: self.joins.is_some(),
+            election_timeout_min: Duration::from_millis(150),
+            election_timeout_max: ELECTION_MAX,
+            heartbeat_interval: Duration::from_millis(50),
+            snapshot_every_entries: self.snapshot_every_entries,
+            log_keep_entries: LOG_KEEP_ENTRIES,
+            log_bytes_max: 1 << 30,
+            proposals_max: 1_000,
+            seed: chance,
+            fresh_disk_id: Uuid::from_u64_pair(self.id, chance),
+            journal: Some(self.journal.clone()),
+        }
+    }
+
+    fn node_config(&self) -> NodeConfig {
+        let mut config = NodeConfig::new(self.id, "simulation");
+        if is_gentle(self.seed) {
+            config.brake.share = 1.0;
+        }
+        if access::is_enforced(self.seed) {
+            let network = NETWORK.parse().expect("a network");
+            config.remoting.trusted_networks = vec![network];
+            config.remoting.secrets_key_file = Some(self.journal.with_file_name(SECRETS_KEY_FILE));
+        }
+        let timings = &mut config.timings;
+        timings.lease_ttl = Duration::from_secs(3);
+        timings.first_scan = Duration::from_millis(100);
+        timings.scan_interval = Duration::from_millis(100);
+        timings.election_timeout_max = ELECTION_MAX;
+        timings.call_timeout = Duration::from_secs(2);
+        config
+    }
+}
+
+/// Serves RocketMQ's protocol, from when the replica has data.
+async fn serve_stock(service: Arc<NameService>, nic: Nic, shutdown: CancellationToken) {
+    while !service.status().initialized {
+        tokio::select! {
+            () = shutdown.cancelled() => return,
+            () = tokio::time::sleep(LOOK_INTERVAL) => {}
+        }
+    }
+    let listener = nic.bind(REMOTING_PORT);
+    signpost_namesrv::gateway::listener::serve_on(service, listener, shutdown).await;
+}
