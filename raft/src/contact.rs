@@ -4,12 +4,13 @@
 //! connection alone proves nothing. [`failover`](crate::failover) finds out more.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use crate::lock;
 use crate::peer::version::ProcessId;
 use crate::types::Vote;
 
@@ -59,18 +60,14 @@ impl LeaderContact {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, ContactState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notes a new connection of this process, over which a leader may be heard.
     pub(crate) fn connected(&self, process: Option<ProcessId>) -> LeaderConnection<'_> {
-        LeaderConnection { contact: self, number: self.state().next_number(), process }
+        LeaderConnection { contact: self, number: lock(&self.state).next_number(), process }
     }
 
     /// How long ago a leader was heard, or `None` if this process has never heard one.
     pub(crate) fn silence(&self) -> Option<Duration> {
-        self.state().heard_at.map(|at| at.elapsed())
+        lock(&self.state).heard_at.map(|at| at.elapsed())
     }
 
     /// Waits until a leader is heard after a silence.
@@ -101,7 +98,7 @@ impl LeaderConnection<'_> {
     /// Notes that entries or a heartbeat of the leader with this vote were accepted.
     pub(crate) fn heard(&self, vote: Vote) {
         let LeaderContact { lost, heard_again, silence_max, .. } = self.contact;
-        let mut state = self.contact.state();
+        let mut state = lock(&self.contact.state);
         let now = Instant::now();
         if state.heard_at.replace(now).is_none_or(|before| now - before >= *silence_max) {
             heard_again.notify_one();
@@ -113,7 +110,7 @@ impl LeaderConnection<'_> {
 
 impl Drop for LeaderConnection<'_> {
     fn drop(&mut self) {
-        let mut state = self.contact.state();
+        let mut state = lock(&self.contact.state);
         let Some(vote) = state.leaders.remove(&self.number) else { return };
         // A leader with an older vote was deposed, so its end does not matter.
         if state.leaders.values().any(|other| *other >= vote) {

@@ -42,9 +42,6 @@ impl RunningReplica {
     ///
     /// The same call tells the cluster that a member has moved. If the member answers at this address, with its number
     /// and its disk, the membership gets its present addresses.
-    ///
-    /// # Errors
-    /// See [`MemberError`].
     pub async fn add_learner(
         &self,
         id: NodeId,
@@ -52,7 +49,7 @@ impl RunningReplica {
         deadline: Instant,
     ) -> Result<Index, MemberError> {
         let MembershipTurn { members, .. } = &self.begin_change(deadline).await?;
-        let highest = self.core().store.identity.get().highest_node_id;
+        let highest = self.core.store.identity.get().highest_node_id;
         let highest = members.iter().map(|member| member.id).fold(highest, NodeId::max);
         let member = members.iter().find(|member| member.id == id);
         let number_used = || {
@@ -64,30 +61,25 @@ impl RunningReplica {
         if member.is_none() && id <= highest {
             return number_used();
         }
-        let info = match self.core().dialer.probe(&address, PROBE_TIMEOUT).await {
-            Ok(info) => info,
-            Err(error) => {
-                return refused(format!("replica {id} does not answer at {address}: {error}"));
-            }
-        };
+        let info = self.core.dialer.probe(&address, PROBE_TIMEOUT).await.or_else(|error| {
+            refused(format!("replica {id} does not answer at {address}: {error}"))
+        })?;
         if info.id != id {
             return refused(format!("replica {} answers at {address}, not {id}", info.id));
         }
         let peer = peer_at(&address, &info);
         if let Some(member) = member {
-            if !self.core().is_member(member, &info) {
+            if !self.core.is_member(member, &info) {
                 return number_used();
             }
             self.check_moved(member, &peer, &info).await?;
-            self.core().dialer.addresses.set_found(id, &address);
+            self.core.dialer.addresses.set_found(id, &address);
             tracing::info!(replica = id, former = %member.peer, now = %address, "a member has moved");
-            return self
-                .change(ChangeMembers::SetNodes(BTreeMap::from([(id, peer)])), deadline)
-                .await;
+            return self.change(ChangeMembers::SetNodes([(id, peer)].into()), deadline).await;
         }
         // It may know this cluster although it is no member: a leader that was deposed before the change was committed
         // has added it.
-        let ours = self.core().identity().info().cluster;
+        let ours = self.core.identity().info().cluster;
         if info.cluster.is_some() && (info.was_member || info.cluster != ours) {
             return refused(format!(
                 "replica {id} at {address} already belongs to a cluster: a new replica must be empty"
@@ -111,8 +103,8 @@ impl RunningReplica {
         // One process with two addresses gives the same answer at both. Two processes with copies of one disk must not
         // replace each other: the first stays.
         if former != now
-            && let Ok(other) = self.core().dialer.probe(former, PROBE_TIMEOUT).await
-            && self.core().is_member(member, &other)
+            && let Ok(other) = self.core.dialer.probe(former, PROBE_TIMEOUT).await
+            && self.core.is_member(member, &other)
             && (&other.http, &other.remoting) != (&info.http, &info.remoting)
         {
             return refused(format!(
@@ -124,9 +116,6 @@ impl RunningReplica {
     }
 
     /// Makes a learner a voter, after it has caught up.
-    ///
-    /// # Errors
-    /// See [`MemberError`].
     pub async fn promote(&self, id: NodeId, deadline: Instant) -> Result<Index, MemberError> {
         let MembershipTurn { members, .. } = &self.begin_change(deadline).await?;
         match members.iter().find(|member| member.id == id).map(|member| member.role) {
@@ -139,9 +128,6 @@ impl RunningReplica {
     }
 
     /// Removes a replica for ever. Its number is never given again.
-    ///
-    /// # Errors
-    /// See [`MemberError`].
     pub async fn remove(&self, id: NodeId, deadline: Instant) -> Result<Index, MemberError> {
         let MembershipTurn { members, .. } = &self.begin_change(deadline).await?;
         let Some(member) = members.iter().find(|member| member.id == id) else {
@@ -161,11 +147,11 @@ impl RunningReplica {
         id: NodeId,
         members: &[Member],
     ) -> Result<(), MemberError> {
-        let here = self.core().node_id();
+        let here = self.core.node_id();
         let stays = |member: &&Member| member.role == MemberRole::Voter && member.id != id;
         let probes = members.iter().filter(stays).map(|member| async {
             let answers = member.id == here
-                || self.core().dialer.probe(&member.peer, PROBE_TIMEOUT).await.is_ok();
+                || self.core.dialer.probe(&member.peer, PROBE_TIMEOUT).await.is_ok();
             (member.id, answers)
         });
         let voters = join_all(probes).await;
@@ -186,9 +172,6 @@ impl RunningReplica {
     }
 
     /// Hands the leadership to another voter and waits until that voter leads.
-    ///
-    /// # Errors
-    /// See [`MemberError`].
     pub async fn transfer(&self, to: NodeId, deadline: Instant) -> Result<(), MemberError> {
         self.check_leads()?;
         let status = self.status();
@@ -198,30 +181,27 @@ impl RunningReplica {
         if !status.members.iter().any(|m| m.id == to && m.role == MemberRole::Voter) {
             return refused(format!("replica {to} does not vote"));
         }
-        match leadership::transfer(self.core(), to, deadline).await? {
+        match leadership::transfer(&self.core, to, deadline).await? {
             leader if leader == to => Ok(()),
             other => Err(MemberError::Unknown(format!("replica {other} has taken over instead"))),
         }
     }
 
     /// Makes a snapshot of everything that is applied now. Any replica can do it.
-    ///
-    /// # Errors
-    /// See [`MemberError`].
     pub async fn snapshot(&self, deadline: Instant) -> Result<Index, MemberError> {
-        make_snapshot(self.core(), deadline).await
+        make_snapshot(&self.core, deadline).await
     }
 
     /// Waits until no other change is in progress, and until this leader has committed an entry of its own term.
     /// Before that it may know an older membership than its predecessor.
     async fn begin_change(&self, deadline: Instant) -> Result<MembershipTurn<'_>, MemberError> {
         self.check_leads()?;
-        let lock = timeout_at(deadline, self.core().membership_lock.lock()).await;
+        let lock = timeout_at(deadline, self.core.membership_lock.lock()).await;
         let lock = lock.map_err(|_| MemberError::NoQuorum)?;
         loop {
             self.check_leads()?;
             match self.read_index(deadline).await {
-                Ok(round) if round.leader == self.core().node_id() => break,
+                Ok(round) if round.leader == self.core.node_id() => break,
                 Err(ReadError::Stopped | ReadError::Removed) => return Err(MemberError::Stopped),
                 Ok(_) | Err(_) => pause(deadline).await?,
             }
@@ -231,7 +211,7 @@ impl RunningReplica {
             self.change(ChangeMembers::SetNodes(BTreeMap::new()), deadline).await?;
         }
         let members =
-            self.core().read_state(|state| members_of(state.membership_state.committed())).await;
+            self.core.read_state(|state| members_of(state.membership_state.committed())).await;
         Ok(MembershipTurn { members: members.ok_or(MemberError::Stopped)?, _lock: lock })
     }
 
@@ -240,11 +220,11 @@ impl RunningReplica {
         let sets = |state: &State| {
             state.membership_state.effective().membership().get_joint_config().len()
         };
-        Ok(self.core().read_state(sets).await.ok_or(MemberError::Stopped)? > 1)
+        Ok(self.core.read_state(sets).await.ok_or(MemberError::Stopped)? > 1)
     }
 
     fn check_leads(&self) -> Result<(), MemberError> {
-        let status = self.core().status.borrow();
+        let status = self.core.status.borrow();
         if status.leader == Some(status.node_id) {
             return Ok(());
         }
@@ -271,7 +251,7 @@ impl RunningReplica {
     }
 
     fn lag_of(&self, id: NodeId) -> Option<u64> {
-        let metrics = self.core().raft.metrics();
+        let metrics = self.core.raft.metrics();
         let metrics = metrics.borrow_watched();
         let matched = metrics.replication.as_ref()?.get(&id)?.as_ref()?.index();
         Some(metrics.last_log_index.unwrap_or(0).saturating_sub(matched))
@@ -283,7 +263,7 @@ impl RunningReplica {
         deadline: Instant,
     ) -> Result<Index, MemberError> {
         loop {
-            let changing = self.core().raft.change_membership(change.clone(), false);
+            let changing = self.core.raft.change_membership(change.clone(), false);
             let error = match timeout_at(deadline, changing).await {
                 Ok(Ok(ClientWriteResponse { log_id, .. })) => return Ok(log_id.index()),
                 Ok(Err(error)) => error,

@@ -5,10 +5,11 @@ pub(crate) mod ping;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use crate::config::answer_timeout;
+use crate::lock;
 use crate::machine::NodeId;
 
 /// The quickest of so many answers counts, because a busy machine delays some answers and a slow network all.
@@ -22,12 +23,8 @@ const STEP: Duration = Duration::from_millis(10);
 pub(crate) struct Reachability(Mutex<BTreeMap<NodeId, VecDeque<Option<Duration>>>>);
 
 impl Reachability {
-    fn samples(&self) -> MutexGuard<'_, BTreeMap<NodeId, VecDeque<Option<Duration>>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn note(&self, answers: Vec<(NodeId, Option<Duration>)>) {
-        let mut samples = self.samples();
+        let mut samples = lock(&self.0);
         samples.retain(|id, _| answers.iter().any(|(asked, _)| asked == id));
         for (id, answer) in answers {
             let of_member = samples.entry(id).or_default();
@@ -38,7 +35,7 @@ impl Reachability {
 
     /// Whether a member answered the last ping.
     fn answers(&self, id: NodeId) -> bool {
-        self.samples().get(&id).is_some_and(|of_member| matches!(of_member.front(), Some(Some(_))))
+        lock(&self.0).get(&id).is_some_and(|of_member| matches!(of_member.front(), Some(Some(_))))
     }
 
     /// How long an answer of each member takes, or `None` if it did not answer the last ping. Members that have not been
@@ -47,7 +44,7 @@ impl Reachability {
         let quickest = |of_member: &VecDeque<Option<Duration>>| {
             of_member.front()?.and_then(|_| of_member.iter().flatten().min().copied())
         };
-        self.samples().iter().map(|(id, of_member)| (*id, quickest(of_member))).collect()
+        lock(&self.0).iter().map(|(id, of_member)| (*id, quickest(of_member))).collect()
     }
 }
 

@@ -141,11 +141,8 @@ mod tests {
         assert_eq!(only_http.as_deref(), Some("h1:7876"));
         assert_eq!(moved(None, "0.0.0.0:8876", "0.0.0.0:1").as_deref(), Some("h1:7876"));
         for own in ["localhost:1", "127.0.0.1:1", "0.0.0.0:1", "[::1]:1"] {
-            assert_eq!(
-                moved(Some(own), "h1:8876", "h1:9876"),
-                None,
-                "{own} is of no use to others"
-            );
+            let moved = moved(Some(own), "h1:8876", "h1:9876");
+            assert_eq!(moved, None, "{own} is of no use to others");
         }
     }
 

@@ -125,16 +125,13 @@ impl<M: Machine> Replica<M> {
 
     /// Proposes a command and waits without a deadline until it is applied on this replica, or until this replica can
     /// no longer learn its outcome.
-    ///
-    /// # Errors
-    /// See [`ProposeError`].
     pub async fn propose_until_known(
         &self,
         command: M::Command,
     ) -> Result<Applied<M::Outcome>, ProposeError> {
         let encoded =
             codec::encode(&command).map_err(|error| ProposeError::TooLarge(error.to_string()))?;
-        let Applied { index, outcome } = self.core().propose(encoded).await?;
+        let Applied { index, outcome } = self.core.propose(encoded).await?;
         let outcome = codec::decode(&outcome).map_err(|error| {
             tracing::error!(%error, "an outcome cannot be decoded");
             ProposeError::Unknown
@@ -239,6 +236,6 @@ fn start(
         core.spawn(leadership::send_heartbeats(core.clone()));
         core.spawn(ping::ping_members(core.clone()));
         core.spawn(compaction::limit_log_bytes(core.clone()));
-        Ok(RunningReplica::new(core))
+        Ok(RunningReplica { core })
     })
 }

@@ -170,8 +170,10 @@ mod tests {
     const LEADER: NodeId = 1;
     const ASKER: NodeId = 2;
     const TERM: Term = 7;
+    /// The vote of the leader.
+    const LEADS: Vote = vote(TERM, LEADER, true);
 
-    fn vote(term: Term, voted_for: NodeId, committed: bool) -> Vote {
+    const fn vote(term: Term, voted_for: NodeId, committed: bool) -> Vote {
         Vote { leader_id: LeaderId { term, voted_for }, committed }
     }
 
@@ -187,22 +189,20 @@ mod tests {
 
     #[test]
     fn an_asker_that_completes_a_quorum_has_confirmed_the_leader() {
-        let leads = vote(TERM, LEADER, true);
         let committed = Some(log_id(TERM, 40));
         for voters in [&[1, 2, 3][..], &[1, 2], &[2]] {
             assert_eq!(
-                confirmed(&[voters], committed, leads, leads),
+                confirmed(&[voters], committed, LEADS, LEADS),
                 Some((40, TERM)),
                 "{voters:?}"
             );
         }
-        let joint = confirmed(&[&[1, 2, 3], &[1, 2, 4]], committed, leads, leads);
+        let joint = confirmed(&[&[1, 2, 3], &[1, 2, 4]], committed, LEADS, LEADS);
         assert_eq!(joint, Some((40, TERM)));
     }
 
     #[test]
     fn whatever_else_the_asker_says_confirms_nothing() {
-        let leads = vote(TERM, LEADER, true);
         let committed = Some(log_id(TERM, 40));
         let three = [&[1, 2, 3][..]];
         let others = [
@@ -212,8 +212,8 @@ mod tests {
             vote(TERM - 1, LEADER, true),
         ];
         for theirs in others {
-            assert_eq!(confirmed(&three, committed, leads, theirs), None, "asker: {theirs:?}");
-            assert_eq!(confirmed(&three, committed, theirs, leads), None, "leader: {theirs:?}");
+            assert_eq!(confirmed(&three, committed, LEADS, theirs), None, "asker: {theirs:?}");
+            assert_eq!(confirmed(&three, committed, theirs, LEADS), None, "leader: {theirs:?}");
         }
         // Both agree, but not on a leadership of this replica.
         for same in [vote(TERM, 3, true), vote(TERM, LEADER, false)] {
@@ -223,7 +223,6 @@ mod tests {
 
     #[test]
     fn two_are_no_quorum_of_more_than_three_nor_is_a_learner_one_of_them() {
-        let leads = vote(TERM, LEADER, true);
         let committed = Some(log_id(TERM, 40));
         let configs: [&[&[NodeId]]; 6] = [
             &[&[1, 2, 3, 4]],
@@ -234,15 +233,14 @@ mod tests {
             &[],
         ];
         for voters in configs {
-            assert_eq!(confirmed(voters, committed, leads, leads), None, "{voters:?}");
+            assert_eq!(confirmed(voters, committed, LEADS, LEADS), None, "{voters:?}");
         }
     }
 
     #[test]
     fn a_leader_without_a_committed_entry_of_its_term_does_not_know_the_index() {
-        let leads = vote(TERM, LEADER, true);
         for committed in [None, Some(log_id(TERM - 1, 40))] {
-            assert_eq!(confirmed(&[&[1, 2, 3]], committed, leads, leads), None, "{committed:?}");
+            assert_eq!(confirmed(&[&[1, 2, 3]], committed, LEADS, LEADS), None, "{committed:?}");
         }
     }
 }

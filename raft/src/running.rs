@@ -29,18 +29,10 @@ const SERVING_END: Duration = Duration::from_secs(1);
 /// again in each crate and test that opens a replica.
 #[derive(Clone)]
 pub struct RunningReplica {
-    core: Arc<Core>,
+    pub(crate) core: Arc<Core>,
 }
 
 impl RunningReplica {
-    pub(crate) fn new(core: Arc<Core>) -> RunningReplica {
-        RunningReplica { core }
-    }
-
-    pub(crate) fn core(&self) -> &Core {
-        &self.core
-    }
-
     /// Sets what answers the calls of other replicas. It can be set once.
     pub fn set_call_handler(&self, handler: Arc<dyn CallHandler>) {
         self.core.call_handler.set(handler).ok();
@@ -48,18 +40,12 @@ impl RunningReplica {
 
     /// Waits for a read-index round that begins after this call, and until this replica has applied the log up to the
     /// round's index. What the tables say then is linearizable. Any replica can do this.
-    ///
-    /// # Errors
-    /// See [`ReadError`]. Nothing was read.
     pub fn read_index(&self, deadline: Instant) -> BoxFuture<'_, Result<Round, ReadError>> {
         self.read_index_early(deadline, None)
     }
 
     /// Like [`RunningReplica::read_index`], but also returns when `early` has reached the round's index. The
     /// application sets `early` to an entry's index if it can show that entry's result before it is fully applied.
-    ///
-    /// # Errors
-    /// See [`ReadError`]. Nothing was read.
     pub fn read_index_early<'a>(
         &'a self,
         deadline: Instant,

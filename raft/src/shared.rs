@@ -107,7 +107,7 @@ impl Core {
         members_of(&self.raft.server_metrics().borrow_watched().membership_config)
     }
 
-    /// Reads openraft's state on openraft's own task, so that nothing can change it meanwhile. Answers `None` when
+    /// Reads openraft's state on openraft's own task, so that nothing can change it meanwhile. Returns `None` when
     /// openraft has stopped. Openraft's own method for this logs an error when its caller gives up; this one does not.
     pub(crate) async fn read_state<T: Send + 'static>(
         &self,

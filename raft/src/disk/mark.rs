@@ -12,9 +12,12 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use bytes::Buf as _;
 
 use super::MARK_BYTES_MAX;
+use crate::lock;
 
 const BLOCK_BYTES: u64 = 4096;
 const SLOTS: u64 = 2;
@@ -23,7 +26,6 @@ const HEADER_BYTES: usize = 14;
 const SECTOR_BYTES: usize = 512;
 const _: () = assert!(HEADER_BYTES + MARK_BYTES_MAX <= SECTOR_BYTES);
 
-/// See the module's text.
 #[derive(Debug)]
 pub(super) struct MarkFile {
     file: Arc<File>,
@@ -50,9 +52,7 @@ impl MarkFile {
             match read_slot(&file, number)? {
                 Slot::Empty => {}
                 Slot::Damaged => damaged = true,
-                Slot::Valid(sequence, mark) => {
-                    last = last.max(Some((sequence, mark)));
-                }
+                Slot::Valid(sequence, mark) => last = last.max(Some((sequence, mark))),
             }
         }
         if damaged && last.is_none() {
@@ -74,15 +74,12 @@ impl MarkFile {
         Ok(MarkFile { file: Arc::new(file), last: Mutex::new(last) })
     }
 
-    /// The mark.
     pub(super) fn get(&self) -> Option<Vec<u8>> {
-        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        last.as_ref().map(|(_, mark)| mark.clone())
+        lock(&self.last).as_ref().map(|(_, mark)| mark.clone())
     }
 
-    /// Replaces the mark.
     pub(super) fn put(&self, mark: &[u8]) -> io::Result<()> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.last);
         let sequence = last.as_ref().map_or(0, |(sequence, _)| *sequence) + 1;
         let length = u16::try_from(mark.len()).map_err(io::Error::other)?;
         let mut slot = vec![0; 4];
@@ -116,12 +113,11 @@ fn read_slot(file: &File, number: u64) -> io::Result<Slot> {
     if sector.iter().all(|byte| *byte == 0) {
         return Ok(Slot::Empty);
     }
-    let [c0, c1, c2, c3, s0, s1, s2, s3, s4, s5, s6, s7, l0, l1, rest @ ..] = &sector;
-    let length = usize::from(u16::from_le_bytes([*l0, *l1]));
-    let sequence = u64::from_le_bytes([*s0, *s1, *s2, *s3, *s4, *s5, *s6, *s7]);
+    let mut rest = &sector[..];
+    let (written, sequence) = (rest.get_u32_le(), rest.get_u64_le());
+    let length = usize::from(rest.get_u16_le());
     let Some(mark) = rest.get(..length) else { return Ok(Slot::Damaged) };
-    let checksum = crc32fast::hash(&sector[4..HEADER_BYTES + length]);
-    if checksum != u32::from_le_bytes([*c0, *c1, *c2, *c3]) {
+    if crc32fast::hash(&sector[4..HEADER_BYTES + length]) != written {
         return Ok(Slot::Damaged);
     }
     Ok(Slot::Valid(sequence, mark.to_vec()))
@@ -137,9 +133,10 @@ mod tests {
         let path = dir.path().join("synced");
         let file = MarkFile::open(&path).expect("made");
         assert_eq!(file.get(), None);
+        let found = || MarkFile::open(&path).expect("opens").get().expect("a mark");
         for mark in [&b"first"[..], b"second, longer", b"third"] {
             file.put(mark).expect("put");
-            assert_eq!(MarkFile::open(&path).expect("opens").get().as_deref(), Some(mark));
+            assert_eq!(found(), mark);
         }
         // The third lies in slot 1.
         let whole = std::fs::read(&path).expect("read");
@@ -147,17 +144,13 @@ mod tests {
             let mut bytes = whole.clone();
             bytes[torn] ^= 0x40;
             std::fs::write(&path, bytes).expect("torn");
-            let found = MarkFile::open(&path).expect("opens").get();
-            assert_eq!(found.as_deref(), Some(&b"second, longer"[..]), "byte {torn}");
+            assert_eq!(found(), b"second, longer", "byte {torn}");
         }
         std::fs::write(&path, &whole[..BLOCK_BYTES as usize]).expect("cut");
         let file = MarkFile::open(&path).expect("opens");
         assert_eq!(file.get().as_deref(), Some(&b"second, longer"[..]));
         file.put(b"third again").expect("put");
-        assert_eq!(
-            MarkFile::open(&path).expect("opens").get().as_deref(),
-            Some(&b"third again"[..])
-        );
+        assert_eq!(found(), b"third again");
     }
 
     #[test]

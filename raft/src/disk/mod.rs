@@ -41,18 +41,13 @@ pub type DiskFuture<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'st
 /// A row: key and value.
 pub type Row = (Vec<u8>, Vec<u8>);
 
-/// An ordered key-value store on a disk. The module's documentation says what it promises.
+/// An ordered key-value store on a disk. The module's documentation says what it promises. Each call
+/// returns an error when the disk fails.
 pub trait Disk: Send + Sync + 'static {
     /// The last written value under `key`.
-    ///
-    /// # Errors
-    /// When the disk fails.
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>>;
 
     /// Up to `limit` rows of `keys`, in order.
-    ///
-    /// # Errors
-    /// When the disk fails.
     fn range(
         &self,
         table: Table,
@@ -61,9 +56,6 @@ pub trait Disk: Send + Sync + 'static {
     ) -> io::Result<Vec<Row>>;
 
     /// The last row of a table whose key is `key` or less.
-    ///
-    /// # Errors
-    /// When the disk fails.
     fn last_until(&self, table: Table, key: &[u8]) -> io::Result<Option<Row>>;
 
     /// Puts a row of at most [`VALUE_BYTES_MAX`]. Readable at once, durable after the next
@@ -74,9 +66,6 @@ pub trait Disk: Send + Sync + 'static {
     fn put(&self, table: Table, key: &[u8], value: &[u8]) -> io::Result<()>;
 
     /// Removes a row, if it is there.
-    ///
-    /// # Errors
-    /// When the disk fails.
     fn remove(&self, table: Table, key: &[u8]) -> io::Result<()>;
 
     /// Makes everything written before this call durable. After an error nothing is known about
@@ -108,21 +97,17 @@ pub fn may_pass(error: &io::Error) -> bool {
 }
 
 fn check_mark(mark: &[u8]) -> io::Result<()> {
-    if mark.len() > MARK_BYTES_MAX {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidInput,
-            format!("a mark of {} bytes, {MARK_BYTES_MAX} are allowed", mark.len()),
-        ));
-    }
-    Ok(())
+    check_size("mark", mark, MARK_BYTES_MAX)
 }
 
 fn check_value(value: &[u8]) -> io::Result<()> {
-    if value.len() > VALUE_BYTES_MAX {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidInput,
-            format!("a row of {} bytes, {VALUE_BYTES_MAX} are allowed", value.len()),
-        ));
+    check_size("row", value, VALUE_BYTES_MAX)
+}
+
+fn check_size(what: &str, bytes: &[u8], max: usize) -> io::Result<()> {
+    if bytes.len() > max {
+        let text = format!("a {what} of {} bytes, {max} are allowed", bytes.len());
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
     }
     Ok(())
 }

@@ -6,12 +6,13 @@ mod crash;
 
 use std::io;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 pub use self::crash::Loss;
 use self::crash::{Marks, StoredRows, Write, next, perform, survivors};
 use super::{Disk, DiskFuture, Row, Table, check_mark, check_value};
+use crate::lock;
 
 /// One step in the life of a recorded disk.
 #[derive(Debug, Clone)]
@@ -43,6 +44,7 @@ struct DiskState {
     history: Option<Vec<Step>>,
     marks: Marks,
     crashed: bool,
+    panics: bool,
 }
 
 /// A simulated [`Disk`]. Clones are handles of the same disk.
@@ -75,7 +77,7 @@ impl SimulatedDisk {
         SimulatedDisk { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Crashes the disk, and answers it as it is found afterwards. This handle and its clones fail
+    /// Crashes the disk, and returns it as it is found afterwards. This handle and its clones fail
     /// from now on.
     #[must_use]
     pub fn crash(&self, loss: Loss) -> SimulatedDisk {
@@ -99,29 +101,22 @@ impl SimulatedDisk {
         let state = self.state();
         let history = state.history.as_deref().unwrap_or_default();
         let history = &history[..steps.min(history.len())];
-        let synced = history
-            .iter()
-            .filter_map(|step| if let Step::Synced(upto) = step { Some(*upto) } else { None })
-            .max()
-            .unwrap_or(0);
+        let (mut writes, mut synced, mut marks) = (Vec::new(), 0, Marks::default());
+        for step in history {
+            match step {
+                Step::Write(write) => writes.push(write),
+                Step::Synced(upto) => synced = synced.max(*upto),
+                Step::Mark(mark) => marks.put.push(mark.clone()),
+                Step::MarkSynced => marks.synced(),
+            }
+        }
         let mut durable = StoredRows::new();
         let mut unsynced = Vec::new();
-        let writes = history
-            .iter()
-            .filter_map(|step| if let Step::Write(write) = step { Some(write) } else { None });
         for (number, write) in (1..).zip(writes) {
             if number <= synced {
                 perform(&mut durable, write);
             } else {
                 unsynced.push(write.clone());
-            }
-        }
-        let mut marks = Marks::default();
-        for step in history {
-            match step {
-                Step::Mark(mark) => marks.put.push(mark.clone()),
-                Step::MarkSynced => marks.synced(),
-                Step::Write(_) | Step::Synced(_) => {}
             }
         }
         let mut chance = seed;
@@ -149,6 +144,11 @@ impl SimulatedDisk {
         state.failing_sync = Some(state.syncs + nth);
     }
 
+    /// Lets every put from now on panic, as a bug in a disk's code would.
+    pub fn panic_at_puts(&self) {
+        self.state().panics = true;
+    }
+
     /// Lets writes and syncs work again that were to fail. What a failed sync has lost stays lost.
     pub fn heal(&self) {
         let mut state = self.state();
@@ -173,12 +173,6 @@ impl SimulatedDisk {
         self.state().sync_latency = latency;
     }
 
-    /// The number of writes (puts and removals) that worked so far.
-    #[must_use]
-    pub fn writes(&self) -> u64 {
-        self.state().writes
-    }
-
     /// The number of syncs that were asked for so far.
     #[must_use]
     pub fn syncs(&self) -> u64 {
@@ -189,11 +183,8 @@ impl SimulatedDisk {
     #[must_use]
     pub fn rows(&self) -> Vec<(Table, Vec<u8>, Vec<u8>)> {
         let state = self.state();
-        state
-            .rows
-            .iter()
-            .map(|((table, key), value)| (*table, key.clone(), value.clone()))
-            .collect()
+        let rows = state.rows.iter();
+        rows.map(|((table, key), value)| (*table, key.clone(), value.clone())).collect()
     }
 
     /// What no crash can take of a row.
@@ -214,7 +205,7 @@ impl SimulatedDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, DiskState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 
@@ -228,6 +219,12 @@ impl DiskState {
         let range = self.sync_latency.as_ref()?;
         let span = range.end().saturating_sub(*range.start());
         Some(*range.start() + span.mul_f64((chance % 1000) as f64 / 1000.0))
+    }
+
+    fn record(&mut self, step: impl FnOnce() -> Step) {
+        if let Some(history) = &mut self.history {
+            history.push(step());
+        }
     }
 
     fn check(&self) -> io::Result<()> {
@@ -265,9 +262,7 @@ impl DiskState {
         self.used_bytes = used_bytes;
         self.writes += 1;
         perform(&mut self.rows, &write);
-        if let Some(history) = &mut self.history {
-            history.push(Step::Write(write.clone()));
-        }
+        self.record(|| Step::Write(write.clone()));
         self.unsynced.push(write);
         Ok(())
     }
@@ -284,9 +279,7 @@ impl DiskState {
         for write in self.take_unsynced(upto) {
             perform(&mut self.durable, &write);
         }
-        if let Some(history) = &mut self.history {
-            history.push(Step::Synced(upto));
-        }
+        self.record(|| Step::Synced(upto));
     }
 }
 
@@ -321,6 +314,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn put(&self, table: Table, key: &[u8], value: &[u8]) -> io::Result<()> {
+        assert!(!self.state().panics, "a put panics (simulated)");
         check_value(value)?;
         self.state().write(Write::Put(table, key.to_vec(), value.to_vec()))
     }
@@ -364,9 +358,7 @@ impl Disk for SimulatedDisk {
         let mut state = self.state();
         state.attempt()?;
         state.marks.put.push(mark.to_vec());
-        if let Some(history) = &mut state.history {
-            history.push(Step::Mark(mark.to_vec()));
-        }
+        state.record(|| Step::Mark(mark.to_vec()));
         Ok(())
     }
 
@@ -380,9 +372,7 @@ impl Disk for SimulatedDisk {
             let mut state = disk.state();
             state.check()?;
             state.marks.synced();
-            if let Some(history) = &mut state.history {
-                history.push(Step::MarkSynced);
-            }
+            state.record(|| Step::MarkSynced);
             Ok(())
         })
     }

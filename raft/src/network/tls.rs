@@ -6,13 +6,14 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use signpost_tls::{AcceptedStream, PortSecurity, ServerCheck, TlsClient, TlsKeys};
 use tokio::time::Instant;
 
 use super::{Listener, Network, NetworkFuture, Stream};
+use crate::lock;
 
 /// The log mentions at most once in this time that plain text is spoken because of a certificate.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -53,7 +54,7 @@ struct TlsNetwork {
 impl Network for TlsNetwork {
     fn dial<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Box<dyn Stream>> {
         Box::pin(async move {
-            // If the port refuses this connection, nobody listens, whatever he would speak.
+            // If the port refuses this connection, nobody listens, with TLS or without.
             let stream = self.network.dial(address).await?;
             if self.needs_tls {
                 let connected = self.client.connect(stream, address).await;
@@ -76,7 +77,7 @@ impl Network for TlsNetwork {
 
 impl TlsNetwork {
     fn warn(&self, error: &io::Error) {
-        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned_at = lock(&self.warned_at);
         if warned_at.is_none_or(|at| at.elapsed() >= SILENCE) {
             *warned_at = Some(Instant::now());
             tracing::warn!(

@@ -1,8 +1,9 @@
 //! The address at which each member is dialled.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
+use crate::lock;
 use crate::machine::NodeId;
 use crate::types::Peer;
 
@@ -20,14 +21,14 @@ struct MemberAddress {
 impl MemberAddresses {
     /// The address of a member, or `None` if no member with this number is known here.
     pub(crate) fn get(&self, id: NodeId) -> Option<String> {
-        let addresses = self.lock();
+        let addresses = lock(&self.0);
         let address = addresses.get(&id)?;
         Some(address.found.as_ref().unwrap_or(&address.in_membership).clone())
     }
 
     /// Notes that a member answers at this address.
     pub(crate) fn set_found(&self, id: NodeId, found: &str) {
-        if let Some(address) = self.lock().get_mut(&id) {
+        if let Some(address) = lock(&self.0).get_mut(&id) {
             address.found = (found != address.in_membership).then(|| found.to_owned());
         }
     }
@@ -35,7 +36,7 @@ impl MemberAddresses {
     /// Takes over the log's last membership, committed or not: the next leader may need the uncommitted one to be
     /// elected. An address at which a member was found is kept until the membership gives the member another one.
     pub(crate) fn update<'m>(&self, members: impl Iterator<Item = (&'m NodeId, &'m Peer)>) {
-        let mut addresses = self.lock();
+        let mut addresses = lock(&self.0);
         let mut former = std::mem::take(&mut *addresses);
         let updated = members.map(|(id, Peer { peer, .. })| {
             let unchanged = former.remove(id).filter(|address| address.in_membership == *peer);
@@ -43,10 +44,6 @@ impl MemberAddresses {
             (*id, unchanged.unwrap_or_else(new))
         });
         *addresses = updated.collect();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, MemberAddress>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

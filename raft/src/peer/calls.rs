@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -13,6 +13,7 @@ use super::dial::Dialer;
 use super::frame::{CallId, Frames, decode, encode};
 use super::hello::Purpose;
 use super::message::{PeerRequest, PeerResponse};
+use crate::lock;
 use crate::machine::NodeId;
 use crate::types::Peer;
 
@@ -97,7 +98,7 @@ impl PeerCalls {
     }
 
     fn queue(&self, to: NodeId, peer: &Peer) -> mpsc::Sender<Call> {
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = lock(&self.queues);
         match queues.get(&to) {
             Some((known, queue)) if known == peer && !queue.is_closed() => queue.clone(),
             _ => {
@@ -187,6 +188,5 @@ async fn exchange(
 }
 
 async fn send(frames: &mut Frames, id: CallId, encoded: &[u8]) -> io::Result<()> {
-    let sending = frames.send_encoded(id, encoded);
-    timeout(SILENCE_MAX, sending).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()))
+    timeout(SILENCE_MAX, frames.send_encoded(id, encoded)).await?
 }

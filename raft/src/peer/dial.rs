@@ -88,10 +88,8 @@ impl Dialer {
         within: Duration,
     ) -> Result<ReplicaInfo, DialError> {
         let within = within / 2 * self.round_trips();
-        match timeout(within, self.connect(address, None, None, Purpose::Probe)).await {
-            Ok(connected) => Ok(connected?.info),
-            Err(_) => Err(io::ErrorKind::TimedOut.into()),
-        }
+        let connected = timeout(within, self.connect(address, None, None, Purpose::Probe)).await;
+        Ok(connected.map_err(io::Error::from)??.info)
     }
 
     async fn connect(

@@ -49,7 +49,6 @@ impl Frames {
         self.version
     }
 
-    /// Sends one message.
     pub(crate) async fn send<T: Serialize>(&mut self, id: CallId, message: &T) -> io::Result<()> {
         self.send_encoded(id, &encode(message)?).await
     }
@@ -61,10 +60,9 @@ impl Frames {
         id: CallId,
         message: &T,
     ) -> io::Result<()> {
-        timeout(limit, self.send(id, message)).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()))
+        timeout(limit, self.send(id, message)).await?
     }
 
-    /// Sends an encoded message.
     pub(crate) async fn send_encoded(&mut self, id: CallId, message: &[u8]) -> io::Result<()> {
         let mut frame = BytesMut::with_capacity(8 + message.len());
         frame.put_u64(id);
@@ -90,12 +88,10 @@ impl Frames {
     }
 }
 
-/// Encodes a message for a frame.
 pub(crate) fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
     codec::encode(message).map_err(|error| invalid(&error.to_string()))
 }
 
-/// Decodes the message of a frame.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     codec::decode(bytes).map_err(|error| invalid(&format!("a peer's message: {error}")))
 }

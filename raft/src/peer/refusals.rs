@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::hello::{Hello, Refusal};
+use crate::lock;
 use crate::machine::NodeId;
 
 /// The log mentions whom it has refused at most once in this time.
@@ -22,7 +23,7 @@ const REFUSED_MAX: usize = 64;
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Refused {
     Replica(NodeId, Uuid),
-    /// Somebody on this host, who has not shown that he is a replica.
+    /// A program on this host that has not shown that it is a replica.
     Stranger(IpAddr),
 }
 
@@ -53,7 +54,7 @@ impl RefusalLog {
     }
 
     fn is_due(&self, refused: Refused) -> bool {
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = lock(&self.0);
         let now = Instant::now();
         logged.retain(|_, at| now < *at + SILENCE);
         if logged.len() >= REFUSED_MAX || logged.contains_key(&refused) {

@@ -92,13 +92,11 @@ impl DiskMembership {
             // its default has none.
             return Ok(Membership::default());
         }
-        let members: BTreeMap<NodeId, Peer> = self
-            .members
-            .into_iter()
-            .map(|(id, DiskPeer { peer, http, remoting, disk_id })| {
-                (id, Peer { peer, http, remoting, disk_id })
-            })
-            .collect();
+        let members = self.members.into_iter().map(|(id, node)| {
+            let DiskPeer { peer, http, remoting, disk_id } = node;
+            (id, Peer { peer, http, remoting, disk_id })
+        });
+        let members: BTreeMap<NodeId, Peer> = members.collect();
         Membership::new(self.voters, members).map_err(|error| error.to_string())
     }
 }
@@ -128,7 +126,6 @@ pub(super) fn encode_entry(entry: &Entry, bytes: &mut Vec<u8>) -> io::Result<()>
     codec::encode_into(&entry, bytes).map_err(io::Error::other)
 }
 
-/// Decodes an entry from the disk.
 pub(super) fn decode_entry(bytes: &[u8]) -> Result<Entry, String> {
     let entry: DiskEntry = codec::decode(bytes).map_err(|error| error.to_string())?;
     let payload = match entry.payload {

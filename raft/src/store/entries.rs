@@ -16,6 +16,8 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::io;
 
+use bytes::Buf as _;
+
 use super::record::{BODY_BYTES_MAX, number_at, part_at, seal, unseal};
 use super::{convert, damaged};
 use crate::codec::RECORD_BYTES_MAX;
@@ -195,9 +197,8 @@ impl<'a> Entries<'a> {
         let Some((head, piece)) = body.split_first_chunk::<HEAD_BYTES>() else {
             return Err(damaged(Table::Log, key, "it is too short"));
         };
-        let [p0, p1, p2, p3, c0, c1, c2, c3] = *head;
-        let parts = u32::from_le_bytes([p0, p1, p2, p3]);
-        let checksum = u32::from_le_bytes([c0, c1, c2, c3]);
+        let mut head = &head[..];
+        let (parts, checksum) = (head.get_u32_le(), head.get_u32_le());
         if parts > PARTS_MAX {
             return Err(damaged(Table::Log, key, format!("it claims {parts} parts")));
         }

@@ -49,16 +49,10 @@ impl FailStopDisk {
     }
 
     fn check(&self) -> io::Result<()> {
-        match self.failure.get() {
-            None => Ok(()),
-            Some(failure) => Err(io::Error::new(
-                failure.kind,
-                format!(
-                    "the disk has failed before ({}) and is not used again until a restart",
-                    failure.text
-                ),
-            )),
-        }
+        let Some(Failure { kind, text }) = self.failure.get() else { return Ok(()) };
+        let text =
+            format!("the disk has failed before ({text}) and is not used again until a restart");
+        Err(io::Error::new(*kind, text))
     }
 }
 

@@ -14,7 +14,7 @@ use super::record::{Meta, get_meta, put_meta};
 use crate::machine::{Index, NodeId};
 
 /// The identity of a data directory.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
     /// A random id that the directory got when it was created. The membership binds the replica's number to it.
     pub(crate) disk_id: Uuid,
@@ -41,16 +41,12 @@ pub(crate) struct Home {
     pub(crate) node_id: NodeId,
 }
 
-/// The identity on a disk. Clones share it.
+/// The identity on a disk. Clones share it. Each change is durable when its call returns.
 #[derive(Clone)]
 pub(crate) struct IdentityStore {
-    inner: Arc<StoredIdentity>,
-}
-
-struct StoredIdentity {
     disk: Arc<FailStopDisk>,
     flusher: Flusher,
-    identity: Mutex<Identity>,
+    identity: Arc<Mutex<Identity>>,
 }
 
 impl IdentityStore {
@@ -62,32 +58,22 @@ impl IdentityStore {
         let identity = match get_meta(&**disk, Meta::Identity)? {
             Some(identity) => identity,
             None => {
-                let fresh = Identity {
-                    disk_id: fresh_disk_id,
-                    home: None,
-                    held_at: None,
-                    removed: false,
-                    highest_node_id: 0,
-                };
+                let fresh = Identity { disk_id: fresh_disk_id, ..Identity::default() };
                 put_meta(&**disk, Meta::Identity, &fresh)?;
                 flusher.sync().await?;
                 fresh
             }
         };
-        let inner = StoredIdentity {
-            disk: Arc::clone(disk),
-            flusher: flusher.clone(),
-            identity: Mutex::new(identity),
-        };
-        Ok(IdentityStore { inner: Arc::new(inner) })
+        let identity = Arc::new(Mutex::new(identity));
+        Ok(IdentityStore { disk: Arc::clone(disk), flusher: flusher.clone(), identity })
     }
 
     /// The identity as it is now.
     pub(crate) fn get(&self) -> Identity {
-        lock(&self.inner.identity).clone()
+        lock(&self.identity).clone()
     }
 
-    /// Notes the cluster that this replica belongs to. This is durable when it returns.
+    /// Notes the cluster that this replica belongs to.
     ///
     /// # Errors
     /// The disk belongs to another replica or cluster already, or it cannot be written.
@@ -105,10 +91,7 @@ impl IdentityStore {
         .await
     }
 
-    /// Notes that the membership at this index contains this replica. This is durable when it returns.
-    ///
-    /// # Errors
-    /// The disk cannot be written.
+    /// Notes that the membership at this index contains this replica.
     pub(crate) async fn note_held(&self, at: Index) -> io::Result<()> {
         if self.get().held_at >= Some(at) {
             return Ok(());
@@ -120,10 +103,7 @@ impl IdentityStore {
         .await
     }
 
-    /// Notes that this replica was removed. This is durable when it returns.
-    ///
-    /// # Errors
-    /// The disk cannot be written.
+    /// Notes that this replica was removed.
     pub(crate) async fn set_removed(&self) -> io::Result<()> {
         self.change(|identity| {
             identity.removed = true;
@@ -132,10 +112,7 @@ impl IdentityStore {
         .await
     }
 
-    /// Notes the highest number of a membership. This is durable when it returns.
-    ///
-    /// # Errors
-    /// The disk cannot be written.
+    /// Notes the highest number of a membership.
     pub(crate) async fn note_node_id(&self, highest: NodeId) -> io::Result<()> {
         if self.get().highest_node_id >= highest {
             return Ok(());
@@ -149,14 +126,14 @@ impl IdentityStore {
 
     async fn change(&self, change: impl FnOnce(&mut Identity) -> io::Result<()>) -> io::Result<()> {
         {
-            let mut identity = lock(&self.inner.identity);
+            let mut identity = lock(&self.identity);
             let mut changed = identity.clone();
             change(&mut changed)?;
             if changed != *identity {
-                put_meta(&*self.inner.disk, Meta::Identity, &changed)?;
+                put_meta(&*self.disk, Meta::Identity, &changed)?;
                 *identity = changed;
             }
         }
-        self.inner.flusher.sync().await
+        self.flusher.sync().await
     }
 }

@@ -5,7 +5,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, RECORD_BYTES_MAX};
@@ -25,24 +25,17 @@ pub struct JournalRecord {
     pub digest: u128,
 }
 
-/// Is told of everything that is applied.
-pub trait Journal: Send + Sync + 'static {
-    /// Takes a record.
-    ///
-    /// # Errors
-    /// What the file says; the replica then goes on without a journal.
+/// Is told of everything that is applied. After an error the replica goes on without a journal.
+pub(crate) trait Journal: Send + Sync + 'static {
     fn record(&mut self, record: &JournalRecord) -> io::Result<()>;
 
     /// Called after each batch, before its outcomes are answered.
-    ///
-    /// # Errors
-    /// What the file says; the replica then goes on without a journal.
     fn flush(&mut self) -> io::Result<()>;
 }
 
 /// A journal in a file, each record after its length and checksum (4 bytes each, little-endian).
 #[derive(Debug)]
-pub struct FileJournal {
+pub(crate) struct FileJournal {
     file: BufWriter<File>,
 }
 
@@ -51,7 +44,7 @@ impl FileJournal {
     ///
     /// # Errors
     /// What the system says; or when it is a pipe or a device, which cannot be read to its end.
-    pub fn append_to(path: &Path) -> io::Result<FileJournal> {
+    pub(crate) fn append_to(path: &Path) -> io::Result<FileJournal> {
         if path.exists() && !path.is_file() {
             let text = format!("{}: a journal must be an ordinary file", path.display());
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
@@ -89,9 +82,8 @@ pub fn read_journal(path: &Path) -> io::Result<Vec<JournalRecord>> {
 fn scan(bytes: &[u8]) -> io::Result<(Vec<JournalRecord>, u64)> {
     let mut records = Vec::new();
     let mut at = 0;
-    while let Some(header) = bytes.get(at..at + 8) {
-        let length = u32::from_le_bytes([header[0], header[1], header[2], header[3]]);
-        let checksum = u32::from_le_bytes([header[4], header[5], header[6], header[7]]);
+    while let Some(mut header) = bytes.get(at..at + 8) {
+        let (length, checksum) = (header.get_u32_le(), header.get_u32_le());
         let damaged = |what: &str| {
             let text = format!("the journal's record at byte {at} is damaged: {what}");
             io::Error::new(io::ErrorKind::InvalidData, text)

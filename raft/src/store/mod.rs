@@ -32,11 +32,12 @@ pub(crate) mod snapshot;
 mod sweeper;
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use uuid::Uuid;
 
 use crate::disk::{Disk, Table};
+use crate::lock;
 use crate::types::LogId;
 
 use fail_stop::FailStopDisk;
@@ -82,9 +83,6 @@ impl Store {
     }
 
     /// Makes everything durable and ends the syncs. Nothing may be written after this.
-    ///
-    /// # Errors
-    /// What the disk says.
     pub(crate) async fn close(&self) -> io::Result<()> {
         self.flusher.close().await
     }
@@ -103,11 +101,6 @@ impl Store {
     pub(crate) fn size_bytes(&self) -> u64 {
         self.disk.size_bytes()
     }
-}
-
-/// Locks `mutex`. A panic elsewhere cannot have left these small states half changed.
-fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// An error that says which record is wrong and what to do about it.

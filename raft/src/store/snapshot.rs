@@ -191,7 +191,8 @@ impl SnapshotStore {
                 let meta = meta
                     .into_meta()
                     .map_err(|what| damaged(Table::Meta, Meta::Snapshot.key(), what))?;
-                let chunks = Chunks::current(disk, sweeper, number);
+                let chunks = Chunks::new(disk, sweeper, number);
+                chunks.set_obsolete(false);
                 Some((meta, SnapshotData { header, chunks }))
             }
         };
@@ -211,7 +212,7 @@ impl SnapshotStore {
         let Snapshots { disk, flusher, sweeper, next_number, .. } = &*self.inner;
         let number = next_number.fetch_add(1, Ordering::Relaxed);
         SnapshotWriter {
-            chunks: Chunks::begun(disk, sweeper, number),
+            chunks: Chunks::new(disk, sweeper, number),
             flusher: flusher.clone(),
             count: 0,
             bytes: 0,
@@ -257,11 +258,8 @@ impl SnapshotStore {
             return Ok(());
         }
         let data = if data.chunks.is_on(disk) { data } else { self.copy(data).await? };
-        let pointer = CurrentSnapshot {
-            number: data.chunks.number(),
-            meta: meta.into(),
-            header: data.header,
-        };
+        let pointer =
+            CurrentSnapshot { number: data.chunks.number, meta: meta.into(), header: data.header };
         // From here on the pointer may be found on the disk, also when this is given up in the middle
         // (a replica that stops): its chunks must stay. Should it not be there, the next opening
         // removes them.

@@ -8,7 +8,7 @@ use signpost_raft::machine::NodeId;
 use signpost_raft::members::MemberError;
 use signpost_raft::status::Member;
 
-use crate::cluster::{Cluster, Node, leader, new_port, propose, soon};
+use crate::cluster::{Cluster, Node, leader, new_port, propose, soon, until_all_read};
 
 fn member(node: &Node, id: NodeId) -> Member {
     let members = node.replica.status().members;
@@ -76,7 +76,5 @@ async fn an_address_alone_proves_nothing() {
     }
     assert_eq!(member(lead, id).peer, cluster.common.peers[&id]);
     propose(&nodes, "after").await;
-    for node in &nodes {
-        node.until_read(&["before", "after"]).await;
-    }
+    until_all_read(&nodes, &["before", "after"]).await;
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::TcpListener;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -25,6 +26,10 @@ use crate::machine::{WordMachine, Words};
 
 /// Nothing in these tests takes as long as this unless it is broken.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
+
+/// A latency of syncs that is longer than a test.
+pub(crate) const STUCK: RangeInclusive<Duration> =
+    Duration::from_secs(3_600)..=Duration::from_secs(3_600);
 
 pub(crate) fn soon() -> Instant {
     Instant::now() + DEADLINE
@@ -289,6 +294,13 @@ pub(crate) async fn leader<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> &'a
         }
         assert!(Instant::now() < deadline, "nobody leads");
         sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Waits until a linearizable read on each of the nodes sees these words.
+pub(crate) async fn until_all_read(nodes: &[Node], wanted: &[&str]) {
+    for node in nodes {
+        node.until_read(wanted).await;
     }
 }
 

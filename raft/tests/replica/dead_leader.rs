@@ -15,7 +15,7 @@ use signpost_testkit::certificates::TestAuthority;
 use signpost_tls::{PortSecurity, replica_name};
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, Node, leader, propose, soon, take_leader};
+use crate::cluster::{Cluster, Node, leader, propose, soon, take_leader, until_all_read};
 use crate::network::{TestNetwork, Trouble};
 
 const ELECTION_MIN: Duration = Duration::from_secs(2);
@@ -78,9 +78,7 @@ async fn the_survivor_with_the_longest_log_replaces_a_killed_leader_at_once() {
     accept_at_once(&nodes, killed).await;
     let successor = leader(&nodes).await.replica.status();
     assert_eq!((successor.node_id, successor.term), (ahead, term + 1), "one election");
-    for node in &nodes {
-        node.until_read(&["before", "only at one of them", "after"]).await;
-    }
+    until_all_read(&nodes, &["before", "only at one of them", "after"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -91,9 +89,7 @@ async fn with_tls_a_killed_leader_is_replaced_at_once_too() {
         cluster.security = security;
         let mut nodes = cluster.start_all().await;
         // What is still on its way when a leader dies may let it be heard once more.
-        for node in &nodes {
-            node.until_read(&["before"]).await;
-        }
+        until_all_read(&nodes, &["before"]).await;
         let dead = take_leader(&mut nodes).await;
         let killed = Instant::now();
         drop(dead);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use signpost_raft::codec;
 use signpost_raft::machine::{Index, Machine, Section};
 
 /// The machine panics when it is to apply this.
@@ -45,11 +46,7 @@ impl Machine for WordMachine {
 
     fn freeze(&self) -> Box<dyn Iterator<Item = Section> + Send> {
         let words = self.words.clone();
-        Box::new(words.into_iter().map(|(index, word)| {
-            let mut section = index.to_be_bytes().to_vec();
-            section.extend(word.into_bytes());
-            section
-        }))
+        Box::new(words.into_iter().map(|word| codec::encode(&word).expect("a word is small")))
     }
 
     fn restore(
@@ -57,13 +54,8 @@ impl Machine for WordMachine {
         _index: Index,
         sections: &mut dyn Iterator<Item = Section>,
     ) -> Result<(), String> {
-        self.words.clear();
-        for section in sections {
-            let (index, word) = section.split_at_checked(8).ok_or("a short section")?;
-            let index = Index::from_be_bytes(index.try_into().map_err(|_| "no index")?);
-            let word = String::from_utf8(word.to_vec()).map_err(|error| error.to_string())?;
-            self.words.insert(index, word);
-        }
+        let words = sections.map(|section| codec::decode::<(Index, String)>(&section));
+        self.words = words.collect::<Result<_, _>>().map_err(|error| error.to_string())?;
         Ok(())
     }
 }

@@ -7,10 +7,7 @@ use signpost_raft::disk::simulated::{Loss, SimulatedDisk};
 use signpost_raft::members::MemberError;
 use signpost_raft::status::{Role, Status};
 
-use crate::cluster::{Cluster, Node, leader, propose, soon, take_leader, until};
-
-/// Longer than a test.
-const STUCK: Duration = Duration::from_secs(3_600);
+use crate::cluster::{Cluster, Node, STUCK, leader, propose, soon, take_leader, until};
 
 fn is_member_4(status: &Status) -> bool {
     status.caught_up && status.includes(4)
@@ -94,7 +91,7 @@ async fn a_replica_whose_addition_was_lost_can_be_added_again() {
     let lead = leader(&nodes).await.replica.clone();
     disks.remove(&lead.status().node_id);
     for disk in disks.values() {
-        disk.set_sync_latency(Some(STUCK..=STUCK));
+        disk.set_sync_latency(Some(STUCK));
     }
     let (new, address) = cluster.start_joining(4).await;
     let adding = {

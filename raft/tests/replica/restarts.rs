@@ -4,7 +4,7 @@ use signpost_raft::config::Config;
 use signpost_testkit::certificates::TestAuthority;
 use signpost_tls::{PortSecurity, TlsKeys, replica_name};
 
-use crate::cluster::{Cluster, leader, new_port, propose, soon};
+use crate::cluster::{Cluster, leader, new_port, propose, soon, until_all_read};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_directory_serves_its_replica_again_and_no_other() {
@@ -68,7 +68,5 @@ async fn a_running_cluster_goes_from_plain_text_to_tls_and_back() {
         }
     }
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    for node in &nodes {
-        node.until_read(&words).await;
-    }
+    until_all_read(&nodes, &words).await;
 }

@@ -6,10 +6,8 @@ use std::time::Duration;
 use signpost_raft::status::Role;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, take_leader};
+use crate::cluster::{Cluster, STUCK, take_leader};
 
-/// Longer than a test.
-const STUCK: Duration = Duration::from_secs(3_600);
 /// The time of several elections.
 const ELECTIONS: Duration = Duration::from_secs(3);
 
@@ -19,7 +17,7 @@ async fn nobody_is_elected_by_votes_that_are_not_durable() {
     let (mut nodes, disks) = cluster.start_all_simulated().await;
     let lead = take_leader(&mut nodes).await;
     for node in &nodes {
-        disks[&node.id()].set_sync_latency(Some(STUCK..=STUCK));
+        disks[&node.id()].set_sync_latency(Some(STUCK));
     }
     lead.stop().await;
 

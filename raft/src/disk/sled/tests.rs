@@ -1,6 +1,6 @@
-#![allow(clippy::print_stdout, reason = "a test prints its seed")]
-
 use std::collections::BTreeMap;
+
+use signpost_testkit::random::Random;
 
 use super::*;
 use crate::disk::VALUE_BYTES_MAX;
@@ -45,31 +45,24 @@ async fn what_was_synced_is_there_after_opening_again() {
 /// The rows as they must be, in two of the tables, and numbers from a seed.
 struct Model {
     tables: [BTreeMap<Vec<u8>, Vec<u8>>; 2],
-    random: u64,
+    random: Random,
 }
 
 impl Model {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.random ^= self.random << 13;
-        self.random ^= self.random >> 7;
-        self.random ^= self.random << 17;
-        self.random % bound
-    }
-
     /// A table and a key of it.
     fn place(&mut self) -> (usize, Vec<u8>) {
-        let table = usize::from(self.below(4) == 0);
-        (table, self.below(400).to_be_bytes().to_vec())
+        let table = usize::from(self.random.one_in(4));
+        (table, self.random.below(400).to_be_bytes().to_vec())
     }
 
     /// Changes one row here and on the disk.
     fn change(&mut self, disk: &SledDisk) {
         let (table, key) = self.place();
-        if self.below(3) == 0 {
+        if self.random.one_in(3) {
             self.tables[table].remove(&key);
             disk.remove(TABLES[table], &key).expect("removed");
         } else {
-            let value = vec![self.below(256) as u8; self.below(VALUE_BYTES_MAX as u64) as usize];
+            let value = vec![self.random.below(256) as u8; self.random.below(VALUE_BYTES_MAX)];
             disk.put(TABLES[table], &key, &value).expect("written");
             self.tables[table].insert(key, value);
         }
@@ -85,7 +78,7 @@ impl Model {
         let last = rows.range(..=key.clone()).next_back();
         assert_eq!(found.as_ref().map(|(key, value)| (key, value)), last, "until {key:?}");
         let (_, end) = self.place();
-        let limit = self.below(30) as usize;
+        let limit = self.random.below(30);
         let found = disk.range(TABLES[table], key.clone()..=end.clone(), limit).expect("read");
         let rows = self.tables[table].iter().filter(|(row, _)| (&key..=&end).contains(row));
         let rows: Vec<Row> = rows.take(limit).map(|(k, v)| (k.clone(), v.clone())).collect();
@@ -97,18 +90,16 @@ const TABLES: [Table; 2] = [Table::Log, Table::Chunk];
 
 #[tokio::test]
 async fn rows_are_the_same_before_during_and_after_a_flush_into_sled() {
-    let seed = std::env::var("SIGNPOST_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
-    println!("SIGNPOST_SEED={seed}");
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut model = Model { tables: Default::default(), random: seed };
+    let mut model = Model { tables: Default::default(), random: Random::of_environment() };
     let mut flushed = 0;
     for _ in 0..6 {
         let options = SledOptions { flush_bytes: 256 * 1024, ..SledOptions::default() };
         let disk = SledDisk::open_with(dir.path(), CACHE_BYTES, options).expect("opens");
-        for _ in 0..model.below(900) {
+        for _ in 0..model.random.below(900) {
             model.change(&disk);
             model.compare(&disk);
-            if model.below(20) == 0 {
+            if model.random.one_in(20) {
                 disk.sync().await.expect("synced");
             }
         }

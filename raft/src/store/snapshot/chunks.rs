@@ -15,7 +15,7 @@ use crate::store::sweeper::Sweeper;
 pub(super) struct Chunks {
     disk: Arc<FailStopDisk>,
     sweeper: Sweeper,
-    number: u64,
+    pub(super) number: u64,
     obsolete: AtomicBool,
 }
 
@@ -34,30 +34,10 @@ pub(super) fn last_key(number: u64) -> Vec<u8> {
 }
 
 impl Chunks {
-    pub(super) fn begun(disk: &Arc<FailStopDisk>, sweeper: &Sweeper, number: u64) -> Arc<Chunks> {
-        Chunks::new(disk, sweeper, number, true)
-    }
-
-    pub(super) fn current(disk: &Arc<FailStopDisk>, sweeper: &Sweeper, number: u64) -> Arc<Chunks> {
-        Chunks::new(disk, sweeper, number, false)
-    }
-
-    fn new(
-        disk: &Arc<FailStopDisk>,
-        sweeper: &Sweeper,
-        number: u64,
-        obsolete: bool,
-    ) -> Arc<Chunks> {
-        Arc::new(Chunks {
-            disk: Arc::clone(disk),
-            sweeper: sweeper.clone(),
-            number,
-            obsolete: AtomicBool::new(obsolete),
-        })
-    }
-
-    pub(super) fn number(&self) -> u64 {
-        self.number
+    /// The rows of a snapshot that is not the current one yet.
+    pub(super) fn new(disk: &Arc<FailStopDisk>, sweeper: &Sweeper, number: u64) -> Arc<Chunks> {
+        let (disk, sweeper) = (Arc::clone(disk), sweeper.clone());
+        Arc::new(Chunks { disk, sweeper, number, obsolete: AtomicBool::new(true) })
     }
 
     pub(super) fn is_on(&self, disk: &Arc<FailStopDisk>) -> bool {

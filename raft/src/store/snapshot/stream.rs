@@ -3,6 +3,7 @@
 
 use std::io;
 
+use bytes::Buf as _;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::{CHUNK_BYTES_MAX, SECTION_BYTES_MAX, SnapshotData, SnapshotWriter};
@@ -111,10 +112,7 @@ impl Sections {
             return Ok(None);
         }
         self.fill(LENGTH_BYTES)?;
-        let start = self.read_bytes + LENGTH_BYTES;
-        let mut length = [0; LENGTH_BYTES];
-        length.copy_from_slice(&self.pending[self.read_bytes..start]);
-        let length = u32::from_le_bytes(length) as usize;
+        let length = (&self.pending[self.read_bytes..]).get_u32_le() as usize;
         if length > SECTION_BYTES_MAX {
             return Err(wrong(format!("a section claims {length} bytes")));
         }

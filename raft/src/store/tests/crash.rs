@@ -6,7 +6,8 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 
 use super::script::{Script, check, reopen};
 use super::toy;
-use crate::disk::simulated::{Loss, SimulatedDisk};
+use crate::disk::simulated::Loss;
+use crate::types::Vote;
 
 const OPERATIONS: usize = 50;
 
@@ -14,11 +15,7 @@ const OPERATIONS: usize = 50;
 async fn no_crash_loses_what_was_acknowledged() {
     let (mut points, mut refused) = (0, 0);
     for seed in [1, 2] {
-        let mut script =
-            Script::new(SimulatedDisk::recording(seed), seed).await.expect("an empty disk opens");
-        for _ in 0..OPERATIONS {
-            script.step().await.expect("the disk is healthy");
-        }
+        let script = Script::after(OPERATIONS, seed).await;
         for steps in 0..=script.disk.steps() {
             for (number, loss) in Loss::ALL.into_iter().enumerate() {
                 let chance = seed * 1_000_000 + (steps * 10 + number) as u64;
@@ -47,11 +44,7 @@ async fn no_crash_loses_what_was_acknowledged() {
 #[tokio::test(start_paused = true)]
 async fn a_store_that_was_opened_after_a_crash_can_go_on_and_crash_again() {
     let seed = 4;
-    let mut script =
-        Script::new(SimulatedDisk::recording(seed), seed).await.expect("an empty disk opens");
-    for _ in 0..OPERATIONS {
-        script.step().await.expect("the disk is healthy");
-    }
+    let script = Script::after(OPERATIONS, seed).await;
     for steps in (1..=script.disk.steps()).step_by(2) {
         for loss in [Loss::Lost, Loss::Kept, Loss::Prefix] {
             let context = format!("seed {seed}, crash after step {steps}, {loss:?}");
@@ -61,15 +54,15 @@ async fn a_store_that_was_opened_after_a_crash_can_go_on_and_crash_again() {
             let last = log.get_log_state().await.expect(&context).last_log_id;
             let entry = toy::entry(1000, last.map_or(0, |last| last.index + 1), 50_000);
             toy::append(&mut log, vec![entry.clone()]).await.expect(&context);
-            log.save_vote(&toy::vote(1000, 1)).await.expect(&context);
+            log.save_vote(&Vote::new(1000, 1)).await.expect(&context);
 
             let (again, second) = reopen(image.crash(Loss::Lost)).await.expect(&context);
             let mut log = again.log.clone();
-            assert_eq!(log.read_vote().await.expect(&context), Some(toy::vote(1000, 1)));
+            assert_eq!(log.read_vote().await.expect(&context), Some(Vote::new(1000, 1)));
             let entries = toy::read_all(&log).await.expect(&context);
             assert_eq!(entries.last(), Some(&entry), "{context}");
-            assert_eq!(entries.len(), first.entries_held() + 1, "{context}");
-            assert_eq!(second.entries_held(), entries.len(), "{context}");
+            assert_eq!(entries.len(), first.entries.len() + 1, "{context}");
+            assert_eq!(second.entries.len(), entries.len(), "{context}");
         }
     }
 }

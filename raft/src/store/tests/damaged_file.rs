@@ -7,7 +7,7 @@ use std::time::Duration;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use tempfile::TempDir;
 
-use super::toy::{self, append, entry, vote};
+use super::toy::{self, append, entry};
 use crate::disk::sled::{DiskOpenError, SledDisk};
 use crate::types::{Entry, Vote};
 
@@ -40,10 +40,10 @@ async fn closed(file: &'static str, entries: u64, entry_bytes: usize) -> Acknowl
     for (number, run) in (1..).zip(entries.chunks(7)) {
         append(&mut store.log, run.to_vec()).await.expect("appended");
         if number % 5 == 0 {
-            store.log.save_vote(&vote(100 + number, 1)).await.expect("saved");
+            store.log.save_vote(&Vote::new(100 + number, 1)).await.expect("saved");
         }
     }
-    let last = vote(1000, 2);
+    let last = Vote::new(1000, 2);
     store.log.save_vote(&last).await.expect("saved");
     store.close().await.expect("closed");
     drop(store);
@@ -117,7 +117,7 @@ async fn no_damage_to_the_file_makes_a_replica_forget() {
     assert!(forgotten > 5, "the mark would not be missed: {forgotten}");
 }
 
-/// Damages one place after the other; answers how often that was noticed, and how often it would
+/// Damages one place after the other; returns how often that was noticed, and how often it would
 /// have been forgotten without the mark.
 async fn damage_all_over(acknowledged: &Acknowledged, scars: usize) -> (usize, usize) {
     assert_eq!(found(acknowledged, &acknowledged.data, true).await, Found::Whole);

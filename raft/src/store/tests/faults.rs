@@ -2,17 +2,19 @@
 
 use std::io;
 
+use openraft::storage::RaftLogStorage;
+
 use super::script::{Script, check, reopen};
 use super::toy;
 use crate::disk::simulated::{Loss, SimulatedDisk};
-use openraft::storage::RaftLogStorage;
+use crate::types::Vote;
 
 /// Runs a load until the disk fails, and shows that the failure is clean: it is told, nothing is
 /// acknowledged after it, and all that was acknowledged before it is there after a restart.
-/// Answers whether it failed at all.
+/// Returns whether it failed at all.
 async fn fails_cleanly(fault: impl FnOnce(&SimulatedDisk), loss: Loss, context: &str) -> bool {
-    let disk = SimulatedDisk::recording(5);
-    let mut script = Script::new(disk.clone(), 5).await.expect("an empty disk opens");
+    let mut script = Script::new(5).await;
+    let disk = script.disk.clone();
     fault(&disk);
     let mut failed = false;
     for _ in 0..30 {
@@ -31,7 +33,7 @@ async fn fails_cleanly(fault: impl FnOnce(&SimulatedDisk), loss: Loss, context: 
     // The fault is over; but what a disk has failed to write, it has failed to write.
     disk.set_capacity_bytes(None);
     let mut log = script.store.log.clone();
-    let vote = toy::vote(1_000_000, 1);
+    let vote = Vote::new(1_000_000, 1);
     assert!(log.save_vote(&vote).await.is_err(), "{context}: a vote after the failure");
     let next = log.get_log_state().await.expect(context).last_log_id.map_or(0, |l| l.index + 1);
     let appended = toy::append(&mut log, vec![toy::entry(1_000_000, next, 10)]).await;

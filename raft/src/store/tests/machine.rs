@@ -1,82 +1,36 @@
 //! The machine under openraft itself: one replica, without peers.
 
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::alias::{SnapshotOf, VoteOf};
-use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
-};
-use openraft::{Config, OptionalSend, Raft};
+use openraft::{Config, Raft};
+use uuid::Uuid;
 
 use super::toy::{self, Cells, SetCell};
-use crate::codec;
-use crate::disk::simulated::SimulatedDisk;
-use crate::store::lock;
+use crate::network::Tcp;
+use crate::peer::dial::Dialer;
+use crate::peer::hello::samples;
+use crate::peer::identity::LocalIdentity;
+use crate::peer::rpc::PeerClients;
+use crate::peer::version::ProcessId;
 use crate::store::machine::MachineStore;
-use crate::store::snapshot::SnapshotData;
 use crate::types::{Payload, Peer, Runtime, TypeConfig};
-
-/// Nobody is there.
-struct NoPeers;
-
-fn nobody() -> Unreachable<TypeConfig> {
-    Unreachable::new(&io::Error::other("there is no peer"))
-}
-
-impl RaftNetworkFactory<TypeConfig> for NoPeers {
-    type Network = NoPeers;
-
-    async fn new_client(&mut self, _: u64, _: &Peer) -> NoPeers {
-        NoPeers
-    }
-}
-
-impl RaftNetworkV2<TypeConfig> for NoPeers {
-    type SnapshotData = SnapshotData;
-
-    async fn append_entries(
-        &mut self,
-        _: AppendEntriesRequest<TypeConfig>,
-        _: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Err(RPCError::Unreachable(nobody()))
-    }
-
-    async fn vote(
-        &mut self,
-        _: VoteRequest<TypeConfig>,
-        _: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Err(RPCError::Unreachable(nobody()))
-    }
-
-    async fn full_snapshot(
-        &mut self,
-        _: VoteOf<TypeConfig>,
-        _: SnapshotOf<TypeConfig, SnapshotData>,
-        _: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
-        _: RPCOption,
-    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        Err(StreamingError::Unreachable(nobody()))
-    }
-}
+use crate::{codec, lock};
 
 async fn an_answer_comes_after_its_publication() {
-    let store = toy::open(SimulatedDisk::new(1)).await.expect("opens");
+    let (_, store) = toy::fresh().await;
     // So slow that an answer given first would be seen first.
-    let cells = Cells::publishing_in(Duration::from_millis(2));
+    let cells = Cells { publication_takes: Duration::from_millis(2), ..Cells::default() };
     let published = Arc::clone(&cells.published);
     let machine = MachineStore::new(cells, store.snapshots.clone(), None);
     let config = Arc::new(Config::default().validate().expect("the defaults are valid"));
+    // Nobody is ever dialled.
+    let identity = LocalIdentity::new(ProcessId::new(Uuid::nil()), "c".into(), samples::empty(1));
+    let clients = PeerClients::new(Dialer::new(Arc::new(Tcp), identity), Duration::from_secs(1));
     let raft: Raft<TypeConfig, MachineStore> =
-        Raft::new(1, config, NoPeers, store.log.clone(), machine).await.expect("it starts");
+        Raft::new(1, config, clients, store.log.clone(), machine).await.expect("it starts");
     raft.initialize(BTreeMap::from([(1, Peer::default())])).await.expect("it is empty");
     raft.wait(Some(Duration::from_secs(10)))
         .metrics(|metrics| metrics.current_leader == Some(1), "it elects itself")

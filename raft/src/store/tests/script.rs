@@ -2,8 +2,10 @@
 //! of what a crash may have left of it.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::io;
 use std::ops::Bound::{Excluded, Unbounded};
+use std::time::Duration;
 
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 
@@ -18,17 +20,13 @@ use crate::types::{Entry, LogId, Vote};
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Held {
     vote: Option<Vote>,
-    entries: BTreeMap<Index, Entry>,
+    pub(super) entries: BTreeMap<Index, Entry>,
     purged: Option<LogId>,
     /// The current snapshot, and the digest of its tables.
     snapshot: Option<(LogId, u128)>,
 }
 
 impl Held {
-    pub(super) fn entries_held(&self) -> usize {
-        self.entries.len()
-    }
-
     fn last(&self) -> Index {
         let last = self.entries.last_key_value().map(|(index, _)| *index);
         last.max(self.purged.map(|purged| purged.index)).unwrap_or(0)
@@ -50,8 +48,10 @@ pub(super) struct Script {
 }
 
 impl Script {
-    pub(super) async fn new(disk: SimulatedDisk, seed: u64) -> io::Result<Script> {
-        let store = toy::open(disk.clone()).await?;
+    /// Begins a load on an empty disk that records its history.
+    pub(super) async fn new(seed: u64) -> Script {
+        let disk = SimulatedDisk::recording(seed);
+        let store = toy::open(disk.clone()).await.expect("an empty disk opens");
         let (machine, _) = toy::machine(&store);
         let mut script = Script {
             disk,
@@ -63,9 +63,30 @@ impl Script {
             attempted: Held::default(),
             acknowledgements: vec![(0, Held::default())],
         };
-        script.vote().await?;
-        script.append(vec![toy::membership_entry(script.term, 0)]).await?;
-        Ok(script)
+        script.vote().await.expect("the disk is healthy");
+        let first = toy::membership_entry(script.term, 0);
+        script.append(vec![first]).await.expect("the disk is healthy");
+        script
+    }
+
+    /// A load that has performed so many operations.
+    pub(super) async fn after(operations: usize, seed: u64) -> Script {
+        let mut script = Script::new(seed).await;
+        for _ in 0..operations {
+            script.step().await.expect("the disk is healthy");
+        }
+        script
+    }
+
+    /// A load that has gone on until its disk holds what is `wanted`, and no obsolete rows: nobody would notice damage to
+    /// those.
+    pub(super) async fn until(seed: u64, wanted: impl Fn(&SimulatedDisk) -> bool) -> Script {
+        let mut script = Script::new(seed).await;
+        while !wanted(&script.disk) {
+            script.step().await.expect("the disk is healthy");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        script
     }
 
     /// A number below `bound`.
@@ -121,7 +142,7 @@ impl Script {
 
     async fn vote(&mut self) -> io::Result<()> {
         self.term += 1 + self.random(2);
-        let vote = toy::vote(self.term, 1 + self.random(3));
+        let vote = Vote::new(self.term, 1 + self.random(3));
         self.attempted.vote = Some(vote);
         self.store.log.save_vote(&vote).await?;
         self.acknowledge();
@@ -234,27 +255,10 @@ pub(super) async fn reopen(disk: SimulatedDisk) -> io::Result<(Store, Held)> {
 /// Panics unless `found` is what a crash may leave between two acknowledgements: nothing of what
 /// was acknowledged is lost, nothing is there that was never written, and nothing goes back.
 pub(super) fn check(found: &Held, before: &Held, after: &Held, context: &str) {
-    assert!(
-        found.vote == before.vote || found.vote == after.vote,
-        "{context}: vote {:?}, acknowledged {:?}, attempted {:?}",
-        found.vote,
-        before.vote,
-        after.vote
-    );
-    assert!(
-        found.snapshot == before.snapshot || found.snapshot == after.snapshot,
-        "{context}: snapshot {:?}, acknowledged {:?}, attempted {:?}",
-        found.snapshot,
-        before.snapshot,
-        after.snapshot
-    );
-    assert!(
-        found.purged == before.purged || found.purged == after.purged,
-        "{context}: purged {:?}, acknowledged {:?}, attempted {:?}",
-        found.purged,
-        before.purged,
-        after.purged
-    );
+    let all = [found, before, after];
+    is_old_or_new(all.map(|held| held.vote), "vote", context);
+    is_old_or_new(all.map(|held| held.snapshot), "snapshot", context);
+    is_old_or_new(all.map(|held| held.purged), "purged", context);
     let first = found.purged.map_or(0, |purged| purged.index + 1);
     for (wanted, index) in (first..).zip(found.entries.keys()) {
         assert_eq!(wanted, *index, "{context}: a hole in the log");
@@ -272,4 +276,9 @@ pub(super) fn check(found: &Held, before: &Held, after: &Held, context: &str) {
             assert_eq!(found, Some(entry), "{context}: the acknowledged entry {index} is lost");
         }
     }
+}
+
+fn is_old_or_new<T: Debug + PartialEq>([found, before, after]: [T; 3], what: &str, context: &str) {
+    let is_either = found == before || found == after;
+    assert!(is_either, "{context}: {what} {found:?}, acknowledged {before:?}, attempted {after:?}");
 }

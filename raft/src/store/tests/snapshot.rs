@@ -1,13 +1,13 @@
 //! Snapshots: built beside applies, transferred, installed as a whole or not at all.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine, StorageHelper};
 
-use super::toy::{self, Cells, append, apply, entry};
+use super::toy::{self, Cells, append, apply, count_rows, entry, until};
 use crate::codec;
 use crate::disk::Table;
 use crate::disk::simulated::{Loss, SimulatedDisk};
@@ -19,32 +19,18 @@ use crate::store::snapshot::{CHUNK_BYTES_MAX, SnapshotHeader};
 use crate::store::{Store, lock};
 use crate::types::{SnapshotMeta, log_id};
 
-fn chunk_rows(disk: &SimulatedDisk) -> usize {
-    disk.rows().iter().filter(|(table, ..)| *table == Table::Chunk).count()
-}
-
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    let waiting = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    assert!(tokio::time::timeout(Duration::from_secs(10), waiting).await.is_ok(), "{what}");
-}
-
 /// A store whose tables hold 99 cells of these many bytes each.
-async fn filled(disk: &SimulatedDisk, bytes: usize) -> (Store, MachineStore) {
-    let store = toy::open(disk.clone()).await.expect("opens");
+async fn filled(bytes: usize) -> (SimulatedDisk, Store, MachineStore) {
+    let (disk, store) = toy::fresh().await;
     let (mut machine, _) = toy::machine(&store);
     let entries = (1..100).map(|index| entry(1, index, bytes));
     apply(&mut machine, entries).await.expect("applied");
-    (store, machine)
+    (disk, store, machine)
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_restart_finds_the_tables_without_any_peer() {
-    let disk = SimulatedDisk::new(1);
-    let mut store = toy::open(disk.clone()).await.expect("opens");
+    let (disk, mut store) = toy::fresh().await;
     let (mut machine, published) = toy::machine(&store);
     let mut entries = vec![toy::membership_entry(1, 0)];
     entries.extend((1..300).map(|index| entry(1, index, 500)));
@@ -71,8 +57,7 @@ async fn a_restart_finds_the_tables_without_any_peer() {
 
 #[tokio::test(start_paused = true)]
 async fn applies_go_on_while_a_snapshot_is_built_and_do_not_leak_into_it() {
-    let disk = SimulatedDisk::new(1);
-    let (_store, mut machine) = filled(&disk, 50_000).await;
+    let (_, _store, mut machine) = filled(50_000).await;
     let frozen = machine.machine().digest();
     let mut builder = machine.get_snapshot_builder().await;
     let building = tokio::spawn(async move { builder.build_snapshot().await });
@@ -88,7 +73,7 @@ async fn applies_go_on_while_a_snapshot_is_built_and_do_not_leak_into_it() {
     assert_eq!(built.snapshot.header().tables_digest, frozen);
     assert!(built.snapshot.header().chunks > 100);
 
-    let other = toy::open(SimulatedDisk::new(2)).await.expect("opens");
+    let (_, other) = toy::fresh().await;
     let (mut follower, _) = toy::machine(&other);
     follower.install_snapshot(&built.meta, built.snapshot).await.expect("installed");
     assert_eq!(follower.machine().digest(), frozen);
@@ -96,8 +81,7 @@ async fn applies_go_on_while_a_snapshot_is_built_and_do_not_leak_into_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_stops_while_a_snapshot_becomes_current_opens_again() {
-    let disk = SimulatedDisk::new(1);
-    let (store, mut machine) = filled(&disk, 5_000).await;
+    let (disk, store, mut machine) = filled(5_000).await;
     let tables = machine.machine().digest();
     let latency = Duration::from_millis(10);
     disk.set_sync_latency(Some(latency..=latency));
@@ -119,14 +103,13 @@ async fn a_replica_that_stops_while_a_snapshot_becomes_current_opens_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_travels_as_header_and_chunks() {
-    let (store, mut machine) = filled(&SimulatedDisk::new(1), 5_000).await;
+    let (_, store, mut machine) = filled(5_000).await;
     let built = machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
     let (_, sent) = store.snapshots.current().expect("it is the current one");
     let header: SnapshotHeader =
         codec::decode(&codec::encode(&sent.header()).expect("small")).expect("the same");
 
-    let disk = SimulatedDisk::new(2);
-    let other = toy::open(disk.clone()).await.expect("opens");
+    let (disk, other) = toy::fresh().await;
     let mut writer = other.snapshots.begin();
     for number in 0..header.chunks {
         writer.put(&sent.chunk(number).expect("read")).expect("written");
@@ -157,13 +140,12 @@ async fn a_snapshot_travels_as_header_and_chunks() {
     assert!(writer.put(&vec![0; CHUNK_BYTES_MAX + 1]).is_err(), "a large chunk");
     drop(writer);
     let rows = header.chunks as usize;
-    until("what was not finished leaves nothing", || chunk_rows(&disk) == rows).await;
+    until("what was not finished leaves nothing", || count_rows(&disk, Table::Chunk) == rows).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_old_snapshot_stays_for_its_readers_and_goes_with_the_last() {
-    let disk = SimulatedDisk::new(1);
-    let (store, mut machine) = filled(&disk, 5_000).await;
+    let (disk, store, mut machine) = filled(5_000).await;
     machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
     let (_, read) = store.snapshots.current().expect("it is the current one");
     let chunks = read.header().chunks as usize;
@@ -174,18 +156,17 @@ async fn an_old_snapshot_stays_for_its_readers_and_goes_with_the_last() {
     for number in 0..read.header().chunks {
         read.chunk(number).expect("still there");
     }
-    assert_eq!(chunk_rows(&disk), 2 * chunks);
+    assert_eq!(count_rows(&disk, Table::Chunk), 2 * chunks);
     drop(read);
-    until("the old one is removed", || chunk_rows(&disk) == chunks).await;
+    until("the old one is removed", || count_rows(&disk, Table::Chunk) == chunks).await;
     drop((store, machine));
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(chunk_rows(&disk), chunks, "closing removes nothing");
+    assert_eq!(count_rows(&disk, Table::Chunk), chunks, "closing removes nothing");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_damaged_snapshot_is_refused_and_nothing_of_it_is_seen() {
-    let disk = SimulatedDisk::new(1);
-    let (store, mut machine) = filled(&disk, 5_000).await;
+    let (disk, store, mut machine) = filled(5_000).await;
     machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
     drop((store, machine));
     let rows = disk.rows();
@@ -208,7 +189,7 @@ async fn sections_of_every_size_survive_the_cutting() {
         sizes.extend(around - 9..around + 9);
     }
     sizes.extend([0, 0, 1_000_000, 0]);
-    let store = toy::open(SimulatedDisk::new(1)).await.expect("opens");
+    let (_, store) = toy::fresh().await;
     let sections: Vec<Vec<u8>> =
         sizes.iter().map(|bytes| (0..*bytes).map(|at| (at * 7) as u8).collect()).collect();
     let data = store.snapshots.build(sections.clone().into_iter(), 0).await.expect("built");
@@ -221,7 +202,7 @@ async fn sections_of_every_size_survive_the_cutting() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unknown_command_stops_the_machine() {
-    let store = toy::open(SimulatedDisk::new(1)).await.expect("opens");
+    let (_, store) = toy::fresh().await;
     let (mut machine, published) = toy::machine(&store);
     apply(&mut machine, [entry(1, 1, 10)]).await.expect("applied");
     let unknown = toy::command_entry(1, 2, Bytes::from_static(b"of a later version"));
@@ -232,39 +213,48 @@ async fn an_unknown_command_stops_the_machine() {
 
 #[tokio::test(start_paused = true)]
 async fn tables_never_go_back() {
-    let (store, mut machine) = filled(&SimulatedDisk::new(1), 10).await;
+    let (_, store, mut machine) = filled(10).await;
     assert!(apply(&mut machine, [entry(1, 99, 10)]).await.is_err(), "applied twice");
     let data = store.snapshots.build(std::iter::empty(), 0).await.expect("built");
     let old = SnapshotMeta { last_log_id: Some(log_id(1, 50)), ..SnapshotMeta::default() };
     assert!(machine.install_snapshot(&old, data).await.is_err(), "an older snapshot");
 }
 
+/// A journal in memory, on a disk that may be full.
 #[derive(Clone, Default)]
-struct InMemory(Arc<Mutex<Vec<JournalRecord>>>);
+struct InMemory {
+    records: Arc<Mutex<Vec<JournalRecord>>>,
+    full_at_record: Option<Index>,
+    full_at_flush: bool,
+}
+
+impl InMemory {
+    /// An empty machine that writes to this journal.
+    async fn machine(&self) -> MachineStore {
+        let (_, store) = toy::fresh().await;
+        MachineStore::new(Cells::default(), store.snapshots, Some(Box::new(self.clone())))
+    }
+}
 
 impl Journal for InMemory {
-    fn record(&mut self, record: &JournalRecord) -> std::io::Result<()> {
-        lock(&self.0).push(record.clone());
-        Ok(())
+    fn record(&mut self, record: &JournalRecord) -> io::Result<()> {
+        lock(&self.records).push(record.clone());
+        let is_full = self.full_at_record == Some(record.index);
+        if is_full { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
+    fn flush(&mut self) -> io::Result<()> {
+        if self.full_at_flush { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_journal_can_be_replayed() {
-    let store = toy::open(SimulatedDisk::new(1)).await.expect("opens");
     let journal = InMemory::default();
-    let mut machine = MachineStore::new(
-        Cells::default(),
-        store.snapshots.clone(),
-        Some(Box::new(journal.clone())),
-    );
+    let mut machine = journal.machine().await;
     let entries = [toy::membership_entry(1, 0), entry(1, 1, 10), entry(1, 2, 20)];
     apply(&mut machine, entries).await.expect("applied");
-    let records = lock(&journal.0).clone();
+    let records = lock(&journal.records).clone();
     assert_eq!(records.len(), 2, "commands only");
     let mut replay = Cells::default();
     for record in records {
@@ -275,34 +265,17 @@ async fn a_journal_can_be_replayed() {
     }
 }
 
-/// A journal on a disk that is full from this record on, or when it is flushed.
-struct Full {
-    at: Option<Index>,
-    seen: Arc<Mutex<Vec<Index>>>,
-}
-
-impl Journal for Full {
-    fn record(&mut self, record: &JournalRecord) -> std::io::Result<()> {
-        lock(&self.seen).push(record.index);
-        if self.at == Some(record.index) { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        if self.at.is_none() { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_machine_goes_on_when_its_journal_is_full() {
-    for (at, recorded) in [(Some(2), vec![1, 2]), (None, vec![1, 2, 3])] {
-        let store = toy::open(SimulatedDisk::new(1)).await.expect("opens");
-        let seen = Arc::default();
-        let journal = Full { at, seen: Arc::clone(&seen) };
-        let mut machine =
-            MachineStore::new(Cells::default(), store.snapshots.clone(), Some(Box::new(journal)));
+    for (journal, recorded) in [
+        (InMemory { full_at_record: Some(2), ..InMemory::default() }, vec![1, 2]),
+        (InMemory { full_at_flush: true, ..InMemory::default() }, vec![1, 2, 3]),
+    ] {
+        let mut machine = journal.machine().await;
         apply(&mut machine, (1..4).map(|index| entry(1, index, 10))).await.expect("applied");
         apply(&mut machine, [entry(1, 4, 10)]).await.expect("applied without a journal");
-        assert_eq!(*lock(&seen), recorded);
+        let seen: Vec<Index> = lock(&journal.records).iter().map(|record| record.index).collect();
+        assert_eq!(seen, recorded);
         assert_eq!(machine.applied_state().await.expect("a state").0, Some(log_id(1, 4)));
     }
 }

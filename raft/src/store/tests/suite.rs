@@ -5,7 +5,6 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
 use super::toy;
-use crate::disk::simulated::SimulatedDisk;
 use crate::disk::sled::SledDisk;
 use crate::store::Store;
 use crate::store::log::LogStore;
@@ -32,7 +31,7 @@ impl StoreBuilder<TypeConfig, LogStore, MachineStore, TempDir> for OnSled {
 
 impl StoreBuilder<TypeConfig, LogStore, MachineStore> for OnSimulated {
     async fn build(&self) -> Built<()> {
-        parts((), toy::open(SimulatedDisk::new(1)).await.expect("an empty disk opens"))
+        parts((), toy::fresh().await.1)
     }
 }
 

@@ -11,27 +11,21 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::codec;
-use crate::disk::Disk;
+use crate::disk::simulated::SimulatedDisk;
+use crate::disk::{Disk, Table};
 use crate::machine::{Index, Machine, Section};
 use crate::store::Store;
 use crate::store::log::LogStore;
 use crate::store::machine::MachineStore;
-use crate::types::{Entry, EntryPayload, Membership, Payload, Peer, TypeConfig, Vote, log_id};
+use crate::types::{Entry, EntryPayload, Membership, Payload, Peer, TypeConfig, log_id};
 
 /// Numbered cells that hold bytes.
 #[derive(Default)]
 pub(super) struct Cells {
-    cells: BTreeMap<u64, Vec<u8>>,
+    pub(super) cells: BTreeMap<u64, Vec<u8>>,
     /// What readers see: the cells and the applied index.
     pub(super) published: Published,
-    publication_takes: Duration,
-}
-
-impl Cells {
-    /// Cells whose publications take so long.
-    pub(super) fn publishing_in(publication_takes: Duration) -> Cells {
-        Cells { publication_takes, ..Cells::default() }
-    }
+    pub(super) publication_takes: Duration,
 }
 
 pub(super) type Published = Arc<Mutex<(BTreeMap<u64, Vec<u8>>, Index)>>;
@@ -89,6 +83,30 @@ pub(super) async fn open(disk: impl Disk) -> io::Result<Store> {
     Store::open(Arc::new(disk), Uuid::from_u128(7)).await
 }
 
+/// A store on an empty disk, and that disk.
+pub(super) async fn fresh() -> (SimulatedDisk, Store) {
+    let disk = SimulatedDisk::new(1);
+    (disk.clone(), open(disk).await.expect("an empty disk opens"))
+}
+
+/// Why the store on this disk does not open.
+pub(super) async fn refusal(disk: SimulatedDisk) -> String {
+    open(disk).await.err().expect("it is refused").to_string()
+}
+
+pub(super) fn count_rows(disk: &SimulatedDisk, table: Table) -> usize {
+    disk.rows().iter().filter(|row| row.0 == table).count()
+}
+
+pub(super) async fn until(what: &str, condition: impl Fn() -> bool) {
+    let waiting = async {
+        while !condition() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    assert!(tokio::time::timeout(Duration::from_secs(10), waiting).await.is_ok(), "{what}");
+}
+
 pub(super) fn machine(store: &Store) -> (MachineStore, Published) {
     let cells = Cells::default();
     let published = Arc::clone(&cells.published);
@@ -116,10 +134,6 @@ pub(super) fn membership_entry(term: u64, index: Index) -> Entry {
     let nodes: BTreeMap<_, _> = (1..=3).map(|n| (n, peer(n))).collect();
     let membership = Membership::new(vec![[1, 2, 3].into()], nodes).expect("all voters are nodes");
     Entry { log_id: log_id(term, index), payload: EntryPayload::Membership(membership) }
-}
-
-pub(super) fn vote(term: u64, node: u64) -> Vote {
-    Vote::new(term, node)
 }
 
 /// Appends and waits until it is acknowledged as durable.
