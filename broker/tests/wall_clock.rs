@@ -75,10 +75,7 @@ async fn delays_are_exact_however_the_clock_is_set() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     // Another process goes on, on another clock.
-    let Stage { names, broker, directory, .. } = stage;
-    assert!(broker.shutdown().await.is_clean());
-    clock.set(-TWENTY_YEARS);
-    let stage = Stage::start_on(names, directory, &options).await;
+    let stage = stage.restart_after(|_| clock.set(-TWENTY_YEARS), &options).await;
     let consumer = stage.consumer(&["T"]).await;
     for (offset, (asked, stored, body)) in (1..).zip(sent) {
         let message = consumer.first("T", 0, offset).await;
@@ -121,13 +118,13 @@ async fn a_clock_that_is_set_removes_nothing() {
         stage.producer().store("T", 0, &[&*"x".repeat(10_000); 40]).await;
         // A broker removes what is old when it starts; a stop waits until that is done.
         for boot in [false, true, false] {
-            let Stage { names, broker, directory, .. } = stage;
-            assert!(broker.shutdown().await.is_clean());
-            clock.set(right);
-            if boot {
-                reboot(directory.path());
-            }
-            stage = Stage::start_on(names, directory, &[]).await;
+            let between = |data_dir: &Path| {
+                clock.set(right);
+                if boot {
+                    reboot(data_dir);
+                }
+            };
+            stage = stage.restart_after(between, &[]).await;
             let pulled = stage.consumer(&["T"]).await.pull("T", 0, 0).await;
             assert_eq!((pulled.code, pulled.min, pulled.max), (0, 0, 40), "{wrong} to {right}");
         }

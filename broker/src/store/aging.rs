@@ -4,8 +4,8 @@ use std::io;
 
 use super::LOG_DIRECTORY;
 use super::derived::{Derived, queue_directory};
+use super::files::Dirty;
 use super::queues::ENTRY_BYTES;
-use super::work::Dirty;
 
 impl Derived {
     /// Makes the log begin at a new offset, and each queue at its first message from there on. When a checkpoint has
@@ -37,13 +37,7 @@ impl Derived {
     }
 
     fn move_minima(&self, log_offset: u64) -> io::Result<Vec<(String, i32, i64, i64)>> {
-        let all: Vec<(String, i32)> = {
-            let queues = self.queues();
-            let topics = queues.topics.iter();
-            topics
-                .flat_map(|(topic, queues)| queues.keys().map(|id| (topic.clone(), *id)))
-                .collect()
-        };
+        let all = self.queues().names_where(|_| true);
         let mut moved = Vec::new();
         for (topic, queue_id) in all {
             let bounds = self.queues().bounds(&topic, queue_id);
@@ -65,7 +59,7 @@ impl Derived {
                 continue;
             }
             let mut queues = self.queues_mut();
-            let queue = queues.topics.get_mut(&topic).and_then(|of| of.get_mut(&queue_id));
+            let queue = queues.queue_mut(&topic, queue_id);
             // A new topic of the same name must not be changed.
             if let Some(queue) = queue.filter(|queue| queue.next() >= bounds.max_offset) {
                 queue.min = low;

@@ -31,17 +31,14 @@ pub(super) fn encode_queues(queues: &Queues, log_id: u64) -> Vec<u8> {
     bytes.put_u64(log_id);
     bytes.put_u64(queues.log_end);
     bytes.put_u64(queues.log_min);
-    let count: usize = queues.topics.values().map(|queues| queues.len()).sum();
-    bytes.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
-    for (topic, of_topic) in &queues.topics {
-        for (queue_id, queue) in of_topic {
-            bytes.put_u8(u8::try_from(topic.len()).unwrap_or(u8::MAX));
-            bytes.put_slice(topic.as_bytes());
-            bytes.put_i32(*queue_id);
-            bytes.put_i64(queue.min);
-            bytes.put_i64(queue.next());
-            bytes.put_u64(queue.last_physical);
-        }
+    bytes.put_u32(u32::try_from(queues.all().count()).unwrap_or(u32::MAX));
+    for (topic, queue_id, queue) in queues.all() {
+        bytes.put_u8(u8::try_from(topic.len()).unwrap_or(u8::MAX));
+        bytes.put_slice(topic.as_bytes());
+        bytes.put_i32(queue_id);
+        bytes.put_i64(queue.min);
+        bytes.put_i64(queue.next());
+        bytes.put_u64(queue.last_physical);
     }
     bytes
 }

@@ -7,7 +7,7 @@ use super::append::writer_has_gone;
 use super::error::io_error;
 use super::keeper::{self, Task};
 use super::retention::{AGES_FILE, Ages, Cleaned, FORCED_MAX, Retention};
-use super::{Store, StoreError, own};
+use super::{LOG_DIRECTORY, Store, StoreError, own};
 use crate::checked;
 
 impl Store {
@@ -78,12 +78,9 @@ impl Store {
 
     /// The log offsets at the ends of all segments that are no longer written.
     fn full_segments(&self) -> Result<Vec<u64>, StoreError> {
-        let segments = self.reader.0.records.segments();
-        let mut ends: Vec<u64> = segments
-            .map_err(|error| io_error("list segments", error))?
-            .into_iter()
-            .map(|(_, end)| end)
-            .collect();
+        let segments = self.reader.0.derived.files.disk.list(LOG_DIRECTORY);
+        let segments = segments.map_err(|error| io_error("list segments", error))?;
+        let mut ends: Vec<u64> = segments.iter().map(|(start, bytes)| start + bytes).collect();
         ends.pop();
         Ok(ends)
     }

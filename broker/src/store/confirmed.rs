@@ -10,17 +10,8 @@ use tokio::sync::watch;
 use super::derived::Derived;
 use super::disk::read_exact_at;
 use super::queues::{Entry, QueueBounds};
-use super::read::Reader;
+use super::read::{Confirmed, Reader};
 use super::{StoreError, io_error};
-
-/// How far the log is confirmed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Confirmed {
-    /// The epoch in which this broker is the master. 0: it is none.
-    pub(crate) epoch: i32,
-    /// `u64::MAX`: whatever this broker has stored.
-    pub(crate) offset: u64,
-}
 
 impl Entry {
     fn is_before(&self, log_offset: u64) -> bool {

@@ -10,12 +10,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 
 use super::StoreOptions;
 use super::checkpoint::{self, CHECKPOINT_FILE};
-use super::disk::{Disk, read_exact_at};
-use super::files::OpenFiles;
+use super::disk::{Disk, read_exact_at, there};
+use super::files::{Dirty, OpenFiles};
 use super::index::{Key, Shape};
 use super::index_files::{INDEX_DIRECTORY, Index};
 use super::queues::{ENTRY_BYTES, Entry, Queue, Queues};
-use super::work::Dirty;
 
 /// Where in the data directory the consume queues are. Each topic has a directory, and in it each queue has one.
 pub(super) const QUEUES_DIRECTORY: &str = "consumequeue";
@@ -111,17 +110,14 @@ impl Derived {
         }
     }
 
-    /// The queues, for reading.
     pub(super) fn queues(&self) -> RwLockReadGuard<'_, Queues> {
         self.queues.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The queues, for changes.
     pub(super) fn queues_mut(&self) -> RwLockWriteGuard<'_, Queues> {
         self.queues.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The index.
     pub(super) fn index(&self) -> MutexGuard<'_, Index> {
         self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -156,10 +152,8 @@ impl Derived {
     fn begin_pass(&self, table: impl FnOnce(&Queues) -> Vec<u8>) -> Pass {
         let queues = self.queues();
         let mut tails = Vec::new();
-        for (topic, of_topic) in &queues.topics {
-            for (queue_id, queue) in of_topic.iter().filter(|(_, queue)| !queue.tail.is_empty()) {
-                tails.push((topic.clone(), *queue_id, queue.written, queue.tail.clone()));
-            }
+        for (topic, queue_id, queue) in queues.all().filter(|(.., queue)| !queue.tail.is_empty()) {
+            tails.push((topic.clone(), queue_id, queue.written, queue.tail.clone()));
         }
         Pass {
             tails,
@@ -187,7 +181,7 @@ impl Derived {
         });
         let mut queues = self.queues_mut();
         for (topic, queue_id, from, entries) in &pass.tails[..done] {
-            let queue = queues.topics.get_mut(topic).and_then(|queues| queues.get_mut(queue_id));
+            let queue = queues.queue_mut(topic, *queue_id);
             // It may have been deleted since.
             let Some(queue) = queue.filter(|queue| queue.written == *from) else { continue };
             queue.written += entries.len() as i64;
@@ -217,11 +211,9 @@ impl Derived {
         while !rest.is_empty() {
             let inside = position % self.queue_file_bytes;
             let start = position - inside;
-            let file = match self.files.get(&directory, start) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    self.files.create(&directory, start, self.queue_file_bytes)?
-                }
-                other => other?,
+            let file = match there(self.files.get(&directory, start))? {
+                Some(file) => file,
+                None => self.files.create(&directory, start, self.queue_file_bytes)?,
             };
             let room = usize::try_from(self.queue_file_bytes - inside).unwrap_or(usize::MAX);
             let (piece, behind) = rest.split_at(room.min(rest.len()));
@@ -288,25 +280,22 @@ impl Derived {
     fn first_wrong_queue(&self) -> io::Result<Option<String>> {
         let queues = self.queues();
         let log = queues.log_min..queues.log_end;
-        for (topic, of_topic) in &queues.topics {
-            for (queue_id, queue) in of_topic.iter().filter(|(_, queue)| queue.min < queue.written)
-            {
-                let Queue { min, written, last_physical, .. } = *queue;
-                let is_right = |offset: i64| match self.written_entries(topic, *queue_id, offset, 1)
-                {
-                    Err(error) => match error.kind() {
-                        io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => Ok(false),
-                        _ => Err(error),
-                    },
-                    Ok(entries) => Ok(entries.iter().all(|entry| {
-                        let is_last = offset + 1 == written;
-                        log.contains(&entry.physical_offset)
-                            && (!is_last || entry.physical_offset == last_physical)
-                    })),
-                };
-                if !is_right(written - 1)? || !is_right(min)? {
-                    return Ok(Some(format!("{topic}/{queue_id}")));
-                }
+        for (topic, queue_id, queue) in queues.all().filter(|(.., queue)| queue.min < queue.written)
+        {
+            let Queue { min, written, last_physical, .. } = *queue;
+            let is_right = |offset: i64| match self.written_entries(topic, queue_id, offset, 1) {
+                Err(error) => match error.kind() {
+                    io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => Ok(false),
+                    _ => Err(error),
+                },
+                Ok(entries) => Ok(entries.iter().all(|entry| {
+                    let is_last = offset + 1 == written;
+                    log.contains(&entry.physical_offset)
+                        && (!is_last || entry.physical_offset == last_physical)
+                })),
+            };
+            if !is_right(written - 1)? || !is_right(min)? {
+                return Ok(Some(format!("{topic}/{queue_id}")));
             }
         }
         Ok(None)

@@ -58,7 +58,6 @@ pub(super) trait Disk: Send + Sync + 'static {
 pub(super) trait DiskFile: Send + Sync + 'static {
     /// Reads up to the whole buffer; 0 at the end of the file.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
-    /// Writes all.
     fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()>;
     /// Returns when everything that was written would survive a power cut.
     fn sync(&self) -> io::Result<()>;
@@ -226,8 +225,8 @@ fn used_share(blocks: u64, free: u64, available: u64) -> f64 {
     used / (used + available as f64).max(1.0)
 }
 
-/// None where there is no such file.
-fn there<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+/// Turns the error that there is no such file into `None`.
+pub(super) fn there<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),

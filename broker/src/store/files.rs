@@ -1,10 +1,10 @@
-//! A bounded set of open files, whatever there is on the disk.
+//! The files that are in use: a bounded set of open ones, and those that have been written and not synced yet.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::disk::{Disk, DiskFile, Space};
+use super::disk::{Disk, DiskFile, Space, there};
 
 /// Files that are open at once.
 const OPEN_MAX: usize = 256;
@@ -109,5 +109,25 @@ impl Open {
                 self.files.remove(directory);
             }
         }
+    }
+}
+
+/// The files that a checkpoint has to sync first.
+#[derive(Debug, Default)]
+pub(super) struct Dirty(BTreeSet<(String, u64)>);
+
+impl Dirty {
+    pub(super) fn add(&mut self, directory: &str, start: u64) {
+        self.0.insert((directory.to_owned(), start));
+    }
+
+    /// Syncs all of them.
+    pub(super) fn sync(&mut self, files: &OpenFiles) -> io::Result<()> {
+        while let Some((directory, start)) = self.0.first() {
+            // The file is missing if its topic has been deleted since.
+            there(files.get(directory, *start).and_then(|file| file.sync()))?;
+            self.0.pop_first();
+        }
+        Ok(())
     }
 }

@@ -5,6 +5,7 @@ use std::io;
 use bytes::{Bytes, BytesMut};
 use signpost_remoting::message::{StoredMessage, properties};
 
+use super::disk::there;
 use super::index;
 use super::queues::Entry;
 use super::read::{Boundary, QueueBounds, Reader};
@@ -41,11 +42,8 @@ impl Reader {
     }
 
     fn entry(&self, topic: &str, queue_id: i32, offset: i64) -> io::Result<Option<Entry>> {
-        match self.0.derived.entry(topic, queue_id, offset) {
-            // Removed meanwhile.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            other => other,
-        }
+        // Its file may have been removed meanwhile.
+        there(self.0.derived.entry(topic, queue_id, offset)).map(Option::flatten)
     }
 
     /// Records of a topic with this key (one of KEYS, or UNIQ_KEY), stored from `begin_ms` to
@@ -139,7 +137,7 @@ impl Reader {
         offset: i64,
     ) -> Result<Option<i64>, StoreError> {
         let time = || match self.entry(topic, queue_id, offset)? {
-            Some(entry) => self.time_at(entry.physical_offset),
+            Some(entry) => there(self.0.records.store_time(entry.physical_offset)),
             None => Ok(None),
         };
         time().map_err(|error| io_error("read a message's time", error))
@@ -148,14 +146,8 @@ impl Reader {
     /// When the first message of the log was stored, in ms since 1970.
     pub(crate) fn earliest_store_time(&self) -> Result<Option<i64>, StoreError> {
         let first = self.0.derived.queues().log_min;
-        self.time_at(first).map_err(|error| io_error("read a message's time", error))
-    }
-
-    fn time_at(&self, physical_offset: u64) -> io::Result<Option<i64>> {
-        match self.0.records.store_time(physical_offset) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            other => other.map(Some),
-        }
+        there(self.0.records.store_time(first))
+            .map_err(|error| io_error("read a message's time", error))
     }
 }
 

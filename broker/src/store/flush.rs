@@ -1,6 +1,5 @@
 //! Notes how far the log is synced, and whether the store has failed for good.
 
-use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -24,21 +23,17 @@ pub enum Flush {
 }
 
 /// The reason why the store has failed for good, if it has.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Failure(Arc<watch::Sender<Option<Arc<str>>>>);
 
 impl Failure {
-    pub(super) fn new() -> Self {
-        Self(Arc::new(watch::Sender::new(None)))
-    }
-
     pub(super) fn watch(&self) -> watch::Receiver<Option<Arc<str>>> {
         self.0.subscribe()
     }
 
-    /// The error with which all operations fail, if the store has failed.
-    pub(super) fn get(&self) -> Option<StoreError> {
-        self.0.borrow().clone().map(StoreError::Failed)
+    /// Fails if the store has failed.
+    pub(super) fn check(&self) -> Result<(), StoreError> {
+        self.0.borrow().clone().map(StoreError::Failed).map_or(Ok(()), Err)
     }
 
     /// Makes the store fail for good: from now on it stores nothing.
@@ -98,7 +93,7 @@ impl LogEnd {
             (state.file.clone(), state.written)
         };
         // After a failed sync the system may have dropped the data, and a second sync would report success.
-        file.sync().map_err(|error: io::Error| self.failure.set("sync the log", &error))?;
+        file.sync().map_err(|error| self.failure.set("sync the log", &error))?;
         let mut state = self.state();
         state.synced = state.synced.max(written);
         Ok(())

@@ -110,6 +110,12 @@ impl Header {
         dst.put_u32(self.slots);
         dst.put_u32(self.count);
     }
+
+    /// Whether an entry's message may have been stored in that time: entries say it to the second.
+    pub(super) fn may_lie(&self, entry: &IndexEntry, begin_ms: i64, end_ms: i64) -> bool {
+        let at_ms = self.begin_ms.saturating_add(i64::from(entry.seconds) * 1000);
+        at_ms <= end_ms && at_ms.saturating_add(1000) >= begin_ms
+    }
 }
 
 /// An entry of the index.
@@ -231,14 +237,6 @@ impl Image {
             }
             number = entry.previous;
         }
-    }
-}
-
-impl Header {
-    /// Whether an entry's message may have been stored in that time: entries say it to the second.
-    pub(super) fn may_lie(&self, entry: &IndexEntry, begin_ms: i64, end_ms: i64) -> bool {
-        let at_ms = self.begin_ms.saturating_add(i64::from(entry.seconds) * 1000);
-        at_ms <= end_ms && at_ms.saturating_add(1000) >= begin_ms
     }
 }
 

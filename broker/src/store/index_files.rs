@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use super::disk::{read_exact_at, read_up_to};
-use super::files::OpenFiles;
+use super::disk::{read_exact_at, read_up_to, there};
+use super::files::{Dirty, OpenFiles};
 use super::index::{HEADER_BYTES, Header, Image, IndexEntry, Key, Shape};
-use super::work::Dirty;
 
 /// Where in the data directory the index is.
 pub(super) const INDEX_DIRECTORY: &str = "index";
@@ -59,9 +58,8 @@ impl Index {
         }
         let bytes = (header.count - 1) as usize * IndexEntry::BYTES;
         let mut entries = vec![0; bytes];
-        let file = match files.get(INDEX_DIRECTORY, header.begin_physical) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            other => other?,
+        let Some(file) = there(files.get(INDEX_DIRECTORY, header.begin_physical))? else {
+            return Ok(None);
         };
         if read_up_to(&*file, &mut entries, shape.entry_position(1))? < bytes {
             return Ok(None);
@@ -185,12 +183,7 @@ impl Index {
                 *self = Self::new(shape);
                 return Ok(());
             };
-            (header, entries) = (full, vec![0; (full.count - 1) as usize * IndexEntry::BYTES]);
-            read_exact_at(
-                &*files.get(INDEX_DIRECTORY, start)?,
-                &mut entries,
-                shape.entry_position(1),
-            )?;
+            (header, entries) = (full, self.read_entries(files, start, &full)?);
         }
         let offsets = entries
             .chunks_exact(IndexEntry::BYTES)
@@ -223,12 +216,17 @@ impl Index {
             }));
         };
         for (start, header) in &self.full {
-            let file = files.get(INDEX_DIRECTORY, *start)?;
-            let mut bytes = vec![0; (header.count - 1) as usize * IndexEntry::BYTES];
-            read_exact_at(&*file, &mut bytes, self.image.shape.entry_position(1))?;
-            take(&bytes);
+            take(&self.read_entries(files, *start, header)?);
         }
         take(self.image.entries_from(1).1);
         Ok(all)
+    }
+
+    /// The bytes of all entries of a full file.
+    fn read_entries(&self, files: &OpenFiles, start: u64, header: &Header) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; (header.count - 1) as usize * IndexEntry::BYTES];
+        let file = files.get(INDEX_DIRECTORY, start)?;
+        read_exact_at(&*file, &mut bytes, self.shape().entry_position(1))?;
+        Ok(bytes)
     }
 }

@@ -7,8 +7,8 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
 use std::time::Duration;
 
 use super::derived::Derived;
+use super::files::Dirty;
 use super::flush::{Failure, LogEnd};
-use super::work::Dirty;
 use super::{StoreError, io_error};
 
 /// A full disk is tried again after this.
@@ -79,14 +79,14 @@ impl Keeper {
 
     /// See [`Task::WriteOut`].
     pub(super) fn write_out(&mut self) -> Result<(), StoreError> {
-        self.may_go_on()?;
+        self.failure.check()?;
         let written = self.derived.write_out(&mut self.dirty);
         written.map_err(|error| self.judge(error.into()))
     }
 
     /// See [`Task::Checkpoint`].
     pub(super) fn checkpoint(&mut self) -> Result<(), StoreError> {
-        self.may_go_on()?;
+        self.failure.check()?;
         let is_news = {
             let queues = self.derived.queues();
             queues.log_end != self.reached || !queues.deleted.is_empty()
@@ -101,7 +101,7 @@ impl Keeper {
     }
 
     fn drop_before(&mut self, offset: u64) -> Result<(), StoreError> {
-        self.may_go_on()?;
+        self.failure.check()?;
         if offset > self.log.synced() {
             // A slave has cut its log since this was asked for.
             return Ok(());
@@ -110,10 +110,6 @@ impl Keeper {
         let dropped =
             self.derived.drop_before(offset, dirty, || log.sync().map_err(Trouble::Store));
         dropped.map_err(|trouble| self.judge(trouble))
-    }
-
-    fn may_go_on(&self) -> Result<(), StoreError> {
-        self.failure.get().map_or(Ok(()), Err)
     }
 
     /// A full disk may have room again. After any other error the content of the files is unknown, so the store fails for

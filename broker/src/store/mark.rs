@@ -4,7 +4,7 @@
 //!
 //! A mark is a message of a topic that nobody may send to. So the log contains only RocketMQ's records.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use signpost_remoting::message::{FIXED_BYTES, StoredMessage};
 
 use super::own;
@@ -51,10 +51,10 @@ impl Mark {
             && record.body.len() == BODY_BYTES
             && record.properties.is_empty()
             && record.physical_offset == offset.cast_signed();
-        let mut body: Bytes = record.body.clone();
         if !is_mark {
             return None;
         }
+        let mut body = &record.body[..];
         let (batch_start, crc, id) = (body.get_u64(), body.get_u32(), body.get_u64());
         (id == log_id).then(|| Self { batch_start, crc, synced: body.get_u64() })
     }

@@ -11,14 +11,14 @@
 //! | `segment.rs`, `recovery.rs` | segment files, and whether a record fits into one; the replay of the log, and where it ends |
 //! | [`flush`] | how far the log is synced; asynchronous flush |
 //! | [`queues`] | queues and keys in memory, as the messages of the log define them (pure) |
-//! | `derived.rs`, `keeper.rs`, `work.rs` | the files of queues and index; the thread that writes them; which of them it still has to sync |
+//! | `derived.rs`, `keeper.rs` | the files of queues and index; the thread that writes them |
 //! | `index.rs`, `index_files.rs` | one file of the index (pure); all of them |
 //! | `checkpoint.rs` | up to which log offset queues and index are durable (pure) |
 //! | [`retention`], `clean.rs`, `aging.rs` | which segments are removed, and when; what is removed with them |
 //! | [`read`], `find.rs`, `records.rs`, [`tags`] | reads by queue, offset, key and time; filters by tag |
 //! | `replica.rs`, `truncate.rs`, `replica_file.rs` | in a broker group: a master begins an epoch, a slave copies and cuts its log; what the disk keeps of that |
 //! | `epochs.rs`, `piece.rs`, `confirmed.rs` | where two logs part (pure); a master's bytes as records (pure); how far consumers may read |
-//! | `disk.rs`, `files.rs` | the interface to the file system; a bounded set of open files |
+//! | `disk.rs`, `files.rs` | the interface to the file system; which files are open, and which are not synced yet |
 //!
 //! An append is acknowledged in three steps. Its batch is written with a commit mark, and synced (with asynchronous
 //! flush only written). Then its queue entries are added in memory. Then the sender is answered.
@@ -58,7 +58,6 @@ pub(crate) mod retention;
 mod segment;
 pub(crate) mod tags;
 mod truncate;
-mod work;
 mod writer;
 
 #[cfg(test)]
@@ -81,13 +80,13 @@ use retention::Ages;
 use writer::Order;
 
 pub use append::{Appending, Placed};
-pub(crate) use confirmed::Confirmed;
 pub use error::StoreError;
 pub(crate) use mark::COMMIT_MARK_TOPIC;
 pub use open::{Recovery, read_all};
 pub use options::StoreOptions;
 pub(crate) use own::{DELETION_TOPIC, QUEUE_ENDS_TOPIC, bare_message};
 pub(crate) use piece::Piece;
+pub(crate) use read::Confirmed;
 pub(crate) use replica::LogState;
 
 /// Where in the data directory the log's segments are.

@@ -13,18 +13,16 @@ use tokio::sync::mpsc;
 use super::checkpoint::{self, CHECKPOINT_FILE};
 use super::derived::{Derived, QUEUES_DIRECTORY};
 use super::disk::{Disk, FileDisk};
+use super::files::Dirty;
 use super::flush::{Failure, Flush, LogEnd};
 use super::keeper::Keeper;
 use super::own::{self, Kind};
 use super::read::Reader;
 use super::recovery::{Part, Refusal, first_offset, replay};
-use super::replica::Authorship;
 use super::replica_file::ReplicaFile;
 use super::retention::{AGES_FILE, Ages};
-use super::segment::{create, prepare};
-use super::truncate::cut_log;
-use super::work::Dirty;
-use super::writer::{OpenBatch, Writer};
+use super::segment::{self, create, cut_log, prepare};
+use super::writer::{Authorship, OpenBatch, Writer};
 use super::{LOG_DIRECTORY, OnMessage, Store, StoreError, StoreOptions, io_error};
 use crate::checked;
 
@@ -72,7 +70,9 @@ impl Store {
             let queues = derived.queues();
             (queues.log_min, queues.log_end)
         };
-        if rebuilt && first_offset(&*disk)? < last_offset(&*disk)? {
+        if rebuilt
+            && segment::list(&*disk)?.last().is_some_and(|(start, bytes)| log_min < start + bytes)
+        {
             tracing::info!("no checkpoint that fits: rebuilding queues and index from the log");
         }
         let mut dirty = Dirty::default();
@@ -119,17 +119,17 @@ impl Store {
             }
         }
         let ages = read_ages(&*disk)?;
-        let failure = Failure::new();
+        let failure = Failure::default();
         let log = Arc::new(LogEnd::new(segment.file.clone(), end, failure.clone()));
         let derived = Arc::new(derived);
         let reader = Reader::new(derived.clone(), log.clone());
 
         let (keeper, tasks) = std_mpsc::channel();
         let (appends, inbox) = mpsc::unbounded_channel();
-        let (keeper_log, flusher_log) = (log.clone(), log.clone());
+        let flusher_log = log.clone();
         let keeps = Keeper {
             derived: derived.clone(),
-            log: keeper_log,
+            log: log.clone(),
             failure: failure.clone(),
             dirty,
             reached,
@@ -184,8 +184,7 @@ fn derived(disk: &Arc<dyn Disk>, options: &StoreOptions) -> Result<(Derived, boo
         return Ok((derived, false));
     }
     let log_min = first_offset(&**disk)?;
-    let is_there = |names: Vec<String>| !names.is_empty();
-    if disk.directories(QUEUES_DIRECTORY).map(is_there).map_err(failed)? {
+    if !disk.directories(QUEUES_DIRECTORY).map_err(failed)?.is_empty() {
         // A rebuild removes them first. If the log is damaged the start is refused, and they have to
         // stay: whoever has moved the checkpoint away can put it back then.
         replay(&**disk, options.log_id, Part { log_min, from: log_min }, &mut |_, _| Ok(()))?;
@@ -247,11 +246,6 @@ fn read_ages(disk: &dyn Disk) -> Result<Ages, StoreError> {
         tracing::warn!("the file `ages` is damaged: the age of all segments counts from now on");
         Ages::default()
     }))
-}
-
-fn last_offset(disk: &dyn Disk) -> Result<u64, StoreError> {
-    let files = disk.list(LOG_DIRECTORY).map_err(|error| io_error("list the segments", error))?;
-    Ok(files.last().map_or(0, |(start, bytes)| start + bytes))
 }
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, StoreError> {

@@ -5,8 +5,7 @@ use signpost_remoting::message::{FIXED_BYTES, StoredMessage};
 
 use super::mark::COMMIT_MARK_TOPIC;
 use super::own::{self, Kind};
-use super::segment::{BLANK_BYTES, BLANK_MAGIC};
-use super::writer::MAX_BATCH_BYTES;
+use super::segment::{BLANK_BYTES, BLANK_MAGIC, MAX_BATCH_BYTES};
 use super::{DELETION_TOPIC, MAX_APPEND_BYTES};
 
 /// Whole records of one segment of a master's log.

@@ -96,6 +96,23 @@ impl Queues {
         self.topics.get(topic)?.get(&queue_id)
     }
 
+    pub(super) fn queue_mut(&mut self, topic: &str, queue_id: i32) -> Option<&mut Queue> {
+        self.topics.get_mut(topic)?.get_mut(&queue_id)
+    }
+
+    /// Each queue with its topic and its id, in their order.
+    pub(super) fn all(&self) -> impl Iterator<Item = (&String, i32, &Queue)> {
+        self.topics.iter().flat_map(|(topic, queues)| {
+            queues.iter().map(move |(queue_id, queue)| (topic, *queue_id, queue))
+        })
+    }
+
+    /// Topic and id of each queue that is `wanted`.
+    pub(super) fn names_where(&self, wanted: impl Fn(&Queue) -> bool) -> Vec<(String, i32)> {
+        let all = self.all().filter(|(_, _, queue)| wanted(queue));
+        all.map(|(topic, queue_id, _)| (topic.clone(), queue_id)).collect()
+    }
+
     /// First and next offset of a queue; both 0 for one that does not exist.
     pub(super) fn bounds(&self, topic: &str, queue_id: i32) -> QueueBounds {
         self.queue(topic, queue_id).map_or_else(QueueBounds::default, Queue::bounds)
@@ -208,10 +225,8 @@ impl Queues {
 
     /// Ends of the queues whose last message lies before a log offset.
     pub(super) fn ends_before(&self, log_offset: u64) -> Vec<QueueEnd> {
-        let all = self.topics.iter().flat_map(|(topic, queues)| {
-            queues.iter().map(move |(queue_id, queue)| (topic, *queue_id, queue))
-        });
-        all.filter(|(_, _, queue)| queue.next() > 0 && queue.last_physical < log_offset)
+        self.all()
+            .filter(|(_, _, queue)| queue.next() > 0 && queue.last_physical < log_offset)
             .map(|(topic, queue_id, queue)| QueueEnd {
                 topic: topic.clone(),
                 queue_id,

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use tokio::sync::watch;
 
-use super::confirmed::Confirmed;
 use super::derived::Derived;
 use super::flush::LogEnd;
 pub use super::queues::QueueBounds;
@@ -97,6 +96,15 @@ pub struct Contents {
     pub queues: BTreeMap<(String, i32), (QueueBounds, Vec<u8>)>,
     /// Key hash and physical offset of each index entry of messages that are there.
     pub index: Vec<(i32, u64)>,
+}
+
+/// How far the log is confirmed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Confirmed {
+    /// The epoch in which this broker is the master. 0: it is none.
+    pub(crate) epoch: i32,
+    /// `u64::MAX`: whatever this broker has stored.
+    pub(crate) offset: u64,
 }
 
 /// Reads what the store holds.
@@ -246,9 +254,7 @@ impl Reader {
         let derived = &self.0.derived;
         let (all, log_min): (Vec<_>, _) = {
             let queues = derived.queues();
-            let all = queues.topics.iter().flat_map(|(topic, of_topic)| {
-                of_topic.iter().map(|(id, queue)| ((topic.clone(), *id), queue.bounds()))
-            });
+            let all = queues.all().map(|(topic, id, queue)| ((topic.clone(), id), queue.bounds()));
             (all.collect(), queues.log_min)
         };
         let mut contents = Contents::default();

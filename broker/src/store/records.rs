@@ -129,12 +129,6 @@ impl Records {
         Ok((&head[at..]).get_i64())
     }
 
-    /// Where each segment begins and ends, the first first.
-    pub(super) fn segments(&self) -> io::Result<Vec<(u64, u64)>> {
-        let files = self.derived.files.disk.list(LOG_DIRECTORY)?;
-        Ok(files.into_iter().map(|(start, bytes)| (start, start + bytes)).collect())
-    }
-
     /// The segment that an offset lies in.
     fn segment(&self, offset: u64) -> io::Result<Option<Holding>> {
         let (log_min, log_end) = {

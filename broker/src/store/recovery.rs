@@ -15,8 +15,7 @@ use signpost_remoting::message::{FIXED_BYTES, MAGIC_V1, MAGIC_V2, StoredMessage}
 use super::disk::{Disk, read_up_to, segment_name};
 use super::mark::{COMMIT_MARK_TOPIC, MARK_BYTES, Mark};
 use super::replica_file::{ReplicaFile, may_be_torn};
-use super::segment::{BLANK_BYTES, BLANK_MAGIC, Segment};
-use super::writer::MAX_BATCH_BYTES;
+use super::segment::{self, BLANK_BYTES, BLANK_MAGIC, MAX_BATCH_BYTES, Segment};
 use super::{LOG_DIRECTORY, StoreError, io_error};
 
 /// Bytes read from a segment at once.
@@ -56,8 +55,7 @@ pub(super) struct Part {
 
 /// First offset of the log that is there.
 pub(super) fn first_offset(disk: &dyn Disk) -> Result<u64, StoreError> {
-    let files = disk.list(LOG_DIRECTORY).map_err(|error| io_error("list the segments", error))?;
-    Ok(files.first().map_or(0, |(start, _)| *start))
+    Ok(segment::list(disk)?.first().map_or(0, |(start, _)| *start))
 }
 
 /// Replays a part of the log, changing nothing.
@@ -69,8 +67,7 @@ pub(super) fn replay(
 ) -> Result<Replayed, StoreError> {
     let trusted_to =
         ReplicaFile::read(disk)?.map(|file| file.trusted_to.min(file.cut_at.unwrap_or(u64::MAX)));
-    let mut files =
-        disk.list(LOG_DIRECTORY).map_err(|error| io_error("list the segments", error))?;
+    let mut files = segment::list(disk)?;
     files.retain(|(start, bytes)| start + bytes > part.log_min || *bytes == 0);
     if let Some((start, _)) = files.first()
         && *start > part.log_min
@@ -98,7 +95,6 @@ pub(super) fn replay(
         replayed.end = scan.batch_start;
         if let Some(reason) = stopped {
             let offset = scan.batch_start;
-            let pending = scan.pending.len() as u64;
             if next.is_some() {
                 return Err(damaged(start, offset, reason));
             }
@@ -108,7 +104,7 @@ pub(super) fn replay(
                 return Err(damaged(start, offset, reason));
             }
             replayed.torn = tail.not_blank;
-            replayed.cut_messages = pending;
+            replayed.cut_messages = scan.pending.len() as u64;
         }
         replayed.last = Some(segment);
     }

@@ -7,26 +7,15 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::append::{Appending, writer_has_gone};
-use super::confirmed::Confirmed;
 use super::epochs::{Epoch, Epochs};
 use super::flush::Flush;
 use super::keeper::{self, Task};
 use super::piece::Piece;
+use super::read::Confirmed;
 use super::replica_file::{ReplicaFile, may_be_torn};
 use super::segment::BLANK_BYTES;
-use super::writer::{OpenBatch, Order, Writer};
+use super::writer::{Authorship, OpenBatch, Order, Writer};
 use super::{Store, StoreError, io_error, own};
-
-/// Who writes the log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Authorship {
-    /// This broker, which is in no group.
-    Alone,
-    /// This broker, as the master.
-    Master,
-    /// Another broker, or nobody yet.
-    Others,
-}
 
 /// What a log holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +38,7 @@ impl Store {
     {
         let (done, outcome) = oneshot::channel();
         let work = move |writer: &mut Writer| {
-            let _ = done.send(writer.failure.get().map_or_else(|| work(writer), Err));
+            let _ = done.send(writer.failure.check().and_then(|()| work(writer)));
         };
         let sent = self.appends.send(Order::Run(Box::new(work))).map_err(|_| StoreError::Closed);
         async {

@@ -1,6 +1,7 @@
 //! Segment files. They have a fixed size, and a record never spans two of them: the rest of a full segment is a blank
 //! (RocketMQ `CommitLog`, `MappedFile`).
 
+use std::io;
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
@@ -13,6 +14,10 @@ use super::{LOG_DIRECTORY, MAX_APPEND_BYTES, StoreError, io_error};
 pub(super) const BLANK_MAGIC: u32 = 0xCBD4_3194;
 /// Size and magic of a blank; a segment always has room for it.
 pub(super) const BLANK_BYTES: usize = 8;
+/// A batch takes no further append once it has this many bytes.
+pub(super) const BATCH_BYTES: usize = 4 * 1024 * 1024;
+/// The largest batch, with its commit mark and a blank.
+pub(super) const MAX_BATCH_BYTES: usize = BATCH_BYTES + MAX_APPEND_BYTES + MARK_BYTES + BLANK_BYTES;
 
 /// A segment that is open.
 pub(super) struct Segment {
@@ -40,6 +45,11 @@ pub(super) fn largest_append_bytes(segment_bytes: u64) -> usize {
     let besides = (MARK_BYTES + BLANK_BYTES) as u64;
     let rest = usize::try_from(segment_bytes.saturating_sub(besides)).unwrap_or(usize::MAX);
     rest.min(MAX_APPEND_BYTES)
+}
+
+/// Start offset and length of each segment, in their order.
+pub(super) fn list(disk: &dyn Disk) -> Result<Vec<(u64, u64)>, StoreError> {
+    disk.list(LOG_DIRECTORY).map_err(|error| io_error("list the segments", error))
 }
 
 /// Appends the blank for the last `rest` bytes of a segment.
@@ -76,4 +86,26 @@ pub(super) fn create(disk: &dyn Disk, start: u64, bytes: u64) -> Result<Segment,
         .create(LOG_DIRECTORY, start, bytes, Space::Reserved)
         .map_err(|error| io_error("create a segment", error))?;
     Ok(Segment { start, bytes, file })
+}
+
+/// Removes everything from this offset on from the segments, durably. Returns the segment that holds the offset.
+pub(super) fn cut_log(
+    disk: &dyn Disk,
+    end: u64,
+    remove: impl Fn(u64) -> io::Result<()>,
+) -> Result<Option<Segment>, StoreError> {
+    let cut = || {
+        for (start, bytes) in disk.list(LOG_DIRECTORY)?.into_iter().rev() {
+            if start > end {
+                remove(start)?;
+            } else if end < start + bytes {
+                let file = disk.open(LOG_DIRECTORY, start)?;
+                file.clear(end - start, bytes)?;
+                file.sync()?;
+                return Ok(Some(Segment { start, bytes, file }));
+            }
+        }
+        Ok(None)
+    };
+    cut().map_err(|error| io_error("cut the log", error))
 }

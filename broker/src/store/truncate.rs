@@ -8,15 +8,13 @@ use std::io;
 use signpost_remoting::message::StoredMessage;
 
 use super::derived::Derived;
-use super::disk::Disk;
 use super::epochs::Epochs;
 use super::keeper::{self, Keeper, Task};
 use super::open::take_in;
 use super::own::{self, Kind};
 use super::recovery::{Part, replay};
-use super::replica::Authorship;
-use super::segment::{Segment, create};
-use super::writer::Writer;
+use super::segment::{Segment, create, cut_log};
+use super::writer::{Authorship, Writer};
 use super::{LOG_DIRECTORY, Store, StoreError, StoreOptions, io_error};
 
 impl Store {
@@ -129,28 +127,6 @@ impl Writer {
     }
 }
 
-/// Removes everything from this offset on from the segments, durably. Returns the segment that holds the offset.
-pub(super) fn cut_log(
-    disk: &dyn Disk,
-    end: u64,
-    remove: impl Fn(u64) -> io::Result<()>,
-) -> Result<Option<Segment>, StoreError> {
-    let cut = || {
-        for (start, bytes) in disk.list(LOG_DIRECTORY)?.into_iter().rev() {
-            if start > end {
-                remove(start)?;
-            } else if end < start + bytes {
-                let file = disk.open(LOG_DIRECTORY, start)?;
-                file.clear(end - start, bytes)?;
-                file.sync()?;
-                return Ok(Some(Segment { start, bytes, file }));
-            }
-        }
-        Ok(None)
-    };
-    cut().map_err(|error| io_error("cut the log", error))
-}
-
 impl Keeper {
     fn rebuild_up_to(&mut self, end: u64, options: &StoreOptions) -> Result<(), StoreError> {
         let (derived, dirty) = (&*self.derived, &mut self.dirty);
@@ -175,14 +151,7 @@ impl Keeper {
 impl Derived {
     /// Forgets the entries and keys from this log offset on. All of them must be in files.
     fn truncate(&self, end: u64) -> io::Result<()> {
-        let reaching: Vec<(String, i32)> = {
-            let queues = self.queues();
-            let all = queues.topics.iter().flat_map(|(topic, of_topic)| {
-                let reaching = of_topic.iter().filter(|(_, queue)| queue.last_physical >= end);
-                reaching.map(|(id, _)| (topic.clone(), *id))
-            });
-            all.collect()
-        };
+        let reaching = self.queues().names_where(|queue| queue.last_physical >= end);
         for (topic, queue_id) in reaching {
             let bounds = self.queues().bounds(&topic, queue_id);
             let next = self.first_beyond(&topic, queue_id, bounds, end)?;

@@ -14,19 +14,14 @@ use super::derived::Derived;
 use super::disk::Disk;
 use super::flush::{Failure, Flush, LogEnd};
 use super::keeper::{self, Task};
-use super::mark::{MARK_BYTES, Mark};
+use super::mark::Mark;
 use super::own::{self, Kind};
 use super::queues::NextOffsets;
 use super::read::Reader;
-use super::replica::Authorship;
 use super::replica_file::{ReplicaFile, may_be_torn};
-use super::segment::{BLANK_BYTES, Segment, create, put_blank};
-use super::{MAX_APPEND_BYTES, OnMessage, StoreError, StoreOptions, io_error};
+use super::segment::{BATCH_BYTES, Segment, create, put_blank};
+use super::{OnMessage, StoreError, StoreOptions, io_error};
 
-/// A batch takes no further append once it has this many bytes.
-const BATCH_BYTES: usize = 4 * 1024 * 1024;
-/// The largest batch, with its commit mark and a blank.
-pub(super) const MAX_BATCH_BYTES: usize = BATCH_BYTES + MAX_APPEND_BYTES + MARK_BYTES + BLANK_BYTES;
 /// The memory of a buffer that has grown beyond this is freed after use.
 const KEPT_BYTES: usize = 1024 * 1024;
 
@@ -35,6 +30,17 @@ pub(super) enum Order {
     Append(Append),
     /// Do this between two batches.
     Run(Box<dyn FnOnce(&mut Writer) + Send>),
+}
+
+/// Who writes the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Authorship {
+    /// This broker, which is in no group.
+    Alone,
+    /// This broker, as the master.
+    Master,
+    /// Another broker, or nobody yet.
+    Others,
 }
 
 pub(super) struct Writer {
@@ -103,12 +109,12 @@ impl Writer {
     fn seal(&mut self) {
         if self.replica.is_some() || self.authorship != Authorship::Alone {
             // Nothing is added to a log that others must have, too.
-            if self.failure.get().is_none()
+            if self.failure.check().is_ok()
                 && let Err(error) = self.keep_confirmed()
             {
                 tracing::warn!(%error, "cannot note the confirm offset; nothing is lost");
             }
-        } else if self.failure.get().is_none()
+        } else if self.failure.check().is_ok()
             && self.segment.fits(self.end, 0)
             && let Err(error) = self.write_batch()
         {
@@ -196,9 +202,7 @@ impl Writer {
 
     /// Fills the rest of this segment with a blank, and begins the next segment.
     pub(super) fn roll(&mut self) -> Result<(), StoreError> {
-        if let Some(error) = self.failure.get() {
-            return Err(error);
-        }
+        self.failure.check()?;
         let next = self.segment.end();
         if self.end < next {
             let mut blank = BytesMut::new();
@@ -263,9 +267,7 @@ impl Writer {
     }
 
     fn write_batch(&mut self) -> Result<(), StoreError> {
-        if let Some(error) = self.failure.get() {
-            return Err(error);
-        }
+        self.failure.check()?;
         let buffer = &mut self.batch.buffer;
         let crc = crc32fast::hash(buffer);
         let mark = Mark { batch_start: self.end, crc, synced: self.log.synced() };
@@ -325,10 +327,8 @@ impl Writer {
         if is_much && !self.batch.asked {
             // If the keeper's thread has ended, the next append fails.
             let _ = self.keeper.send(Task::WriteOut(None));
-            self.batch.asked = true;
-        } else if !is_much {
-            self.batch.asked = false;
         }
+        self.batch.asked = is_much;
         for Append { pending, reply } in appends {
             // The sender's connection may have closed. Its messages stay stored.
             let _ = reply.send(Ok(pending));

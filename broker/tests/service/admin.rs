@@ -4,16 +4,16 @@ use signpost_remoting::{RemotingCommand, response};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::support::{Consumer, Stage, text, topic_fields as topic};
+use crate::support::{Asked, Stage, topic_fields as topic};
 
 #[tokio::test]
 async fn topics_are_made_changed_shown_and_deleted_and_the_name_cluster_knows() {
     let stage = Stage::start(&[]).await;
-    let (producer, operator) = (stage.producer(), Consumer::new(&stage.broker, "g", "c"));
-    stage.names.until("registered", |asked| asked.registrations.len() == 1).await;
+    let (producer, operator) = (stage.producer(), stage.client("c"));
+    stage.names.until_registered(1).await;
     assert_eq!(operator.call(17, &topic("Made", "3", "6")).await.code, 0);
     assert_eq!(
-        text(&operator.call(351, &[("topic", "Made"), ("lo", "true")]).await),
+        operator.show(351, &[("topic", "Made"), ("lo", "true")]).await,
         r#"{"attributes":{},"order":false,"perm":6,"readQueueNums":3,"topicFilterType":"SINGLE_TAG","topicName":"Made","topicSysFlag":0,"writeQueueNums":3}"#
     );
     assert_eq!(producer.send("Made", 2, "x").await.code, 0);
@@ -37,14 +37,11 @@ async fn topics_are_made_changed_shown_and_deleted_and_the_name_cluster_knows() 
     assert_eq!(operator.call(351, &[("topic", "Made")]).await.code, 17);
     assert_eq!(operator.pull("Made", 2, 0).await.code, 17);
     assert_eq!(operator.call(215, &[("topic", "Made")]).await.code, 0, "it is gone");
-    stage
-        .names
-        .until("told of it all", |asked| {
-            let told = asked.patches.iter().filter_map(|patch| patch.topics.get("Made"));
-            let told: Vec<_> = told.collect();
-            told.last() == Some(&&None) && told.len() >= 2
-        })
-        .await;
+    let is_told = |asked: &Asked| {
+        let told: Vec<_> = asked.patches.iter().filter_map(|one| one.topics.get("Made")).collect();
+        told.last() == Some(&&None) && told.len() >= 2
+    };
+    stage.names.until("told of it all", is_told).await;
     // Made anew it is empty.
     assert_eq!(operator.call(17, &topic("Made", "3", "6")).await.code, 0);
     assert_eq!(operator.pull("Made", 2, 0).await.remark, "NO_MESSAGE_IN_QUEUE");
@@ -53,11 +50,11 @@ async fn topics_are_made_changed_shown_and_deleted_and_the_name_cluster_knows() 
 #[tokio::test]
 async fn queues_groups_and_progress_are_shown_as_mqadmin_reads_them() {
     let stage = Stage::start(&[]).await;
-    let (producer, consumer) = (stage.producer(), Consumer::new(&stage.broker, "g", "c1"));
+    let (producer, consumer) = (stage.producer(), stage.client("c1"));
     producer.store("T", 1, &["x"; 3]).await;
     consumer.subscribe(&[("T", "*")]).await;
     let last = consumer.pull("T", 1, 0).await.messages[2].store_timestamp_ms;
-    let stats = text(&consumer.call(202, &[("topic", "T")]).await);
+    let stats = consumer.show(202, &[("topic", "T")]).await;
     let queue = format!(
         r#"{{"brokerName":"broker-a","queueId":1,"topic":"T"}}:{{"lastUpdateTimestamp":{last},"maxOffset":3,"minOffset":0}}"#
     );
@@ -69,13 +66,13 @@ async fn queues_groups_and_progress_are_shown_as_mqadmin_reads_them() {
     assert_eq!(consumer.call(202, &[("topic", "Nowhere")]).await.code, 17);
 
     assert_eq!(consumer.commit("T", "1", "2").await, 0);
-    let progress = text(&consumer.call(208, &[("consumerGroup", "g")]).await);
+    let progress = consumer.show(208, &[("consumerGroup", "g")]).await;
     let head = r#"{"brokerName":"broker-a","queueId":1,"topic":"T"}:{"brokerOffset":3,"consumerOffset":2,"lastTimestamp":"#;
     assert!(progress.contains(head), "{progress}");
-    let nobody = text(&consumer.call(208, &[("consumerGroup", "other")]).await);
+    let nobody = consumer.show(208, &[("consumerGroup", "other")]).await;
     assert_eq!(nobody, r#"{"consumeTps":0.0,"offsetTable":{}}"#);
 
-    let connections = text(&consumer.call(203, &[("consumerGroup", "g")]).await);
+    let connections = consumer.show(203, &[("consumerGroup", "g")]).await;
     for part in [
         r#""clientId":"c1","language":"JAVA","version":409}"#,
         r#""consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING""#,
@@ -89,24 +86,24 @@ async fn queues_groups_and_progress_are_shown_as_mqadmin_reads_them() {
     assert_eq!(consumer.call(204, &[("producerGroup", "p")]).await.code, 1);
     let beat = r#"{"clientID":"p1","producerDataSet":[{"groupName":"p"}]}"#;
     assert_eq!(producer.ask(RemotingCommand::request(34).with_body(beat)).await.code, 0);
-    let producers = text(&consumer.call(204, &[("producerGroup", "p")]).await);
+    let producers = consumer.show(204, &[("producerGroup", "p")]).await;
     assert!(producers.contains(r#""clientId":"p1""#), "{producers}");
-    let who = text(&consumer.call(300, &[("topic", "T")]).await);
+    let who = consumer.show(300, &[("topic", "T")]).await;
     assert_eq!(who, r#"{"groupList":["g"]}"#);
 
     let changed = r#"{"groupName":"g","retryMaxTimes":3}"#;
-    assert_eq!(consumer.ask(RemotingCommand::request(200).with_body(changed)).await.code, 0);
-    let all = text(&consumer.call(201, &[]).await);
+    assert_eq!(consumer.post(200, changed).await.code, 0);
+    let all = consumer.show(201, &[]).await;
     assert!(all.contains(r#""groupName":"g""#) && all.contains(r#""retryMaxTimes":3"#), "{all}");
-    let one = text(&consumer.call(352, &[("group", "g")]).await);
+    let one = consumer.show(352, &[("group", "g")]).await;
     assert!(one.contains(r#""retryMaxTimes":3"#), "{one}");
     let delete = [("groupName", "g"), ("cleanOffset", "true")];
     assert_eq!(consumer.call(207, &delete).await.code, 0);
     assert_eq!(consumer.call(352, &[("group", "g")]).await.code, 26);
-    let gone = text(&consumer.call(208, &[("consumerGroup", "g")]).await);
+    let gone = consumer.show(208, &[("consumerGroup", "g")]).await;
     assert!(!gone.contains("queueId"), "{gone}");
 
-    let shown = text(&consumer.call(28, &[]).await);
+    let shown = consumer.show(28, &[]).await;
     let table: serde_json::Value = serde_json::from_str(&shown).unwrap();
     for key in [
         "brokerVersionDesc",

@@ -16,7 +16,7 @@ async fn ids(consumer: &Consumer) -> Vec<String> {
 #[tokio::test]
 async fn members_are_told_when_others_come_leave_and_break_off() {
     let stage = Stage::start(&[]).await;
-    let one = Consumer::new(&stage.broker, "g", "c1");
+    let one = stage.client("c1");
     let nobody = one.call(38, &[("consumerGroup", "g")]).await;
     assert_eq!(nobody.code, 1);
     assert_eq!(nobody.remark.as_deref(), Some("no consumer for this group, g"));
@@ -24,7 +24,7 @@ async fn members_are_told_when_others_come_leave_and_break_off() {
     assert_eq!(ids(&one).await, ["c1"]);
     one.until_pushed(1).await;
 
-    let two = Consumer::new(&stage.broker, "g", "c2");
+    let two = stage.client("c2");
     two.subscribe(&[("T", "*")]).await;
     assert_eq!(ids(&one).await, ["c1", "c2"]);
     one.until_pushed(2).await;
@@ -38,7 +38,7 @@ async fn members_are_told_when_others_come_leave_and_break_off() {
     assert_eq!(left.code, 0);
     one.until_pushed(4).await;
     assert_eq!(ids(&one).await, ["c1"]);
-    let three = Consumer::new(&stage.broker, "g", "c3");
+    let three = stage.client("c3");
     three.subscribe(&[("T", "*"), ("U", "*")]).await;
     one.until_pushed(5).await;
     drop(three);
@@ -55,7 +55,7 @@ async fn members_are_told_when_others_come_leave_and_break_off() {
 async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
     let stage = Stage::start(&[]).await;
     stage.producer().store("T", 1, &["0", "1", "2"]).await;
-    let consumer = Consumer::new(&stage.broker, "g", "c");
+    let consumer = stage.client("c");
     let query = [("consumerGroup", "g"), ("topic", "T"), ("queueId", "1")];
     // A young queue is read from its beginning by a new group, unless it asks to be told.
     let young = consumer.call(14, &query).await;
@@ -70,7 +70,7 @@ async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
     assert_eq!(consumer.commit("Nowhere", "1", "1").await, 17);
 
     let stage = stage.crash().await;
-    let consumer = Consumer::new(&stage.broker, "g", "c");
+    let consumer = stage.client("c");
     assert_eq!(consumer.progress("T", "1").await, "2");
     // One that nobody waits for is there after an orderly stop.
     let commit = [&query[..], &[("commitOffset", "3")]].concat();
@@ -86,14 +86,14 @@ async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
     };
     tokio::time::timeout(Duration::from_secs(10), arrived).await.unwrap();
     let stage = stage.restart(&[]).await;
-    assert_eq!(Consumer::new(&stage.broker, "g", "c").progress("T", "1").await, "3");
+    assert_eq!(stage.client("c").progress("T", "1").await, "3");
 }
 
 #[tokio::test]
 async fn ordered_consumers_share_queues_by_locks() {
     let stage = Stage::start(&[]).await;
     stage.producer().store("T", 0, &["x"]).await;
-    let [one, two] = ["c1", "c2"].map(|id| Consumer::new(&stage.broker, "g", id));
+    let [one, two] = ["c1", "c2"].map(|id| stage.client(id));
     let locked = |answer: &RemotingCommand| text(answer).matches("queueId").count();
     let expected = r#"{"lockOKMQSet":[{"brokerName":"broker-a","queueId":0,"topic":"T"},{"brokerName":"broker-a","queueId":1,"topic":"T"}]}"#;
     assert_eq!(text(&one.lock(41, "T", &[0, 1]).await), expected);
@@ -105,12 +105,12 @@ async fn ordered_consumers_share_queues_by_locks() {
 #[tokio::test]
 async fn a_filter_that_nobody_evaluates_is_refused_when_it_is_asked_for() {
     let stage = Stage::start(&[]).await;
-    let consumer = Consumer::new(&stage.broker, "g", "c");
+    let consumer = stage.client("c");
     for (kind, code) in [("TAG", 0), ("SQL92", 1)] {
         let body = format!(
             r#"{{"clientId":"c","group":"g","subscriptionData":{{"topic":"T","subString":"a > 1","expressionType":"{kind}"}}}}"#
         );
-        let answer = consumer.ask(RemotingCommand::request(46).with_body(body)).await;
+        let answer = consumer.post(46, body).await;
         assert_eq!(answer.code, code, "{answer:?}");
     }
 }

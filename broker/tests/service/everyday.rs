@@ -8,7 +8,7 @@ use crate::support::{Consumer, Names, Stage, text, topic_fields};
 async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
     let stage = Stage::start(&[]).await;
     stage.producer().store("T", 1, &["0", "1", "2"]).await;
-    let consumer = Consumer::new(&stage.broker, "g", "c");
+    let consumer = stage.client("c");
     let reset = async |more: &[(&str, &str)]| {
         let fields = [("group", "g"), ("topic", "T"), ("timestamp", "0"), ("isForce", "true")];
         consumer.call(222, &[&fields[..], more].concat()).await
@@ -57,7 +57,7 @@ async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
 #[tokio::test]
 async fn a_topic_s_attributes_are_judged_kept_and_shown() {
     let stage = Stage::start(&[]).await;
-    let operator = Consumer::new(&stage.broker, "g", "c");
+    let operator = stage.client("c");
     let topic =
         |attributes| [&topic_fields("Made", "3", "6")[..], &[("attributes", attributes)]].concat();
     let compacted = operator.call(17, &topic("+cleanup.policy=COMPACTION")).await;
@@ -69,20 +69,20 @@ async fn a_topic_s_attributes_are_judged_kept_and_shown() {
     assert_eq!(operator.call(17, &topic("")).await.code, 0, "a change keeps what it does not name");
 
     let stage = stage.crash().await;
-    let operator = Consumer::new(&stage.broker, "g", "c");
+    let operator = stage.client("c");
     let kept = r#""attributes":{"message.type":"FIFO"}"#;
-    assert!(text(&operator.call(351, &[("topic", "Made")]).await).contains(kept));
-    assert!(text(&operator.call(21, &[]).await).contains(kept));
+    assert!(operator.show(351, &[("topic", "Made")]).await.contains(kept));
+    assert!(operator.show(21, &[]).await.contains(kept));
     assert_eq!(operator.call(215, &[("topic", "Made")]).await.code, 0);
     assert_eq!(operator.call(17, &topic("")).await.code, 0);
-    let anew = text(&operator.call(351, &[("topic", "Made")]).await);
+    let anew = operator.show(351, &[("topic", "Made")]).await;
     assert!(anew.contains(r#""attributes":{}"#), "{anew}");
 }
 
 #[tokio::test]
 async fn dashboards_see_what_passes_who_is_there_and_what_the_broker_was_told() {
     let stage = Stage::start(&[]).await;
-    let (producer, consumer) = (stage.producer(), Consumer::new(&stage.broker, "g", "c1"));
+    let (producer, consumer) = (stage.producer(), stage.client("c1"));
     producer.store("T", 0, &["a", "bcd"]).await;
     consumer.subscribe(&[("T", "*")]).await;
     let first = consumer.pull("T", 0, 0).await.messages.remove(0);
@@ -94,7 +94,7 @@ async fn dashboards_see_what_passes_who_is_there_and_what_the_broker_was_told() 
         ("GROUP_GET_NUMS", "T@g", 2),
         ("BROKER_PUT_NUMS", "DefaultCluster", 2),
     ] {
-        let shown = text(&consumer.call(315, &[("statsName", name), ("statsKey", key)]).await);
+        let shown = consumer.show(315, &[("statsName", name), ("statsKey", key)]).await;
         let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
         for window in ["statsMinute", "statsHour", "statsDay"] {
             assert_eq!(shown[window]["sum"], sum, "{name} {window}");
@@ -103,30 +103,30 @@ async fn dashboards_see_what_passes_who_is_there_and_what_the_broker_was_told() 
     let nothing = [("statsName", "TOPIC_PUT_NUMS"), ("statsKey", "U")];
     assert_eq!(consumer.call(315, &nothing).await.code, 1);
 
-    let all = text(&consumer.call(317, &[("isOrder", "false")]).await);
+    let all = consumer.show(317, &[("isOrder", "false")]).await;
     assert!(all.contains(r#""consumeStatsList":[{"g":[{"consumeTps":"#), "{all}");
     assert!(all.contains(r#""totalDiff":1,"#), "{all}");
     let beat = r#"{"clientID":"p1","producerDataSet":[{"groupName":"p"}]}"#;
     assert_eq!(producer.ask(RemotingCommand::request(34).with_body(beat)).await.code, 0);
-    let producers = text(&consumer.call(328, &[]).await);
+    let producers = consumer.show(328, &[]).await;
     assert!(producers.starts_with(r#"{"data":{"p":[{"clientId":"p1","#), "{producers}");
-    let told = text(&consumer.call(26, &[]).await);
+    let told = consumer.show(26, &[]).await;
     assert!(told.contains("\nbrokerName=broker-a\n") && told.contains("\nmessageDelayLevel=1s 5s"));
-    let system = text(&consumer.call(305, &[]).await);
+    let system = consumer.show(305, &[]).await;
     assert!(system.contains("TBW102") && !system.contains("\"T\""), "{system}");
     assert_eq!(consumer.call(329, &[]).await.code, 0);
 
     // Questions that only the consumer can answer reach it, with their fields.
     let member = [("consumerGroup", "g"), ("clientId", "c1"), ("jstackEnable", "true")];
-    let running = text(&consumer.call(307, &member).await);
+    let running = consumer.show(307, &member).await;
     assert!(running.contains("jstackEnable=true") && running.contains("307"), "{running}");
     let id = first.offset_id();
-    let directly = text(&consumer.call(309, &[&member[..], &[("msgId", &id)]].concat()).await);
+    let directly = consumer.show(309, &[&member[..], &[("msgId", &id)]].concat()).await;
     assert!(directly.contains(&format!("\"bytes\":{}", first.encoded_bytes())), "{directly}");
     assert_eq!(consumer.call(309, &[&member[..], &[("msgId", "7F")]].concat()).await.code, 1);
     let absent = consumer.call(307, &[("consumerGroup", "g"), ("clientId", "c2")]).await;
     assert_eq!(absent.remark.as_deref(), Some("The Consumer <g> <c2> not online"));
-    let status = text(&consumer.call(223, &[("group", "g"), ("topic", "T")]).await);
+    let status = consumer.show(223, &[("group", "g"), ("topic", "T")]).await;
     let expected = r#"{"consumerTable":{"c1":{"asked":221}},"messageQueueTable":{}}"#;
     assert_eq!(status, expected);
 }
@@ -137,7 +137,7 @@ async fn the_broker_shares_queues_out_for_consumers_that_ask_it() {
     let route = r#"{"queueDatas":[{"brokerName":"b2","perm":6,"readQueueNums":2,"writeQueueNums":2},{"brokerName":"broker-a","perm":6,"readQueueNums":3,"writeQueueNums":3}]}"#;
     names.set_route("T", route);
     let stage = Stage::start_with(names, &[]).await;
-    let consumers = ["c1", "c2"].map(|id| Consumer::new(&stage.broker, "g", id));
+    let consumers = ["c1", "c2"].map(|id| stage.client(id));
     for consumer in &consumers {
         consumer.subscribe(&[("T", "*")]).await;
     }
@@ -145,7 +145,7 @@ async fn the_broker_shares_queues_out_for_consumers_that_ask_it() {
         let body = format!(
             r#"{{"topic":"{topic}","consumerGroup":"g","clientId":"{id}","strategyName":"{strategy}","messageModel":"CLUSTERING"}}"#
         );
-        consumers[0].ask(RemotingCommand::request(400).with_body(body)).await
+        consumers[0].post(400, body).await
     };
     let first = text(&share("c1", "AVG", "T").await);
     let second = text(&share("c2", "AVG", "T").await);

@@ -10,7 +10,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use crate::support::{Consumer, Names, Producer, Stage, config, start, text};
+use crate::support::{Names, Producer, Stage, config, start};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -64,10 +64,10 @@ async fn a_pull_too_many_is_told_to_come_back_soon() {
     let again = consumer.pull_held("T", 0, 2, 10).await;
     assert_eq!(again.code, response::PULL_NOT_FOUND, "its place is free again");
     // So it is when the connection of the one that waits ends.
-    let other = Consumer::new(&stage.broker, "g", "c2");
+    let other = stage.client("c2");
     other.subscribe(&[("T", "*")]).await;
     let refused = async {
-        while !text(&consumer.call(28, &[]).await).contains(r#""heldPulls":"1""#) {}
+        while !consumer.show(28, &[]).await.contains(r#""heldPulls":"1""#) {}
         consumer.pull_held("T", 0, 2, 10).await.code
     };
     tokio::select! {

@@ -4,16 +4,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use signpost_remoting::message::batch::{self, BatchMessage};
-use signpost_remoting::pull::sys_flag;
+use signpost_remoting::pull::{PullHeader, sys_flag};
+use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, response};
 use tokio::time::Instant;
 
-use crate::support::{Consumer, Stage, command, header, topic_fields};
+use crate::support::{Stage, command, header, topic_fields};
 
-fn tagged(topic: &str, tag: &str) -> signpost_remoting::send::SendHeader {
-    let mut header = header(topic, 0);
-    header.properties = format!("TAGS\u{1}{tag}\u{2}");
-    header
+/// A send of this body with this tag to queue 0 of the topic `T`.
+fn tagged(tag: &str, body: &'static str) -> RemotingCommand {
+    let properties = format!("TAGS\u{1}{tag}\u{2}");
+    command(310, &SendHeader { properties, ..header("T", 0) }, body)
 }
 
 #[tokio::test]
@@ -38,12 +39,8 @@ async fn each_position_has_its_code_and_all_four_offsets() {
     assert_eq!(all.bodies(), ["a", "b", "c"]);
     assert_eq!((all.messages[1].queue_offset, all.messages[1].queue_id), (1, 2));
     assert_eq!(all.messages[1].property("TAGS"), Some("TagA"));
-    let one = consumer
-        .pull_as(&signpost_remoting::pull::PullHeader {
-            max_msg_nums: 1,
-            ..consumer.pull_header("T", 2, 1)
-        })
-        .await;
+    let one = PullHeader { max_msg_nums: 1, ..consumer.pull_header("T", 2, 1) };
+    let one = consumer.pull_as(&one).await;
     assert_eq!((one.bodies(), one.next), (vec!["b"], 2));
 }
 
@@ -90,10 +87,10 @@ async fn tags_are_filtered_here_by_their_hash() {
     let stage = Stage::start(&[]).await;
     let producer = stage.producer();
     for (tag, body) in [("A", "a1"), ("B", "b1"), ("A", "a2"), ("C", "c1"), ("C", "c2")] {
-        let sent = producer.ask(command(310, &tagged("T", tag), body)).await;
+        let sent = producer.ask(tagged(tag, body)).await;
         assert_eq!(sent.code, 0);
     }
-    let consumer = Consumer::new(&stage.broker, "g", "c");
+    let consumer = stage.client("c");
     consumer.subscribe(&[("T", "A || B")]).await;
     let pulled = consumer.pull("T", 0, 0).await;
     assert_eq!((pulled.bodies(), pulled.next), (vec!["a1", "b1", "a2"], 5));
@@ -102,8 +99,8 @@ async fn tags_are_filtered_here_by_their_hash() {
     // Held, it passes over what it does not want.
     let mut held = std::pin::pin!(consumer.pull_held("T", 0, 5, 20_000));
     let others = async {
-        assert_eq!(producer.ask(command(310, &tagged("T", "C"), "c3")).await.code, 0);
-        assert_eq!(producer.ask(command(310, &tagged("T", "B"), "b2")).await.code, 0);
+        assert_eq!(producer.ask(tagged("C", "c3")).await.code, 0);
+        assert_eq!(producer.ask(tagged("B", "b2")).await.code, 0);
     };
     let (pulled, ()) = tokio::join!(&mut held, others);
     assert_eq!((pulled.bodies(), pulled.next), (vec!["b2"], 7));
@@ -134,7 +131,7 @@ async fn tags_are_filtered_here_by_their_hash() {
 async fn refusals() {
     let stage = Stage::start(&[]).await;
     stage.producer().store("T", 0, &["x"]).await;
-    let consumer = Consumer::new(&stage.broker, "g", "c");
+    let consumer = stage.client("c");
     assert_eq!(consumer.pull("T", 0, 0).await.code, 24, "no heartbeat yet");
     consumer.subscribe(&[("T", "*"), ("U", "*")]).await;
     assert_eq!(consumer.pull("U", 0, 0).await.code, 17);
@@ -150,7 +147,7 @@ async fn refusals() {
     assert_eq!(consumer.pull("W", 0, 0).await.code, 16);
     assert_eq!(consumer.call(11, &[("topic", "T")]).await.code, 1);
     let off = r#"{"groupName":"g","consumeEnable":false}"#;
-    assert_eq!(consumer.ask(RemotingCommand::request(200).with_body(off)).await.code, 0);
+    assert_eq!(consumer.post(200, off).await.code, 0);
     assert_eq!(consumer.pull("T", 0, 0).await.code, 16);
 }
 
@@ -169,14 +166,11 @@ async fn a_pull_may_carry_the_group_s_progress() {
 #[tokio::test]
 async fn messages_are_found_by_key_by_id_and_by_time() {
     let stage = Stage::start(&[]).await;
-    let mut inner = Vec::new();
-    for number in 0..5 {
-        inner.push(BatchMessage {
-            flag: 0,
-            body: Bytes::from(format!("body {number}")),
-            properties: format!("UNIQ_KEY\u{1}U{number}\u{2}KEYS\u{1}k{number} all\u{2}"),
-        });
-    }
+    let inner = [0, 1, 2, 3, 4].map(|number| BatchMessage {
+        flag: 0,
+        body: Bytes::from(format!("body {number}")),
+        properties: format!("UNIQ_KEY\u{1}U{number}\u{2}KEYS\u{1}k{number} all\u{2}"),
+    });
     let batch = command(320, &header("T", 0), batch::encode(&inner).unwrap());
     assert_eq!(stage.producer().ask(batch).await.code, 0);
     let consumer = stage.consumer(&["T"]).await;

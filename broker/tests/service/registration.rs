@@ -44,7 +44,7 @@ async fn it_registers_once_renews_patches_and_unregisters() {
 
     // The next process is above it, and knows the topic.
     let stage = Stage::start_on(names, directory, &[]).await;
-    stage.names.until("registered again", |asked| asked.registrations.len() == 2).await;
+    stage.names.until_registered(2).await;
     let next = stage.names.asked().registrations[1].clone();
     assert!(next.incarnation > Some(incarnation) && next.topics.contains_key("Fresh"));
 }
@@ -52,7 +52,7 @@ async fn it_registers_once_renews_patches_and_unregisters() {
 #[tokio::test]
 async fn when_superseded_it_stops_serving_and_says_why() {
     let Stage { names, mut broker, directory: _directory, .. } = Stage::start(&[]).await;
-    names.until("registered", |asked| asked.registrations.len() == 1).await;
+    names.until_registered(1).await;
     names.asked().refuse_heartbeats = Some((409, "superseded"));
     let exit = tokio::time::timeout(Duration::from_secs(10), broker.ended()).await.unwrap();
     assert_eq!(exit, Exit::Superseded);
@@ -70,7 +70,7 @@ async fn a_new_disk_registers_above_the_highest_incarnation_and_keeps_it() {
     let config = config(&names.url, directory.path(), &[]);
     for turn in 1..3 {
         let broker = start(&config).await;
-        names.until("registered", |asked| asked.registrations.len() == turn).await;
+        names.until_registered(turn).await;
         let registered = names.asked().registrations[turn - 1].incarnation;
         assert_eq!(registered, Some(highest + turn as u64));
         assert!(broker.shutdown().await.is_clean());
@@ -80,7 +80,7 @@ async fn a_new_disk_registers_above_the_highest_incarnation_and_keeps_it() {
 #[tokio::test]
 async fn it_registers_again_when_its_lease_has_expired() {
     let stage = Stage::start(&[]).await;
-    stage.names.until("registered", |asked| asked.registrations.len() == 1).await;
+    stage.names.until_registered(1).await;
     stage.names.asked().refuse_heartbeats = Some((410, "expired"));
     stage.names.until("registered again", |asked| asked.registrations.len() >= 2).await;
 }

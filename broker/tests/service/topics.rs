@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, response};
 
-use crate::support::{Asked, Consumer, Names, Stage, command, header, know, topic_fields};
+use crate::support::{Asked, Names, Stage, command, header, topic_fields};
 
 /// The fields of a change that stands at this index of the name cluster's log.
 fn at<'a>(index: &'a str, fields: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
@@ -27,11 +27,11 @@ fn route(queues: i32) -> String {
 async fn a_deleted_topic_stays_deleted_and_one_made_anew_begins_empty() {
     let stage = Stage::start(&[]).await;
     stage.producer().store("T", 0, &["old"]).await;
-    let operator = Consumer::new(&stage.broker, "g", "c");
+    let operator = stage.client("c");
     assert_eq!(operator.call(215, &at("5", &[("topic", "T")])).await.code, 0);
     drop(operator);
     let stage = stage.restart(&[]).await;
-    stage.names.until("it is back", |asked| asked.registrations.len() == 2).await;
+    stage.names.until_registered(2).await;
     assert!(!stage.names.asked().registrations[1].topics.contains_key("T"));
 
     // A message makes it anew: the name cluster has it before the sender is answered.
@@ -71,7 +71,7 @@ async fn without_automatic_creation_only_operators_create_topics() {
     }
     // What consumer groups need is created all the same.
     producer.store("%RETRY%g", 0, &["x"]).await;
-    let operator = Consumer::new(&stage.broker, "g", "c");
+    let operator = stage.client("c");
     assert_eq!(operator.call(17, &topic_fields("New", "2", "6")).await.code, 0);
     producer.store("New", 1, &["x"]).await;
     // One that was created in the name cluster is served as it was created there.
@@ -82,9 +82,7 @@ async fn without_automatic_creation_only_operators_create_topics() {
 
 #[tokio::test]
 async fn queues_beyond_the_known_ones_are_asked_for_before_a_message_is_refused() {
-    let directory = tempfile::tempdir().unwrap();
-    know(directory.path(), &["T"]);
-    let stage = Stage::start_on(Names::start().await, directory, &[]).await;
+    let stage = Stage::start_knowing(Names::start().await, &["T"], &[]).await;
     let producer = stage.producer();
     stage.names.until("registered", |asked| !asked.registrations.is_empty()).await;
     // The name cluster has four queues, too.
@@ -101,9 +99,7 @@ async fn queues_beyond_the_known_ones_are_asked_for_before_a_message_is_refused(
 /// Routes show a drained broker's queues as read-only, but only for a while.
 #[tokio::test]
 async fn a_route_that_is_read_only_does_not_take_the_write_permission_for_good() {
-    let directory = tempfile::tempdir().unwrap();
-    know(directory.path(), &["T"]);
-    let stage = Stage::start_on(Names::start().await, directory, &[]).await;
+    let stage = Stage::start_knowing(Names::start().await, &["T"], &[]).await;
     stage.names.until("registered", |asked| !asked.registrations.is_empty()).await;
     stage.names.set_route("T", &route(8).replace(r#""perm":6"#, r#""perm":4"#));
     stage.producer().store("T", 7, &["x"]).await;
@@ -113,7 +109,7 @@ async fn a_route_that_is_read_only_does_not_take_the_write_permission_for_good()
 #[tokio::test]
 async fn a_send_to_a_former_queue_does_not_undo_an_operator_s_change() {
     let stage = Stage::start(&[]).await;
-    let operator = Consumer::new(&stage.broker, "g", "c");
+    let operator = stage.client("c");
     assert_eq!(operator.call(17, &topic_fields("T", "8", "6")).await.code, 0);
     stage.producer().store("T", 7, &["x"]).await;
     let has_queues = |queues| {
@@ -143,7 +139,7 @@ async fn a_send_to_a_former_queue_does_not_undo_an_operator_s_change() {
 #[tokio::test]
 async fn a_send_does_not_bring_back_a_topic_that_an_operator_has_deleted() {
     let stage = Stage::start(&["--auto-create-topics=false"]).await;
-    let operator = Consumer::new(&stage.broker, "g", "c");
+    let operator = stage.client("c");
     assert_eq!(operator.call(17, &topic_fields("T", "2", "6")).await.code, 0);
     stage.producer().store("T", 1, &["x"]).await;
     stage.names.asked().is_read_only = true;
@@ -155,7 +151,7 @@ async fn a_send_does_not_bring_back_a_topic_that_an_operator_has_deleted() {
 async fn a_message_for_a_new_topic_waits_until_the_name_cluster_has_it() {
     let stage = Stage::start(&[]).await;
     let producer = stage.producer();
-    stage.names.until("registered", |asked| asked.registrations.len() == 1).await;
+    stage.names.until_registered(1).await;
     // It never says that it has the topic.
     stage.names.set_route("T", r#"{"queueDatas":[]}"#);
     let refused = producer.send("T", 0, "x").await;
@@ -171,9 +167,9 @@ async fn a_message_for_a_new_topic_waits_until_the_name_cluster_has_it() {
 #[tokio::test]
 async fn a_new_topic_that_the_name_cluster_has_missed_is_reported_again() {
     let stage = Stage::start(&[]).await;
-    stage.names.until("registered", |asked| asked.registrations.len() == 1).await;
+    stage.names.until_registered(1).await;
     stage.names.asked().ignored_patches = 1;
-    let operator = Consumer::new(&stage.broker, "g", "c");
+    let operator = stage.client("c");
     assert_eq!(operator.call(17, &topic_fields("T", "4", "6")).await.code, 0);
     stage.names.until("it has the topic", |asked| asked.registered.1.contains_key("T")).await;
 }
@@ -181,18 +177,14 @@ async fn a_new_topic_that_the_name_cluster_has_missed_is_reported_again() {
 /// Its registration brings the topic back into the routes, if replicas cannot call it.
 #[tokio::test]
 async fn a_topic_that_was_deleted_while_the_broker_was_away_takes_no_message() {
-    let directory = tempfile::tempdir().unwrap();
-    know(directory.path(), &["T", "U"]);
     let names = Names::start().await;
     let pending = r#"{"values":{"T":"{\"broker-a\":{\"delete\":5,\"away\":true}}"}}"#;
     names.set_route("SIGNPOST_PENDING_TOPICS", pending);
-    let stage = Stage::start_on(names, directory, &["--auto-create-topics=false"]).await;
+    let stage = Stage::start_knowing(names, &["T", "U"], &["--auto-create-topics=false"]).await;
     let producer = stage.producer();
     assert_eq!(producer.send("T", 0, "would be deleted").await.code, response::TOPIC_NOT_EXIST);
     producer.store("U", 0, &["stays"]).await;
-    stage
-        .names
-        .until("the topic has left the routes", |asked| !asked.registered.1.contains_key("T"))
-        .await;
+    let is_gone = |asked: &Asked| !asked.registered.1.contains_key("T");
+    stage.names.until("the topic has left the routes", is_gone).await;
     assert_eq!(producer.send("T", 0, "by an old route").await.code, response::TOPIC_NOT_EXIST);
 }

@@ -148,6 +148,16 @@ impl Consumer {
         self.ask(RemotingCommand::request(code).with_ext(ext)).await
     }
 
+    /// Asks with these fields, and returns the body of the answer, which must say success.
+    pub async fn show(&self, code: i32, fields: &[(&str, &str)]) -> String {
+        text(&self.call(code, fields).await)
+    }
+
+    /// Asks with this body.
+    pub async fn post(&self, code: i32, body: impl Into<bytes::Bytes>) -> RemotingCommand {
+        self.ask(RemotingCommand::request(code).with_body(body)).await
+    }
+
     /// Reports how far the group is in a queue, and returns the answer's code.
     pub async fn commit(&self, topic: &str, queue_id: &str, offset: &str) -> i32 {
         let fields = [
@@ -184,7 +194,7 @@ impl Consumer {
             consumer_data_set: vec![data],
             ..Heartbeat::default()
         };
-        let answer = self.ask(RemotingCommand::request(34).with_body(beat.to_json())).await;
+        let answer = self.post(34, beat.to_json()).await;
         assert_eq!(answer.code, 0, "{answer:?}");
     }
 
@@ -200,7 +210,7 @@ impl Consumer {
             consumer_group: self.group.clone(),
             mq_set: queues.iter().map(queue).collect(),
         };
-        self.ask(RemotingCommand::request(code).with_body(batch.to_json())).await
+        self.post(code, batch.to_json()).await
     }
 
     /// The header of a pull that is not to be held.
@@ -223,10 +233,13 @@ impl Consumer {
 
     /// Pulls, and waits for messages.
     pub async fn pull_held(&self, topic: &str, queue_id: i32, from: i64, hold_ms: i64) -> Pulled {
-        let mut header = self.pull_header(topic, queue_id, from);
-        header.sys_flag = sys_flag::SUSPEND;
-        header.suspend_timeout_ms = hold_ms;
-        self.pull_as(&header).await
+        let header = self.pull_header(topic, queue_id, from);
+        self.pull_as(&PullHeader {
+            sys_flag: sys_flag::SUSPEND,
+            suspend_timeout_ms: hold_ms,
+            ..header
+        })
+        .await
     }
 
     pub async fn pull_as(&self, header: &PullHeader) -> Pulled {

@@ -33,6 +33,13 @@ impl Stage {
         Self::start_on(names, tempfile::tempdir().unwrap(), options).await
     }
 
+    /// Starts a broker that knows these topics; see [`know`].
+    pub async fn start_knowing(names: Names, topics: &[&str], options: &[&str]) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        know(directory.path(), topics);
+        Self::start_on(names, directory, options).await
+    }
+
     pub async fn start_on(names: Names, directory: TempDir, options: &[&str]) -> Self {
         let config = config(&names.url, directory.path(), options);
         let broker = start(&config).await;
@@ -43,9 +50,14 @@ impl Stage {
         Producer::new(&self.broker)
     }
 
+    /// A client of the group `g` that has sent no heartbeat yet. It also serves as an operator's tool.
+    pub fn client(&self, id: &str) -> Consumer {
+        Consumer::new(&self.broker, "g", id)
+    }
+
     /// A member of the group `g` that subscribes to these topics.
     pub async fn consumer(&self, topics: &[&str]) -> Consumer {
-        let consumer = Consumer::new(&self.broker, "g", "c");
+        let consumer = self.client("c");
         let all: Vec<_> = topics.iter().map(|topic| (*topic, "*")).collect();
         consumer.subscribe(&all).await;
         consumer
@@ -61,8 +73,14 @@ impl Stage {
 
     /// Stops the broker in order, and starts one with these options on its directory.
     pub async fn restart(self, options: &[&str]) -> Self {
+        self.restart_after(|_| (), options).await
+    }
+
+    /// The same, and does something with the directory in between.
+    pub async fn restart_after(self, between: impl FnOnce(&Path), options: &[&str]) -> Self {
         let Self { names, broker, directory, .. } = self;
         assert!(broker.shutdown().await.is_clean());
+        between(directory.path());
         Self::start_on(names, directory, options).await
     }
 

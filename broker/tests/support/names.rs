@@ -83,6 +83,11 @@ impl Names {
         self.asked().routes.insert(topic.to_owned(), route.to_owned());
     }
 
+    /// Waits until there were exactly so many registrations.
+    pub async fn until_registered(&self, times: usize) {
+        self.until("registered", |asked| asked.registrations.len() == times).await;
+    }
+
     /// Waits until what was asked is as wanted.
     pub async fn until(&self, what: &str, wanted: impl Fn(&Asked) -> bool) {
         for _ in 0..1000 {

@@ -6,21 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// The calls that make, change, name and synchronise files.
-const CALLS: [&str; 13] = [
-    "openat",
-    "close",
-    "write",
-    "pwrite64",
-    "ftruncate",
-    "fallocate",
-    "lseek",
-    "fsync",
-    "fdatasync",
-    "rename",
-    "unlink",
-    "mkdir",
-    "rmdir",
-];
+const CALLS: &str = "openat,close,write,pwrite64,ftruncate,fallocate,lseek,fsync,fdatasync,rename,unlink,mkdir,rmdir";
 
 /// One end of one call: a call that is under way while another thread's is recorded appears as two
 /// events.
@@ -41,7 +27,6 @@ pub(super) enum Call {
     Sync { file: i64 },
     Rename { from: String, to: String },
     Unlink { path: String },
-    MakeDirectory,
     Other,
 }
 
@@ -50,7 +35,7 @@ pub(super) fn record(dir: &Path, environment: &[(&str, &OsStr)]) -> Vec<Event> {
     let record = dir.join("record");
     let output = Command::new("strace")
         .args(["-f", "-qq", "-xx", "-s", "4194304", "-e", "signal=none", "-e"])
-        .arg(format!("trace={}", CALLS.join(",")))
+        .arg(format!("trace={CALLS}"))
         .arg("-o")
         .arg(&record)
         .arg(std::env::current_exe().expect("this test has a path"))
@@ -82,10 +67,9 @@ fn parse(record: &str) -> Vec<Event> {
             continue;
         }
         let (name, arguments) = rest.split_once('(').unwrap_or_else(|| panic!("{line:.80}"));
-        if let Some(arguments) = arguments.strip_suffix("<unfinished ...>") {
-            events.push(Event::Called { thread, call: call(name, arguments) });
-        } else {
-            events.push(Event::Called { thread, call: call(name, arguments) });
+        let unfinished = arguments.strip_suffix("<unfinished ...>");
+        events.push(Event::Called { thread, call: call(name, unfinished.unwrap_or(arguments)) });
+        if unfinished.is_none() {
             events.push(Event::Returned { thread, result: result(arguments) });
         }
     }
@@ -126,7 +110,6 @@ fn call(name: &str, arguments: &str) -> Call {
         "fsync" | "fdatasync" => Call::Sync { file: number(field(0)) },
         "rename" => Call::Rename { from: path(field(0)), to: path(field(1)) },
         "unlink" => Call::Unlink { path: path(field(0)) },
-        "mkdir" | "rmdir" => Call::MakeDirectory,
         _ => Call::Other,
     }
 }

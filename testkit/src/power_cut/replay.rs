@@ -32,6 +32,7 @@ struct OpenFile {
 }
 
 /// The state of the data directory at some point of the record.
+#[derive(Default)]
 pub(super) struct Replay {
     data: PathBuf,
     acknowledged: PathBuf,
@@ -48,16 +49,7 @@ pub(super) struct Replay {
 
 impl Replay {
     pub(super) fn new(data: &Path, acknowledged: &Path) -> Replay {
-        Replay {
-            data: data.to_owned(),
-            acknowledged: acknowledged.to_owned(),
-            inodes: Vec::new(),
-            names: BTreeMap::new(),
-            durable_names: BTreeMap::new(),
-            open: BTreeMap::new(),
-            under_way: BTreeMap::new(),
-            acknowledgements: 0,
-        }
+        Replay { data: data.to_owned(), acknowledged: acknowledged.to_owned(), ..Replay::default() }
     }
 
     /// Replays events until so many acknowledgements were given, and as many events more as `random`
@@ -147,7 +139,7 @@ impl Replay {
             Call::Unlink { path } => {
                 self.names.remove(Path::new(path));
             }
-            Call::Close { .. } | Call::MakeDirectory | Call::Other => {}
+            Call::Close { .. } | Call::Other => {}
         }
     }
 

@@ -2,9 +2,7 @@
 
 use bytes::BytesMut;
 
-use super::super::disk::Disk as _;
 use super::super::epochs::{Epoch, Epochs};
-use super::super::read::{Limits, Status};
 use super::super::{LogState, Piece};
 use super::*;
 
@@ -109,7 +107,7 @@ async fn a_store_that_had_no_group_is_copied_whole_whatever_the_size_of_segments
         let (slave, _) = open(&copy, options);
         log.copy_to(&slave, &mut 0).await.unwrap();
         log.assert_equals(&slave);
-        let refused = slave.append(vec![message(1)]).unwrap().await.unwrap_err();
+        let refused = append(&slave, 1).await.unwrap_err();
         assert!(matches!(refused, StoreError::NotMaster) && refused.is_definite());
         slave.close();
         assert_eq!(copy.files("commitlog"), disk.files("commitlog"));
@@ -269,17 +267,12 @@ async fn consumers_see_nothing_beyond_the_confirm_offset() {
     let master = master_of(&SimDisk::default(), MASTER, 1).await;
     let (placed, reader) = (send(&master, 0..60).await, master.reader());
     master.checkpoint().unwrap();
-    // The queue has every sixth message.
     for (visible, hidden) in placed.iter().step_by(6).enumerate() {
         reader.confirm(|confirmed| confirmed.offset = hidden.physical_offset.unsigned_abs() + 50);
-        let limits = Limits { messages: 100, bytes: 1 << 20 };
-        let read = |from| reader.read("Topic0", 0, from, limits, &|_| true).unwrap();
+        let read = |from| read_queue(&reader, from, ALL);
         assert_eq!((read(0).records.len(), read(0).max_offset), (visible, visible as i64));
-        assert_eq!(
-            (read(10).status, read(10).next_offset),
-            (Status::NoneYet, 10),
-            "no offset is moved back"
-        );
+        let Batch { status, next_offset, .. } = read(10);
+        assert_eq!((status, next_offset), (Status::NoneYet, 10), "no offset is moved back");
         assert_eq!(reader.message_at(hidden.physical_offset).unwrap(), None);
     }
 }

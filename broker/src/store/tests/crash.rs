@@ -2,17 +2,11 @@
 //! of the log, the queues, the index, the checkpoint, a deletion, old segments' removal.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use proptest::prelude::*;
-use signpost_remoting::message::StoredMessage;
 use tokio::runtime::Builder;
 
-use super::super::disk::Disk as _;
-use super::super::open::read_all_on;
-use super::super::{Store, StoreOptions};
-use super::sim::SimDisk;
-use super::{OPTIONS, coin, is_whole, log_alone, message};
+use super::*;
 
 /// Small, so that a short run has all of it; and nothing in the background, so that a seed always
 /// gives the same run.
@@ -31,15 +25,19 @@ struct Told {
     refused: BTreeSet<u32>,
     /// Where in the log they lie.
     places: BTreeMap<u32, u64>,
+    /// The number of the next message.
+    attempted: u32,
     /// Messages that may be gone because their segments were to go.
     dropped: BTreeSet<u32>,
     /// Next offsets that were once promised to consumers.
     ends: BTreeMap<(String, i32), i64>,
 }
 
-/// Sends `count` messages from `first` on, `together` at a time.
-fn send(store: &Store, first: u32, count: u32, together: u32, told: &mut Told) {
+/// Sends the next `count` messages, `together` at a time.
+fn send(store: &Store, count: u32, together: u32, told: &mut Told) {
     let runtime = Builder::new_current_thread().build().unwrap();
+    let first = told.attempted;
+    told.attempted += count;
     for start in (first..first + count).step_by(together as usize) {
         let numbers = start..(start + together).min(first + count);
         let waiting: Vec<_> =
@@ -59,10 +57,6 @@ fn send(store: &Store, first: u32, count: u32, together: u32, told: &mut Told) {
     }
 }
 
-fn numbers(messages: &[StoredMessage]) -> Vec<u32> {
-    messages.iter().map(|message| message.flag.cast_unsigned()).collect()
-}
-
 /// What is wrong with a disk after a power cut, if anything: with the log, and with what is built
 /// from it, which must be what a rebuild gives.
 fn judge(disk: &SimDisk, options: StoreOptions, told: &Told) -> Result<Store, String> {
@@ -76,9 +70,8 @@ fn judge(disk: &SimDisk, options: StoreOptions, told: &Told) -> Result<Store, St
     if recovery.messages as usize != all.len() {
         return Err(format!("{} messages in queues, {} in the log", recovery.messages, all.len()));
     }
-    let numbers = numbers(&all);
-    let distinct: BTreeSet<u32> = numbers.iter().copied().collect();
-    if distinct.len() != numbers.len() {
+    let distinct: BTreeSet<u32> = all.iter().map(|message| message.flag.cast_unsigned()).collect();
+    if distinct.len() != all.len() {
         return Err("a message came back twice".to_owned());
     }
     let lost: Vec<_> =
@@ -131,22 +124,20 @@ fn cut_and_recover(
     together: u32,
 ) -> Result<(), String> {
     let mut told = Told::default();
-    let mut attempted = 0;
     for round in 0..3_u64 {
         let store =
             judge(disk, options, &told).map_err(|wrong| format!("round {round}: {wrong}"))?;
         disk.state().operations_left = Some(operations);
-        send(&store, attempted, 30, together, &mut told);
-        attempted += 30;
+        send(&store, 30, together, &mut told);
         if seed.is_multiple_of(3) {
             // All of one topic goes, whatever the answer.
             let topic = format!("Topic{}", round % 2);
-            told.dropped.extend((0..attempted).filter(|number| message(*number).topic == topic));
+            let of_topic = (0..told.attempted).filter(|number| message(*number).topic == topic);
+            told.dropped.extend(of_topic);
             told.ends.retain(|(name, _), _| *name != topic);
             let runtime = Builder::new_current_thread().build().unwrap();
             let _ = runtime.block_on(async { store.delete_topic(&topic)?.await });
-            send(&store, attempted, 5, together, &mut told);
-            attempted += 5;
+            send(&store, 5, together, &mut told);
         }
         if !seed.is_multiple_of(2) {
             // Everything but the last segment is old.
@@ -155,12 +146,10 @@ fn cut_and_recover(
             told.dropped.extend(old.map(|(number, _)| *number));
             store.note_ages(0);
             let _ = store.clean(i64::MAX);
-            send(&store, attempted, 9, together, &mut told);
-            attempted += 9;
+            send(&store, 9, together, &mut told);
         }
         let _ = store.checkpoint();
-        send(&store, attempted, 4, together, &mut told);
-        attempted += 4;
+        send(&store, 4, together, &mut told);
         store.close();
         disk.power_cut(coin(seed.wrapping_add(round)));
     }

@@ -1,14 +1,11 @@
 //! Queues and index in files: bounded memory and open files, a start from the checkpoint, a rebuild
 //! where the files are not what it says.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
-use super::super::disk::{Disk, Space};
+use super::super::OnMessage;
 use super::super::files::OpenFiles;
-use super::super::read::{Limits, Status};
-use super::super::{OnMessage, Store, StoreError, StoreOptions};
-use super::sim::SimDisk;
-use super::{OPTIONS, filled, message, open, rebuilt, refused_as_damaged, send};
+use super::*;
 
 const SMALL: StoreOptions = StoreOptions {
     write_out_at: usize::MAX,
@@ -40,8 +37,7 @@ async fn a_start_replays_from_the_checkpoint_only() {
 
 #[tokio::test]
 async fn what_is_in_memory_only_is_bounded() {
-    let disk = SimDisk::default();
-    let (store, _) = open(&disk, SMALL);
+    let (disk, store) = filled(SMALL, 0).await;
     let batch: Vec<_> = (0..5).map(message).collect();
     for _ in 0..40 {
         store.append(batch.clone()).unwrap().await.unwrap();
@@ -129,7 +125,7 @@ async fn a_damaged_entry_is_passed_over_and_never_another_message() {
     store.checkpoint().unwrap();
     let file = disk.open("consumequeue/Topic0/0", 0).unwrap();
     let limits = Limits { messages: 10, bytes: 1 << 20 };
-    let read = |from| store.reader().read("Topic0", 0, from, limits, &|_| true).unwrap();
+    let read = |from| read_queue(&store.reader(), from, limits);
     let all = read(0).records;
     let mut third = [0; 20];
     file.read_at(&mut third, 40).unwrap();
@@ -171,7 +167,7 @@ async fn a_disk_without_room_for_queues_refuses_and_goes_on_when_there_is_some()
     disk.state().full_for = Some("consumequeue");
     let mut refused = 0;
     for number in 3..60 {
-        match store.append(vec![message(number)]).unwrap().await {
+        match append(&store, number).await {
             Ok(_) => stored.push(number),
             Err(error) => {
                 assert!(matches!(error, StoreError::Full(_)), "{error}");

@@ -1,13 +1,9 @@
 //! Asynchronous flush: acknowledged before it is synced, synced soon, and a power cut takes an end
 //! of the log and nothing else.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use super::super::disk::Disk as _;
-use super::super::flush::Flush;
-use super::super::{StoreError, StoreOptions};
-use super::sim::SimDisk;
-use super::{OPTIONS, coin, filled, kept, message, open, refused_as_damaged, send};
+use super::*;
 
 const fn options(interval: Duration) -> StoreOptions {
     StoreOptions { flush: Flush::Async { interval }, segment_bytes: 1 << 16, ..OPTIONS }
@@ -18,8 +14,7 @@ const NEVER: StoreOptions = options(Duration::from_secs(3600));
 
 #[tokio::test]
 async fn appends_do_not_wait_for_a_sync_which_comes_soon() {
-    let disk = SimDisk::default();
-    let (store, _) = open(&disk, options(Duration::from_millis(20)));
+    let (disk, store) = filled(options(Duration::from_millis(20)), 0).await;
     let before = disk.state().syncs;
     send(&store, 0..200).await;
     let syncs = disk.state().syncs - before;
@@ -71,13 +66,12 @@ async fn what_was_synced_and_is_broken_is_damage() {
 
 #[tokio::test]
 async fn a_failed_sync_ends_the_store() {
-    let disk = SimDisk::default();
-    let (store, _) = open(&disk, options(Duration::from_millis(5)));
+    let (disk, store) = filled(options(Duration::from_millis(5)), 0).await;
     disk.state().sync_fails = true;
     send(&store, 0..1).await;
     let mut failure = store.failure();
     let failed = failure.wait_for(Option::is_some);
     tokio::time::timeout(Duration::from_secs(10), failed).await.unwrap().unwrap();
-    let error = store.append(vec![message(1)]).unwrap().await.unwrap_err();
+    let error = append(&store, 1).await.unwrap_err();
     assert!(matches!(error, StoreError::Failed(_)), "{error}");
 }

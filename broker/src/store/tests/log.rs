@@ -1,10 +1,8 @@
 //! The log, and what it does when the disk does not go along.
 
-use super::super::disk::{Disk as _, read_exact_at};
+use super::super::disk::read_exact_at;
 use super::super::mark::{MARK_BYTES, Mark};
-use super::super::{StoreError, StoreOptions};
-use super::sim::SimDisk;
-use super::{OPTIONS, filled, kept, log_alone, message, open, refused_as_damaged, send};
+use super::*;
 
 /// Bytes of a segment of the log.
 fn read(disk: &SimDisk, start: u64, position: u64, bytes: usize) -> Vec<u8> {
@@ -132,7 +130,7 @@ async fn a_failed_sync_ends_the_store_and_its_message_is_unknown() {
     let (disk, store) = filled(OPTIONS, 1).await;
     disk.state().sync_fails = true;
     for number in 1..3 {
-        let error = store.append(vec![message(number)]).unwrap().await.unwrap_err();
+        let error = append(&store, number).await.unwrap_err();
         assert!(matches!(error, StoreError::Failed(_)) && !error.is_definite(), "{error}");
     }
     assert!(store.failure().borrow().is_some());
@@ -142,7 +140,7 @@ async fn a_failed_sync_ends_the_store_and_its_message_is_unknown() {
 async fn after_a_failed_sync_the_next_start_believes_the_disk_alone() {
     let (disk, store) = filled(OPTIONS, 3).await;
     disk.state().sync_fails = true;
-    store.append(vec![message(3)]).unwrap().await.unwrap_err();
+    append(&store, 3).await.unwrap_err();
     store.close();
     // The system still shows the message, and says of every further sync that all is well.
     disk.state().sync_fails = false;
@@ -172,26 +170,20 @@ async fn many_waiters_share_a_sync() {
 #[tokio::test]
 async fn what_cannot_fit_or_wait_is_refused_at_once() {
     let (_disk, store) = filled(StoreOptions { max_pending_bytes: 1000, ..OPTIONS }, 0).await;
-    let mut large = message(0);
-    large.body = vec![0; 4096].into();
-    assert!(matches!(store.append(vec![large]).map(drop), Err(StoreError::TooLarge { .. })));
-    let mut long = message(0);
-    long.topic = "t".repeat(200);
+    let of_size = |number, bytes| {
+        store.append(vec![StoredMessage { body: vec![0; bytes].into(), ..message(number) }])
+    };
+    assert!(matches!(of_size(0, 4096).map(drop), Err(StoreError::TooLarge { .. })));
+    let long = StoredMessage { topic: "t".repeat(200), ..message(0) };
     let error = store.append(vec![message(1), long]).unwrap().await.unwrap_err();
     assert!(matches!(error, StoreError::Illegal(_)), "{error}");
-    let mut body = message(0);
-    body.body = vec![0; 1000].into();
-    assert!(matches!(store.append(vec![body]).map(drop), Err(StoreError::Busy { .. })));
-    let placed = store.append(vec![message(3)]).unwrap().await.unwrap();
+    assert!(matches!(of_size(0, 1000).map(drop), Err(StoreError::Busy { .. })));
+    let placed = append(&store, 3).await.unwrap();
     assert_eq!(placed[0].queue_offset, 0, "refused messages take no offset");
 
-    let half = || {
-        let mut half = message(3);
-        half.body = vec![0; 500].into();
-        store.append(vec![half])
-    };
+    let half = || of_size(3, 500);
     let first = half().unwrap();
-    store.append(vec![message(3)]).unwrap().await.unwrap();
+    append(&store, 3).await.unwrap();
     let error = half().map(drop);
     assert!(matches!(error, Err(StoreError::Busy { .. })), "stored, but its answer was not taken");
     first.await.unwrap();

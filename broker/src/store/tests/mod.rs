@@ -9,7 +9,6 @@ mod old;
 mod reading;
 mod sim;
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,9 +16,10 @@ use bytes::Bytes;
 use signpost_remoting::message::StoredMessage;
 
 use self::sim::SimDisk;
+use super::disk::{Disk as _, Space};
 use super::flush::Flush;
 use super::open::read_all_on;
-use super::read::Contents;
+use super::read::{Batch, Contents, Limits, Reader, Status};
 use super::retention::Retention;
 use super::{Placed, Recovery, Store, StoreError, StoreOptions, bare_message};
 
@@ -38,6 +38,8 @@ const OPTIONS: StoreOptions = StoreOptions {
     wall_ms: crate::clock::wall_ms,
 };
 
+const ALL: Limits = Limits { messages: 1000, bytes: 1 << 20 };
+
 /// A message whose whole content follows from its number.
 pub(super) fn message(number: u32) -> StoredMessage {
     let body = Bytes::from(vec![number as u8; (number as usize * 37) % 300]);
@@ -50,13 +52,23 @@ pub(super) fn message(number: u32) -> StoredMessage {
     }
 }
 
+/// Hands one message to the writer, and waits for the answer.
+async fn append(store: &Store, number: u32) -> Result<Vec<Placed>, StoreError> {
+    store.append(vec![message(number)]).unwrap().await
+}
+
 /// Stores messages one after the other, and returns where they lie.
-async fn send(store: &Store, numbers: Range<u32>) -> Vec<Placed> {
+async fn send(store: &Store, numbers: impl IntoIterator<Item = u32>) -> Vec<Placed> {
     let mut placed = Vec::new();
     for number in numbers {
-        placed.extend(store.append(vec![message(number)]).unwrap().await.unwrap());
+        placed.extend(append(store, number).await.unwrap());
     }
     placed
+}
+
+/// Reads queue 0 of `Topic0`, which has every sixth message.
+fn read_queue(reader: &Reader, from: i64, limits: Limits) -> Batch {
+    reader.read("Topic0", 0, from, limits, &|_| true).unwrap()
 }
 
 fn open(disk: &SimDisk, options: StoreOptions) -> (Store, Recovery) {

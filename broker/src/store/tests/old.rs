@@ -1,14 +1,10 @@
 //! Retention: old segments go, with what the queues and the index have of them; a full disk.
 
-use super::super::disk::{Disk as _, Space};
-use super::super::read::{Limits, Status};
+use super::super::read::QueueBounds;
 use super::super::retention::Cleaned;
-use super::super::{Store, StoreError, StoreOptions};
-use super::sim::SimDisk;
-use super::{OPTIONS, filled, log_alone, message, rebuilt, send};
+use super::*;
 
 const SMALL: StoreOptions = StoreOptions { queue_file_entries: 4, index_entries: 16, ..OPTIONS };
-const ALL: Limits = Limits { messages: 1000, bytes: 1 << 20 };
 
 fn open(disk: &SimDisk) -> Store {
     super::open(disk, SMALL).0
@@ -51,20 +47,13 @@ async fn old_segments_go_with_their_queue_and_index_files() {
         let start = reader.stats().log_start;
         for topic in ["Topic0", "Topic1"] {
             for queue_id in 0..3 {
-                let bounds = reader.bounds(topic, queue_id);
-                assert!(bounds.max_offset >= 33, "{bounds:?}");
-                assert!(bounds.min_offset > 20, "{bounds:?}");
-                let below = reader.read(topic, queue_id, bounds.min_offset - 1, ALL, &|_| true);
-                let below = below.unwrap();
-                assert_eq!(
-                    (below.status, below.next_offset),
-                    (Status::TooSmall, bounds.min_offset)
-                );
-                let batch =
-                    reader.read(topic, queue_id, bounds.min_offset, ALL, &|_| true).unwrap();
-                assert_eq!(batch.next_offset, bounds.max_offset);
-                let left = bounds.max_offset - bounds.min_offset;
-                assert_eq!(batch.records.len() as i64, left);
+                let QueueBounds { min_offset: min, max_offset: max } =
+                    reader.bounds(topic, queue_id);
+                assert!(max >= 33 && min > 20, "{min}..{max}");
+                let read = |from| reader.read(topic, queue_id, from, ALL, &|_| true).unwrap();
+                let (below, batch) = (read(min - 1), read(min));
+                assert_eq!((below.status, below.next_offset), (Status::TooSmall, min));
+                assert_eq!((batch.next_offset, batch.records.len() as i64), (max, max - min));
             }
         }
         assert!(reader.by_key("Topic0", "0", 8, 0, i64::MAX).unwrap().is_empty());
@@ -101,34 +90,27 @@ async fn the_age_of_a_segment_goes_on_after_a_restart_and_never_jumps() {
 
 #[tokio::test]
 async fn a_queue_whose_messages_have_all_gone_goes_on_where_it_was() {
-    let disk = SimDisk::default();
-    let store = open(&disk);
-    for _ in 0..5 {
-        store.append(vec![message(0)]).unwrap().await.unwrap();
-    }
-    // Only the other topic from here on.
-    for number in 0..100 {
-        store.append(vec![message(2 * number + 1)]).unwrap().await.unwrap();
-    }
+    let (disk, store) = filled(SMALL, 0).await;
+    send(&store, [0; 5]).await;
+    let only_the_other_topic = (1..200).step_by(2);
+    send(&store, only_the_other_topic.clone()).await;
     let (store, _) = clean_later(store).await;
     let check = |store: &Store| {
         let bounds = store.reader().bounds("Topic0", 0);
         assert_eq!((bounds.min_offset, bounds.max_offset), (5, 5));
-        let none = store.reader().read("Topic0", 0, 5, ALL, &|_| true).unwrap();
+        let none = read_queue(&store.reader(), 5, ALL);
         assert_eq!(none.status, Status::NoneYet);
     };
     check(&store);
     // Twice, so that the record of its end would have gone itself.
-    for number in 0..100 {
-        store.append(vec![message(2 * number + 1)]).unwrap().await.unwrap();
-    }
+    send(&store, only_the_other_topic).await;
     let (store, _) = clean_later(store).await;
     check(&store);
     store.close();
     for disk in [log_alone(&disk), disk] {
         let store = open(&disk);
         check(&store);
-        let placed = store.append(vec![message(0)]).unwrap().await.unwrap();
+        let placed = append(&store, 0).await.unwrap();
         assert_eq!(placed[0].queue_offset, 5);
     }
 }
@@ -146,10 +128,9 @@ async fn a_segment_that_a_crash_left_behind_goes_with_the_next() {
     again.write_all_at(&content, 0).unwrap();
     let store = open(&disk);
     assert_eq!(disk.files("commitlog")[0].1, left, "it is there again");
-    let (store, cleaned) = clean(store, 0).await;
+    let (_store, cleaned) = clean(store, 0).await;
     assert_eq!(cleaned.expired, 1);
     assert!(disk.files("commitlog")[0].1 > left);
-    drop(store);
 }
 
 #[tokio::test]
@@ -180,17 +161,14 @@ async fn a_reader_meets_old_messages_going() {
     let (_disk, store) = filled(SMALL, 200).await;
     let reader = store.reader();
     let reading = tokio::task::spawn_blocking(move || {
-        let mut seen = [0; 2];
         loop {
-            let batch = reader.read("Topic0", 0, 1, ALL, &|_| true).unwrap();
-            match batch.status {
-                Status::Found => seen[0] += 1,
-                Status::TooSmall => return seen,
+            match read_queue(&reader, 1, ALL).status {
+                Status::Found => {}
+                Status::TooSmall => return,
                 other => panic!("{other:?}"),
             }
         }
     });
-    let (store, _) = clean_later(store).await;
+    let (_store, _) = clean_later(store).await;
     reading.await.unwrap();
-    drop(store);
 }

@@ -3,15 +3,8 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use bytes::Bytes;
-use signpost_remoting::message::StoredMessage;
-
-use super::super::disk::Disk as _;
-use super::super::read::{Boundary, Limits, Reader, Status};
-use super::super::{Placed, Store, StoreOptions};
-use super::{OPTIONS, filled, is_whole, message, send};
-
-const ALL: Limits = Limits { messages: 1_000, bytes: 1 << 20 };
+use super::super::read::Boundary;
+use super::*;
 
 fn open(directory: &Path) -> Store {
     Store::open(directory, OPTIONS, Vec::new(), None).unwrap().0
@@ -63,9 +56,9 @@ async fn a_read_keeps_to_its_limits_and_says_where_to_go_on() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     let reader = store.reader();
-    let nothing = reader.read("Topic0", 0, 0, ALL, &|_| true).unwrap();
+    let nothing = read_queue(&reader, 0, ALL);
     assert_eq!((nothing.status, nothing.next_offset), (Status::NoneYet, 0));
-    let beyond = reader.read("Topic0", 0, 5, ALL, &|_| true).unwrap();
+    let beyond = read_queue(&reader, 5, ALL);
     assert_eq!((beyond.status, beyond.next_offset), (Status::Overflow, 0));
     send(&store, 0..60).await;
     let max = reader.bounds("Topic0", 0).max_offset;
@@ -97,7 +90,7 @@ async fn a_read_keeps_to_its_limits_and_says_where_to_go_on() {
 async fn an_unreadable_message_is_passed_over_and_told() {
     let (disk, store) = filled(StoreOptions { segment_bytes: 1 << 16, ..OPTIONS }, 60).await;
     let reader = store.reader();
-    let read = |from, limits| reader.read("Topic0", 0, from, limits, &|_| true).unwrap();
+    let read = |from, limits| read_queue(&reader, from, limits);
     let all = read(0, ALL);
     let at = decoded(&all.records)[2].physical_offset.unsigned_abs();
     let file = disk.open("commitlog", 0).unwrap();
@@ -109,11 +102,8 @@ async fn an_unreadable_message_is_passed_over_and_told() {
         assert_eq!(rest.records, [&all.records[..2], &all.records[3..]].concat(), "{how}");
         assert_eq!((rest.status, rest.next_offset), (Status::Found, 10), "{how}");
         let one = read(2, Limits { messages: 1, ..ALL });
-        assert_eq!(
-            (one.status, one.next_offset, one.records.len()),
-            (Status::NoMatch, 3, 0),
-            "{how}"
-        );
+        assert_eq!((one.status, one.next_offset), (Status::NoMatch, 3), "{how}");
+        assert!(one.records.is_empty(), "{how}");
         assert_eq!(reader.stats().unreadable, 1, "{how}: told once");
     };
     file.write_all_at(&[byte[0] ^ 1], body_at).unwrap();
@@ -144,7 +134,7 @@ async fn a_wall_clock_that_was_set_back_finds_sensible_offsets_and_all_keys() {
         .collect();
     for (time_ms, number) in times_ms.iter().zip((0..).step_by(6)) {
         WALL_MS.store(*time_ms, Ordering::Relaxed);
-        store.append(vec![message(number)]).unwrap().await.unwrap();
+        append(&store, number).await.unwrap();
     }
     store.checkpoint().unwrap();
     for (time_ms, number) in times_ms.iter().zip((0_u32..).step_by(6)) {
@@ -165,7 +155,7 @@ async fn a_deleted_topic_stays_deleted_and_begins_anew() {
     let store = open(directory.path());
     send(&store, 0..60).await;
     let reader = store.reader();
-    let before = reader.read("Topic0", 0, 0, ALL, &|_| true).unwrap();
+    let before = read_queue(&reader, 0, ALL);
     let physical_offset = decoded(&before.records)[0].physical_offset;
     store.delete_topic("Topic0").unwrap().await.unwrap();
 
@@ -183,7 +173,7 @@ async fn a_deleted_topic_stays_deleted_and_begins_anew() {
     let store = open(directory.path());
     let reader = store.reader();
     assert_eq!(reader.bounds("Topic0", 0).max_offset, 1);
-    let batch = reader.read("Topic0", 0, 0, ALL, &|_| true).unwrap();
+    let batch = read_queue(&reader, 0, ALL);
     assert_eq!(decoded(&batch.records)[0].flag, 60);
     assert_eq!(reader.message_at(physical_offset).unwrap(), None);
 }
