@@ -19,7 +19,7 @@ use crate::world::stream::Nic;
 /// What operators show.
 pub(crate) const ADMIN_TOKEN: &str = "the-simulations-own-token";
 
-/// `open` or `enforced`, for all seeds.
+/// The variable that chooses `open` or `enforced` for all seeds.
 pub(crate) const CHOICE: &str = "SIGNPOST_ACCESS";
 
 /// How long the first operator may take.

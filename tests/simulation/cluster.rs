@@ -22,8 +22,8 @@ use crate::network::host;
 use crate::node::{BOOTSTRAPPING, Node, SECRETS_KEY_FILE};
 use crate::world::{Death, World};
 
-/// With the first, a replica that was away for a second is sent a snapshot. With the last there are
-/// hardly any, and what they synchronise does not hide what nobody else did.
+/// With the first value, a replica that was away for a second is sent a snapshot. With the last one there are hardly any
+/// snapshots, so their syncs cannot hide a sync that is missing elsewhere.
 const SNAPSHOT_EVERY_ENTRIES: [u64; 3] = [15, 60, 1_000];
 
 /// The replicas that clients know of.
@@ -141,7 +141,7 @@ impl Cluster {
     }
 
     /// Makes a disk well again. If it has failed meanwhile, its replica starts again on what it kept.
-    /// Answers whether it had.
+    /// Returns whether it had.
     pub(crate) fn heal(&self, world: &mut World, id: NodeId, loss: Loss) -> bool {
         let node = &self.nodes[&id];
         let failed = {

@@ -88,7 +88,7 @@ pub(crate) fn skips(evidence: &Evidence, truth: &Truth) -> u64 {
     skips
 }
 
-/// Of everything that clients saw, with its times (FNV-1a).
+/// A hash of everything that clients saw, with its times (FNV-1a).
 pub(crate) fn fingerprint(evidence: &Evidence) -> String {
     let mut hash: u64 = 0xCBF2_9CE4_8422_2325;
     for operation in &evidence.operations {

@@ -17,8 +17,7 @@ use crate::world::net::HostId;
 
 static COMPLAINTS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-/// Replicas whose disks were made to fail, or are torn: what they complain of is no surprise.
-/// With the number of their excuses.
+/// For each replica, how many faults of its disk are going on. While there is one, its errors are expected.
 static EXCUSED: Mutex<BTreeMap<HostId, u64>> = Mutex::new(BTreeMap::new());
 
 /// At most this many are kept.
@@ -45,7 +44,7 @@ pub(crate) fn excuse(host: HostId) {
     *lock(&EXCUSED).entry(host).or_default() += 1;
 }
 
-/// And no longer, unless it has another excuse.
+/// Its errors count again, unless it has another excuse.
 pub(crate) fn end_excuse(host: HostId) {
     lock(&EXCUSED).entry(host).and_modify(|excuses| *excuses = excuses.saturating_sub(1));
 }
@@ -72,7 +71,7 @@ struct Listener;
 impl<S: Subscriber> Layer<S> for Listener {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let metadata = event.metadata();
-        // Of ours only: openraft calls an unreachable peer an error, which is what we make here.
+        // Only Signpost's own errors count. Openraft logs an error for each peer that a fault makes unreachable.
         if metadata.target().starts_with("signpost") && !is_excused(world::running()) {
             let mut line = Line(format!("host {}: {}:", world::running(), metadata.target()));
             event.record(&mut line);

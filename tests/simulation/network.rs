@@ -62,7 +62,7 @@ impl axum::serve::Listener for Listener {
     async fn accept(&mut self) -> (Stream, SocketAddr) {
         match Listener::accept(self).await {
             Ok(accepted) => accepted,
-            // Of an earlier life: there is nothing left to accept.
+            // This listener belongs to a process that has ended, so nothing more comes.
             Err(_) => std::future::pending().await,
         }
     }

@@ -22,7 +22,7 @@ pub(crate) struct Report {
     pub(crate) seed: u64,
     pub(crate) counters: Counters,
     pub(crate) violations: Vec<Violation>,
-    /// Of the whole history.
+    /// A hash of the whole history.
     pub(crate) fingerprint: String,
 }
 

@@ -46,8 +46,8 @@ const LAST_POWER_CUT: Duration = Duration::from_millis(59_000);
 /// Claim 10: ten election times after the last fault all is well.
 const REST_WITHIN: Duration = ELECTION_MAX.saturating_mul(10);
 
-/// And so long after, all replicas stand alike and answer linearizable reads: longer, for a connection
-/// to a machine that lost its power must be found out first. Each run counts how long it really took.
+/// So long after the last fault all replicas have the same state and answer linearizable reads. That takes longer, because
+/// a connection to a machine that lost its power must be found dead first. Each run counts how long it really took.
 const REST_AT_LAST: Duration = Duration::from_secs(20);
 
 /// How long after its end a stock broker may be listed whose port refuses, and how long after its ttl a silent one.

@@ -134,7 +134,7 @@ impl Client {
         self.replica = *self.session.random.pick(&self.shared.members.all());
     }
 
-    /// Sends a new registration until it is acknowledged, then reads everything at every replica; answers
+    /// Sends a new registration until it is acknowledged, then reads everything at every replica; returns
     /// whether it got both done by these virtual times.
     pub(crate) async fn audit(mut self, registered_by: Duration, read_by: Duration) -> bool {
         let register = self.register(false);

@@ -44,7 +44,7 @@ impl Host {
 
     pub(super) fn boot(&mut self, program: impl Future<Output = Ended> + 'static) {
         assert!(self.life.is_none(), "host {} lives", self.id);
-        // Without I/O: no word ever comes from the operating system.
+        // The runtime has no I/O, so no event ever comes from the operating system.
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.expect("a runtime needs nothing of the system");
         let began = runtime.block_on(async { Instant::now() });
@@ -98,7 +98,7 @@ impl Host {
         }
     }
 
-    /// Moves the clock on by what a tick of the world is here, and runs until then. Answers how the
+    /// Moves the clock on by what a tick of the world is here, and runs until then. Returns how the
     /// program ended, if it did.
     pub(super) fn run(&mut self, tick: Duration) -> Option<Ended> {
         let life = self.life.as_mut()?;

@@ -117,7 +117,7 @@ impl World {
         self.hosts.get(&id).is_some_and(Host::is_alive)
     }
 
-    /// Stops a host in its tracks.
+    /// Stops a host, as SIGSTOP does.
     pub(crate) fn freeze(&mut self, id: HostId) {
         self.net.freeze(id);
         self.host(id).freeze();
@@ -140,7 +140,7 @@ impl World {
         self.host(id).jump(by);
     }
 
-    /// One tick. Answers whose programs ended by themselves in it.
+    /// One tick. Returns whose programs ended by themselves in it.
     pub(crate) fn step(&mut self) -> Vec<(HostId, Ended)> {
         self.now += self.tick;
         self.net.advance(self.now);

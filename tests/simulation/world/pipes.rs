@@ -49,9 +49,9 @@ pub(crate) struct Link {
 /// What travels over a pipe.
 #[derive(Debug)]
 pub(super) enum Item {
-    /// A connection's first word.
+    /// The request for a connection to this port.
     Syn(u16),
-    /// And its answer.
+    /// The answer to it.
     Accepted,
     Data(Bytes),
     Fin,
