@@ -2,7 +2,7 @@
 
 use signpost_remoting::{RemotingCommand, response};
 
-use crate::support::{Consumer, Names, Stage, text, topic_fields};
+use crate::support::{Names, Stage, text, topic_fields};
 
 #[tokio::test]
 async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
