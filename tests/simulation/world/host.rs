@@ -1,12 +1,11 @@
 //! One host: a runtime of its own, a clock of its own, one life after another.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::task::Waker;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
-use tokio::task::yield_now;
+use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{Instant, advance, sleep_until};
 
 use super::Ended;
@@ -45,7 +44,7 @@ impl Host {
 
     pub(super) fn boot(&mut self, program: impl Future<Output = Ended> + 'static) {
         assert!(self.life.is_none(), "host {} lives", self.id);
-        // Without I/O: no word ever comes from the operating system.
+        // The runtime has no I/O, so no event ever comes from the operating system.
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.expect("a runtime needs nothing of the system");
         let began = runtime.block_on(async { Instant::now() });
@@ -57,10 +56,11 @@ impl Host {
         self.rate_permille = USUAL_RATE;
     }
 
-    pub(super) fn spawn(&mut self, work: impl Future<Output = ()> + Send + 'static) {
-        if let Some(life) = &self.life {
-            life.runtime.spawn(work);
-        }
+    pub(super) fn spawn<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.life.as_ref().expect("a host that lives").runtime.spawn(work)
     }
 
     pub(super) fn kill(&mut self) {
@@ -98,7 +98,7 @@ impl Host {
         }
     }
 
-    /// Moves the clock on by what a tick of the world is here, and runs until then. Answers how the
+    /// Moves the clock on by what a tick of the world is here, and runs until then. Returns how the
     /// program ended, if it did.
     pub(super) fn run(&mut self, tick: Duration) -> Option<Ended> {
         let life = self.life.as_mut()?;
