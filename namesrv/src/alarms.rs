@@ -1,13 +1,14 @@
 //! Alarms tell an operator what is wrong, until it has passed or the operator has confirmed it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use signpost_raft::machine::NodeId;
 use tokio::time::Instant;
 
-use crate::answers::Alarm;
+use crate::answers::{Alarm, milliseconds};
 use crate::log::Trouble;
+use crate::mutex::lock;
 
 /// Very many brokers are missing, and the mass-expiry brake holds or has held.
 pub(crate) const MASS_EXPIRY: &str = "mass-expiry";
@@ -50,16 +51,14 @@ pub(crate) struct Alarms {
 impl Alarms {
     /// Raises an alarm, or changes its detail. True: it was not raised before.
     pub(crate) fn raise(&self, kind: &'static str, detail: String) -> bool {
-        let mut raised = self.raised.lock().unwrap_or_else(PoisonError::into_inner);
-        let entry = raised.entry(kind);
-        let new = matches!(entry, std::collections::btree_map::Entry::Vacant(_));
-        entry.or_insert_with(|| (Instant::now(), String::new())).1 = detail;
-        new
+        let mut raised = lock(&self.raised);
+        let since = raised.get(kind).map_or_else(Instant::now, |(since, _)| *since);
+        raised.insert(kind, (since, detail)).is_none()
     }
 
     /// Ends an alarm. False: it was not raised.
     pub(crate) fn clear(&self, kind: &str) -> bool {
-        self.raised.lock().unwrap_or_else(PoisonError::into_inner).remove(kind).is_some()
+        lock(&self.raised).remove(kind).is_some()
     }
 
     /// Raises the alarm that fits the log's trouble, and ends the other alarms about the log.
@@ -70,35 +69,31 @@ impl Alarms {
         });
         for kind in [NO_QUORUM, SLOW_NETWORK] {
             match trouble {
-                Some(trouble) if called_for == Some(kind) => {
-                    self.raise(kind, trouble.to_string());
-                }
-                _ => {
-                    self.clear(kind);
-                }
-            }
+                Some(trouble) if called_for == Some(kind) => self.raise(kind, trouble.to_string()),
+                _ => self.clear(kind),
+            };
         }
     }
 
     /// Whether an alarm of this kind is raised.
     pub(crate) fn stands(&self, kind: &str) -> bool {
-        self.raised.lock().unwrap_or_else(PoisonError::into_inner).contains_key(kind)
+        lock(&self.raised).contains_key(kind)
     }
 
     /// What is wrong with this replica alone. Operators are shown the leader's alarms, and would not see it there.
     pub(crate) fn own_problems(&self) -> Vec<String> {
-        let raised = self.raised.lock().unwrap_or_else(PoisonError::into_inner);
+        let raised = lock(&self.raised);
         let detail = |kind: &str| raised.get(kind).map(|(_, detail)| detail.clone());
         [CERTIFICATE_ENDS, SECRETS_KEY].into_iter().filter_map(detail).collect()
     }
 
     /// All alarms, sorted by kind.
     pub(crate) fn list(&self, node_id: NodeId) -> Vec<Alarm> {
-        let raised = self.raised.lock().unwrap_or_else(PoisonError::into_inner);
+        let raised = lock(&self.raised);
         let alarm = |(kind, (since, detail)): (&&str, &(Instant, String))| Alarm {
             kind: (*kind).to_owned(),
             detail: detail.clone(),
-            age_ms: u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX),
+            age_ms: milliseconds(since.elapsed()),
             node_id,
         };
         raised.iter().map(alarm).collect()

@@ -2,12 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use signpost_raft::machine::{Index, NodeId};
+use signpost_raft::machine::{Index, NodeId, Term};
 
 use crate::access::{AccessMode, AccessRole, Identity, Secret};
 use crate::routes::command::{BrokerKey, BrokerName};
+
+/// A duration as calls and answers carry it: in milliseconds, rounded down.
+pub(crate) fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
 
 /// A broker that renews its lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -217,6 +223,19 @@ pub(crate) struct AccessRefusals {
     pub(crate) missing: Vec<(NodeId, String)>,
     /// The members that cannot judge every call, and why.
     pub(crate) problems: Vec<(NodeId, String)>,
+}
+
+/// What a replica reports of itself. It is sent between replicas.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReplicaState {
+    pub(crate) role: String,
+    pub(crate) term: Term,
+    pub(crate) applied: Index,
+    /// The digest of its tables at `applied`, in hexadecimal digits.
+    pub(crate) digest: String,
+    pub(crate) disk_bytes: Option<u64>,
+    /// What is wrong with this replica alone.
+    pub(crate) problems: Vec<String>,
 }
 
 /// The answer to the end of an upgrade.

@@ -1,6 +1,8 @@
 //! One replica's settings. Those that are options of `signpost namesrv` have their name, default and help text here
 //! and nowhere else.
 
+#![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,19 +16,14 @@ use crate::errors::ServiceError;
 /// Settings of one replica's name service.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NodeConfig {
-    /// This replica's number.
     pub node_id: NodeId,
     /// The cluster's name, as given on the command line.
     pub cluster_name: String,
-    /// Times.
     pub timings: Timings,
-    /// Bounds.
     pub limits: Limits,
-    /// The mass-expiry brake.
     pub brake: BrakeConfig,
     /// RocketMQ's `orderMessageEnable`: routes carry the order configuration of their topic.
     pub order_message_enable: bool,
-    /// RocketMQ's own protocol.
     pub remoting: RemotingConfig,
 }
 
@@ -271,11 +268,8 @@ impl NodeConfig {
             ("remoting-read-patience", self.remoting.read_patience),
             ("remoting-write-patience", self.remoting.write_patience),
         ] {
-            check(
-                value >= Duration::from_millis(1),
-                field,
-                format!("at least 1ms, but it is {value:?}"),
-            )?;
+            let expected = format!("at least 1ms, but it is {value:?}");
+            check(value >= Duration::from_millis(1), field, expected)?;
         }
         check(
             (limits.lease_ttl_min..=limits.lease_ttl_max).contains(&timings.lease_ttl),

@@ -1,13 +1,14 @@
 //! Locks by key: work on one broker or topic is done one after the other, and work on different ones at once.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, OwnedSemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
 use crate::errors::{ServiceError, Unavailable};
 use crate::gate::Gate;
+use crate::mutex::lock;
 
 /// A lock for each key that is being worked on. Their number is bounded.
 #[derive(Debug)]
@@ -43,33 +44,24 @@ impl<K: Ord + Clone> KeyedLocks<K> {
         deadline: Instant,
     ) -> Result<KeyGuard<'a, K>, ServiceError> {
         let place = self.places.enter()?;
-        let lock = {
-            let mut by_key = self.by_key.lock().unwrap_or_else(PoisonError::into_inner);
+        let mutex = {
+            let mut by_key = lock(&self.by_key);
             let slot = by_key.entry(key.clone()).or_default();
             slot.users += 1;
             Arc::clone(&slot.lock)
         };
         // From here on dropping `guard` leaves the slot, also if the wait is cancelled.
         let mut guard = KeyGuard { locks: self, key, held: None, _place: place };
-        match timeout_at(deadline, lock.lock_owned()).await {
-            Ok(held) => {
-                guard.held = Some(held);
-                Ok(guard)
-            }
-            Err(_) => Err(Unavailable::Contended.into()),
-        }
-    }
-
-    #[cfg(test)]
-    fn slots(&self) -> usize {
-        self.by_key.lock().unwrap_or_else(PoisonError::into_inner).len()
+        let held = timeout_at(deadline, mutex.lock_owned()).await;
+        guard.held = Some(held.map_err(|_| Unavailable::Contended)?);
+        Ok(guard)
     }
 }
 
 impl<K: Ord> Drop for KeyGuard<'_, K> {
     fn drop(&mut self) {
         self.held = None;
-        let mut by_key = self.locks.by_key.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_key = lock(&self.locks.by_key);
         if let Some(slot) = by_key.get_mut(self.key) {
             slot.users -= 1;
             if slot.users == 0 {
@@ -105,7 +97,7 @@ mod tests {
         drop(first);
         let again = locks.lock(&a, soon()).await.expect("free again");
         drop((again, other));
-        assert_eq!(locks.slots(), 0);
+        assert!(lock(&locks.by_key).is_empty());
     }
 
     #[tokio::test(start_paused = true)]

@@ -28,7 +28,7 @@
 //! | [`backup`] | the tables at one index as a file |
 //! | `access` | who may do what |
 //! | [`config`], `errors`, `answers`, `alarms` | settings, errors, what calls take and answer, what an operator should know |
-//! | `gate`, `keyed_locks`, `tally`, [`open_files`] | bounds, locks, counters, open files |
+//! | `gate`, `keyed_locks`, `mutex`, `tally`, [`open_files`] | bounds, locks, counters, open files |
 //! | `fake_log` | a log for tests that delays, refuses and forgets; in no release |
 
 mod access;
@@ -49,6 +49,7 @@ mod lessor;
 mod liveness;
 mod log;
 mod machine;
+mod mutex;
 pub mod node;
 pub mod open_files;
 mod reads;

@@ -12,6 +12,7 @@ use signpost_raft::apart::drop_apart;
 use signpost_raft::machine::{Index, Machine, NodeId, Section};
 use tokio::sync::watch;
 
+use crate::answers::milliseconds;
 use crate::routes::command::{RouteCommand, RouteOutcome, Topic};
 use crate::routes::early::EarlyTables;
 use crate::routes::pace::Pace;
@@ -33,7 +34,8 @@ pub(crate) struct Published {
     applied: watch::Sender<Index>,
     /// Tables at the index that is being applied, if that takes long.
     early: ArcSwapOption<EarlyTables>,
-    early_index: watch::Sender<Index>,
+    /// The highest index of which there have been early tables.
+    pub(crate) early_index: watch::Sender<Index>,
     /// Whether this replica has caught up with a leader. Only then is its clock used for entries that carry no time.
     is_current: AtomicBool,
 }
@@ -68,11 +70,6 @@ impl Published {
     pub(crate) async fn reach(&self, index: Index) {
         // The sender lives as long as `self`, so that this cannot fail.
         self.applied.subscribe().wait_for(|applied| *applied >= index).await.ok();
-    }
-
-    /// The highest index of which there have been early tables.
-    pub(crate) fn early_index(&self) -> &watch::Sender<Index> {
-        &self.early_index
     }
 
     /// The latest view, or early tables ([`EarlyTables`]) if only they have reached `index`. In early tables, topics
@@ -188,7 +185,7 @@ impl Machine for RouteMachine {
 /// Milliseconds since 1970 by this machine's clock. It is shown to people, and decides nothing.
 pub(crate) fn wall_clock_ms() -> u64 {
     let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)
+    milliseconds(since_1970)
 }
 
 #[cfg(test)]

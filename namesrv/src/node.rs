@@ -1,10 +1,4 @@
 //! Puts the name service of one replica together.
-//!
-//! ```text
-//! http, gateway → NameService → { Reads, Registrar, Lessor } → Log → RouteMachine
-//!                                   ▲                                    │
-//!                                   └──────── what changed ──────────────┘
-//! ```
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -19,12 +13,12 @@ use crate::config::NodeConfig;
 use crate::controller::Controller;
 use crate::errors::ServiceError;
 use crate::gate::Gate;
+use crate::keyed_locks::KeyedLocks;
 use crate::lessor::Lessor;
 use crate::liveness::Liveness;
 use crate::log::{Log, Proposer, ReadRounds};
 use crate::machine::{Published, RouteMachine, View};
 use crate::reads::Reads;
-use crate::registrar::Registrar;
 use crate::routes::Changes;
 use crate::service::{AccessControl, DrainClocks, Forwarded, NameService, ServiceCounters};
 use crate::topics::Topics;
@@ -81,11 +75,8 @@ impl Assembly {
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
         let alarms = Arc::new(Alarms::default());
         let rounds = Arc::new(ReadRounds::new(Arc::clone(&log), limits.reads_waiting));
-        let proposals = Arc::new(Proposer::new(
-            Arc::clone(&log),
-            Arc::clone(&published),
-            limits.proposals_in_flight,
-        ));
+        let proposals =
+            Proposer::new(Arc::clone(&log), Arc::clone(&published), limits.proposals_in_flight);
         let access = AccessControl::new(Arc::clone(&published), Arc::clone(&alarms), secrets_key);
         let lessor = Arc::new(Lessor::new(
             &config,
@@ -97,21 +88,13 @@ impl Assembly {
             tasks.clone(),
         ));
         let liveness = Liveness::new(&config.remoting);
-        let topics = Arc::new(Topics::new(liveness.client()));
-        let registrar = Registrar::new(
-            &config,
-            Arc::clone(&rounds),
-            Arc::clone(&published),
-            Arc::clone(&proposals),
-            Arc::clone(&lessor),
-            Arc::clone(&alarms),
-            Arc::clone(&topics),
-        );
         let service = Arc::new(NameService {
-            reads: Reads::new(&config, Arc::clone(&published), rounds, stop.clone()),
+            reads: Reads::new(&config, Arc::clone(&published), Arc::clone(&rounds), stop.clone()),
             log,
+            rounds,
+            published,
             lessor,
-            registrar,
+            registering: KeyedLocks::new(limits.registrations_waiting, "registrations"),
             proposals,
             alarms,
             access,
@@ -121,8 +104,8 @@ impl Assembly {
             counters: ServiceCounters::default(),
             drains: DrainClocks::default(),
             controller: Controller::new(liveness.client()),
+            topics: Topics::new(liveness.client()),
             liveness,
-            topics,
             tally: Arc::default(),
             stop,
             tasks,
@@ -131,7 +114,7 @@ impl Assembly {
         observer.set(Arc::downgrade(&service)).expect("an assembly is started once");
         // The tables may have changed since they were looked at, and nobody was told.
         service.access.refresh();
-        service.spawn_tasks(published);
+        service.spawn_tasks();
         service
     }
 }

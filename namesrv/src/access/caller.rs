@@ -1,5 +1,7 @@
 //! Who asks for something. Calls carry it to the leader, and log entries keep it.
 
+#![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
+
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt::{self, Display, Formatter};
@@ -12,24 +14,16 @@ use signpost_raft::machine::NodeId;
 use super::credential::AccessRole;
 use crate::routes::command::Name;
 
-/// Who a caller is, after his proof was checked.
+/// Who a caller is, after its proof was checked.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Identity {
-    /// He has proved nothing.
+    /// It has proved nothing.
     Anonymous,
-    /// He has one of the proofs of a credential.
-    Credential {
-        /// The name of the credential.
-        name: Name,
-        /// The label of the proof.
-        proof: Name,
-    },
+    /// It has shown a proof of the credential `name`. `proof` is the label of that proof.
+    Credential { name: Name, proof: Name },
     /// Whoever shows the admin token of a replica, and the replica itself when it completes what an administrator has
-    /// begun. He is always an administrator, so that nobody can lock himself out.
-    Operator {
-        /// That replica.
-        replica: NodeId,
-    },
+    /// begun. This is always an administrator, so that nobody can be locked out.
+    Operator { replica: NodeId },
 }
 
 impl Display for Identity {
@@ -45,12 +39,11 @@ impl Display for Identity {
 /// Who asks for something, from where, and by which call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
-    /// Who he is.
     pub identity: Identity,
-    /// The role that he had when the call was admitted. This is for those who read the log. Whoever decides anything
+    /// The role that it had when the call was admitted. This is for those who read the log. Whoever decides anything
     /// looks it up again.
     pub role: AccessRole,
-    /// The host that he has called from.
+    /// The host that it has called from.
     pub address: Option<IpAddr>,
     /// For example `PUT /v1/topics/{topic}` or `REGISTER_BROKER`.
     pub call: Cow<'static, str>,

@@ -1,5 +1,7 @@
 //! What can be changed in the access table. The log stores these types, so variants and fields are only ever appended.
 
+#![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
+
 use std::fmt::{self, Display, Formatter};
 
 use serde::{Deserialize, Serialize};
@@ -46,12 +48,10 @@ impl Default for AccessSettings {
     }
 }
 
-/// The key with which the name service signs its calls to brokers.
+/// The key with which the name service signs its calls to brokers: RocketMQ's AccessKey and SecretKey.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokersKey {
-    /// RocketMQ's AccessKey.
     pub access_key: String,
-    /// RocketMQ's SecretKey.
     pub secret: SealedSecret,
 }
 
@@ -59,40 +59,15 @@ pub struct BrokersKey {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessChange {
     /// Creates a credential, or changes its role and brokers. Its proofs stay.
-    PutCredential {
-        /// Its name.
-        name: String,
-        /// Its role.
-        role: AccessRole,
-        /// The brokers that it may speak for.
-        brokers: Vec<BrokerPattern>,
-    },
+    PutCredential { name: String, role: AccessRole, brokers: Vec<BrokerPattern> },
     /// Removes a credential with all its proofs.
-    RemoveCredential {
-        /// Its name.
-        name: String,
-    },
+    RemoveCredential { name: String },
     /// Adds a proof to a credential. A signing key that the credential has already gets this secret.
-    AddProof {
-        /// The name of the credential.
-        credential: String,
-        /// The proof.
-        proof: Proof,
-    },
+    AddProof { credential: String, proof: Proof },
     /// Removes a proof from a credential.
-    RemoveProof {
-        /// The name of the credential.
-        credential: String,
-        /// The label of the proof.
-        label: String,
-    },
+    RemoveProof { credential: String, label: String },
     /// Changes settings. What is None stays as it is.
-    SetMode {
-        /// What happens to calls that the rules do not allow.
-        mode: Option<AccessMode>,
-        /// Whether anonymous callers may read.
-        anonymous_reads: Option<bool>,
-    },
+    SetMode { mode: Option<AccessMode>, anonymous_reads: Option<bool> },
     /// Sets or removes the key with which calls to brokers are signed.
     SetBrokersKey(Option<BrokersKey>),
 }
@@ -101,22 +76,11 @@ pub enum AccessChange {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessConflict {
     /// There is no such credential.
-    UnknownCredential {
-        /// The name that was given.
-        name: String,
-    },
-    /// A credential has this proof already, or another one with the same label.
-    ProofTaken {
-        /// The label.
-        label: String,
-        /// The name of that credential.
-        credential: String,
-    },
+    UnknownCredential { name: String },
+    /// This credential has the proof already, or another one with the same label.
+    ProofTaken { label: String, credential: String },
     /// Only a credential with the role [`AccessRole::Broker`] may be proved by a network.
-    NetworkProvesBrokersOnly {
-        /// The name of the credential.
-        credential: String,
-    },
+    NetworkProvesBrokersOnly { credential: String },
 }
 
 /// The one row that a change writes.

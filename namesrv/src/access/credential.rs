@@ -1,4 +1,6 @@
-//! Credentials: somebody's entry in the access table, and what proves that a caller is that somebody.
+//! Credentials: the entries of the access table, and the proofs by which a caller shows that it has one.
+
+#![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug, Display, Formatter};
@@ -13,13 +15,13 @@ use crate::routes::command::{BrokerName, ClusterName, Name};
 /// What a caller may do. Each role may also do what the roles before it may.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AccessRole {
-    /// He has proved nothing. No credential has this role.
+    /// The caller has proved nothing. No credential has this role.
     Anonymous,
-    /// He reads.
+    /// May read.
     Reader,
-    /// He registers the brokers that his credential names.
+    /// May register the brokers that its credential names.
     Broker,
-    /// He does everything.
+    /// May do everything.
     Admin,
 }
 
@@ -76,28 +78,15 @@ impl Display for BrokerPattern {
 /// What proves that a caller has a credential.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proof {
-    /// RocketMQ's AccessKey and SecretKey, with which requests are signed.
-    SigningKey {
-        /// The AccessKey.
-        access_key: String,
-        /// The SecretKey. A signature cannot be checked with a hash of it.
-        secret: SealedSecret,
-    },
-    /// A token for HTTP.
-    Token {
-        /// Its SHA-256. Tokens are random and long, so a slow hash would gain nothing.
-        sha256: [u8; 32],
-    },
-    /// A client certificate that the trusted authority has issued.
-    Certificate {
-        /// One of its DNS names, in lower case.
-        name: String,
-    },
-    /// An address. This proves little, and is for brokers that can do nothing else.
-    Network {
-        /// Such as `10.0.0.0/8`.
-        network: String,
-    },
+    /// RocketMQ's AccessKey and SecretKey, with which requests are signed. A signature cannot be checked with a hash of
+    /// the secret.
+    SigningKey { access_key: String, secret: SealedSecret },
+    /// A token for HTTP. Tokens are random and long, so a slow hash would gain nothing.
+    Token { sha256: [u8; 32] },
+    /// A client certificate that the trusted authority has issued, by one of its DNS names in lower case.
+    Certificate { name: String },
+    /// An address in a network such as `10.0.0.0/8`. This proves little, and is for brokers that can do nothing else.
+    Network { network: String },
 }
 
 impl Proof {
@@ -137,21 +126,19 @@ pub(super) mod label {
     }
 }
 
-/// Somebody's entry in the access table.
+/// An entry of the access table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credential {
-    /// What he may do.
     pub role: AccessRole,
-    /// The brokers that he may speak for, if his role is [`AccessRole::Broker`].
+    /// The brokers that it may speak for, if its role is [`AccessRole::Broker`].
     pub brokers: Vec<BrokerPattern>,
-    /// What proves that a caller is he, by label. To replace one, the new one is added before the old one is removed.
+    /// Its proofs, by label. To replace one, the new one is added before the old one is removed.
     pub proofs: BTreeMap<Name, KnownProof>,
 }
 
 /// A proof that a credential has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownProof {
-    /// The proof.
     pub proof: Proof,
     /// The log index at which it was added.
     pub added: Index,

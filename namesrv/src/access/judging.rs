@@ -1,5 +1,7 @@
 //! Who may do what. The replica that is called, the leader and the tables all decide by [`AccessTable::judge`].
 
+#![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
+
 use std::fmt::{self, Display, Formatter};
 
 use serde::{Deserialize, Serialize};
@@ -13,18 +15,15 @@ use crate::routes::command::{BrokerKey, BrokerName, ClusterName};
 /// So much is shown of a broker's or cluster's name. Valid names are not longer.
 const SHOWN_CHARS_MAX: usize = 255;
 
-/// What a caller must be, so that he may do something.
+/// The rights that a call needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Need<'a> {
-    /// Anyone may do it.
     Anyone,
-    /// He must be allowed to read.
     Read,
-    /// He must be allowed to speak for all these brokers.
+    /// The caller must be allowed to speak for all these brokers.
     Broker(Vec<ClaimedBroker<'a>>),
-    /// He must be an administrator.
     Admin,
-    /// He must be an administrator in every mode: for membership, leadership and access control itself.
+    /// The caller must be an administrator in every mode: for membership, leadership and access control itself.
     AdminAlways,
 }
 
@@ -73,21 +72,11 @@ impl<'a> Need<'a> {
 /// Why a caller may not do something. Outcomes of log entries hold it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Denial {
-    /// His role does not suffice.
-    Role {
-        /// The role that he has.
-        has: AccessRole,
-        /// The role that he needs.
-        needs: AccessRole,
-    },
-    /// His credential does not name this broker.
-    Broker {
-        /// The broker's cluster, if it was given.
-        cluster: Option<ClusterName>,
-        /// The broker.
-        name: BrokerName,
-    },
-    /// His credential, or the proof that he has shown, was removed.
+    /// Its role does not suffice.
+    Role { has: AccessRole, needs: AccessRole },
+    /// Its credential does not name this broker. `cluster` is None if the request names none.
+    Broker { cluster: Option<ClusterName>, name: BrokerName },
+    /// Its credential, or the proof that it has shown, was removed.
     Removed,
     /// It is not known who asks for it.
     Unnamed,
@@ -140,10 +129,7 @@ fn excerpt(name: &str) -> String {
 }
 
 impl AccessTable {
-    /// Whether a caller may do what has this need, by the rules alone. The mode does not matter here.
-    ///
-    /// # Errors
-    /// Why he may not.
+    /// Whether a caller has these rights, by the rules alone. The mode does not matter here.
     pub(crate) fn judge(&self, identity: &Identity, need: &Need<'_>) -> Result<(), Denial> {
         let (needs, has) = (need.role(), self.role_of(identity));
         if needs == AccessRole::Reader && self.settings().anonymous_reads {
@@ -218,7 +204,7 @@ mod tests {
         assert_eq!(outcome, RouteOutcome::Written { changed: 1 });
     }
 
-    /// For each caller: what he may do when the rules are enforced. The order is that of [`needs`].
+    /// For each caller: what it may do when the rules are enforced. The order is that of [`needs`].
     const RULES: [(&str, [bool; 7]); 6] = [
         // anyone, read, broker C/a, broker C/b, brokers C/a and C/b, admin, admin always
         ("anonymous", [true, true, false, false, false, false, false]),

@@ -7,7 +7,7 @@
 //! | file | holds |
 //! | --- | --- |
 //! | `credential` | credentials, their roles, and what proves that a caller has one |
-//! | `caller` | who asks for something, as log entries name him |
+//! | `caller` | who asks for something, as log entries record it |
 //! | `change` | what can be changed in the table |
 //! | `table` | the table, and the search for the owner of a proof |
 //! | `judging` | **who may do what** |

@@ -1,5 +1,5 @@
 //! The calls that one replica has refused, or would refuse if the rules were enforced. An operator looks at them before
-//! he enforces the rules.
+//! enforcing the rules.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::caller::Identity;
-use crate::answers::RefusedCall;
+use crate::answers::{RefusedCall, milliseconds};
 
 /// How long a call is remembered after it was made last.
 const KEPT_FOR: Duration = Duration::from_secs(24 * 3600);
@@ -58,9 +58,7 @@ impl RefusedCalls {
     /// All calls that are remembered.
     pub(crate) fn list(&mut self, now: Instant) -> Vec<RefusedCall> {
         self.forget_old(now);
-        let age_ms = |at: Instant| {
-            u64::try_from(now.saturating_duration_since(at).as_millis()).unwrap_or(u64::MAX)
-        };
+        let age_ms = |at: Instant| milliseconds(now.saturating_duration_since(at));
         let listed = self.calls.iter().map(|((identity, address, call), of)| RefusedCall {
             identity: identity.clone(),
             address: *address,
@@ -73,7 +71,6 @@ impl RefusedCalls {
         listed.collect()
     }
 
-    /// Forgets everything.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }

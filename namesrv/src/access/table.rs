@@ -100,7 +100,7 @@ impl AccessTable {
         self.credentials.get(name).filter(|credential| credential.proofs.contains_key(proof))
     }
 
-    /// Whoever has this AccessKey, and the secret that his signatures must be checked with.
+    /// Whoever has this AccessKey, and the secret that its signatures must be checked with.
     pub(crate) fn signer(&self, access_key: &str) -> Option<(Identity, &SealedSecret)> {
         let (identity, proof) = self.owner(&label::key(access_key))?;
         match proof {
@@ -120,7 +120,7 @@ impl AccessTable {
         names.iter().find_map(|name| Some(self.owner(&label::certificate(name))?.0))
     }
 
-    /// The broker that may be called by from this address without any other proof.
+    /// The broker that may call from this address without any other proof.
     pub(crate) fn neighbour(&self, address: IpAddr) -> Option<Identity> {
         let known = self.networks.iter().find(|known| known.network.contains(address))?;
         let (name, proof) = (known.credential.clone(), known.label.clone());
@@ -213,7 +213,6 @@ impl AccessTable {
         Ok(Some(AccessWrite::Credential(name.clone(), Some(after))))
     }
 
-    /// Replaces the settings.
     pub(crate) fn set_settings(&mut self, settings: AccessSettings) {
         self.settings = settings;
     }

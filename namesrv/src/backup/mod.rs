@@ -3,12 +3,16 @@
 //! The first frame of its file (`frames`) is the [`Header`] as JSON. The others are the sections of a snapshot, so a
 //! backup holds every kind of row that the tables have.
 
+#![expect(
+    missing_docs,
+    reason = "an item has a comment only where its name or its message does not say enough"
+)]
+
 mod frames;
 
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 use signpost_raft::disk::Disk;
@@ -18,7 +22,7 @@ use uuid::Uuid;
 
 use self::frames::FrameReader;
 use crate::access::SecretsKey;
-use crate::machine::RouteMachine;
+use crate::machine::{RouteMachine, wall_clock_ms};
 use crate::routes::RouteTables;
 use crate::service::SUPPORTED_VERSION;
 
@@ -41,15 +45,12 @@ pub enum Source {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Origin {
-    /// The uuid of the cluster.
     pub cluster: Uuid,
-    /// The name of the cluster.
     pub cluster_name: String,
     /// The replica that had them.
     pub replica: NodeId,
     /// The log index up to which they are applied.
     pub index: Index,
-    /// How they were read.
     pub source: Source,
 }
 
@@ -57,7 +58,6 @@ pub struct Origin {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Header {
-    /// Where its tables come from.
     #[serde(flatten)]
     pub origin: Origin,
     /// When they were read, in ms since 1970, by the clock of that machine.
@@ -69,39 +69,25 @@ pub struct Header {
 /// The tables at one log index.
 #[derive(Debug, Clone)]
 pub struct Backup {
-    /// What it says about itself.
     pub header: Header,
-    /// The tables.
     pub tables: RouteTables,
 }
 
 /// Why a file is refused. Each message follows the name of the file.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// It does not begin like a backup.
     #[error("it is no backup of Signpost, or its first bytes are damaged")]
     NoBackup,
-    /// Its format is unknown.
     #[error(
         "it has format {0}, which this release does not read: it is damaged, or of a later release"
     )]
     Format(u32),
-    /// Its end is missing.
     #[error("it is cut short or damaged: its end is missing")]
     Truncated,
-    /// A checksum does not fit.
     #[error("it is damaged: the part that begins at byte {from} does not fit its checksum")]
-    Damaged {
-        /// Where the frame begins.
-        from: u64,
-    },
-    /// Bytes follow its end.
+    Damaged { from: u64 },
     #[error("it is damaged: it ends at byte {from}, but more bytes follow")]
-    TooLong {
-        /// Where they begin.
-        from: u64,
-    },
-    /// Its tables are of a later release.
+    TooLong { from: u64 },
     #[error(
         "its cluster had version {0}, and this release supports {SUPPORTED_VERSION}: use the release that saved it"
     )]
@@ -109,7 +95,6 @@ pub enum BackupError {
     /// Its checksums fit, but its content makes no sense.
     #[error("its content cannot be read: {}", .0.escape_debug())]
     Content(String),
-    /// The system cannot read it.
     #[error("{0}")]
     Io(io::Error),
 }
@@ -120,15 +105,13 @@ pub enum BackupError {
 pub struct LockedKey {
     /// The credential that has it. None: it is the key with which replicas call brokers.
     pub credential: Option<String>,
-    /// Its AccessKey.
     pub access_key: String,
 }
 
 impl Backup {
     /// A backup of tables that have been read just now.
     pub fn new(origin: Origin, tables: RouteTables) -> Self {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let saved_at_ms = u64::try_from(now.as_millis()).unwrap_or(0);
+        let saved_at_ms = wall_clock_ms();
         let header = Header { origin, saved_at_ms, cluster_version: tables.cluster_version() };
         Self { header, tables }
     }

@@ -121,7 +121,7 @@ pub enum ServiceError {
     /// It may have happened, at most once.
     #[error("outcome unknown: {detail}")]
     Unknown { detail: String },
-    /// The caller may not do this. `is_known`: he has proved who he is.
+    /// The caller may not do this. `is_known`: it has proved who it is.
     #[error("access denied by Signpost: {why}")]
     Denied { why: String, is_known: bool },
     #[error("broker group {name}: {why}")]

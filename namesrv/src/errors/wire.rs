@@ -1,11 +1,11 @@
-//! One table from errors to HTTP statuses, RocketMQ codes and remarks (docs/HTTP.md, "Errors").
+//! Maps errors to HTTP statuses, RocketMQ codes and remarks (docs/HTTP.md, "Errors").
 
 use signpost_remoting::response;
 
 use super::{Missing, ServiceError, Unavailable};
 use crate::routes::group::GroupRefusal;
 
-/// How an error is told over the wires: one row of the table.
+/// How an error is reported over HTTP and on port 9876.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WireError<'a> {
     /// The HTTP status.
@@ -19,65 +19,52 @@ pub(crate) struct WireError<'a> {
 }
 
 impl ServiceError {
-    /// The table: HTTP status, RocketMQ code, reason and field.
     pub(crate) fn wire(&self) -> WireError<'_> {
-        let row = |status, code, reason, field| WireError { status, code, reason, field };
-        match self {
-            Self::Invalid { field, .. } => {
-                row(400, response::SYSTEM_ERROR, Some("invalid"), Some(field.as_str()))
+        let (status, reason) = match self {
+            Self::Invalid { .. } => (400, "invalid"),
+            // As HTTP has it: a caller that has proved nothing may try again with a proof.
+            Self::Unauthorized | Self::Denied { is_known: false, .. } => (401, "unauthorized"),
+            Self::Denied { is_known: true, .. } => (403, "denied"),
+            Self::NotFound(Missing::Topic { .. }) => (404, "no-such-topic"),
+            Self::NotFound(Missing::KvKey { .. }) => (404, "no-such-key"),
+            Self::NotFound(Missing::KvNamespace(_)) => (404, "no-such-namespace"),
+            Self::NotFound(Missing::Broker(_)) => (404, "no-such-broker"),
+            Self::NotFound(Missing::Alarm(_)) => (404, "no-such-alarm"),
+            Self::NotFound(Missing::Credential(_)) => (404, "no-such-credential"),
+            Self::Group { why: GroupRefusal::UnknownGroup, .. } => (404, "no-such-group"),
+            Self::Group { .. } => (409, "group"),
+            Self::Superseded { .. } => (409, "superseded"),
+            Self::LiveElsewhere { .. } | Self::NameInOtherCluster { .. } => (409, "live-elsewhere"),
+            Self::Stale { .. } => (409, "stale"),
+            Self::Moved { .. } => (409, "moved"),
+            Self::OtherHistory { .. } => (409, "other-history"),
+            Self::Expired => (410, "expired"),
+            Self::IndexMismatch { .. } => (412, "if-index"),
+            Self::TooLarge { .. } => (413, "too-large"),
+            Self::Removed { .. } => (421, "removed"),
+            Self::Overloaded { .. } => (429, "overloaded"),
+            Self::Unavailable(why) => (503, why.reason()),
+            Self::Unknown { .. } => (504, "unknown"),
+        };
+        let code = match self {
+            Self::Unauthorized | Self::Denied { .. } => response::NO_PERMISSION,
+            Self::NotFound(Missing::Topic { .. }) => response::TOPIC_NOT_EXIST,
+            Self::NotFound(Missing::KvKey { .. } | Missing::KvNamespace(_)) => {
+                response::QUERY_NOT_FOUND
             }
-            Self::Unauthorized => row(401, response::NO_PERMISSION, Some("unauthorized"), None),
-            Self::NotFound(Missing::Topic { .. }) => {
-                row(404, response::TOPIC_NOT_EXIST, Some("no-such-topic"), None)
-            }
-            Self::NotFound(Missing::KvKey { .. }) => {
-                row(404, response::QUERY_NOT_FOUND, Some("no-such-key"), None)
-            }
-            Self::NotFound(Missing::KvNamespace(_)) => {
-                row(404, response::QUERY_NOT_FOUND, Some("no-such-namespace"), None)
-            }
-            Self::NotFound(Missing::Broker(_)) => {
-                row(404, response::SYSTEM_ERROR, Some("no-such-broker"), None)
-            }
-            Self::NotFound(Missing::Alarm(_)) => {
-                row(404, response::SYSTEM_ERROR, Some("no-such-alarm"), None)
-            }
-            Self::NotFound(Missing::Credential(_)) => {
-                row(404, response::SYSTEM_ERROR, Some("no-such-credential"), None)
-            }
-            Self::Superseded { .. } => row(409, response::SYSTEM_ERROR, Some("superseded"), None),
-            Self::LiveElsewhere { .. } => {
-                row(409, response::SYSTEM_ERROR, Some("live-elsewhere"), Some("address"))
-            }
-            Self::NameInOtherCluster { .. } => {
-                row(409, response::SYSTEM_ERROR, Some("live-elsewhere"), Some("cluster"))
-            }
-            Self::Stale { .. } => row(409, response::SYSTEM_ERROR, Some("stale"), Some("seq")),
-            Self::Moved { .. } => row(409, response::SYSTEM_ERROR, Some("moved"), Some("epoch")),
-            Self::OtherHistory { .. } => {
-                row(409, response::SYSTEM_ERROR, Some("other-history"), None)
-            }
-            Self::Expired => row(410, response::SYSTEM_ERROR, Some("expired"), None),
-            Self::IndexMismatch { .. } => {
-                row(412, response::SYSTEM_ERROR, Some("if-index"), Some("if_index"))
-            }
-            Self::TooLarge { .. } => row(413, response::SYSTEM_ERROR, Some("too-large"), None),
-            Self::Removed { .. } => row(421, response::SYSTEM_ERROR, Some("removed"), None),
-            Self::Overloaded { .. } => row(429, response::SYSTEM_BUSY, Some("overloaded"), None),
-            Self::Unavailable(why) => row(503, response::SYSTEM_ERROR, Some(why.reason()), None),
-            Self::Unknown { .. } => row(504, response::SYSTEM_ERROR, Some("unknown"), None),
-            Self::Group { why: GroupRefusal::UnknownGroup, .. } => {
-                row(404, response::SYSTEM_ERROR, Some("no-such-group"), None)
-            }
-            Self::Group { .. } => row(409, response::SYSTEM_ERROR, Some("group"), None),
-            // As HTTP has it: who has proved nothing may try again with a proof.
-            Self::Denied { is_known: false, .. } => {
-                row(401, response::NO_PERMISSION, Some("unauthorized"), None)
-            }
-            Self::Denied { is_known: true, .. } => {
-                row(403, response::NO_PERMISSION, Some("denied"), None)
-            }
-        }
+            Self::Overloaded { .. } => response::SYSTEM_BUSY,
+            _ => response::SYSTEM_ERROR,
+        };
+        let field = match self {
+            Self::Invalid { field, .. } => Some(field.as_str()),
+            Self::LiveElsewhere { .. } => Some("address"),
+            Self::NameInOtherCluster { .. } => Some("cluster"),
+            Self::Stale { .. } => Some("seq"),
+            Self::Moved { .. } => Some("epoch"),
+            Self::IndexMismatch { .. } => Some("if_index"),
+            _ => None,
+        };
+        WireError { status, code, reason: Some(reason), field }
     }
 
     /// What a response on 9876 says beside [`WireError::code`]. Where stock tools print, or people

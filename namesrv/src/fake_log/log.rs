@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use signpost_raft::machine::{Index, NodeId};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -10,8 +11,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::samples::member;
 use super::{Calls, FakeLog, HeldProposal, Proposals, ProposedOutcome, Rounds};
 use crate::log::{
-    Administered, CallError, Confirmed, Log, LogFuture, Member, MemberError, MemberRole,
-    ProposeError, Proposed, ReadError, Round, Status,
+    Administered, CallError, Confirmed, Log, Member, MemberError, MemberRole, ProposeError,
+    Proposed, ReadError, Round, Status,
 };
 use crate::routes::command::RouteCommand;
 
@@ -98,16 +99,12 @@ impl Log for FakeLog {
         Box::pin(async move { proposed.await.unwrap_or(Err(ProposeError::Unknown)) })
     }
 
-    fn read_index(&self, deadline: Instant) -> Confirmed<'_> {
-        Box::pin(self.confirm(deadline))
-    }
-
-    fn read_index_early<'a>(
+    fn read_index<'a>(
         &'a self,
         deadline: Instant,
-        _: &'a watch::Sender<Index>,
+        _: Option<&watch::Sender<Index>>,
     ) -> Confirmed<'a> {
-        self.read_index(deadline)
+        Box::pin(self.confirm(deadline))
     }
 
     fn status(&self) -> Status {
@@ -127,7 +124,7 @@ impl Log for FakeLog {
         to: NodeId,
         request: Vec<u8>,
         deadline: Instant,
-    ) -> LogFuture<'_, Result<Vec<u8>, CallError>> {
+    ) -> BoxFuture<'_, Result<Vec<u8>, CallError>> {
         let from = self.status.borrow().node_id;
         let (calls, peer) = {
             let state = self.lock();
@@ -170,7 +167,7 @@ impl Log for FakeLog {
         self.done()
     }
 
-    fn transfer(&self, to: NodeId, _deadline: Instant) -> LogFuture<'_, Result<(), MemberError>> {
+    fn transfer(&self, to: NodeId, _deadline: Instant) -> BoxFuture<'_, Result<(), MemberError>> {
         let term = self.status.borrow().term + 1;
         self.begin_term(term, to);
         Box::pin(async { Ok(()) })

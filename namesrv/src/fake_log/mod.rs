@@ -8,7 +8,7 @@ mod log;
 mod samples;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use signpost_raft::machine::{Index, Machine, NodeId, Term};
@@ -21,6 +21,7 @@ pub use self::samples::{master, queues, registration};
 use crate::config::NodeConfig;
 use crate::log::{Applied, Log, ProposeError, Role, Status};
 use crate::machine::RouteMachine;
+use crate::mutex::lock;
 use crate::node::Assembly;
 use crate::routes::command::{RouteCommand, RouteOutcome};
 use crate::service::NameService;
@@ -129,7 +130,7 @@ impl FakeLog {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Appends and publishes an entry without a command.

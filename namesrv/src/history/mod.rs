@@ -82,7 +82,7 @@ fn shown(event: &Event) -> types::Event {
     }
 }
 
-/// A caller as answers show him.
+/// A caller as answers show it.
 pub(crate) fn author(caller: &Caller) -> types::Author {
     let (who, credential) = match &caller.identity {
         Identity::Operator { replica } if caller.address.is_none() => {

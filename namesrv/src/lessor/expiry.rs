@@ -17,6 +17,7 @@ use crate::access::ACCESS_VERSION;
 use crate::alarms::MASS_EXPIRY;
 use crate::log::{ProposeError, Role, Round};
 use crate::machine::wall_clock_ms;
+use crate::mutex::lock;
 use crate::routes::command::{BrokerKey, Expire, ExpiryCause, RouteCommand, RouteOutcome};
 
 /// The longest time between two scans. Two scans, their rounds and a commit then take less than 2 s.
@@ -55,7 +56,7 @@ impl Lessor {
         let deadline = Instant::now() + SCAN_INTERVAL_MAX.max(self.timings.election_timeout_max);
         let is_leader = self.log.status().role == Role::Leader;
         let round = if is_leader { self.rounds.confirm_first(deadline).await.ok() } else { None };
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let state = &mut *state;
         let Some(round) = round.filter(|round| round.leader == self.node_id) else {
             return state.leases.forget_suspects();
@@ -78,7 +79,7 @@ impl Lessor {
         judged: impl Iterator<Item = (&'b BrokerKey, Index, bool)>,
         due: Vec<(BrokerKey, Index)>,
     ) -> Vec<(BrokerKey, Index)> {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         if !self.note_round_locked(&mut state, round, Instant::now()) {
             return Vec::new();
         }
@@ -143,7 +144,7 @@ impl Lessor {
                 "an expiry was refused: the registration has a newer epoch or is gone"
             );
         }
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let state = &mut *state;
         let outcome = match proposed {
             // This replica may have lost the leadership. The expiry counts as undecided until a later round shows
@@ -166,7 +167,7 @@ impl Lessor {
     /// Releases the brake and clears its alarm, at an operator's request. Returns false if the brake did not hold and
     /// there was no alarm.
     pub(crate) fn release_brake(&self) -> bool {
-        let released = self.lock().brake.release();
+        let released = lock(&self.state).brake.release();
         let cleared = self.alarms.clear(MASS_EXPIRY);
         if released {
             tracing::warn!("the mass-expiry brake was released by an operator");

@@ -66,8 +66,8 @@ pub(super) struct Leases {
     term: Term,
     /// Start of the latest confirmed round of this term.
     confirmed_from: Option<Instant>,
-    /// A shorter gap never breaks the run of rounds.
-    election_timeout_max: Duration,
+    /// A gap between rounds that is no longer than this never breaks their run.
+    tolerated_gap: Duration,
     by_key: BTreeMap<BrokerKey, Lease>,
     /// How many leases are undecided. It is nearly always 0, and then a round does not search for them.
     undecided: usize,
@@ -99,11 +99,11 @@ impl Lease {
 
 impl Leases {
     /// An empty table that belongs to no term yet.
-    pub(super) fn new(election_timeout_max: Duration) -> Self {
+    pub(super) fn new(tolerated_gap: Duration) -> Self {
         Self {
             term: 0,
             confirmed_from: None,
-            election_timeout_max,
+            tolerated_gap,
             by_key: BTreeMap::new(),
             undecided: 0,
             reconciled: 0,
@@ -126,7 +126,7 @@ impl Leases {
 
     /// Notes that a quorum has confirmed this leader in `term`, in a round that began at `started`.
     ///
-    /// From the start of one round to the end of the next, at most max(longest election timeout, ttl/4) may pass. After
+    /// From the start of one round to the end of the next, at most max(`tolerated_gap`, ttl/4) may pass. After
     /// a longer gap this replica was paused or cut off, and may have missed heartbeats: then each lease concerned gets
     /// its full ttl again.
     pub(super) fn confirm(&mut self, term: Term, started: Instant, now: Instant) -> Confirmation {
@@ -153,7 +153,7 @@ impl Leases {
     }
 
     fn is_broken_by(&self, gap: Duration) -> bool {
-        gap > self.election_timeout_max && !planted(Bug::NoFullTtlAfterCutOff)
+        gap > self.tolerated_gap && !planted(Bug::NoFullTtlAfterCutOff)
     }
 
     fn extend_after(&mut self, gap: Duration, now: Instant) -> usize {

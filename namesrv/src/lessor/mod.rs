@@ -22,7 +22,7 @@ mod repeats;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use signpost_raft::machine::{Index, NodeId};
@@ -41,6 +41,7 @@ use crate::config::{NodeConfig, Timings};
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::{Log, ReadRounds, Round};
 use crate::machine::Published;
+use crate::mutex::lock;
 use crate::routes::changes::{Changes, RegistrationEvent};
 use crate::routes::command::BrokerKey;
 use crate::routes::tables::RouteTables;
@@ -167,7 +168,7 @@ impl Lessor {
         if round.leader != self.node_id {
             return Err(Unavailable::NotLeader { leader: Some(round.leader) }.into());
         }
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let now = Instant::now();
         if !self.note_round_locked(&mut state, round, now) {
             return Ok(RenewalOutcome::Outdated);
@@ -199,7 +200,7 @@ impl Lessor {
     ) -> Result<(), ServiceError> {
         loop {
             let outcome = {
-                let mut state = self.lock();
+                let mut state = lock(&self.state);
                 let view = self.published.load();
                 let live = view.tables.registration(key).filter(|live| live.epoch >= epoch);
                 let Some(live) = live else {
@@ -218,9 +219,9 @@ impl Lessor {
         }
     }
 
-    /// Notes a confirmed round.
+    /// Notes a round that was confirmed in the background.
     pub(crate) fn note_round(&self, round: &Round) {
-        self.note_round_locked(&mut self.lock(), round, Instant::now());
+        self.note_round_locked(&mut lock(&self.state), round, Instant::now());
     }
 
     /// Notes a confirmed round. Returns false if the round confirms another leader or belongs to an earlier term.
@@ -264,7 +265,7 @@ impl Lessor {
             return;
         }
         let now = Instant::now();
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let state = &mut *state;
         if changes.everything {
             state.reconcile(tables, now);
@@ -301,24 +302,20 @@ impl Lessor {
     }
 
     fn ttl_min(&self) -> Duration {
-        self.lock().leases.ttl_min().unwrap_or(self.timings.lease_ttl)
+        lock(&self.state).leases.ttl_min().unwrap_or(self.timings.lease_ttl)
     }
 
     /// How many milliseconds are left of the leases of these brokers. Only the leader knows that.
     pub(crate) fn left_ms(&self, keys: &[BrokerKey]) -> Vec<Option<u64>> {
-        let (state, now) = (self.lock(), Instant::now());
+        let (state, now) = (lock(&self.state), Instant::now());
         let left = |key| u64::try_from(state.leases.left(key, now)?.as_millis()).ok();
         keys.iter().map(left).collect()
     }
 
     /// The number of leases, and whether the brake holds.
     pub(crate) fn gauges(&self) -> (usize, bool) {
-        let state = self.lock();
+        let state = lock(&self.state);
         (state.leases.len(), state.brake.holds())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LessorState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -177,7 +177,7 @@ async fn a_deposed_leader_neither_acknowledges_nor_expires() {
     let scene = Scene::new();
     let epoch = scene.register("a").await;
     scene.log.begin_term(2, 2);
-    let round_of_another = scene.service.reads().rounds().confirm(scene.service.deadline());
+    let round_of_another = scene.service.rounds.confirm(scene.service.deadline());
     let round = round_of_another.await.expect("confirmed through the new leader");
     let heartbeat = Heartbeat { key: master("a"), incarnation: Some(1), epoch };
     let renewed = scene.service.lessor.renew(&round, &heartbeat).err();

@@ -84,7 +84,7 @@ pub(super) fn nobody() -> BrokerKey {
 
 /// How long ago a replica has heard a broker.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct LastHeard {
     /// On an open connection.
     pub(crate) open: Option<Duration>,
     /// On any connection.
@@ -97,7 +97,7 @@ pub(crate) struct Observation {
     /// Its connections. None: the replica did not answer.
     pub(crate) state: Option<ConnectionState>,
     /// Empty for replicas of an earlier release.
-    pub(crate) heard: Heard,
+    pub(crate) heard: LastHeard,
     /// None: the replica may not dial there, or does not know how.
     pub(crate) address: Option<Dialled>,
 }

@@ -23,9 +23,7 @@ impl NameService {
     pub(crate) async fn follow_connections(self: Arc<Self>) {
         loop {
             sleep(INTERVAL).await;
-            let members = self.log.status().members;
-            let others = members.iter().map(|member| member.id);
-            let others: Vec<NodeId> = others.filter(|id| *id != self.config.node_id).collect();
+            let others = self.other_members();
             let deadline = Instant::now() + PATIENCE;
             let asked = others.iter().map(|id| self.ask_connected(*id, deadline));
             let answers = join_all(asked).await;

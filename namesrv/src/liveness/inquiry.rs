@@ -18,12 +18,12 @@ use tokio::time::{Instant, sleep_until};
 use super::address::{is_one_host, port_of, socket_of};
 use super::connections::LiveBroker;
 use super::evidence::{
-    ConnectionState, Dialled, Evidence, Heard, Judgement, Observation, Probe, Probed, nobody,
+    ConnectionState, Dialled, Evidence, Judgement, LastHeard, Observation, Probe, Probed, nobody,
 };
+use crate::answers::milliseconds;
 use crate::log::{Role, Round};
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
-use crate::service::forwarding::milliseconds;
 use crate::service::request::Request;
 
 /// How many brokers are asked about at once. The others wait.
@@ -77,7 +77,7 @@ impl NameService {
     async fn inquire(&self, brokers: Vec<(BrokerKey, Index)>) {
         // The round begins before the first question, so that a lease which is renewed after the questions does not
         // end.
-        let round = self.reads.rounds().confirm_first(Instant::now() + ROUND_PATIENCE).await;
+        let round = self.rounds.confirm_first(Instant::now() + ROUND_PATIENCE).await;
         match round {
             Ok(round) if round.leader == self.config.node_id => {
                 self.liveness.disconnected().lead(round.term);
@@ -143,7 +143,7 @@ impl NameService {
 
     /// The brokers that still have the same registration.
     fn suspects(&self, brokers: &[(BrokerKey, Index)]) -> Vec<Suspect> {
-        let (view, status) = (self.reads.peek(), self.log.status());
+        let (view, status) = (self.published.load(), self.log.status());
         let suspect = |(key, epoch): &(BrokerKey, Index)| {
             LiveBroker::of(&view.tables, key).filter(|live| live.epoch == *epoch)?;
             let members = status.members.iter().map(|member| member.id);
@@ -222,7 +222,7 @@ impl NameService {
     /// replicas that were restarted. Another process would be connected.
     pub(crate) async fn abandoned(&self, key: &BrokerKey, address: &str) -> Option<Index> {
         let epoch = {
-            let view = self.reads.peek();
+            let view = self.published.load();
             LiveBroker::of(&view.tables, key).filter(|live| *live.address == *address)?.epoch
         };
         let deadline = Instant::now() + PATIENCE;
@@ -266,7 +266,7 @@ impl NameService {
 
     /// Which connections of these brokers this replica has.
     pub(crate) fn connection_states(&self, keys: &[BrokerKey]) -> Vec<ConnectionState> {
-        let view = self.reads.peek();
+        let view = self.published.load();
         let connections = self.liveness.connections();
         let state = |key: &BrokerKey| match *key == nobody() {
             true => ConnectionState::Open,
@@ -278,8 +278,8 @@ impl NameService {
     /// Finds out whether these brokers listen where they are registered, as far as this replica may dial there, and
     /// when they were heard here.
     pub(crate) async fn probe(&self, probes: &[Probe]) -> Vec<Probed> {
-        let found: Vec<(Heard, Option<SocketAddr>)> = {
-            let (view, status, now) = (self.reads.peek(), self.log.status(), Instant::now());
+        let found: Vec<(LastHeard, Option<SocketAddr>)> = {
+            let (view, status, now) = (self.published.load(), self.log.status(), Instant::now());
             let find = |probe: &Probe| {
                 let live = LiveBroker::of(&view.tables, &probe.key);
                 let heard = self.liveness.connections().heard(&probe.key, live, now);
@@ -322,7 +322,7 @@ fn take_in<'s>(
         let (open, last) =
             (open_ms.map(Duration::from_millis), heard_ms.map(Duration::from_millis));
         let observation = suspect.observation(replica);
-        observation.heard = Heard { open, last };
+        observation.heard = LastHeard { open, last };
         observation.address = address;
     }
 }

@@ -21,6 +21,7 @@
 //! | `address` | which addresses may be dialled (pure) |
 //! | `calls` | brokers are called over TLS if they speak it, and with a signature |
 //! | `home` | whether a broker listens at the host that its connection comes from |
+//! | `hosts` | the hosts that brokers which register over HTTP have called from |
 
 pub(crate) mod address;
 mod calls;
@@ -29,6 +30,7 @@ mod disconnected;
 pub(crate) mod evidence;
 mod exchange;
 mod home;
+mod hosts;
 pub(crate) mod inquiry;
 pub(crate) mod others;
 mod report;
@@ -36,7 +38,7 @@ mod report;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use signpost_raft::machine::Index;
@@ -51,7 +53,7 @@ use self::disconnected::Disconnected;
 use self::evidence::Dialled;
 use self::others::OtherReplicas;
 use crate::config::RemotingConfig;
-use crate::routes::RouteTables;
+use crate::mutex::lock;
 use crate::routes::command::BrokerKey;
 
 /// How long a broker's host has to answer.
@@ -59,11 +61,6 @@ const DIAL_PATIENCE: Duration = Duration::from_millis(150);
 
 /// How many brokers are dialled at once to find their hosts. The others are dialled when they register again.
 const LOOKS_MAX: usize = 256;
-
-/// How many hosts are kept.
-fn hosts_max(tables: &RouteTables) -> usize {
-    1_024 + 2 * tables.registrations().count()
-}
 
 /// What one replica knows about the processes of brokers.
 pub(crate) struct Liveness {
@@ -103,16 +100,16 @@ impl Liveness {
     }
 
     pub(crate) fn connections(&self) -> MutexGuard<'_, ConnectionTable> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.connections)
     }
 
     /// If both are locked, the connections are locked first.
     pub(crate) fn others(&self) -> MutexGuard<'_, OtherReplicas> {
-        self.others.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.others)
     }
 
     fn disconnected(&self) -> MutexGuard<'_, Disconnected> {
-        self.disconnected.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.disconnected)
     }
 
     /// Dials brokers over this network from now on. It can be set only once.
@@ -120,25 +117,11 @@ impl Liveness {
         self.network.set(network).ok();
     }
 
-    /// A broker that has registered over HTTP has connected to a replica from this host.
-    pub(crate) fn spoke_from(&self, key: &BrokerKey, host: IpAddr, tables: &RouteTables) {
-        let mut hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
-        if hosts.get(key) == Some(&host) {
-            return;
-        }
-        if hosts.len() >= hosts_max(tables) {
-            hosts.retain(|key, _| tables.registration(key).is_some());
-        }
-        if hosts.len() < hosts_max(tables) {
-            hosts.insert(key.clone(), host);
-        }
-    }
-
     /// Whether this replica may dial this broker at this host: see `address`.
     pub(crate) fn may_dial(&self, key: &BrokerKey, host: IpAddr) -> bool {
         self.connections().is_home(key, host)
             || self.others().is_home(key, host)
-            || self.hosts.lock().unwrap_or_else(PoisonError::into_inner).get(key) == Some(&host)
+            || lock(&self.hosts).get(key) == Some(&host)
             || address::is_within(&self.probe_networks, host)
     }
 

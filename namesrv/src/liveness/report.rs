@@ -11,6 +11,7 @@ use super::evidence::{ConnectionState, nobody};
 use crate::errors::ServiceError;
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
+use crate::service::request::Request;
 
 /// How many brokers are in one call.
 const REPORT_MAX: usize = 4_096;
@@ -28,7 +29,7 @@ impl NameService {
     pub(crate) async fn report_disconnected(self: Arc<Self>) {
         // Every epoch that was renewed here before now began at or below the index of this round.
         loop {
-            match self.reads.rounds().confirm_first(Instant::now() + PATIENCE).await {
+            match self.rounds.confirm_first(Instant::now() + PATIENCE).await {
                 Ok(round) => break self.liveness.connections().set_since(round.index),
                 Err(_) => sleep(PAUSE).await,
             }
@@ -60,7 +61,7 @@ impl NameService {
             // A leader of the first release ignores the separator and treats all brokers alike.
             let separator = [(nobody(), 0)];
             let report = [&own[..], &separator, &of_others].concat();
-            let reported = self.report_left(report, Instant::now() + PATIENCE);
+            let reported = self.call::<()>(None, Request::Left(report), Instant::now() + PATIENCE);
             if let Err(error) = reported.await {
                 tracing::debug!(%error, "the leader could not be told of disconnected brokers");
                 self.liveness.others().return_unreported(&of_others);
@@ -73,7 +74,7 @@ impl NameService {
     /// Brokers that have lost their connection to this replica. And brokers that have no connection here, and had one
     /// to a replica that has ended or does not answer.
     fn take_unreported(&self) -> (RenewedEpochs, RenewedEpochs) {
-        let view = self.reads.peek();
+        let view = self.published.load();
         let mut connections = self.liveness.connections();
         let own = connections.take_unreported(REPORT_MAX, |key| LiveBroker::of(&view.tables, key));
         let is_connected_here = |key: &BrokerKey| {
@@ -95,8 +96,8 @@ impl NameService {
         deadline: Instant,
     ) -> Result<(), ServiceError> {
         // After the round these tables hold every epoch that was renewed before the report.
-        let round = self.reads.rounds().confirm_as_leader(deadline).await?;
-        let view = self.reads.peek();
+        let round = self.rounds.confirm_as_leader(deadline).await?;
+        let view = self.published.load();
         let now = Instant::now();
         {
             let mut disconnected = self.liveness.disconnected();

@@ -7,11 +7,10 @@
 mod rounds;
 
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use signpost_raft::machine::{Index, NodeId};
 pub(crate) use signpost_raft::members::MemberError;
 pub(crate) use signpost_raft::reach::Trouble;
@@ -22,8 +21,7 @@ pub(crate) use signpost_raft::status::{Member, MemberRole, Role, Status};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-pub(crate) use self::rounds::Freshness;
-pub(crate) use self::rounds::{ReadRounds, removed};
+pub(crate) use self::rounds::{Freshness, ReadRounds, removed};
 use crate::access::{ACCESS_VERSION, Caller};
 use crate::answers::Written;
 use crate::errors::{ServiceError, Unavailable};
@@ -31,17 +29,14 @@ use crate::gate::Gate;
 use crate::machine::{Published, RouteMachine, wall_clock_ms};
 use crate::routes::command::{Refusal, RouteCommand, RouteOutcome};
 
-/// A boxed future of one of the log's operations.
-pub(crate) type LogFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
 /// A future that returns the outcome of a proposed command.
-pub(crate) type Proposed<'a> = LogFuture<'a, Result<Applied<RouteOutcome>, ProposeError>>;
+pub(crate) type Proposed<'a> = BoxFuture<'a, Result<Applied<RouteOutcome>, ProposeError>>;
 
 /// A future that returns a confirmed read-index round.
-pub(crate) type Confirmed<'a> = LogFuture<'a, Result<Round, ReadError>>;
+pub(crate) type Confirmed<'a> = BoxFuture<'a, Result<Round, ReadError>>;
 
 /// A future that returns the log index of a membership change or of a snapshot.
-pub(crate) type Administered<'a> = LogFuture<'a, Result<Index, MemberError>>;
+pub(crate) type Administered<'a> = BoxFuture<'a, Result<Index, MemberError>>;
 
 /// One replica's log. Every operation has a deadline, except [`Log::propose_until_known`].
 pub(crate) trait Log: Send + Sync + 'static {
@@ -53,14 +48,13 @@ pub(crate) trait Log: Send + Sync + 'static {
 
     /// Confirms a read-index round that begins after this call (Raft thesis, section 6.4). Returns when this
     /// replica has applied and published everything up to the round's index.
-    fn read_index(&self, deadline: Instant) -> Confirmed<'_>;
-
-    /// Like [`Log::read_index`], but also returns when `early` has reached the round's index. The caller then reads
-    /// early tables, which show the result of a long command that is still being applied (`routes::early`).
-    fn read_index_early<'a>(
+    ///
+    /// With `early`, it also returns when that has reached the round's index. The caller then reads early tables, which
+    /// show the result of a long command that is still being applied (`routes::early`).
+    fn read_index<'a>(
         &'a self,
         deadline: Instant,
-        early: &'a watch::Sender<Index>,
+        early: Option<&'a watch::Sender<Index>>,
     ) -> Confirmed<'a>;
 
     /// What this replica knows of itself and its cluster. This call is cheap.
@@ -83,7 +77,7 @@ pub(crate) trait Log: Send + Sync + 'static {
         to: NodeId,
         request: Vec<u8>,
         deadline: Instant,
-    ) -> LogFuture<'_, Result<Vec<u8>, CallError>>;
+    ) -> BoxFuture<'_, Result<Vec<u8>, CallError>>;
 
     /// Adds a replica as a learner.
     fn add_learner(&self, id: NodeId, peer: String, deadline: Instant) -> Administered<'_>;
@@ -95,7 +89,7 @@ pub(crate) trait Log: Send + Sync + 'static {
     fn remove(&self, id: NodeId, deadline: Instant) -> Administered<'_>;
 
     /// Hands the leadership over to another voter.
-    fn transfer(&self, to: NodeId, deadline: Instant) -> LogFuture<'_, Result<(), MemberError>>;
+    fn transfer(&self, to: NodeId, deadline: Instant) -> BoxFuture<'_, Result<(), MemberError>>;
 
     /// Saves a snapshot of this replica's tables.
     fn snapshot(&self, deadline: Instant) -> Administered<'_>;
@@ -110,16 +104,12 @@ impl Log for Replica<RouteMachine> {
         Box::pin(Replica::propose_until_known(self, command))
     }
 
-    fn read_index(&self, deadline: Instant) -> Confirmed<'_> {
-        RunningReplica::read_index(self, deadline)
-    }
-
-    fn read_index_early<'a>(
+    fn read_index<'a>(
         &'a self,
         deadline: Instant,
-        early: &'a watch::Sender<Index>,
+        early: Option<&'a watch::Sender<Index>>,
     ) -> Confirmed<'a> {
-        RunningReplica::read_index_early(self, deadline, Some(early))
+        RunningReplica::read_index_early(self, deadline, early)
     }
 
     fn status(&self) -> Status {
@@ -143,7 +133,7 @@ impl Log for Replica<RouteMachine> {
         to: NodeId,
         request: Vec<u8>,
         deadline: Instant,
-    ) -> LogFuture<'_, Result<Vec<u8>, CallError>> {
+    ) -> BoxFuture<'_, Result<Vec<u8>, CallError>> {
         Box::pin(RunningReplica::call(self, to, request, deadline))
     }
 
@@ -159,7 +149,7 @@ impl Log for Replica<RouteMachine> {
         Box::pin(RunningReplica::remove(self, id, deadline))
     }
 
-    fn transfer(&self, to: NodeId, deadline: Instant) -> LogFuture<'_, Result<(), MemberError>> {
+    fn transfer(&self, to: NodeId, deadline: Instant) -> BoxFuture<'_, Result<(), MemberError>> {
         Box::pin(RunningReplica::transfer(self, to, deadline))
     }
 

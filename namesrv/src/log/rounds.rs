@@ -26,7 +26,6 @@ pub(crate) struct Freshness {
     pub(crate) index: Index,
     /// The leader, if known.
     pub(crate) leader: Option<NodeId>,
-    /// The term.
     pub(crate) term: Term,
     /// The replica that answers.
     pub(crate) node: NodeId,
@@ -85,7 +84,7 @@ impl ReadRounds {
     /// Like [`ReadRounds::confirm`], but without its limit on waiting callers. Background tasks use this, so that they
     /// are not refused when clients have reached that limit.
     pub(crate) async fn confirm_first(&self, deadline: Instant) -> Result<Round, ServiceError> {
-        let round = self.counted(self.log.read_index(deadline).await)?;
+        let round = self.counted(self.log.read_index(deadline, None).await)?;
         self.remember(&round);
         Ok(round)
     }
@@ -98,7 +97,7 @@ impl ReadRounds {
         published: &Published,
     ) -> Result<Round, ServiceError> {
         let _place = self.waiting.enter()?;
-        let round = self.log.read_index_early(deadline, published.early_index()).await;
+        let round = self.log.read_index(deadline, Some(&published.early_index)).await;
         let round = self.counted(round)?;
         if published.applied() >= round.index {
             self.remember(&round);

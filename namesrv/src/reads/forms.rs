@@ -4,10 +4,7 @@
 use bytes::Bytes;
 use signpost_remoting::body::json;
 
-use crate::routes::{BrokerData, QueueData, RouteView};
-
-/// Bit 2 of RocketMQ's `PermName`: may be written to.
-const WRITE: u32 = 2;
+use crate::routes::{BrokerData, QueueData, RouteView, WRITE};
 
 /// The brokers of a group look each other up through topics with this prefix. These routes show no acting master.
 const SYNC_MEMBER_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";

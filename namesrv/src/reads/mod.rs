@@ -50,7 +50,6 @@ pub(crate) enum Consistency {
 /// How a caller wants to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Read {
-    /// Linearizable or local.
     pub(crate) consistency: Consistency,
     /// The lowest index that the answer may have.
     pub(crate) min_index: Option<Index>,
@@ -70,16 +69,13 @@ pub(crate) struct Wait {
 /// The tables at one index, and how fresh they are.
 #[derive(Debug, Clone)]
 pub(crate) struct Reading {
-    /// The tables.
     pub(crate) view: Arc<View>,
-    /// Where and when they were read.
     pub(crate) freshness: Freshness,
 }
 
 /// One topic's part of an answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RouteAnswer {
-    /// The topic.
     pub(crate) topic: Topic,
     /// Its route as RocketMQ's JSON. None: the topic does not exist.
     pub(crate) json: Option<Bytes>,
@@ -95,7 +91,6 @@ pub(crate) struct RouteAnswers {
     pub(crate) routes: Vec<RouteAnswer>,
     /// The highest of all `modified`.
     pub(crate) modified: Index,
-    /// Where and when they were read.
     pub(crate) freshness: Freshness,
 }
 

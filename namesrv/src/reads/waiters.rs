@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::errors::ServiceError;
 use crate::gate::Gate;
+use crate::mutex::lock;
 use crate::routes::command::Topic;
 
 /// How many topics are looked at before other tasks may run.
@@ -117,10 +118,6 @@ fn as_str(bound: &Bound<Topic>) -> Bound<&str> {
         Bound::Excluded(topic) => Bound::Excluded(topic),
         _ => Bound::Unbounded,
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The reads that are to be woken. If thousands were woken at once, they would delay all other tasks, including Raft's

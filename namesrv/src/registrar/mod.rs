@@ -3,55 +3,27 @@
 //! compared with. A registration that says nothing new writes nothing and renews the lease.
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::time::Duration;
 
 use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
 use crate::access::Caller;
-use crate::alarms::{Alarms, NAME_IN_TWO_CLUSTERS};
+use crate::alarms::NAME_IN_TWO_CLUSTERS;
 use crate::answers::{Compared, Heartbeat, Patched, Registered, Renewed};
-use crate::config::NodeConfig;
 use crate::errors::{ServiceError, Unavailable};
-use crate::keyed_locks::KeyedLocks;
-use crate::lessor::Lessor;
-use crate::log::{Applied, Proposer, ReadRounds, Round, unexpected};
-use crate::machine::Published;
+use crate::log::{Applied, Round, unexpected};
 use crate::routes::admission::Admission;
 use crate::routes::command::{
     BrokerKey, Claim, Patch, Refusal, Register, RouteCommand, RouteOutcome,
 };
 use crate::routes::tables::RouteTables;
-use crate::topics::Topics;
+use crate::service::NameService;
 
 /// The most comparisons of one registration. It is compared again after a read-index round, or if its base has changed.
 const TRIES_MAX: usize = 16;
 
-/// Compares and proposes the registrations of one leader.
-pub(crate) struct Registrar {
-    rounds: Arc<ReadRounds>,
-    published: Arc<Published>,
-    proposals: Arc<Proposer>,
-    lessor: Arc<Lessor>,
-    alarms: Arc<Alarms>,
-    topics: Arc<Topics>,
-    locks: KeyedLocks<BrokerKey>,
-}
-
-impl Registrar {
-    pub(crate) fn new(
-        config: &NodeConfig,
-        rounds: Arc<ReadRounds>,
-        published: Arc<Published>,
-        proposals: Arc<Proposer>,
-        lessor: Arc<Lessor>,
-        alarms: Arc<Alarms>,
-        topics: Arc<Topics>,
-    ) -> Self {
-        let locks = KeyedLocks::new(config.limits.registrations_waiting, "registrations");
-        Self { rounds, published, proposals, lessor, alarms, topics, locks }
-    }
-
+impl NameService {
     /// Registers a broker with its whole content. One registration of a broker is compared at a time.
     ///
     /// `former` is set only for a stock broker's first registration on a connection. It is the epoch that the broker
@@ -59,11 +31,11 @@ impl Registrar {
     /// restarted or has reconnected, and gets a new epoch. Otherwise the registration joins the live epoch. Without
     /// this rule, a broker's connections to different replicas would keep superseding each other.
     ///
-    /// [`Topics::without_deleted`] explains `can_be_told`.
+    /// [`Topics::without_deleted`](crate::topics::Topics::without_deleted) explains `can_be_told`.
     ///
     /// # Errors
     /// The refusal of the tables, or that it could not be done in time.
-    pub(crate) async fn register(
+    pub(crate) async fn lead_registration(
         &self,
         caller: &Caller,
         register: &Register,
@@ -71,7 +43,8 @@ impl Registrar {
         can_be_told: bool,
         deadline: Instant,
     ) -> Result<Compared, ServiceError> {
-        let _guard = self.locks.lock(&register.key, deadline).await?;
+        self.check_registration(register)?;
+        let _guard = self.registering.lock(&register.key, deadline).await?;
         // What is proposed is judged again when it is applied. An answer without a proposal needs a round first, which
         // confirms that this replica leads and that its tables are up to date.
         let mut confirmed: Option<Round> = None;
@@ -104,7 +77,7 @@ impl Registrar {
                     return Ok(Compared { registered, content_digest });
                 }
                 (Admission::Refused(refusal), Some(_)) => {
-                    return Err(self.refused(&register.key, refusal));
+                    return Err(self.refuse_registration(&register.key, refusal));
                 }
             };
             // Old tables take memory, so they are not kept during the wait.
@@ -129,7 +102,9 @@ impl Registrar {
                 // The tables were old: another registration has already replaced the epoch `former`. Compare again.
                 RouteOutcome::Refused(Refusal::Superseded { .. } | Refusal::Stale { .. })
                     if is_successor => {}
-                RouteOutcome::Refused(refusal) => return Err(self.refused(&register.key, refusal)),
+                RouteOutcome::Refused(refusal) => {
+                    return Err(self.refuse_registration(&register.key, refusal));
+                }
                 other => return Err(unexpected(&other)),
             }
         }
@@ -140,13 +115,13 @@ impl Registrar {
     ///
     /// # Errors
     /// The refusal of the tables, or that it could not be done in time.
-    pub(crate) async fn patch(
+    pub(crate) async fn lead_patch(
         &self,
         caller: &Caller,
         patch: &Patch,
         deadline: Instant,
     ) -> Result<Patched, ServiceError> {
-        let _guard = self.locks.lock(&patch.key, deadline).await?;
+        let _guard = self.registering.lock(&patch.key, deadline).await?;
         for _ in 0..TRIES_MAX {
             let round = self.rounds.confirm_as_leader(deadline).await?;
             let view = self.published.load();
@@ -179,7 +154,26 @@ impl Registrar {
         Err(Unavailable::Contended.into())
     }
 
-    fn refused(&self, key: &BrokerKey, refusal: Refusal) -> ServiceError {
+    /// Checks what the settings allow. The endpoints have checked everything else.
+    fn check_registration(&self, register: &Register) -> Result<(), ServiceError> {
+        let limits = &self.config.limits;
+        let ttl = Duration::from_millis(register.lease_ttl_ms);
+        let (min, max) = (limits.lease_ttl_min, limits.lease_ttl_max);
+        if !(min..=max).contains(&ttl) {
+            let expected = format!("between {} and {} ms", min.as_millis(), max.as_millis());
+            return Err(ServiceError::invalid("leaseTtlMs", expected));
+        }
+        if register.topics.len() > limits.topics_per_registration {
+            let expected = format!("at most {} topics", limits.topics_per_registration);
+            return Err(ServiceError::invalid("topics", expected));
+        }
+        if register.base.is_some() {
+            return Err(ServiceError::invalid("base", "none: the leader compares"));
+        }
+        Ok(())
+    }
+
+    fn refuse_registration(&self, key: &BrokerKey, refusal: Refusal) -> ServiceError {
         if let Refusal::NameInOtherCluster { cluster } = &refusal {
             self.warn_of_namesake(key, cluster);
         }

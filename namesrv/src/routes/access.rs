@@ -21,7 +21,7 @@ pub(super) struct AdmittedCommand {
 }
 
 impl RouteCommand {
-    /// What the caller must be who asks for this command. None: nobody can ask for it.
+    /// The rights that a caller needs for this command. None: nobody can ask for it.
     fn need(&self) -> Option<Need<'_>> {
         Some(match self {
             Self::Register(register) => Need::broker(&register.key),
@@ -52,14 +52,10 @@ impl RouteTables {
         &self.access
     }
 
-    /// Whether a caller may do what has this need, by the rules alone. The mode does not matter here.
-    ///
-    /// # Errors
-    /// Why he may not.
+    /// Like [`AccessTable::judge`], but a broker name without a cluster stands for the brokers of this name in all clusters.
     pub(crate) fn judge(&self, identity: &Identity, need: &Need<'_>) -> Result<(), Denial> {
         self.access.judge(identity, need)?;
         let Need::Broker(claimed) = need else { return Ok(()) };
-        // A name without a cluster stands for the brokers of this name in all clusters.
         for broker in claimed.iter().filter(|broker| broker.cluster.is_none()) {
             for live in self.registrations_of(broker.name) {
                 self.access.judge(identity, &Need::broker(&live.key))?;
@@ -68,15 +64,12 @@ impl RouteTables {
         Ok(())
     }
 
-    /// Whether a caller may do what has this need, now.
-    ///
-    /// # Errors
-    /// Why he may not.
+    /// The same, but only where the present mode enforces the rules.
     pub(crate) fn admit_caller(&self, identity: &Identity, need: &Need<'_>) -> Result<(), Denial> {
         if self.access.enforces(need) { self.judge(identity, need) } else { Ok(()) }
     }
 
-    /// Decides whether a command may be applied. The caller was allowed to ask for it when it was proposed, but his
+    /// Decides whether a command may be applied. The caller was allowed to ask for it when it was proposed, but its
     /// credential may have been removed since.
     pub(super) fn admit_command(&self, command: RouteCommand) -> Result<AdmittedCommand, Refusal> {
         let unnamed = |command, time_ms| Ok(AdmittedCommand { command, caller: None, time_ms });
@@ -135,16 +128,11 @@ impl RouteTables {
                 let credential = credential.map(Arc::new);
                 let table = Arc::make_mut(&mut self.access);
                 let went = table.set_credential(&name, credential.clone());
-                let row = |credential: Arc<Credential>| credential_row(&name, &credential);
+                let row = |credential| Row::Credential { name: name.clone(), credential };
                 (went.map(row), credential.map(row))
             }
         };
-        if let Some(row) = went {
-            self.remove_share(row.share());
-        }
-        if let Some(row) = came {
-            self.add_share(row.share());
-        }
+        self.replace_in_digest(went, came);
     }
 
     /// Takes the settings of a snapshot. Returns whether there were some already.
@@ -159,10 +147,6 @@ impl RouteTables {
         Arc::make_mut(&mut self.access).set_credential(name, Some(credential)).is_some()
     }
 
-    /// Checks the access table.
-    ///
-    /// # Errors
-    /// A sentence that says what is wrong.
     pub(super) fn check_access(&self) -> Result<(), String> {
         if self.cluster_version < ACCESS_VERSION && *self.access != AccessTable::default() {
             return Err("there is access control, which the cluster's version does not have".into());
@@ -181,8 +165,4 @@ pub(super) fn access_rows(table: &AccessTable) -> impl Iterator<Item = Row> + Se
 
 fn settings_row(settings: &AccessSettings) -> Option<Row> {
     (*settings != AccessSettings::default()).then(|| Row::AccessSettings(settings.clone()))
-}
-
-fn credential_row(name: &Name, credential: &Arc<Credential>) -> Row {
-    Row::Credential { name: name.clone(), credential: credential.clone() }
 }

@@ -4,6 +4,8 @@
 //! disagree (docs/GUARANTEES.md, claim 5 and "Registrations"). In the code, a [`Claim`] is not such a numbered promise:
 //! it is the pair (incarnation, seq) that orders a broker's writes.
 
+#![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -24,18 +26,12 @@ use super::tables::RouteTables;
 pub enum Admission<'a> {
     /// Nothing is written, and the lease is renewed. There are three cases: a retry; a registration that has no claim
     /// and says nothing new; on port 9876, a registration with an older data version.
-    Unchanged {
-        /// The live epoch.
-        epoch: Index,
-    },
+    Unchanged { epoch: Index },
     /// The live registration changes and keeps its epoch.
     Change(Change<'a>),
-    /// A new registration. Its epoch is the index at which it is applied.
-    NewEpoch {
-        /// Its incarnation and seq, even if the command names none.
-        claim: Claim,
-    },
-    /// It is refused.
+    /// A new registration, whose epoch is the index at which it is applied. It has a claim even if the command names none.
+    NewEpoch { claim: Claim },
+    /// Nothing is written, and no lease is renewed.
     Refused(Refusal),
 }
 
@@ -46,7 +42,6 @@ pub struct Change<'a> {
     pub base: Base,
     /// Its incarnation and seq, even if the command names none.
     pub claim: Claim,
-    /// What differs.
     pub difference: Difference<'a>,
     /// The mappings of static topics. A patch has none.
     pub mappings: Option<&'a BTreeMap<Topic, QueueMapping>>,
@@ -77,9 +72,7 @@ impl Change<'_> {
             mappings: self.mappings(whole),
         }
     }
-}
 
-impl Change<'_> {
     fn mappings(&self, whole: &Register) -> BTreeMap<Topic, QueueMapping> {
         if whole.mappings.is_empty() {
             return BTreeMap::new();

@@ -4,7 +4,6 @@ use signpost_api::PENDING_TOPICS;
 
 use super::row::Name;
 use super::tables::RouteTables;
-use crate::topics::system;
 
 impl RouteTables {
     /// The KV configuration that users have written: namespace, key and value, sorted.
@@ -13,11 +12,6 @@ impl RouteTables {
         namespaces.flat_map(|(namespace, rows)| {
             rows.iter().map(move |(key, row)| (&**namespace, &**key, &*row.value))
         })
-    }
-
-    /// Whether brokers have this topic for themselves, so that nobody may change it.
-    pub fn is_system_topic(&self, topic: &str) -> bool {
-        system::refuse(self, topic).is_err()
     }
 
     /// Forgets the changes of topics that brokers have not confirmed, and returns these topics. This is for tables that

@@ -34,15 +34,11 @@ pub struct Changes {
 /// A registration began or ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegistrationChange {
-    /// Whose.
     pub key: Arc<BrokerKey>,
-    /// Its epoch.
     pub epoch: Index,
-    /// Its address.
     pub address: Name,
     /// The log index at which this happened.
     pub index: Index,
-    /// What happened.
     pub what: RegistrationEvent,
 }
 

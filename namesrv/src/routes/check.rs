@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use imbl::OrdMap;
 
 use super::access::access_rows;
+use super::command::BrokerKey;
 use super::row::{Name, Row};
 use super::tables::{NameIndex, RouteTables};
 
@@ -71,9 +72,7 @@ impl RouteTables {
             }
             for (id, slot) in &row.addresses {
                 let mut owners = self.registrations_of(name);
-                let is_owner = |key: &super::command::BrokerKey| {
-                    key.id == *id && *key.cluster == *slot.cluster
-                };
+                let is_owner = |key: &BrokerKey| key.id == *id && *key.cluster == *slot.cluster;
                 if !owners.any(|live| is_owner(&live.key) && live.address == slot.address) {
                     return Err(format!("nobody lives at {} of {name} {id}", slot.address));
                 }

@@ -19,9 +19,7 @@ pub use crate::access::{
 
 /// RocketMQ's name of a broker group: a master and its slaves share it.
 pub type BrokerName = String;
-/// A topic's name.
 pub type Topic = String;
-/// A RocketMQ cluster's name.
 pub type ClusterName = String;
 /// The name of a topic, broker, cluster or namespace as the tables hold it: they share its memory.
 pub type Name = Arc<str>;
@@ -29,7 +27,6 @@ pub type Name = Arc<str>;
 /// The identity of a broker. Its address may change, its identity does not.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BrokerKey {
-    /// The RocketMQ cluster it belongs to.
     pub cluster: ClusterName,
     /// The name that it shares with its master or slaves.
     pub name: BrokerName,
@@ -97,16 +94,13 @@ pub enum Protocol {
 pub struct Claim {
     /// The process. Below 2^53.
     pub incarnation: u64,
-    /// The write.
     pub seq: u64,
 }
 
 /// What a difference was computed against. The tables refuse the difference if the registration has changed since.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Base {
-    /// The epoch of the registration.
     pub epoch: Index,
-    /// The digest of its content.
     pub content_digest: u64,
 }
 
@@ -122,7 +116,6 @@ pub struct Register {
     pub address: String,
     /// `host:port` for replication. Empty: there is none.
     pub ha_address: String,
-    /// As the broker says.
     pub data_version: DataVersion,
     /// How long it lives without a heartbeat.
     pub lease_ttl_ms: u64,
@@ -223,7 +216,7 @@ pub enum RouteCommand {
     SetClusterVersion(u32),
     /// Change who may do what. It must name its caller.
     ChangeAccess(AccessChange),
-    /// A command that somebody has asked for. It is applied only if he may still ask for it then.
+    /// A command that somebody has asked for. It is applied only if that caller may still ask for it then.
     By {
         caller: Caller,
         /// Milliseconds since 1970, by the leader's clock. This is for the history, and decides nothing.

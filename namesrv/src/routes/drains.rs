@@ -5,28 +5,14 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use signpost_raft::machine::Index;
 
 use super::command::{Caller, DrainChange, QueueConfig, Refusal, RouteOutcome};
-use super::row::{BrokerRow, Name, Row};
+use super::row::{BrokerRow, Drain, Name, Row};
 use super::tables::RouteTables;
 use super::topics::WRITE;
 
-/// The drain of one broker name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Drain {
-    /// The log index at which it was asked for.
-    pub(crate) since: Index,
-    pub(crate) caller: Caller,
-    pub(crate) reason: String,
-    /// How long it had still to last at the log index `counted`. The log holds no deadline, because clocks may be wrong.
-    pub(crate) left_ms: u64,
-    pub(crate) counted: Index,
-}
-
 impl RouteTables {
-    /// The drain of this broker name.
     pub(crate) fn drain(&self, broker: &str) -> Option<&Arc<Drain>> {
         self.drains.get(broker)
     }
@@ -88,19 +74,15 @@ impl RouteTables {
     }
 
     fn put_drain(&mut self, index: Index, broker: Name, drain: Option<Arc<Drain>>) {
-        let share = |drain: &Arc<Drain>| {
-            Row::Drain { broker: broker.clone(), drain: Arc::clone(drain) }.share()
-        };
         let before = match &drain {
             Some(drain) => self.drains.insert(broker.clone(), Arc::clone(drain)),
             None => self.drains.remove(&broker),
         };
-        self.remove_share(before.as_ref().map_or(0, share));
-        self.add_share(drain.as_ref().map_or(0, share));
+        let is_switched = before.is_some() != drain.is_some();
+        let row = |drain| Row::Drain { broker: broker.clone(), drain };
+        self.replace_in_digest(before.map(row), drain.map(row));
         // The routes of all its topics change with the broker's own row.
-        if before.is_some() != drain.is_some()
-            && let Some(row) = self.broker(&broker)
-        {
+        if is_switched && let Some(row) = self.broker(&broker) {
             self.put_broker(index, &broker, BrokerRow::clone(row), true);
         }
     }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use signpost_raft::machine::Index;
 
-use super::command::{Protocol, QueueConfig, QueueMapping, Register};
-use super::row::{Name, QueueRow, Registration};
+use super::command::{Protocol, Register};
+use super::row::Name;
 use super::tables::RouteTables;
 
 /// Tables at an index that is still being applied.
@@ -83,37 +83,5 @@ impl RouteTables {
                 self.set_write_bit(index, topic, broker, *change == NameChange::Writable);
             }
         }
-    }
-
-    /// Adds a topic that a broker has registered.
-    pub(super) fn register_queue(
-        &mut self,
-        index: Index,
-        topic: &Name,
-        broker: &Name,
-        (queues, mapping): (&QueueConfig, Option<&QueueMapping>),
-        perm_mask: u32,
-    ) {
-        let mut queues = queues.clone();
-        queues.perm &= perm_mask;
-        let mapping = mapping.cloned().map(Arc::new);
-        self.put_queue(index, topic, broker, QueueRow { queues, registered: true, mapping });
-    }
-
-    /// Removes a topic that a broker no longer has. Queues that an operator has made stay.
-    pub(super) fn unregister_queue(&mut self, index: Index, topic: &Name, broker: &Name) {
-        let row = self.topic(topic).and_then(|row| row.queue(broker));
-        if row.is_some_and(|row| row.registered) {
-            self.remove_queue(index, topic, broker);
-        }
-    }
-
-    /// Live registrations of the same name that this one replaces, because it has their address.
-    pub(super) fn others_at_address<'t>(
-        &'t self,
-        registration: &'t Registration,
-    ) -> impl Iterator<Item = &'t Arc<Registration>> {
-        self.registrations_of(&registration.key.name)
-            .filter(|other| other.key != registration.key && other.address == registration.address)
     }
 }

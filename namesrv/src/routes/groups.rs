@@ -102,15 +102,12 @@ impl RouteTables {
     }
 
     fn put_group(&mut self, name: Name, group: Option<Arc<Group>>) {
-        let share = |group: &Arc<Group>| {
-            Row::Group { name: name.clone(), group: Arc::clone(group) }.share()
-        };
         let before = match &group {
             Some(group) => self.groups.insert(name.clone(), Arc::clone(group)),
             None => self.groups.remove(&name),
         };
-        self.remove_share(before.as_ref().map_or(0, share));
-        self.add_share(group.as_ref().map_or(0, share));
+        let row = |group| Row::Group { name: name.clone(), group };
+        self.replace_in_digest(before.map(row), group.map(row));
     }
 
     pub(super) fn check_groups(&self) -> Result<(), String> {

@@ -78,7 +78,6 @@ impl History {
         self.floor
     }
 
-    /// The event at this index.
     pub(crate) fn get(&self, index: Index) -> Option<&Arc<Event>> {
         self.events.get(&index)
     }

@@ -12,7 +12,7 @@ use super::tables::RouteTables;
 pub const ORDER_TOPIC_CONFIG: &str = "ORDER_TOPIC_CONFIG";
 
 impl RouteTables {
-    /// A KV configuration.
+    /// The value of a key, and when it was set.
     pub fn kv(&self, namespace: &str, key: &str) -> Option<&Arc<KvRow>> {
         self.kv.get(namespace)?.get(key)
     }

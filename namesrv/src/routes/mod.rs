@@ -56,13 +56,13 @@ mod work;
 mod write;
 
 pub(crate) use self::changes::{Changes, RegistrationChange};
-pub(crate) use self::drains::Drain;
 pub(crate) use self::events::{Action, span};
 pub(crate) use self::history::Event;
 pub(crate) use self::known_brokers::KnownBrokers;
 pub(crate) use self::route::{BrokerData, QueueData};
-pub(crate) use self::row::{BrokerRow, Name, Registration, Slot};
+pub(crate) use self::row::{BrokerRow, Drain, Name, Registration, Slot};
 pub use self::tables::RouteTables;
+pub(crate) use self::topics::WRITE;
 
 #[cfg(feature = "fake-log")]
 pub use self::work::hashes;

@@ -6,11 +6,37 @@ use std::sync::Arc;
 
 use signpost_raft::machine::Index;
 
+use super::command::{QueueConfig, QueueMapping};
 use super::pace::Pace;
 use super::row::{Name, QueueRow, TopicRow, queue_share, topic_share};
 use super::tables::RouteTables;
 
 impl RouteTables {
+    /// Adds a topic that a broker has registered.
+    pub(super) fn register_queue(
+        &mut self,
+        index: Index,
+        topic: &Name,
+        broker: &Name,
+        (queues, mapping): (&QueueConfig, Option<&QueueMapping>),
+        perm_mask: u32,
+    ) {
+        let mut queues = queues.clone();
+        queues.perm &= perm_mask;
+        let mapping = mapping.cloned().map(Arc::new);
+        self.put_queue(index, topic, broker, QueueRow { queues, registered: true, mapping });
+    }
+
+    /// Removes a topic that a broker no longer has. Queues that an operator has made stay.
+    pub(super) fn unregister_queue(&mut self, index: Index, topic: &Name, broker: &Name) {
+        let row = self.topic(topic).and_then(|row| row.queue(broker));
+        if row.is_some_and(|row| row.registered) && self.take_queue(index, topic, broker) {
+            self.update_index(broker, |names| {
+                names.topics.remove(topic);
+            });
+        }
+    }
+
     /// Sets a broker's queues of a topic. Returns whether clients see a change.
     pub(super) fn put_queue(
         &mut self,
@@ -60,17 +86,7 @@ impl RouteTables {
     }
 
     /// Removes a broker's queues from a topic, and the topic with its last queues. Returns whether there were any.
-    pub(super) fn remove_queue(&mut self, index: Index, topic: &Name, broker: &Name) -> bool {
-        let removed = self.take_queue(index, topic, broker);
-        if removed {
-            self.update_index(broker, |names| {
-                names.topics.remove(topic);
-            });
-        }
-        removed
-    }
-
-    /// The same, but the caller updates the derived index.
+    /// The caller updates the derived index.
     pub(super) fn take_queue(&mut self, index: Index, topic: &Name, broker: &Name) -> bool {
         let Some(existing) = self.topics.get(topic) else { return false };
         let Ok(place) = existing.queues.binary_search_by(|(name, _)| name.cmp(broker)) else {

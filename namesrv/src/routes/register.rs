@@ -20,6 +20,7 @@ use super::pace::Pace;
 use super::row::{BrokerRow, Name, Registration, Slot};
 use super::tables::RouteTables;
 use super::topics::WRITE;
+use super::write::stored_name;
 
 /// The topics that a registration adds or changes, and those that it no longer has.
 struct TopicsOfRegistration<'a> {
@@ -144,12 +145,7 @@ impl RouteTables {
     }
 
     /// The registration that this command describes, still without its content.
-    pub(super) fn registration_of(
-        &self,
-        register: &Register,
-        claim: Claim,
-        epoch: Index,
-    ) -> Registration {
+    fn registration_of(&self, register: &Register, claim: Claim, epoch: Index) -> Registration {
         let known = self.live.get_key_value(&register.key).map(|(key, _)| key.clone());
         Registration {
             key: known.unwrap_or_else(|| Arc::new(register.key.clone())),
@@ -205,7 +201,7 @@ impl RouteTables {
     /// Puts its address under its broker name and id.
     fn put_address(&mut self, index: Index, registration: &Registration, filters_changed: bool) {
         let name = self.name(&registration.key.name);
-        let cluster = self.cluster_name(&registration.key.cluster);
+        let cluster = stored_name(&self.clusters, &registration.key.cluster);
         let mut row = match self.brokers.get(&name) {
             Some(row) => BrokerRow::clone(row),
             None => BrokerRow {
@@ -223,10 +219,13 @@ impl RouteTables {
         self.put_broker(index, &name, row, filters_changed);
     }
 
-    fn cluster_name(&self, cluster: &str) -> Name {
-        self.clusters
-            .get_key_value(cluster)
-            .map_or_else(|| cluster.into(), |(name, _)| name.clone())
+    /// Live registrations of the same name that this one replaces, because it has their address.
+    fn others_at_address<'t>(
+        &'t self,
+        registration: &'t Registration,
+    ) -> impl Iterator<Item = &'t Arc<Registration>> {
+        self.registrations_of(&registration.key.name)
+            .filter(|other| other.key != registration.key && other.address == registration.address)
     }
 
     /// One address is one process. So a registration of the same name at this address, under another id or cluster,
@@ -271,7 +270,7 @@ impl RouteTables {
     ///
     /// A master contributes queues. On 9876 a slave of RocketMQ 5 does so, too, if it has the smallest id of its name
     /// ("prime slave"), but without the write bit if it may act as master.
-    pub(super) fn queue_permissions(&self, registration: &Registration) -> Option<u32> {
+    fn queue_permissions(&self, registration: &Registration) -> Option<u32> {
         if registration.key.id == 0 {
             return Some(u32::MAX);
         }

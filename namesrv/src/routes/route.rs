@@ -39,9 +39,7 @@ pub struct RouteView {
 pub struct BrokerData {
     /// Broker id → address.
     pub broker_addrs: BTreeMap<u64, Name>,
-    /// The broker name.
     pub broker_name: Name,
-    /// Its cluster.
     pub cluster: Name,
     /// 5.x: whether the smallest slave may act as master. None: left out, for clients that do not know it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -55,7 +53,6 @@ pub struct BrokerData {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct QueueData {
-    /// The broker name.
     pub broker_name: Name,
     /// 4 read, 2 write, 1 inherit.
     pub perm: u32,
@@ -181,7 +178,7 @@ fn has_role(id: u64) -> bool {
 }
 
 /// A broker name's addresses in RocketMQ's format.
-pub(crate) fn broker_data(name: &Name, row: &BrokerRow) -> BrokerData {
+fn broker_data(name: &Name, row: &BrokerRow) -> BrokerData {
     let addresses = row.addresses.iter().filter(|(id, _)| has_role(**id));
     BrokerData {
         broker_addrs: addresses.map(|(id, slot)| (*id, slot.address.clone())).collect(),

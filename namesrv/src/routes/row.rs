@@ -12,10 +12,9 @@ use signpost_raft::machine::Index;
 pub(crate) use super::command::Name;
 use super::command::{BrokerKey, Claim, DataVersion, Protocol, QueueConfig, QueueMapping};
 use super::content::Content;
-use super::drains::Drain;
 use super::group::Group;
 use super::work::count_hash;
-use crate::access::{AccessSettings, Credential};
+use crate::access::{AccessSettings, Caller, Credential};
 
 /// A broker's share of a topic, in `topicQueueTable`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,6 +121,18 @@ pub struct Fence {
     pub claim: Claim,
     /// When the broker was removed, or this fence was last raised.
     pub removed: Index,
+}
+
+/// The drain of one broker name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Drain {
+    /// The log index at which it was asked for.
+    pub(crate) since: Index,
+    pub(crate) caller: Caller,
+    pub(crate) reason: String,
+    /// How long it had still to last at the log index `counted`. The log holds no deadline, because clocks may be wrong.
+    pub(crate) left_ms: u64,
+    pub(crate) counted: Index,
 }
 
 /// One row of the replicated tables in canonical form. Derived tables have none.

@@ -17,12 +17,11 @@ use signpost_raft::planted::{Bug, planted};
 use super::changes::Changes;
 use super::command::{BrokerKey, BrokerName, Claim};
 use super::deletions::{DELETIONS_MAX, Deletions};
-use super::drains::Drain;
 use super::events::Summary;
 use super::fences::{FENCES_MAX, Fences};
 use super::group::Group;
 use super::history::History;
-use super::row::{BrokerRow, Fence, KvRow, Name, Registration, Row, TopicRow};
+use super::row::{BrokerRow, Drain, Fence, KvRow, Name, Registration, Row, TopicRow};
 use crate::access::AccessTable;
 
 /// RocketMQ's route tables and KV configuration at one log index.
@@ -129,7 +128,6 @@ impl RouteTables {
         std::mem::take(&mut self.changes)
     }
 
-    /// The last changes.
     pub(crate) fn history(&self) -> &History {
         &self.history
     }
@@ -196,7 +194,6 @@ impl RouteTables {
         self.topics.iter()
     }
 
-    /// The number of topics.
     pub(crate) fn topics_len(&self) -> usize {
         self.topics.len()
     }

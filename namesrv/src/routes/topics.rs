@@ -13,7 +13,7 @@ use super::row::{Name, QueueRow};
 use super::tables::RouteTables;
 
 /// The write bit of RocketMQ's `PermName`.
-pub(super) const WRITE: u32 = 2;
+pub(crate) const WRITE: u32 = 2;
 
 /// Restoring the write permission sets this: read and write. As in RocketMQ, an inherit bit is lost.
 const READ_WRITE: u32 = 6;

@@ -5,12 +5,13 @@
 
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use signpost_raft::machine::Index;
 
 use super::changes::{RegistrationChange, RegistrationEvent};
 use super::command::BrokerKey;
 use super::row::{BrokerRow, Fence, KvRow, Name, Registration, Row};
-use super::tables::RouteTables;
+use super::tables::{NameIndex, RouteTables};
 
 impl RouteTables {
     fn add_to_digest(&mut self, row: &Row) {
@@ -19,6 +20,12 @@ impl RouteTables {
 
     fn take_from_digest(&mut self, row: &Row) {
         self.remove_share(row.share());
+    }
+
+    /// Notes in the digest that one row has gone and another has come. Either may be missing.
+    pub(super) fn replace_in_digest(&mut self, went: Option<Row>, came: Option<Row>) {
+        self.remove_share(went.map_or(0, |row| row.share()));
+        self.add_share(came.map_or(0, |row| row.share()));
     }
 
     pub(super) fn add_share(&mut self, share: u128) {
@@ -93,11 +100,10 @@ impl RouteTables {
     }
 
     fn put_cluster_member(&mut self, cluster: &str, broker: Name) {
-        let cluster = match self.clusters.get_key_value(cluster) {
-            Some((_, names)) if names.contains(&broker) => return,
-            Some((cluster, _)) => cluster.clone(),
-            None => cluster.into(),
-        };
+        if self.is_in_cluster(cluster, &broker) {
+            return;
+        }
+        let cluster = stored_name(&self.clusters, cluster);
         self.clusters.entry(cluster.clone()).or_default().insert(broker.clone());
         self.add_to_digest(&Row::ClusterMember { cluster, broker });
     }
@@ -147,26 +153,20 @@ impl RouteTables {
     pub(super) fn put_kv_row(&mut self, namespace: &str, key: &str, row: KvRow) {
         let namespace = self.kv_namespace(namespace);
         let rows = self.kv.entry(namespace.clone()).or_default();
-        let (key, before) = match rows.get_key_value(key) {
-            Some((key, before)) => (key.clone(), Some(before.clone())),
-            None => (key.into(), None),
-        };
-        let row = Arc::new(row);
-        rows.insert(key.clone(), row.clone());
-        if let Some(row) = before {
-            self.take_from_digest(&Row::Kv { namespace: namespace.clone(), key: key.clone(), row });
-        }
-        self.add_to_digest(&Row::Kv { namespace: namespace.clone(), key: key.clone(), row });
+        let (key, row) = (stored_name(rows, key), Arc::new(row));
+        let before = rows.insert(key.clone(), row.clone());
+        let kv = |row| Row::Kv { namespace: namespace.clone(), key: key.clone(), row };
+        self.replace_in_digest(before.map(kv), Some(kv(row)));
         self.changes.kv.insert((namespace, key));
     }
 
     /// The namespace as the table holds it. It is created if it does not exist.
-    pub(super) fn kv_namespace(&mut self, namespace: &str) -> Name {
+    fn kv_namespace(&mut self, namespace: &str) -> Name {
         if let Some((namespace, _)) = self.kv.get_key_value(namespace) {
             return namespace.clone();
         }
         let namespace: Name = namespace.into();
-        self.kv.insert(namespace.clone(), imbl::OrdMap::new());
+        self.kv.insert(namespace.clone(), OrdMap::new());
         self.add_to_digest(&Row::KvNamespace(namespace.clone()));
         namespace
     }
@@ -181,14 +181,14 @@ impl RouteTables {
         true
     }
 
-    /// This topic's name as the tables hold it, so that it is stored only once.
+    /// This topic's name as the tables hold it.
     pub(super) fn topic_name(&self, topic: &str) -> Name {
-        self.topics.get_key_value(topic).map_or_else(|| topic.into(), |(name, _)| name.clone())
+        stored_name(&self.topics, topic)
     }
 
     /// The same for a broker name.
     pub(super) fn name(&self, broker: &str) -> Name {
-        self.names.get_key_value(broker).map_or_else(|| broker.into(), |(name, _)| name.clone())
+        stored_name(&self.names, broker)
     }
 
     pub(super) fn note(
@@ -206,15 +206,16 @@ impl RouteTables {
         });
     }
 
-    pub(super) fn update_index(
-        &mut self,
-        broker: &str,
-        update: impl FnOnce(&mut super::tables::NameIndex),
-    ) {
+    pub(super) fn update_index(&mut self, broker: &str, update: impl FnOnce(&mut NameIndex)) {
         let Some(names) = self.names.get_mut(broker) else { return };
         update(names);
         if names.topics.is_empty() && names.keys.is_empty() {
             self.names.remove(broker);
         }
     }
+}
+
+/// A name as this table holds it, so that it is stored only once. A name that the table lacks is allocated.
+pub(super) fn stored_name<V>(table: &OrdMap<Name, V>, name: &str) -> Name {
+    table.get_key_value(name).map_or_else(|| name.into(), |(name, _)| name.clone())
 }

@@ -1,9 +1,9 @@
-//! Endpoints find out here who a caller is, and whether he may make a call. Each replica decides that by its own tables,
+//! Endpoints find out here who a caller is, and whether it may make a call. Each replica decides that by its own tables,
 //! and remembers what it has refused.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -17,6 +17,7 @@ use crate::alarms::{Alarms, SECRETS_KEY};
 use crate::answers::ReplicaAccess;
 use crate::errors::{ServiceError, Unavailable};
 use crate::machine::Published;
+use crate::mutex::lock;
 
 /// The shortest time between two log lines about refused calls.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,7 +35,7 @@ pub(crate) struct AccessControl {
     last_logged: Mutex<Option<Instant>>,
 }
 
-/// Whoever has an AccessKey, and the secret with which his signatures must be checked.
+/// Whoever has an AccessKey, and the secret with which its signatures must be checked.
 #[derive(Debug, Clone)]
 pub(crate) struct Signer {
     pub(crate) identity: Identity,
@@ -60,7 +61,6 @@ impl AccessControl {
         control
     }
 
-    /// What happens to calls that the rules do not allow.
     pub(crate) fn mode(&self) -> AccessMode {
         self.published.peek().tables.access().mode()
     }
@@ -73,11 +73,11 @@ impl AccessControl {
         self.published.peek().tables.access().role_of(identity)
     }
 
-    /// Checks whether a caller may make a call, and notes it if not. `address` is the host that he calls from. In open
+    /// Checks whether a caller may make a call, and notes it if not. `address` is the host that it calls from. In open
     /// mode this costs one look at the mode.
     ///
     /// # Errors
-    /// He may not, and the rules are enforced.
+    /// It may not, and the rules are enforced.
     pub(crate) fn check(
         &self,
         identity: &Identity,
@@ -102,7 +102,7 @@ impl AccessControl {
         // What is refused in every mode is no reason against enforcing the rules.
         if *need != Need::AdminAlways {
             let key = (identity.clone(), address, call.to_owned());
-            let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut refused = lock(&self.refused);
             refused.note(key, Instant::now(), || denial.explain(identity, call));
         }
         if is_enforced { Err(refusal(identity, need, call, &denial)) } else { Ok(()) }
@@ -111,7 +111,7 @@ impl AccessControl {
     /// Decides as the leader whether a caller of any replica may make a call. That replica has noted it.
     ///
     /// # Errors
-    /// He may not, and the rules are enforced.
+    /// It may not, and the rules are enforced.
     pub(super) fn judge(&self, caller: &Caller, need: &Need<'_>) -> Result<(), ServiceError> {
         let judged = self.published.peek().tables.admit_caller(&caller.identity, need);
         judged.map_err(|denial| refusal(&caller.identity, need, &caller.call, &denial))
@@ -132,7 +132,7 @@ impl AccessControl {
     ) {
         let now = Instant::now();
         {
-            let mut last = self.last_logged.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last = lock(&self.last_logged);
             if last.is_some_and(|last| now < last + LOG_INTERVAL) {
                 return;
             }
@@ -148,7 +148,7 @@ impl AccessControl {
 
     /// What this replica alone knows. `forget`: it forgets the refused calls.
     pub(super) fn report(&self, forget: bool) -> ReplicaAccess {
-        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refused = lock(&self.refused);
         let calls = refused.list(Instant::now());
         if forget {
             refused.clear();
@@ -187,27 +187,25 @@ fn refusal(identity: &Identity, need: &Need<'_>, call: &str, denial: &Denial) ->
     }
 }
 
-/// Who has something that a caller has shown.
+/// Finds the identity that belongs to a proof.
 impl AccessControl {
     /// Whoever has this AccessKey. None: nobody, so that a caller who signs with it is anonymous.
     ///
     /// # Errors
-    /// This replica cannot check his signature, because it lacks the key that decrypts his secret.
+    /// This replica cannot check the signature, because it lacks the key that decrypts the secret.
     pub(crate) fn signer(&self, access_key: &str) -> Result<Option<Signer>, ServiceError> {
         let view = self.published.peek();
         let Some((identity, sealed)) = view.tables.access().signer(access_key) else {
             return Ok(None);
         };
         let Identity::Credential { name, .. } = &identity else { return Ok(None) };
-        let secret = self.secrets.find(name, access_key, sealed);
-        let Some(secret) = secret else {
+        let Some(secret) = self.secrets.find(name, access_key, sealed) else {
             let why = "this replica cannot check signatures: it lacks the cluster's secrets key; ask another one";
             return Err(Unavailable::Refused(why.into()).into());
         };
         Ok(Some(Signer { identity, secret }))
     }
 
-    /// Whoever has this token.
     pub(crate) fn holder_of_token(&self, token: &str) -> Option<Identity> {
         self.published.peek().tables.access().holder_of_token(&token_hash(token))
     }

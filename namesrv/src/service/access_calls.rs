@@ -6,7 +6,7 @@ use signpost_remoting::Network;
 use tokio::time::Instant;
 
 use super::caller::AdmittedCaller;
-use super::forwarding::UNREADABLE_CALL;
+use super::forwarding::explain_old_leader;
 use super::request::Request;
 use crate::access::{
     AccessChange, AccessRole, BrokerPattern, BrokersKey, Credential, Need, Proof, Secret,
@@ -14,12 +14,11 @@ use crate::access::{
 use crate::answers::{
     AccessList, AccessRefusals, ListedCredential, ModeChange, NewProof, ProofAdded, Written,
 };
-use crate::errors::{ServiceError, Unavailable};
+use crate::errors::ServiceError;
 use crate::routes::RouteTables;
 use crate::routes::command::Name;
 
-/// All of these need an administrator in every mode. Otherwise somebody could make himself one before the rules are
-/// enforced.
+/// All of these need an administrator in every mode. Otherwise anybody could become one before the rules are enforced.
 impl AdmittedCaller {
     /// The access table in the tables of a read.
     pub(crate) fn list_access(&self, tables: &RouteTables) -> AccessList {
@@ -89,8 +88,7 @@ impl AdmittedCaller {
         change: ModeChange,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
-        let changed = self.call(Request::ChangeMode(change), deadline).await;
-        changed.map_err(explain_old_leader)
+        self.call(Request::ChangeMode(change), deadline).await.map_err(explain_old_leader)
     }
 
     /// Sets or removes AccessKey and secret with which calls to brokers are signed.
@@ -123,8 +121,7 @@ impl AdmittedCaller {
         change: AccessChange,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
-        let changed = self.call(Request::ChangeAccess(change), deadline).await;
-        changed.map_err(explain_old_leader)
+        self.call(Request::ChangeAccess(change), deadline).await.map_err(explain_old_leader)
     }
 
     fn proof(&self, credential: &str, proof: NewProof) -> Result<Proof, ServiceError> {
@@ -169,18 +166,4 @@ fn hash_of(text: &str) -> Option<[u8; 32]> {
         *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).ok()?;
     }
     Some(bytes)
-}
-
-/// A leader of an earlier release cannot read these requests, and answers that they are wrong.
-pub(crate) fn explain_old_leader(error: ServiceError) -> ServiceError {
-    match error {
-        ServiceError::Unavailable(Unavailable::Refused(why))
-            if why.starts_with(UNREADABLE_CALL) =>
-        {
-            let why = "the leader runs an earlier release, which cannot do this: upgrade all replicas, then run \
-                       `signpost cluster finish-upgrade`";
-            Unavailable::Refused(why.into()).into()
-        }
-        other => other,
-    }
 }

@@ -10,7 +10,7 @@ use super::NameService;
 use super::forwarding::Reply;
 use super::request::Request;
 use crate::access::{
-    ACCESS_VERSION, AccessChange, AccessMode, AccessRole, BrokersKey, Caller, Proof, Secret, merge,
+    AccessChange, AccessMode, AccessRole, BrokersKey, Caller, Proof, Secret, merge,
 };
 use crate::answers::{AccessRefusals, ModeChange, ReplicaAccess, Written};
 use crate::errors::{ServiceError, Unavailable};
@@ -36,7 +36,7 @@ impl NameService {
         change: AccessChange,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
-        self.check_access_version()?;
+        self.require_finished_upgrade()?;
         self.check_change(&change)?;
         // This shows no secret.
         let shown = format!("{change:?}");
@@ -50,14 +50,14 @@ impl NameService {
     }
 
     /// Changes the mode as the leader. The rules are only enforced if no member has calls that would then be refused,
-    /// unless the caller insists. He himself stays an administrator: he must be one in every mode to ask for this.
+    /// unless the caller insists. The caller stays an administrator, because this call needs one in every mode.
     pub(super) async fn lead_mode_change(
         &self,
         caller: &Caller,
         ModeChange { mode, anonymous_reads, force }: ModeChange,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
-        self.check_access_version()?;
+        self.require_finished_upgrade()?;
         let begins =
             mode == Some(AccessMode::Enforced) && self.access.mode() != AccessMode::Enforced;
         if begins && !force {
@@ -72,18 +72,9 @@ impl NameService {
         self.lead_access_change(caller, change, deadline).await
     }
 
-    fn check_access_version(&self) -> Result<(), ServiceError> {
-        match self.access.cluster_version() {
-            current if current < ACCESS_VERSION => {
-                Err(Unavailable::ClusterVersion { current }.into())
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Checks what the table itself does not: names, secrets and limits.
     fn check_change(&self, change: &AccessChange) -> Result<(), ServiceError> {
-        let view = self.reads.peek();
+        let view = self.published.load();
         let table = view.tables.access();
         match change {
             AccessChange::PutCredential { name, role, brokers } => {
@@ -128,15 +119,13 @@ impl NameService {
 
     /// Asks all members for the calls that they have refused.
     pub(super) async fn ask_members(&self, forget: bool, deadline: Instant) -> AccessRefusals {
-        let (own, until) = (self.config.node_id, deadline.min(Instant::now() + PATIENCE));
-        let members = self.log.status().members;
-        let others = members.iter().map(|member| member.id).filter(|id| *id != own);
-        let asked = others.map(|id| async move {
+        let until = deadline.min(Instant::now() + PATIENCE);
+        let asked = self.other_members().into_iter().map(|id| async move {
             let reply = self.send(id, Request::ReplicaAccess { forget }, until).await;
             (id, access_in(reply))
         });
         let mut answers = join_all(asked).await;
-        answers.push((own, Ok(self.access.report(forget))));
+        answers.push((self.config.node_id, Ok(self.access.report(forget))));
         let mut all = AccessRefusals::default();
         for (id, answer) in answers {
             match answer {

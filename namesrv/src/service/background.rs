@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::NameService;
 use crate::log::{Role, Status};
-use crate::machine::{Published, View};
+use crate::machine::View;
 use crate::routes::command::ExpiryCause;
 use crate::routes::{Changes, RegistrationChange, RegistrationEvent};
 
@@ -17,7 +17,7 @@ fn leadership(status: &Status) -> (Term, Role, Option<NodeId>) {
 }
 
 impl NameService {
-    pub(crate) fn spawn_tasks(self: &Arc<Self>, published: Arc<Published>) {
+    pub(crate) fn spawn_tasks(self: &Arc<Self>) {
         self.spawn(Arc::clone(&self.lessor).run_scanner());
         self.spawn(Arc::clone(self).run_rounds());
         self.spawn(Arc::clone(self).run_address_updates());
@@ -26,7 +26,7 @@ impl NameService {
         self.spawn(Arc::clone(self).run_topics());
         self.spawn(Arc::clone(self).run_drains());
         self.spawn(Arc::clone(self).run_controller());
-        let mut status = self.log.watch();
+        let (mut status, published) = (self.log.watch(), Arc::clone(&self.published));
         self.spawn(async move {
             if status.wait_for(|status| status.caught_up).await.is_ok() {
                 published.set_current();
@@ -53,7 +53,7 @@ impl NameService {
             };
             if before.2.is_some() {
                 let patience = interval.max(self.config.timings.election_timeout_max);
-                match self.reads.rounds().confirm_first(begun + patience).await {
+                match self.rounds.confirm_first(begun + patience).await {
                     Ok(round) => self.lessor.note_round(&round),
                     Err(error) => tracing::debug!(%error, "a background round was not confirmed"),
                 }

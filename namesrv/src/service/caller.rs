@@ -6,14 +6,17 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use signpost_raft::machine::{Index, NodeId};
 use tokio::time::Instant;
 
 use super::NameService;
+use super::forwarding::mismatch;
+pub(crate) use super::request::AskedRenewal;
 use super::request::{Answer, Request};
-use crate::access::{Caller, Identity, Need};
-use crate::answers::{Alarm, Compared, Heartbeat, Patched, Registered, Renewal, Renewed, Written};
+use crate::access::{ACCESS_VERSION, Caller, Identity, Need};
+use crate::answers::{
+    Alarm, Compared, Heartbeat, Patched, Registered, Renewal, RenewalAnswer, Renewed, Written,
+};
 use crate::errors::ServiceError;
 use crate::routes::command::{
     BrokerKey, BrokerName, ClusterName, Patch, QueueConfig, Register, Topic, Unregister,
@@ -24,13 +27,6 @@ use crate::routes::command::{
 pub(crate) struct AdmittedCaller {
     pub(super) service: Arc<NameService>,
     pub(super) caller: Arc<Caller>,
-}
-
-/// A renewal, and who asks for it. Only [`AdmittedCaller::renewal`] makes one.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct AskedRenewal {
-    pub(super) identity: Identity,
-    pub(super) renewal: Renewal,
 }
 
 impl NameService {
@@ -56,11 +52,34 @@ impl NameService {
         Ok(AdmittedCaller { service: Arc::clone(self), caller })
     }
 
+    /// Renews the leases of brokers that say nothing new. The answers are in the order of the renewals, and there is one
+    /// for each.
+    pub(crate) async fn renew_unchanged(
+        self: &Arc<Self>,
+        asked: Vec<AskedRenewal>,
+        deadline: Instant,
+    ) -> Result<Vec<RenewalAnswer>, ServiceError> {
+        let count = asked.len();
+        let request = match self.access.cluster_version() >= ACCESS_VERSION {
+            true => Request::RenewAsked(asked),
+            false => {
+                let renewals = asked.into_iter().map(|asked| asked.renewal);
+                Request::RenewUnchanged(renewals.collect())
+            }
+        };
+        let answers: Vec<RenewalAnswer> = self.call(None, request, deadline).await?;
+        match answers.len() == count {
+            true => Ok(answers),
+            false => Err(mismatch(&Answer::Renewals(answers))),
+        }
+    }
+
     /// The operator of this replica, for tests.
     #[cfg(test)]
     pub(crate) fn by_operator(self: &Arc<Self>) -> AdmittedCaller {
         let identity = Identity::Operator { replica: self.config.node_id };
-        self.admit(identity, &Need::AdminAlways, None, "test").expect("he may do everything")
+        self.admit(identity, &Need::AdminAlways, None, "test")
+            .expect("an operator may do everything")
     }
 }
 
@@ -129,7 +148,7 @@ impl AdmittedCaller {
 
     /// The leader's alarms, sorted by kind. Without a leader, those of this replica.
     pub(crate) async fn alarms(&self, deadline: Instant) -> Result<Vec<Alarm>, ServiceError> {
-        match self.service.reads.rounds().leader()? {
+        match self.service.rounds.leader()? {
             Some(_) => self.call(Request::Alarms, deadline).await,
             None => Ok(self.service.alarms.list(self.service.config.node_id)),
         }

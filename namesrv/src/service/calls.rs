@@ -1,110 +1,23 @@
-//! How a call reaches the leader, and what the leader does with it.
-//!
-//! This replica executes a call if it leads, and otherwise sends it to the leader, with its caller and the time that is
-//! left. The leader judges the caller by its own tables, and never sends the call any further.
+//! What the leader does with a call. It judges the caller by its own tables, and never sends the call any further.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
 use super::NameService;
-use super::caller::AskedRenewal;
-use super::forwarding::{Reply, mismatch};
-use super::request::{Answer, Request};
-use super::upgrade::CLUSTER_VERSION_MAX;
-use crate::access::{ACCESS_VERSION, AccessMode, AccessRole, Caller, Identity, Need};
+use super::forwarding::Reply;
+use super::request::{Answer, AskedRenewal, Request};
+use super::upgrade::SUPPORTED_VERSION;
+use crate::access::{AccessMode, AccessRole, Caller, Identity, Need};
 use crate::alarms::MASS_EXPIRY;
 use crate::answers::{Renewal, RenewalAnswer, Written};
 use crate::errors::{Missing, ServiceError, Unavailable};
 use crate::lessor::is_heartbeat_bug_planted;
-use crate::routes::command::{BrokerKey, Register, RouteCommand};
+use crate::routes::command::RouteCommand;
 use crate::topics::pending::PENDING_TOPICS;
 
 impl NameService {
-    /// Executes a request here if this replica leads, and otherwise forwards it to the leader. If `caller` is None,
-    /// this replica itself asks. `T` is what [`Answer`] holds for this request.
-    pub(crate) async fn call<T: TryFrom<Answer, Error = Answer>>(
-        self: &Arc<Self>,
-        caller: Option<&Caller>,
-        request: Request,
-        deadline: Instant,
-    ) -> Result<T, ServiceError> {
-        if self.stop.is_cancelled() {
-            return Err(Unavailable::Stopping.into());
-        }
-        let answer = match self.reads.rounds().leader()? {
-            Some(leader) if leader == self.config.node_id => {
-                self.lead(caller.cloned(), request, deadline).await
-            }
-            Some(leader) => self.forward(leader, self.name_caller(caller, request), deadline).await,
-            None => Err(Unavailable::NoLeader.into()),
-        };
-        T::try_from(answer?).map_err(|answer| mismatch(&answer))
-    }
-
-    /// Adds the caller to the request. Earlier releases cannot read the caller, so it is left out while the cluster's
-    /// version is below [`ACCESS_VERSION`]. Requests that those releases do not know at all always get the caller.
-    fn name_caller(&self, caller: Option<&Caller>, request: Request) -> Request {
-        let is_new = matches!(
-            request,
-            Request::ChangeAccess(_)
-                | Request::ChangeMode(_)
-                | Request::FinishUpgrade
-                | Request::SetDrain { .. }
-                | Request::CallGroup { .. }
-        );
-        match caller {
-            Some(caller) if is_new || self.access.cluster_version() >= ACCESS_VERSION => {
-                Request::By { caller: caller.clone(), request: Box::new(request) }
-            }
-            _ => request,
-        }
-    }
-
-    /// Renews the leases of brokers that say nothing new. The answers are in the order of the renewals, and there is one
-    /// for each.
-    pub(crate) async fn renew_unchanged(
-        self: &Arc<Self>,
-        asked: Vec<AskedRenewal>,
-        deadline: Instant,
-    ) -> Result<Vec<RenewalAnswer>, ServiceError> {
-        let count = asked.len();
-        let request = match self.access.cluster_version() >= ACCESS_VERSION {
-            true => Request::RenewAsked(asked),
-            false => {
-                let renewals = asked.into_iter().map(|asked| asked.renewal);
-                Request::RenewUnchanged(renewals.collect())
-            }
-        };
-        let answers: Vec<RenewalAnswer> = self.call(None, request, deadline).await?;
-        match answers.len() == count {
-            true => Ok(answers),
-            false => Err(mismatch(&Answer::Renewals(answers))),
-        }
-    }
-
-    /// Tells the leader of brokers that have lost their connections to this replica.
-    pub(crate) async fn report_left(
-        self: &Arc<Self>,
-        brokers: Vec<(BrokerKey, Index)>,
-        deadline: Instant,
-    ) -> Result<(), ServiceError> {
-        self.call(None, Request::Left(brokers), deadline).await
-    }
-
-    /// Before a broker registers over HTTP, this tells the leader that replicas may connect to that broker. The leader
-    /// then keeps topics out of the routes that were deleted while the broker was away.
-    pub(crate) async fn report_callable(self: &Arc<Self>, register: &Register, deadline: Instant) {
-        if let Some(host) = self.callable_host(register) {
-            let request = Request::CallableAt(register.key.clone(), host);
-            // Errors are ignored: a leader of an earlier release cannot read this request, and any other error
-            // also hits the registration that follows.
-            self.call::<()>(None, request, deadline).await.ok();
-        }
-    }
-
     /// Executes a call here, if its caller may make it. This replica must be the leader, unless each replica answers
     /// the request for itself ([`Request::is_for_each_replica`]).
     pub(super) async fn lead(
@@ -156,110 +69,51 @@ impl NameService {
         request: Request,
         deadline: Instant,
     ) -> Reply {
-        let written = |index: Index| Ok(Written { index, changed: 1 }.into());
-        let command = match request {
+        let write = |command| self.proposals.write(caller, command, deadline);
+        let written = |index: Index| Answer::Written(Written { index, changed: 1 });
+        Ok(match request {
             Request::Register(register) => {
-                self.check(&register)?;
                 let can_be_told = self.callable_host(&register).is_some();
                 let compared =
-                    self.registrar.register(caller, &register, None, can_be_told, deadline);
-                return Ok(compared.await?.registered.into());
+                    self.lead_registration(caller, &register, None, can_be_told, deadline);
+                compared.await?.registered.into()
             }
             Request::RegisterStock { register, former } => {
-                self.check(&register)?;
-                let compared = self.registrar.register(caller, &register, former, true, deadline);
-                return Ok(compared.await?.into());
+                self.lead_registration(caller, &register, former, true, deadline).await?.into()
             }
-            Request::Patch(patch) => {
-                return Ok(self.registrar.patch(caller, &patch, deadline).await?.into());
-            }
+            Request::Patch(patch) => self.lead_patch(caller, &patch, deadline).await?.into(),
             Request::Heartbeat(heartbeat) if is_heartbeat_bug_planted() => {
-                return Ok(self.lessor.heartbeat_with_bug(&heartbeat, deadline).await?.into());
+                self.lessor.heartbeat_with_bug(&heartbeat, deadline).await?.into()
             }
             Request::Heartbeat(heartbeat) => {
-                return Ok(self.lessor.heartbeat(&heartbeat, deadline).await?.into());
+                self.lessor.heartbeat(&heartbeat, deadline).await?.into()
             }
             Request::RenewUnchanged(renewals) => {
-                return Ok(self.lessor.renew_unchanged(&renewals, deadline).await?.into());
+                self.lessor.renew_unchanged(&renewals, deadline).await?.into()
             }
-            Request::RenewAsked(asked) => {
-                return Ok(self.renew_asked(asked, deadline).await?.into());
-            }
-            Request::ChangeTopic { topic, change } => {
-                return Ok(self.lead_change(caller, topic, change, deadline).await?.into());
-            }
-            Request::ChangeAccess(change) => {
-                return Ok(self.lead_access_change(caller, change, deadline).await?.into());
-            }
-            Request::ChangeMode(change) => {
-                return Ok(self.lead_mode_change(caller, change, deadline).await?.into());
-            }
-            Request::FinishUpgrade => {
-                return Ok(self.lead_finish_upgrade(caller, deadline).await?.into());
-            }
-            Request::SetDrain { broker, begin, force } => {
-                return Ok(self.lead_drain(caller, broker, begin, force, deadline).await?.into());
-            }
-            Request::CallGroup { cluster, name, call } => {
-                // It is rare and large, and would make the future of every write larger.
-                return Box::pin(self.lead_group_call(caller, (cluster, name), call, deadline))
-                    .await;
-            }
-            Request::Groups(names) => {
-                return Ok(self.lead_group_states(names, deadline).await?.into());
-            }
-            Request::HeardOfGroups(names) => return Ok(self.controller.heard_of(&names).into()),
-            Request::DialMasters(sockets) => return Ok(self.dial_all(&sockets).await.into()),
-            Request::By { .. } => {
-                return Err(Unavailable::Refused("the call names its caller twice".into()).into());
+            Request::RenewAsked(asked) => self.renew_asked(asked, deadline).await?.into(),
+            Request::Unregister(unregister) => {
+                write(RouteCommand::Unregister(unregister)).await?.into()
             }
 
-            Request::Left(brokers) => {
-                self.take_report(&brokers, deadline).await?;
-                return Ok(Answer::Done(()));
-            }
-            Request::CallableAt(key, host) => {
-                self.heard_from(&key, Some(host));
-                return Ok(Answer::Done(()));
-            }
-            Request::ConnectionStates(keys) => return Ok(self.connection_states(&keys).into()),
-            Request::Probe(probes) => return Ok(self.probe(&probes).await.into()),
-            Request::Connected(after) => return Ok(self.connected(after).into()),
-            Request::SupportedVersion => return Ok(CLUSTER_VERSION_MAX.into()),
-            Request::ReplicaState => return Ok(self.replica_state().into()),
-            Request::LeasesLeft(keys) => return Ok(self.lessor.left_ms(&keys).into()),
-            Request::ReplicaAccess { forget } => return Ok(self.access.report(forget).into()),
-
-            Request::AddMember { id, peer } => {
-                return written(self.log.add_learner(id, peer, deadline).await?);
-            }
-            Request::PromoteMember(id) => return written(self.log.promote(id, deadline).await?),
-            Request::RemoveMember(id) => return written(self.log.remove(id, deadline).await?),
-            Request::TransferLeadership(to) => {
-                self.log.transfer(to, deadline).await?;
-                return Ok(Answer::Done(()));
-            }
-            Request::Alarms => return Ok(self.alarms.list(self.config.node_id).into()),
-            Request::ReleaseAlarm(kind) => {
-                let is_released = match &*kind {
-                    MASS_EXPIRY => self.lessor.release_brake(),
-                    kind => self.alarms.clear(kind),
-                };
-                let missing = || ServiceError::NotFound(Missing::Alarm(kind));
-                return is_released.then_some(Answer::Done(())).ok_or_else(missing);
-            }
-
-            Request::Unregister(unregister) => RouteCommand::Unregister(unregister),
             Request::SetWritePermission { cluster, broker_name, writable } => {
-                RouteCommand::SetWritePermission { cluster, broker_name, writable }
+                write(RouteCommand::SetWritePermission { cluster, broker_name, writable })
+                    .await?
+                    .into()
             }
             Request::PutTopic { topic, mut brokers } => {
                 // Stock brokers of 5.x list their own topics in this way, too.
-                let view = self.reads.peek();
+                let view = self.published.load();
                 brokers.retain(|broker, _| !self.topics.is_deleted(&view.tables, broker, &topic));
-                RouteCommand::PutTopic { topic, brokers }
+                drop(view);
+                write(RouteCommand::PutTopic { topic, brokers }).await?.into()
             }
-            Request::DeleteTopic { topic, cluster } => RouteCommand::DeleteTopic { topic, cluster },
+            Request::DeleteTopic { topic, cluster } => {
+                write(RouteCommand::DeleteTopic { topic, cluster }).await?.into()
+            }
+            Request::ChangeTopic { topic, change } => {
+                self.lead_change(caller, topic, change, deadline).await?.into()
+            }
             Request::PutKv { ref namespace, .. } | Request::DeleteKv { ref namespace, .. }
                 if namespace == PENDING_TOPICS =>
             {
@@ -268,13 +122,68 @@ impl NameService {
                 return Err(ServiceError::invalid("namespace", expected));
             }
             Request::PutKv { namespace, key, value, if_index } => {
-                RouteCommand::PutKv { namespace, key, value, if_index }
+                write(RouteCommand::PutKv { namespace, key, value, if_index }).await?.into()
             }
             Request::DeleteKv { namespace, key, if_index } => {
-                RouteCommand::DeleteKv { namespace, key, if_index }
+                write(RouteCommand::DeleteKv { namespace, key, if_index }).await?.into()
             }
-        };
-        Ok(self.proposals.write(caller, command, deadline).await?.into())
+            Request::SetDrain { broker, begin, force } => {
+                self.lead_drain(caller, broker, begin, force, deadline).await?.into()
+            }
+            Request::ChangeAccess(change) => {
+                self.lead_access_change(caller, change, deadline).await?.into()
+            }
+            Request::ChangeMode(change) => {
+                self.lead_mode_change(caller, change, deadline).await?.into()
+            }
+            Request::FinishUpgrade => self.lead_finish_upgrade(caller, deadline).await?.into(),
+
+            Request::CallGroup { cluster, name, call } => {
+                // It is rare and large, and would make the future of every write larger.
+                Box::pin(self.lead_group_call(caller, (cluster, name), call, deadline)).await?
+            }
+            Request::Groups(names) => self.lead_group_states(names, deadline).await?.into(),
+            Request::HeardOfGroups(names) => self.controller.heard_of(&names).into(),
+            Request::DialMasters(sockets) => self.dial_all(&sockets).await.into(),
+
+            Request::Left(brokers) => {
+                self.take_report(&brokers, deadline).await.map(Answer::Done)?
+            }
+            Request::CallableAt(key, host) => {
+                self.heard_from(&key, Some(host));
+                Answer::Done(())
+            }
+            Request::ConnectionStates(keys) => self.connection_states(&keys).into(),
+            Request::Probe(probes) => self.probe(&probes).await.into(),
+            Request::Connected(after) => self.connected(after).into(),
+            Request::SupportedVersion => SUPPORTED_VERSION.into(),
+            Request::ReplicaState => self.replica_state().into(),
+            Request::LeasesLeft(keys) => self.lessor.left_ms(&keys).into(),
+            Request::ReplicaAccess { forget } => self.access.report(forget).into(),
+
+            Request::AddMember { id, peer } => {
+                written(self.log.add_learner(id, peer, deadline).await?)
+            }
+            Request::PromoteMember(id) => written(self.log.promote(id, deadline).await?),
+            Request::RemoveMember(id) => written(self.log.remove(id, deadline).await?),
+            Request::TransferLeadership(to) => {
+                self.log.transfer(to, deadline).await.map(Answer::Done)?
+            }
+            Request::Alarms => self.alarms.list(self.config.node_id).into(),
+            Request::ReleaseAlarm(kind) => {
+                let is_released = match &*kind {
+                    MASS_EXPIRY => self.lessor.release_brake(),
+                    kind => self.alarms.clear(kind),
+                };
+                if !is_released {
+                    return Err(ServiceError::NotFound(Missing::Alarm(kind)));
+                }
+                Answer::Done(())
+            }
+            Request::By { .. } => {
+                return Err(Unavailable::Refused("the call names its caller twice".into()).into());
+            }
+        })
     }
 
     /// Renews the leases of the brokers whose callers still have the right to do so. The other brokers are told to
@@ -295,25 +204,6 @@ impl NameService {
         let answer = |allowed: bool| if allowed { answers.next() } else { None };
         let answers = allowed.into_iter().map(answer);
         Ok(answers.map(|answer| answer.unwrap_or(RenewalAnswer::CompareAnew)).collect())
-    }
-
-    /// Checks what the settings allow. The endpoints have checked everything else.
-    fn check(&self, register: &Register) -> Result<(), ServiceError> {
-        let limits = &self.config.limits;
-        let ttl = Duration::from_millis(register.lease_ttl_ms);
-        let (min, max) = (limits.lease_ttl_min, limits.lease_ttl_max);
-        if !(min..=max).contains(&ttl) {
-            let expected = format!("between {} and {} ms", min.as_millis(), max.as_millis());
-            return Err(ServiceError::invalid("leaseTtlMs", expected));
-        }
-        if register.topics.len() > limits.topics_per_registration {
-            let expected = format!("at most {} topics", limits.topics_per_registration);
-            return Err(ServiceError::invalid("topics", expected));
-        }
-        if register.base.is_some() {
-            return Err(ServiceError::invalid("base", "none: the leader compares"));
-        }
-        Ok(())
     }
 }
 

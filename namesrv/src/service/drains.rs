@@ -5,7 +5,7 @@
 //! the outage at most.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use signpost_raft::apart::apart;
@@ -13,13 +13,14 @@ use signpost_raft::machine::Index;
 use tokio::time::{Instant, sleep};
 
 use super::NameService;
-use super::access_calls::explain_old_leader;
 use super::caller::AdmittedCaller;
+use super::forwarding::explain_old_leader;
 use super::request::Request;
-use crate::access::{ACCESS_VERSION, Caller};
+use crate::access::Caller;
 use crate::answers::Written;
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::Role;
+use crate::mutex::lock;
 use crate::routes::command::{BrokerName, DrainChange, RouteCommand};
 use crate::routes::{Drain, RouteTables};
 use crate::topics::is_of_brokers;
@@ -41,13 +42,9 @@ pub(crate) struct DrainClocks {
 }
 
 impl DrainClocks {
-    fn counted(&self) -> MutexGuard<'_, BTreeMap<Index, Instant>> {
-        self.counted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// How long ago a drain was counted, or this replica has first seen that.
     fn age(&self, drain: &Drain) -> Duration {
-        self.counted().entry(drain.counted).or_insert_with(Instant::now).elapsed()
+        lock(&self.counted).entry(drain.counted).or_insert_with(Instant::now).elapsed()
     }
 
     /// How long a drain will still last.
@@ -82,12 +79,9 @@ impl NameService {
     ) -> Result<Written, ServiceError> {
         let turn = tokio::time::timeout_at(deadline, self.drains.beginning.lock()).await;
         let _turn = turn.map_err(|_| ServiceError::overloaded("changes of drains"))?;
-        self.reads.rounds().confirm_as_leader(deadline).await?;
-        let view = self.reads.peek();
-        let current = view.tables.cluster_version();
-        if current < ACCESS_VERSION {
-            return Err(Unavailable::ClusterVersion { current }.into());
-        }
+        self.rounds.confirm_as_leader(deadline).await?;
+        self.require_finished_upgrade()?;
+        let view = self.published.load();
         if begin.is_some() && !force {
             apart(true, || refuse_last_writable(&view.tables, &broker))?;
         }
@@ -101,13 +95,13 @@ impl NameService {
     /// Counts the time of all drains, and while this replica leads, writes it down and ends them.
     pub(super) async fn run_drains(self: Arc<Self>) {
         loop {
-            let view = self.reads.peek();
+            let view = self.published.load();
             let drains: BTreeMap<Index, _> = (view.tables.drains())
                 .map(|(broker, drain)| (drain.counted, (broker.to_string(), Arc::clone(drain))))
                 .collect();
             let applied = view.applied;
             drop(view);
-            self.drains.counted().retain(|at, _| *at > applied || drains.contains_key(at));
+            lock(&self.drains.counted).retain(|at, _| *at > applied || drains.contains_key(at));
             for (broker, drain) in drains.into_values() {
                 let is_due =
                     self.drains.left(&drain).is_zero() || self.drains.age(&drain) >= COUNT_INTERVAL;
@@ -126,7 +120,7 @@ impl NameService {
         let command = RouteCommand::ChangeDrain { broker, change };
         let deadline = now + self.config.timings.call_timeout;
         match self.proposals.write(&self.own_caller("count-drain"), command, deadline).await {
-            Ok(written) => drop(self.drains.counted().insert(written.index, now)),
+            Ok(written) => drop(lock(&self.drains.counted).insert(written.index, now)),
             Err(error) => tracing::debug!(%error, "the time of a drain was not written down"),
         }
     }

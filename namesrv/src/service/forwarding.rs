@@ -1,4 +1,7 @@
-//! Calls between replicas: how one is sent, and how it is answered.
+//! How a call reaches the leader, and other calls between replicas.
+//!
+//! This replica executes a call if it leads. Otherwise it sends the call to the leader, with its caller and the time that
+//! is left.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -13,20 +16,57 @@ use tokio::time::Instant;
 
 use super::NameService;
 use super::request::{Answer, Request};
+use crate::access::{ACCESS_VERSION, Caller};
+pub(crate) use crate::answers::milliseconds;
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::{CallError, Role, removed};
 
 /// The first words of the error for a call that the receiving replica cannot read, because it runs an earlier release.
-pub(crate) const UNREADABLE_CALL: &str = "the forwarded call is wrong";
+pub(super) const UNREADABLE_CALL: &str = "the forwarded call is wrong";
 
 impl NameService {
-    /// Sends a request to the leader, and turns a missing answer into an error.
-    pub(super) async fn forward(
-        &self,
-        leader: NodeId,
+    /// Executes a request here if this replica leads, and otherwise forwards it to the leader. If `caller` is None,
+    /// this replica itself asks. `T` is what [`Answer`] holds for this request.
+    pub(crate) async fn call<T: TryFrom<Answer, Error = Answer>>(
+        self: &Arc<Self>,
+        caller: Option<&Caller>,
         request: Request,
         deadline: Instant,
-    ) -> Reply {
+    ) -> Result<T, ServiceError> {
+        if self.stop.is_cancelled() {
+            return Err(Unavailable::Stopping.into());
+        }
+        let answer = match self.rounds.leader()? {
+            Some(leader) if leader == self.config.node_id => {
+                self.lead(caller.cloned(), request, deadline).await
+            }
+            Some(leader) => self.forward(leader, self.name_caller(caller, request), deadline).await,
+            None => Err(Unavailable::NoLeader.into()),
+        };
+        T::try_from(answer?).map_err(|answer| mismatch(&answer))
+    }
+
+    /// Adds the caller to the request. Earlier releases cannot read the caller, so it is left out while the cluster's
+    /// version is below [`ACCESS_VERSION`]. Requests that those releases do not know at all always get the caller.
+    fn name_caller(&self, caller: Option<&Caller>, request: Request) -> Request {
+        let is_new = matches!(
+            request,
+            Request::ChangeAccess(_)
+                | Request::ChangeMode(_)
+                | Request::FinishUpgrade
+                | Request::SetDrain { .. }
+                | Request::CallGroup { .. }
+        );
+        match caller {
+            Some(caller) if is_new || self.access.cluster_version() >= ACCESS_VERSION => {
+                Request::By { caller: caller.clone(), request: Box::new(request) }
+            }
+            _ => request,
+        }
+    }
+
+    /// Sends a request to the leader, and turns a missing answer into an error.
+    async fn forward(&self, leader: NodeId, request: Request, deadline: Instant) -> Reply {
         let _place = self.forwards.enter()?;
         if deadline <= Instant::now() {
             return Err(Unavailable::NoQuorum.into());
@@ -69,8 +109,7 @@ impl NameService {
         let remaining_ms = milliseconds(deadline.saturating_duration_since(Instant::now()));
         let Ok(bytes) = encode(&Envelope { remaining_ms, request }) else {
             let what = "bytes of a forwarded call".into();
-            let limit = signpost_raft::codec::RECORD_BYTES_MAX;
-            return Ok(Err(ServiceError::TooLarge { what, limit }));
+            return Ok(Err(ServiceError::TooLarge { what, limit: codec::RECORD_BYTES_MAX }));
         };
         let reply = self.log.call(to, bytes, deadline).await?;
         Ok(decode::<Reply>(&reply).unwrap_or_else(|error| {
@@ -102,6 +141,23 @@ impl NameService {
         }
         self.lead(caller, request, deadline).await
     }
+}
+
+impl ServiceError {
+    /// Whether a replica of an earlier release has answered that it cannot read the request.
+    pub(crate) fn is_of_earlier_release(&self) -> bool {
+        matches!(self, Self::Unavailable(Unavailable::Refused(why)) if why.starts_with(UNREADABLE_CALL))
+    }
+}
+
+/// Tells the caller what to do if the leader cannot read the request.
+pub(crate) fn explain_old_leader(error: ServiceError) -> ServiceError {
+    if !error.is_of_earlier_release() {
+        return error;
+    }
+    let why = "the leader runs an earlier release, which cannot do this: upgrade all replicas, then run \
+               `signpost cluster finish-upgrade`";
+    Unavailable::Refused(why.into()).into()
 }
 
 /// Answers the calls of other replicas. The reference is weak, because the service holds the log, which holds this.
@@ -158,11 +214,6 @@ pub(crate) fn decode<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<T, Stri
         Some(other) => Err(format!("format {other} of calls is not known here; upgrade")),
         None => Err("an empty call".into()),
     }
-}
-
-/// The time that is left, rounded down.
-pub(crate) fn milliseconds(left: Duration) -> u64 {
-    u64::try_from(left.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The leader has answered another call than the one that was made. This is a fault of its program.

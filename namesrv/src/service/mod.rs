@@ -1,14 +1,14 @@
 //! The name service as the HTTP API and the gateway for RocketMQ's protocol call it.
 //!
 //! Every replica accepts every call. Reads are answered here ([`NameService::reads`]). What only the leader can do goes
-//! through `calls`, in the name of a caller.
+//! from `caller` through `forwarding` to `calls`, in the name of a caller.
 //!
 //! | file | holds |
 //! | --- | --- |
 //! | this file | [`NameService`], and what it says about itself |
 //! | `caller` | **the entry point**: admits a caller, and has a method for each call |
-//! | `calls` | **the dispatch**: whether a call is executed here or forwarded, and what the leader does with it |
-//! | `forwarding` | sends a call to another replica, and receives it there |
+//! | `forwarding` | takes a call to the leader, and receives it there |
+//! | `calls` | **the dispatch**: what the leader does with each call |
 //! | `request` | what can be asked and answered |
 //! | `access`, `signing_secrets` | who a caller is, and whether a call is allowed ([`crate::access`]) |
 //! | `access_calls`, `access_changes` | changes of access control: what callers ask for, and what the leader does |
@@ -35,43 +35,45 @@ mod upgrade;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use signpost_raft::machine::Index;
+use signpost_raft::machine::{Index, NodeId};
 use signpost_raft::network::Network;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use self::access::AccessControl;
-pub(crate) use self::access_calls::explain_old_leader;
 pub(crate) use self::drains::{DrainClocks, refuse_last_writable};
 pub use self::forwarding::Forwarded;
-pub(crate) use self::forwarding::UNREADABLE_CALL;
+pub(crate) use self::forwarding::explain_old_leader;
+pub(crate) use self::upgrade::SUPPORTED_VERSION;
 use crate::access::AccessMode;
 use crate::alarms::{Alarms, CERTIFICATE_ENDS};
 pub(crate) use crate::answers::Heartbeat;
 use crate::config::NodeConfig;
 use crate::controller::Controller;
 use crate::gate::Gate;
+use crate::keyed_locks::KeyedLocks;
 use crate::lessor::Lessor;
 use crate::liveness::Liveness;
-use crate::log::{Freshness, Log, Proposer, Status};
+use crate::log::{Freshness, Log, Proposer, ReadRounds, Status};
+use crate::machine::Published;
 use crate::reads::Reads;
-use crate::registrar::Registrar;
 use crate::routes::RegistrationChange;
+use crate::routes::command::BrokerKey;
 use crate::tally::Tally;
 use crate::topics::Topics;
-
-/// The highest version of the cluster whose tables this release can hold.
-pub(crate) const SUPPORTED_VERSION: u32 = upgrade::CLUSTER_VERSION_MAX;
 
 /// The name service of one replica. [`crate::node`] makes it.
 pub struct NameService {
     pub(crate) config: NodeConfig,
     pub(crate) log: Arc<dyn Log>,
+    pub(crate) rounds: Arc<ReadRounds>,
+    pub(crate) published: Arc<Published>,
     pub(crate) reads: Reads,
     pub(crate) lessor: Arc<Lessor>,
-    pub(crate) registrar: Registrar,
-    pub(crate) proposals: Arc<Proposer>,
+    /// The leader compares one registration of a broker at a time.
+    pub(crate) registering: KeyedLocks<BrokerKey>,
+    pub(crate) proposals: Proposer,
     pub(crate) alarms: Arc<Alarms>,
     pub(crate) access: AccessControl,
     /// Registrations that have begun and ended in this replica's tables.
@@ -83,7 +85,7 @@ pub struct NameService {
     /// Whether the processes of brokers are still there, by their connections and their ports.
     pub(crate) liveness: Liveness,
     /// Changes of topics on their way to the brokers.
-    pub(crate) topics: Arc<Topics>,
+    pub(crate) topics: Topics,
     /// Elects the masters of broker groups.
     pub(crate) controller: Controller,
     /// The requests of RocketMQ's protocol, counted.
@@ -136,7 +138,6 @@ pub struct Counters {
 }
 
 impl NameService {
-    /// This replica's settings.
     pub(crate) fn config(&self) -> &NodeConfig {
         &self.config
     }
@@ -144,6 +145,12 @@ impl NameService {
     /// What this replica knows of itself and its cluster.
     pub fn status(&self) -> Status {
         self.log.status()
+    }
+
+    /// The members of the cluster, without this replica.
+    pub(crate) fn other_members(&self) -> Vec<NodeId> {
+        let members = self.log.status().members.into_iter().map(|member| member.id);
+        members.filter(|id| *id != self.config.node_id).collect()
     }
 
     /// Whether everybody may do everything, as with RocketMQ's own name server.
@@ -172,7 +179,7 @@ impl NameService {
 
     /// How fresh an answer is that was read, or written, at `index`.
     pub(crate) fn freshness(&self, index: Index) -> Freshness {
-        self.reads.freshness(index)
+        self.rounds.freshness(index)
     }
 
     /// Registrations that begin and end from now on, with cause and index, as this replica's tables see it. A listener
@@ -196,7 +203,7 @@ impl NameService {
     /// What it has done since start, and what it is doing now.
     pub fn counters(&self) -> Counters {
         let (leases, brake_holds) = self.lessor.gauges();
-        let (rounds_confirmed, rounds_failed) = self.reads.rounds().counts();
+        let (rounds_confirmed, rounds_failed) = self.rounds.counts();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let (lessor, own) = (&self.lessor.counters, &self.counters);
         Counters {

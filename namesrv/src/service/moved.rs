@@ -18,8 +18,6 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause after the first failure. It doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(100);
-
-/// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// An election or a restart of the other replicas is over by then, so a later failure is logged as a warning.

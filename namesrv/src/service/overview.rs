@@ -3,31 +3,18 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde::{Deserialize, Serialize};
-use signpost_raft::machine::{Index, NodeId, Term};
+use signpost_raft::machine::NodeId;
 use tokio::time::Instant;
 
+use super::NameService;
 use super::request::{Answer, Request};
-use super::{NameService, UNREADABLE_CALL};
+pub(crate) use crate::answers::ReplicaState;
 use crate::log::Role;
 
 /// How long a replica has to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The same for one that has not answered lately, so that a frozen replica does not hold up every look.
 const PATIENCE_IF_SILENT: Duration = Duration::from_millis(150);
-
-/// What a replica reports of itself. It is sent between replicas.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ReplicaState {
-    pub(crate) role: String,
-    pub(crate) term: Term,
-    pub(crate) applied: Index,
-    /// The digest of its tables at `applied`, in hexadecimal digits.
-    pub(crate) digest: String,
-    pub(crate) disk_bytes: Option<u64>,
-    /// What is wrong with this replica alone.
-    pub(crate) problems: Vec<String>,
-}
 
 /// Why the state of a replica is not known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +38,7 @@ pub(crate) fn role_name(role: Role) -> &'static str {
 impl NameService {
     /// The state of this replica.
     pub(super) fn replica_state(&self) -> ReplicaState {
-        let (status, view) = (self.status(), self.reads.peek());
+        let (status, view) = (self.status(), self.published.load());
         let mut problems = self.alarms.own_problems();
         problems.extend((!status.disk_ok).then(|| "its disk cannot be written".to_owned()));
         ReplicaState {
@@ -78,9 +65,7 @@ impl NameService {
             let deadline = Instant::now() + if is_silent { PATIENCE_IF_SILENT } else { PATIENCE };
             match self.send(id, Request::ReplicaState, deadline).await {
                 Ok(Ok(Answer::ReplicaState(state))) => Ok(state),
-                Ok(Err(error)) if error.to_string().starts_with(UNREADABLE_CALL) => {
-                    Err(NoState::EarlierRelease)
-                }
+                Ok(Err(error)) if error.is_of_earlier_release() => Err(NoState::EarlierRelease),
                 _ => Err(NoState::Silent),
             }
         };

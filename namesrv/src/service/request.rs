@@ -6,12 +6,10 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 use signpost_raft::machine::{Index, NodeId};
 
-use super::caller::AskedRenewal;
-use super::overview::ReplicaState;
-use crate::access::{AccessChange, Caller, Need};
+use crate::access::{AccessChange, Caller, Identity, Need};
 use crate::answers::{
     Alarm, Compared, Heartbeat, ModeChange, Patched, Registered, Renewal, RenewalAnswer, Renewed,
-    ReplicaAccess, TopicChange, TopicChanged, UpgradeFinished, Written,
+    ReplicaAccess, ReplicaState, TopicChange, TopicChanged, UpgradeFinished, Written,
 };
 use crate::controller::{GroupCall, GroupState, Heard};
 use crate::liveness::evidence::{ConnectionState, Dialled, Probe, Probed};
@@ -57,7 +55,7 @@ pub(crate) enum Request {
     Alarms,
     /// An operator has seen an alarm. Releasing the mass-expiry alarm also releases the brake.
     ReleaseAlarm(String),
-    /// Registers a stock broker; [`Registrar::register`](crate::registrar::Registrar::register) explains `former`.
+    /// Registers a stock broker; `NameService::lead_registration` explains `former`.
     RegisterStock { register: Register, former: Option<Index> },
     /// Renews each of these leases, if the broker says nothing new.
     RenewUnchanged(Vec<Renewal>),
@@ -108,6 +106,13 @@ pub(crate) enum Request {
     ReplicaState,
     /// Asks how many milliseconds are left of the leases of these brokers.
     LeasesLeft(Vec<BrokerKey>),
+}
+
+/// A renewal, and who asks for it. Only `AdmittedCaller::renewal` makes one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AskedRenewal {
+    pub(super) identity: Identity,
+    pub(super) renewal: Renewal,
 }
 
 /// Declares [`Answer`], and converts each type to its variant and back.

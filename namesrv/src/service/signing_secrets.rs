@@ -1,12 +1,13 @@
 //! The signing secrets of the access table in plain text, in the memory of one replica.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 
 use crate::access::{AccessTable, SealedSecret, Secret, SecretsKey};
 use crate::errors::{ServiceError, Unavailable};
+use crate::mutex::lock;
 
 /// Decrypts signing secrets, and keeps them: decrypting one for each request would cost as much as the request.
 pub(super) struct SigningSecrets {
@@ -38,7 +39,7 @@ impl SigningSecrets {
 
     /// Decrypts the secrets of the latest table.
     pub(super) fn update(&self, latest: impl FnOnce() -> Arc<AccessTable>) {
-        let _turn = self.decrypting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = lock(&self.decrypting);
         self.decrypted.store(Arc::new(self.decrypt_all(latest())));
     }
 

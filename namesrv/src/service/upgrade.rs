@@ -7,9 +7,8 @@ use signpost_raft::machine::NodeId;
 use tokio::time::Instant;
 
 use super::NameService;
-use super::access_calls::explain_old_leader;
 use super::caller::AdmittedCaller;
-use super::forwarding::UNREADABLE_CALL;
+use super::forwarding::explain_old_leader;
 use super::request::{Answer, Request};
 use crate::access::{ACCESS_VERSION, Caller};
 use crate::answers::UpgradeFinished;
@@ -17,7 +16,7 @@ use crate::errors::{ServiceError, Unavailable};
 use crate::routes::command::RouteCommand;
 
 /// The highest version of the cluster that this release supports.
-pub(super) const CLUSTER_VERSION_MAX: u32 = ACCESS_VERSION;
+pub(crate) const SUPPORTED_VERSION: u32 = ACCESS_VERSION;
 
 /// What releases support that cannot read the question.
 const FIRST_VERSION: u32 = 1;
@@ -36,24 +35,34 @@ impl AdmittedCaller {
 }
 
 impl NameService {
+    /// Refuses a call whose log entry earlier releases could not read, while they may still be members.
+    pub(super) fn require_finished_upgrade(&self) -> Result<(), ServiceError> {
+        let current = self.access.cluster_version();
+        if current < ACCESS_VERSION {
+            return Err(Unavailable::ClusterVersion { current }.into());
+        }
+        Ok(())
+    }
+
     pub(super) async fn lead_finish_upgrade(
         &self,
         caller: &Caller,
         deadline: Instant,
     ) -> Result<UpgradeFinished, ServiceError> {
-        let round = self.reads.rounds().confirm_as_leader(deadline).await?;
+        let round = self.rounds.confirm_as_leader(deadline).await?;
         let cluster_version = self.access.cluster_version();
-        if cluster_version >= CLUSTER_VERSION_MAX {
+        if cluster_version >= SUPPORTED_VERSION {
             return Ok(UpgradeFinished { index: round.index, cluster_version });
         }
         let until = deadline.min(Instant::now() + PATIENCE);
-        let members = self.log.status().members;
-        let others = members.iter().map(|member| member.id).filter(|id| *id != self.config.node_id);
-        let asked = others.map(|id| async move { (id, self.supported_version(id, until).await) });
+        let asked = self
+            .other_members()
+            .into_iter()
+            .map(|id| async move { (id, self.supported_version(id, until).await) });
         let mut reasons = Vec::new();
         for (id, supported) in join_all(asked).await {
             match supported {
-                Ok(version) if version >= CLUSTER_VERSION_MAX => {}
+                Ok(version) if version >= SUPPORTED_VERSION => {}
                 Ok(_) => reasons.push(format!("replica {id} runs an earlier release")),
                 Err(why) => {
                     reasons.push(format!("replica {id} does not say what it supports: {why}"))
@@ -64,24 +73,20 @@ impl NameService {
             let why = format!("the upgrade is not complete: {}", reasons.join("; "));
             return Err(Unavailable::Refused(why).into());
         }
-        let command = RouteCommand::SetClusterVersion(CLUSTER_VERSION_MAX);
+        let command = RouteCommand::SetClusterVersion(SUPPORTED_VERSION);
         let written = self.proposals.write(caller, command, deadline).await?;
         tracing::info!(
-            by = %caller.identity, index = written.index, cluster_version = CLUSTER_VERSION_MAX,
+            by = %caller.identity, index = written.index, cluster_version = SUPPORTED_VERSION,
             "the upgrade is finished: earlier releases cannot read the log any more"
         );
-        Ok(UpgradeFinished { index: written.index, cluster_version: CLUSTER_VERSION_MAX })
+        Ok(UpgradeFinished { index: written.index, cluster_version: SUPPORTED_VERSION })
     }
 
     /// Asks a member for the highest version that it supports.
     async fn supported_version(&self, member: NodeId, until: Instant) -> Result<u32, String> {
         match self.send(member, Request::SupportedVersion, until).await {
             Ok(Ok(Answer::SupportedVersion(version))) => Ok(version),
-            Ok(Err(ServiceError::Unavailable(Unavailable::Refused(why))))
-                if why.starts_with(UNREADABLE_CALL) =>
-            {
-                Ok(FIRST_VERSION)
-            }
+            Ok(Err(error)) if error.is_of_earlier_release() => Ok(FIRST_VERSION),
             Ok(Ok(_)) => Err("its answer makes no sense".into()),
             Ok(Err(error)) => Err(error.to_string()),
             Err(error) => Err(error.to_string()),

@@ -16,12 +16,12 @@ use super::telling::BrokerCall;
 use super::{Listing, Listings, settings, system};
 use crate::access::Caller;
 use crate::answers::{MissingBroker, QueueChange, TopicChange, TopicChanged, Written};
-use crate::errors::{Missing, ServiceError, Unavailable};
+use crate::errors::{Missing, ServiceError};
 use crate::machine::View;
 use crate::routes::command::{BrokerName, QueueConfig, RouteCommand, Topic};
+use crate::service::NameService;
 use crate::service::caller::AdmittedCaller;
 use crate::service::request::Request;
-use crate::service::{NameService, UNREADABLE_CALL};
 
 /// How long brokers have to confirm a change. A stock broker registers with all name servers first.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -47,9 +47,7 @@ impl AdmittedCaller {
     ) -> Result<TopicChanged, ServiceError> {
         let request = Request::ChangeTopic { topic: topic.clone(), change: change.clone() };
         match self.call(request, deadline).await {
-            Err(ServiceError::Unavailable(Unavailable::Refused(why)))
-                if why.starts_with(UNREADABLE_CALL) =>
-            {
+            Err(error) if error.is_of_earlier_release() => {
                 self.change_routes_only(topic, change, deadline).await
             }
             answer => answer,
@@ -246,8 +244,8 @@ impl NameService {
 
     /// The tables with everything that was acknowledged, if this replica leads.
     pub(super) async fn leaders_view(&self, deadline: Instant) -> Result<Arc<View>, ServiceError> {
-        self.reads.rounds().confirm_as_leader(deadline).await?;
-        Ok(self.reads.peek())
+        self.rounds.confirm_as_leader(deadline).await?;
+        Ok(self.published.load())
     }
 
     async fn reaches<'n>(
@@ -282,7 +280,7 @@ impl NameService {
     /// Waits until an embedded broker that cannot be called has asked what to do, and has deleted the topic.
     async fn await_deletion(&self, topic: &Topic, name: &BrokerName, until: Instant) {
         let has_it = || {
-            let master = live_master(&self.reads.peek().tables, name);
+            let master = live_master(&self.published.load().tables, name);
             master.is_some_and(|master| master.content.get(topic).is_some())
         };
         while has_it() && Instant::now() < until {
@@ -340,7 +338,7 @@ impl NameService {
         todos: &Todos,
         deadline: Instant,
     ) -> Result<(), ServiceError> {
-        if pending::of_topic(&self.reads.peek().tables, topic) == *todos {
+        if pending::of_topic(&self.published.load().tables, topic) == *todos {
             return Ok(());
         }
         let (namespace, key) = (PENDING_TOPICS.to_owned(), topic.clone());

@@ -4,7 +4,7 @@
 //! and nobody may make a replica talk to other hosts.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::liveness::address::{is_one_host, socket_of};
 use crate::liveness::evidence::Probe;
-use crate::routes::command::{BrokerKey, BrokerName, Protocol, Register, Topic};
+use crate::routes::command::{BrokerKey, BrokerName, Protocol, Topic};
 use crate::routes::{Registration, RouteTables};
 use crate::service::NameService;
 
@@ -73,21 +73,6 @@ pub(super) fn away(tables: &RouteTables) -> BTreeSet<BrokerName> {
 }
 
 impl NameService {
-    /// A broker has registered or renewed its lease over HTTP, from this host.
-    pub(crate) fn heard_from(&self, key: &BrokerKey, host: Option<IpAddr>) {
-        if let Some(host) = host {
-            self.liveness.spoke_from(key, host, &self.reads.peek().tables);
-        }
-    }
-
-    /// The host of a registration's address, if this replica knows by itself that it may be called there.
-    pub(crate) fn callable_host(&self, register: &Register) -> Option<IpAddr> {
-        let host = socket_of(&register.address)?.ip();
-        let is_callable =
-            self.liveness.may_dial(&register.key, host) && is_one_host(host, &self.log.status());
-        is_callable.then_some(host)
-    }
-
     /// How the master of this name can be told of a change.
     pub(super) async fn reach(&self, tables: &RouteTables, name: &str) -> Reach {
         let Some(master) = live_master(tables, name) else { return Reach::Away };
@@ -123,15 +108,14 @@ impl NameService {
             // The replicas tell each other of the connections of stock brokers all the time.
             return false;
         }
-        let members = self.log.status().members;
-        let others = members.iter().map(|member| member.id).filter(|id| *id != self.config.node_id);
         let deadline = Instant::now() + PATIENCE;
         let probe = [Probe { key: key.clone(), epoch: master.epoch, is_vouched: false }];
-        let asked = others.map(|id| self.ask_to_probe(id, &probe, deadline));
+        let asked =
+            self.other_members().into_iter().map(|id| self.ask_to_probe(id, &probe, deadline));
         let mut answers = join_all(asked).await.into_iter().flatten().flatten();
         let may_call = answers.any(|probed| probed.address.is_some());
         if may_call {
-            self.liveness.spoke_from(&key, socket.ip(), &self.reads.peek().tables);
+            self.heard_from(&key, Some(socket.ip()));
         }
         may_call
     }

@@ -40,13 +40,14 @@ mod tests;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use signpost_remoting::Client;
 use tokio::time::Instant;
 
 use crate::keyed_locks::KeyedLocks;
+use crate::mutex::lock;
 use crate::routes::RouteTables;
 use crate::routes::command::{BrokerName, Patch, Register, Topic};
 
@@ -84,12 +85,13 @@ enum Listing {
 impl Topics {
     pub(crate) fn new(client: Client) -> Self {
         let locks = KeyedLocks::new(CHANGES_MAX, "changes of topics");
-        let lags = lag::RecentLags::default();
-        Self { client, locks, telling: Mutex::default(), listed: Mutex::default(), lags }
-    }
-
-    fn telling(&self) -> MutexGuard<'_, BTreeMap<(Topic, BrokerName), Listing>> {
-        self.telling.lock().unwrap_or_else(PoisonError::into_inner)
+        Self {
+            client,
+            locks,
+            telling: Mutex::default(),
+            listed: Mutex::default(),
+            lags: Default::default(),
+        }
     }
 
     /// The registration without the topics whose deletion this broker has not confirmed. `can_be_told` says whether the
@@ -135,7 +137,7 @@ impl Topics {
     }
 
     fn note_listed(&self, broker: &BrokerName, topics: &BTreeSet<Topic>) {
-        let (mut listed, now) = (self.listed(), Instant::now());
+        let (mut listed, now) = (lock(&self.listed), Instant::now());
         if listed.len() + topics.len() > LISTED_MAX {
             listed.retain(|_, last| now < *last + LISTED_FOR);
         }
@@ -144,12 +146,8 @@ impl Topics {
 
     /// Whether this broker has not registered the topic for so long that it cannot have it any more.
     fn is_unlisted(&self, broker: &BrokerName, topic: &Topic) -> bool {
-        let last = self.listed().get(&(topic.clone(), broker.clone())).copied();
+        let last = lock(&self.listed).get(&(topic.clone(), broker.clone())).copied();
         last.is_none_or(|last| last + LISTED_FOR <= Instant::now())
-    }
-
-    fn listed(&self) -> MutexGuard<'_, BTreeMap<(Topic, BrokerName), Instant>> {
-        self.listed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn deleted(
@@ -166,7 +164,7 @@ impl Topics {
                 deleted.insert(topic.to_owned());
             }
         }
-        for ((topic, of), listing) in &*self.telling() {
+        for ((topic, of), listing) in &*lock(&self.telling) {
             if of == broker && lists(topic) {
                 match listing {
                     Listing::Ignored => deleted.insert(topic.clone()),
@@ -196,13 +194,13 @@ impl<'t> Listings<'t> {
     }
 
     fn set(&self, broker: &BrokerName, listing: Listing) {
-        self.topics.telling().insert((self.topic.clone(), broker.clone()), listing);
+        lock(&self.topics.telling).insert((self.topic.clone(), broker.clone()), listing);
     }
 }
 
 impl Drop for Listings<'_> {
     fn drop(&mut self) {
-        let mut telling = self.topics.telling();
+        let mut telling = lock(&self.topics.telling);
         for broker in std::mem::take(&mut self.brokers) {
             telling.remove(&(self.topic.clone(), broker));
         }

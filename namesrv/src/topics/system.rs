@@ -21,13 +21,20 @@ const SYSTEM: [&str; 11] = [
 /// Further system topics of 5.x begin with this.
 const SYSTEM_PREFIX: &str = "rmq_sys_";
 
+impl RouteTables {
+    /// Whether brokers have this topic for themselves, so that nobody may change it.
+    pub fn is_system_topic(&self, topic: &str) -> bool {
+        refuse(self, topic).is_err()
+    }
+}
+
 /// Whether producers do not send to this topic by its route: a system topic, or one in which brokers keep retries, dead
 /// letters or replies.
 pub(crate) fn is_of_brokers(tables: &RouteTables, topic: &str) -> bool {
     topic.starts_with("%RETRY%")
         || topic.starts_with("%DLQ%")
         || topic.ends_with("_REPLY_TOPIC")
-        || refuse(tables, topic).is_err()
+        || tables.is_system_topic(topic)
 }
 
 /// Refuses a system topic.

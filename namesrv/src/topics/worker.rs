@@ -61,7 +61,8 @@ impl NameService {
                     _ => continue,
                 }
             }
-            if self.log.status().role != Role::Leader || !pending::is_any(&self.reads.peek().tables)
+            if self.log.status().role != Role::Leader
+                || !pending::is_any(&self.published.load().tables)
             {
                 retries.clear();
                 continue;
@@ -74,7 +75,7 @@ impl NameService {
         let now = Instant::now();
         let mut due: BTreeMap<BrokerName, (bool, Vec<Topic>)> = BTreeMap::new();
         {
-            let tables = &self.reads.peek().tables;
+            let tables = &self.published.load().tables;
             for (topic, todos) in pending::all(tables) {
                 for name in todos.into_keys() {
                     let is_due = retries.get(&name).is_none_or(|retry| retry.at <= now);

@@ -1,7 +1,7 @@
 use super::*;
 
 const TTL: Duration = Duration::from_secs(120);
-const ELECTION_MAX: Duration = Duration::from_millis(300);
+const TOLERATED_GAP: Duration = Duration::from_millis(300);
 
 fn key(name: &str) -> BrokerKey {
     BrokerKey { cluster: "c".into(), name: name.into(), id: 0 }
@@ -14,7 +14,7 @@ fn seconds(seconds: u64) -> Duration {
 /// A table of term 1 whose run of rounds began at the instant.
 fn table() -> (Leases, Instant) {
     let start = Instant::now();
-    let mut leases = Leases::new(ELECTION_MAX);
+    let mut leases = Leases::new(TOLERATED_GAP);
     assert_eq!(leases.confirm(1, start, start), Confirmation::NewTerm);
     (leases, start)
 }
@@ -45,7 +45,7 @@ fn each_lease_breaks_at_a_quarter_of_its_own_ttl_but_never_below_an_election() {
     leases.grant(&key("long"), 1, TTL, start);
     leases.grant(&key("short"), 2, seconds(4), start);
     leases.grant(&key("tiny"), 3, Duration::from_millis(100), start);
-    let gap = ELECTION_MAX;
+    let gap = TOLERATED_GAP;
     assert_eq!(leases.confirm(1, start + gap, start + gap), Confirmation::Continued);
     let later = start + gap + seconds(2);
     assert_eq!(leases.confirm(1, later, later), Confirmation::Broken { extended: 2 });

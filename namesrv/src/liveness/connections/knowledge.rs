@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{
     BrokerOnConnection, ConnectionHistory, ConnectionId, ConnectionTable, ENDING, EndedConnections,
 };
-use crate::liveness::evidence::{ConnectionState, Heard};
+use crate::liveness::evidence::{ConnectionState, LastHeard};
 use crate::liveness::others::{Connected, ConnectedBroker, Position};
 use crate::routes::RouteTables;
 use crate::routes::command::{BrokerKey, Protocol};
@@ -78,13 +78,13 @@ impl ConnectionTable {
         key: &BrokerKey,
         live: Option<LiveBroker<'_>>,
         now: Instant,
-    ) -> Heard {
-        let Some(history) = self.brokers.get(key) else { return Heard::default() };
+    ) -> LastHeard {
+        let Some(history) = self.brokers.get(key) else { return LastHeard::default() };
         let ago = |heard: Instant| now.saturating_duration_since(heard);
         let open = self.counting(key, history, live).map(|broker| ago(broker.heard)).min();
         let ended = history.ended.map(|ended| ago(ended.heard));
         let last: Option<Duration> = open.into_iter().chain(ended).min();
-        Heard { open, last }
+        LastHeard { open, last }
     }
 
     /// The open connections that count for a broker as it is registered now.

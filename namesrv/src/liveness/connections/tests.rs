@@ -3,7 +3,7 @@
 mod homes;
 
 use super::*;
-use crate::liveness::evidence::{ConnectionState, Heard};
+use crate::liveness::evidence::{ConnectionState, LastHeard};
 
 const ADDRESS: &str = "10.0.0.1:10911";
 const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
@@ -307,13 +307,13 @@ async fn a_broker_was_heard_when_its_last_request_came() {
     let heard = |scene: &Scene, after| {
         scene.table.heard(&key("a"), scene.live(), scene.now + seconds(after))
     };
-    assert_eq!(heard(&scene, 9), Heard::default());
+    assert_eq!(heard(&scene, 9), LastHeard::default());
     scene.join(1, 50);
     scene.now += seconds(10);
     scene.join(2, 50);
     scene.table.ended(2, true);
     let (open, last) = (Some(seconds(12)), Some(seconds(2)));
-    assert_eq!(heard(&scene, 2), Heard { open, last });
+    assert_eq!(heard(&scene, 2), LastHeard { open, last });
     scene.table.ended(1, true);
-    assert_eq!(heard(&scene, 2), Heard { open: None, last });
+    assert_eq!(heard(&scene, 2), LastHeard { open: None, last });
 }

@@ -101,10 +101,10 @@ fn an_open_connection_that_has_missed_what_others_heard_is_a_dead_one() {
         let mut evidence = Evidence::new(EPOCH, LEADER, LEADER..LEADER + 3);
         for (id, of) in &mut evidence.by_replica {
             (of.state, of.address) = (left(EPOCH), refused);
-            of.heard = Heard { open: None, last: Some(seconds(last)) };
+            of.heard = LastHeard { open: None, last: Some(seconds(last)) };
             if *id == 3 {
                 of.state = Some(ConnectionState::Open);
-                of.heard = Heard { open: Some(seconds(open)), last: Some(seconds(open)) };
+                of.heard = LastHeard { open: Some(seconds(open)), last: Some(seconds(open)) };
             }
         }
         assert_eq!(evidence.judge(), expected, "{open} s, {last} s, {refused:?}");

@@ -11,32 +11,16 @@ use crate::routes::command::ClusterName;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupChange {
     /// A new broker claims an id. `check_code` is its address, `;` and a time.
-    ClaimId {
-        id: u64,
-        check_code: String,
-    },
+    ClaimId { id: u64, check_code: String },
     /// A broker is at this address. An unknown id was given by another controller.
-    Join {
-        id: u64,
-        address: String,
-    },
+    Join { id: u64, address: String },
     /// Brokers know this master epoch, which is above the group's: the group is out of date.
-    Adopt {
-        master_epoch: i32,
-    },
+    Adopt { master_epoch: i32 },
     /// `former_epoch` is the master epoch that the evidence for `cause` belongs to.
-    Elect {
-        id: u64,
-        former_epoch: i32,
-        cause: ElectionCause,
-    },
+    Elect { id: u64, former_epoch: i32, cause: ElectionCause },
     /// The master asks for another in-sync set, and names the epochs that it knows.
-    SetInSync {
-        master: u64,
-        master_epoch: i32,
-        in_sync_epoch: i32,
-        members: BTreeSet<u64>,
-    },
+    SetInSync { master: u64, master_epoch: i32, in_sync_epoch: i32, members: BTreeSet<u64> },
+    /// This member is made the master whenever it is in sync. None: no member is preferred.
     Prefer(Option<u64>),
     /// Forgets these members. None: the whole group.
     Forget(Option<BTreeSet<u64>>),

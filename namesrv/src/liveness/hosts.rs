@@ -1,0 +1,50 @@
+//! Remembers the hosts that brokers call the HTTP API from. Replicas may dial a broker there ([`super::address`]).
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::address::{host_of, is_one_host};
+use crate::mutex::lock;
+use crate::routes::command::{BrokerKey, Register};
+use crate::service::NameService;
+use crate::service::request::Request;
+
+impl NameService {
+    /// A broker has registered or renewed its lease over HTTP, from this host.
+    pub(crate) fn heard_from(&self, key: &BrokerKey, host: Option<IpAddr>) {
+        let Some(host) = host else { return };
+        let view = self.published.load();
+        let mut hosts = lock(&self.liveness.hosts);
+        if hosts.get(key) == Some(&host) {
+            return;
+        }
+        let hosts_max = 1_024 + 2 * view.tables.registrations().count();
+        if hosts.len() >= hosts_max {
+            hosts.retain(|key, _| view.tables.registration(key).is_some());
+        }
+        if hosts.len() < hosts_max {
+            hosts.insert(key.clone(), host);
+        }
+    }
+
+    /// The host of a registration's address, if this replica knows by itself that it may be called there.
+    pub(crate) fn callable_host(&self, register: &Register) -> Option<IpAddr> {
+        let host = host_of(&register.address)?;
+        let is_callable =
+            self.liveness.may_dial(&register.key, host) && is_one_host(host, &self.log.status());
+        is_callable.then_some(host)
+    }
+
+    /// Before a broker registers over HTTP, this tells the leader that replicas may connect to that broker. The leader
+    /// then keeps topics out of the routes that were deleted while the broker was away.
+    pub(crate) async fn report_callable(self: &Arc<Self>, register: &Register, deadline: Instant) {
+        if let Some(host) = self.callable_host(register) {
+            let request = Request::CallableAt(register.key.clone(), host);
+            // Errors are ignored: a leader of an earlier release cannot read this request, and any other error
+            // also hits the registration that follows.
+            self.call::<()>(None, request, deadline).await.ok();
+        }
+    }
+}
