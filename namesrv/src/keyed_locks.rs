@@ -76,11 +76,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::routes::command::BrokerKey;
-
-    fn key(name: &str) -> BrokerKey {
-        BrokerKey { cluster: "c".into(), name: name.into(), id: 0 }
-    }
+    use crate::fake_log::master;
 
     fn soon() -> Instant {
         Instant::now() + Duration::from_millis(100)
@@ -89,7 +85,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_broker_waits_for_itself_and_for_nobody_else() {
         let locks = KeyedLocks::new(3, "registrations");
-        let (a, b) = (key("a"), key("b"));
+        let (a, b) = (master("a"), master("b"));
         let first = locks.lock(&a, soon()).await.expect("free");
         let other = locks.lock(&b, soon()).await.expect("another broker is free");
         let late = locks.lock(&a, soon()).await.err().expect("a is taken");
@@ -103,7 +99,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_places_are_bounded() {
         let locks = KeyedLocks::new(1, "registrations");
-        let (a, b) = (key("a"), key("b"));
+        let (a, b) = (master("a"), master("b"));
         let _first = locks.lock(&a, soon()).await.expect("free");
         let refused = locks.lock(&b, soon()).await.err().expect("no place is left");
         assert_eq!(refused.wire().status, 429);

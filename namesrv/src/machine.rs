@@ -193,11 +193,7 @@ mod tests {
     use std::sync::Mutex;
 
     use super::*;
-
-    fn put_kv(value: &str) -> RouteCommand {
-        let (namespace, key) = ("n".to_owned(), "k".to_owned());
-        RouteCommand::PutKv { namespace, key, value: value.to_owned(), if_index: None }
-    }
+    use crate::fake_log::put_kv;
 
     fn value(view: &View) -> Option<String> {
         view.tables.kv("n", "k").map(|row| row.value.to_string())
@@ -216,8 +212,8 @@ mod tests {
         let published = machine.published();
         *serving.lock().expect("no panic") = Some(published.clone());
 
-        machine.apply(1, put_kv("1"));
-        machine.apply(2, put_kv("2"));
+        machine.apply(1, put_kv("n", "k", "1"));
+        machine.apply(2, put_kv("n", "k", "2"));
         assert_eq!((published.applied(), value(&published.load())), (0, None));
         machine.publish(2);
         assert_eq!(value(&published.load()), Some("2".to_owned()));
@@ -228,7 +224,7 @@ mod tests {
     #[test]
     fn a_restored_machine_says_that_anything_may_have_changed() {
         let mut machine = RouteMachine::new(Box::new(|_, _| ()));
-        machine.apply(1, put_kv("1"));
+        machine.apply(1, put_kv("n", "k", "1"));
         let (everything, seen) = (Arc::new(Mutex::new(false)), Arc::new(Mutex::new(None)));
         let (told, view) = (everything.clone(), seen.clone());
         let mut other = RouteMachine::new(Box::new(move |changes, published| {

@@ -72,21 +72,16 @@ mod tests {
     use signpost_raft::codec;
 
     use super::*;
+    use crate::fake_log::by;
     use crate::routes::command::RouteCommand;
-
-    fn by(command: RouteCommand) -> RouteCommand {
-        let identity = Identity::Credential { name: "a".into(), proof: "key:ak".into() };
-        let address = Some(IpAddr::from([10, 0, 0, 1]));
-        let caller = Caller { identity, role: AccessRole::Admin, address, call: "DELETE".into() };
-        RouteCommand::By { caller, time_ms: 0, command: Box::new(command) }
-    }
 
     #[test]
     fn a_caller_is_named_once() {
-        let once = by(RouteCommand::SetClusterVersion(3));
+        let identity = Identity::Credential { name: "a".into(), proof: "key:ak".into() };
+        let once = by(identity.clone(), RouteCommand::SetClusterVersion(3));
         let bytes = codec::encode(&once).expect("small");
         assert_eq!(codec::decode::<RouteCommand>(&bytes).expect("own encoding"), once);
-        let twice = codec::encode(&by(once.clone())).expect("small");
+        let twice = codec::encode(&by(identity, once.clone())).expect("small");
         let refused = codec::decode::<RouteCommand>(&twice).expect_err("named twice");
         assert!(refused.to_string().contains("again"), "{refused}");
         // Each level takes as many bytes as the first, so this would be a hundred thousand of them.

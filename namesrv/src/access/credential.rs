@@ -17,11 +17,11 @@ use crate::routes::command::{BrokerName, ClusterName, Name};
 pub enum AccessRole {
     /// The caller has proved nothing. No credential has this role.
     Anonymous,
-    /// May read.
+    /// The caller may read.
     Reader,
-    /// May register the brokers that its credential names.
+    /// The caller may register the brokers that its credential names.
     Broker,
-    /// May do everything.
+    /// The caller may do everything.
     Admin,
 }
 

@@ -163,7 +163,8 @@ impl AccessTable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::{AccessChange, Caller, Proof};
+    use crate::access::{AccessChange, Proof};
+    use crate::fake_log::by;
     use crate::routes::RouteTables;
     use crate::routes::command::{RouteCommand, RouteOutcome};
 
@@ -197,10 +198,7 @@ mod tests {
     }
 
     fn change(tables: &mut RouteTables, change: AccessChange) {
-        let (identity, role) = (identity("operator"), AccessRole::Admin);
-        let caller = Caller { identity, role, address: None, call: "test".into() };
-        let command = Box::new(RouteCommand::ChangeAccess(change));
-        let outcome = tables.apply(2, RouteCommand::By { caller, time_ms: 0, command });
+        let outcome = tables.apply(2, by(identity("operator"), RouteCommand::ChangeAccess(change)));
         assert_eq!(outcome, RouteOutcome::Written { changed: 1 });
     }
 
@@ -260,18 +258,15 @@ mod tests {
     #[test]
     fn a_refusal_says_who_may_not_do_what() {
         let tables = tables();
-        let why = |name: &str, need: &Need<'_>| {
-            let denial = tables.judge(&identity(name), need).expect_err("refused");
-            denial.explain(&identity(name), "REGISTER_BROKER")
-        };
         let of_b = &needs()[3];
-        for (name, need, words) in [
-            ("anonymous", of_b, ["REGISTER_BROKER needs the role broker", "signing key"]),
-            ("reader", of_b, ["credential \"reader\" (cert:reader) has the role reader", "broker"]),
-            ("broker", of_b, ["credential \"broker\"", "may not speak for the broker C/b"]),
-            ("removed", of_b, ["credential \"removed\"", "was removed"]),
+        for (name, words) in [
+            ("anonymous", ["REGISTER_BROKER needs the role broker", "signing key"]),
+            ("reader", ["credential \"reader\" (cert:reader) has the role reader", "broker"]),
+            ("broker", ["credential \"broker\"", "may not speak for the broker C/b"]),
+            ("removed", ["credential \"removed\"", "was removed"]),
         ] {
-            let why = why(name, need);
+            let denial = tables.judge(&identity(name), of_b).expect_err("refused");
+            let why = denial.explain(&identity(name), "REGISTER_BROKER");
             assert!(words.iter().all(|word| why.contains(word)), "{name}: {why}");
         }
     }

@@ -1,13 +1,8 @@
 use signpost_api::PENDING_TOPICS;
 
 use super::*;
-use crate::fake_log::registration;
+use crate::fake_log::{put_kv, registration};
 use crate::routes::command::RouteCommand;
-
-fn put_kv(namespace: &str, key: &str, value: &str) -> RouteCommand {
-    let [namespace, key, value] = [namespace, key, value].map(str::to_owned);
-    RouteCommand::PutKv { namespace, key, value, if_index: None }
-}
 
 fn backup_after(more: impl IntoIterator<Item = RouteCommand>) -> Backup {
     let register = RouteCommand::Register(registration("broker-a", 1, &["orders"]));

@@ -66,7 +66,7 @@ fn remarks_are_rocketmqs_own_where_it_has_some() {
 }
 
 #[test]
-fn a_refused_caller_can_search_for_what_he_is_told() {
+fn a_refused_caller_can_search_for_what_it_is_told() {
     let broker = Denial::Broker { cluster: Some("C".into()), name: "b".into() };
     let caller = Identity::Credential { name: "x".into(), proof: "key:ak".into() };
     let refused = ServiceError::denied(&caller, "REGISTER_BROKER", &broker);

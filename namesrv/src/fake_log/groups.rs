@@ -23,16 +23,10 @@ impl FakeLog {
                 members: [1, 2].into(),
             },
         ]) {
-            let command = Box::new(RouteCommand::ChangeGroup {
-                cluster: "C".into(),
-                name: name.into(),
-                change,
-            });
-            self.apply(RouteCommand::By {
-                caller: service.own_caller("test"),
-                time_ms: 0,
-                command,
-            });
+            let command =
+                RouteCommand::ChangeGroup { cluster: "C".into(), name: name.into(), change };
+            let (caller, command) = (service.own_caller("test"), Box::new(command));
+            self.apply(RouteCommand::By { caller, time_ms: 0, command });
         }
         for id in [1, 2].into_iter().filter(|_| is_alive) {
             let (cluster, address, timeout) = ("C".into(), address(id), Duration::from_secs(600));

@@ -34,15 +34,11 @@ impl FakeLog {
             match rounds {
                 Rounds::Confirm => break,
                 Rounds::Delay(delay) => {
-                    if timeout_at(deadline, sleep(delay)).await.is_err() {
-                        return Err(ReadError::NoQuorum);
-                    }
+                    timeout_at(deadline, sleep(delay)).await.map_err(|_| ReadError::NoQuorum)?;
                     break;
                 }
                 Rounds::Hold => {
-                    if timeout_at(deadline, changed).await.is_err() {
-                        return Err(ReadError::NoQuorum);
-                    }
+                    timeout_at(deadline, changed).await.map_err(|_| ReadError::NoQuorum)?
                 }
             }
         }
@@ -64,19 +60,19 @@ impl FakeLog {
             state.proposed.push(command.clone());
             state.proposals
         };
-        match mode {
-            Proposals::Apply => {
-                reply.send(Ok(self.apply(command))).ok();
+        let outcome = match mode {
+            Proposals::Apply => Ok(self.apply(command)),
+            Proposals::Hold => {
+                self.lock().held.push(HeldProposal { command, reply });
+                return proposed;
             }
-            Proposals::Hold => self.lock().held.push(HeldProposal { command, reply }),
-            Proposals::Overload => {
-                reply.send(Err(ProposeError::Overloaded)).ok();
-            }
+            Proposals::Overload => Err(ProposeError::Overloaded),
             Proposals::ApplyAndForget => {
                 self.apply(command);
-                reply.send(Err(ProposeError::Unknown)).ok();
+                Err(ProposeError::Unknown)
             }
-        }
+        };
+        reply.send(outcome).ok();
         proposed
     }
 

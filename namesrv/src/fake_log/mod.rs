@@ -6,6 +6,8 @@
 mod groups;
 mod log;
 mod samples;
+#[cfg(test)]
+mod scene;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -17,7 +19,9 @@ use tokio::sync::{Notify, oneshot, watch};
 
 #[cfg(test)]
 pub(crate) use self::samples::status;
-pub use self::samples::{master, queues, registration};
+pub use self::samples::{by, expiry, master, put_kv, queues, registration, unregistration};
+#[cfg(test)]
+pub(crate) use self::scene::Scene;
 use crate::config::NodeConfig;
 use crate::log::{Applied, Log, ProposeError, Role, Status};
 use crate::machine::RouteMachine;

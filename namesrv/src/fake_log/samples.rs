@@ -1,12 +1,15 @@
-//! Registrations and replicas as tests have them.
+//! Commands and replicas as tests have them.
 
 use std::collections::BTreeMap;
 
-use signpost_raft::machine::NodeId;
+use signpost_raft::machine::{Index, NodeId};
 use uuid::Uuid;
 
 use crate::log::{Member, MemberRole, Role, Status};
-use crate::routes::command::{BrokerKey, Claim, DataVersion, Protocol, QueueConfig, Register};
+use crate::routes::command::{
+    AccessRole, BrokerKey, Caller, Claim, DataVersion, Expire, ExpiryCause, Identity, Protocol,
+    QueueConfig, Register, RouteCommand, Unregister,
+};
 
 /// The master of this name.
 pub fn master(name: &str) -> BrokerKey {
@@ -32,14 +35,33 @@ pub fn registration(name: &str, seq: u64, topics: &[&str]) -> Register {
         enable_acting_master: None,
         zone: None,
         base: None,
-        topics: topics
-            .iter()
-            .map(|topic| ((*topic).to_owned(), queues()))
-            .collect::<BTreeMap<_, _>>(),
+        topics: topics.iter().map(|topic| ((*topic).to_owned(), queues())).collect(),
         gone: Vec::new(),
         takeover: false,
         mappings: BTreeMap::new(),
     }
+}
+
+/// The removal of whichever registration this broker has, by hand.
+pub fn unregistration(key: BrokerKey) -> RouteCommand {
+    RouteCommand::Unregister(Unregister { key, claim: None, epoch: None })
+}
+
+/// The expiry of a broker that was silent.
+pub fn expiry(key: BrokerKey, epoch: Index) -> RouteCommand {
+    RouteCommand::Expire(Expire { key, epoch, cause: ExpiryCause::Silent })
+}
+
+pub fn put_kv(namespace: &str, key: &str, value: &str) -> RouteCommand {
+    let [namespace, key, value] = [namespace, key, value].map(str::to_owned);
+    RouteCommand::PutKv { namespace, key, value, if_index: None }
+}
+
+/// A command that somebody has asked for.
+pub fn by(identity: Identity, command: RouteCommand) -> RouteCommand {
+    let address = Some([10, 0, 0, 1].into());
+    let caller = Caller { identity, role: AccessRole::Admin, address, call: "TEST".into() };
+    RouteCommand::By { caller, time_ms: 0, command: Box::new(command) }
 }
 
 /// A voter whose HTTP is served there, and RocketMQ's protocol at `door-<id>`.

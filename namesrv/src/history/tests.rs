@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use super::*;
 use crate::access::AccessRole;
-use crate::fake_log::{master, queues, registration};
+use crate::fake_log::{master, put_kv, queues, registration, unregistration};
 use crate::routes::command::{
     BrokerKey, DrainChange, Expire, ExpiryCause, QueueConfig, Register, RouteCommand, RouteOutcome,
-    Unregister,
 };
 
 /// Tables whose commands are asked for by `ops`, at 1,000 ms for each index.
@@ -97,8 +96,7 @@ fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
             |scene| {
                 scene.register("b", 1, &["T"]);
                 scene.expire("a");
-                let key = master("b");
-                scene.ask(RouteCommand::Unregister(Unregister { key, claim: None, epoch: None }))
+                scene.ask(unregistration(master("b")))
             },
             &["broker-unregistered b 5", "broker-expired a 4"],
             false,
@@ -212,10 +210,7 @@ fn snapshots_hold_no_history_while_earlier_releases_may_read_them() {
 #[test]
 fn changes_are_filtered_and_paged_and_those_without_effect_are_left_out() {
     let mut scene = Scene::new();
-    let put = || {
-        let (namespace, key, value) = ("n".into(), "k".into(), "a secret".into());
-        RouteCommand::PutKv { namespace, key, value, if_index: None }
-    };
+    let put = || put_kv("n", "k", "a secret");
     let (b, kv) = (scene.register("b", 1, &["U"]), scene.ask(put()));
     scene.ask(put());
     scene.register("a", 2, &["T"]);

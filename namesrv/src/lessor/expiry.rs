@@ -55,7 +55,8 @@ impl Lessor {
     async fn scan(self: &Arc<Self>) {
         let deadline = Instant::now() + SCAN_INTERVAL_MAX.max(self.timings.election_timeout_max);
         let is_leader = self.log.status().role == Role::Leader;
-        let round = if is_leader { self.rounds.confirm_first(deadline).await.ok() } else { None };
+        let round =
+            if is_leader { self.rounds.confirm_in_background(deadline).await.ok() } else { None };
         let mut state = lock(&self.state);
         let state = &mut *state;
         let Some(round) = round.filter(|round| round.leader == self.node_id) else {

@@ -2,7 +2,6 @@
 
 mod undecided;
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,10 +13,9 @@ use crate::alarms::MASS_EXPIRY;
 use crate::answers::{Heartbeat, Renewed};
 use crate::config::NodeConfig;
 use crate::errors::{ServiceError, Unavailable};
-use crate::fake_log::{Decision, FakeLog, Proposals, Rounds, master, registration};
+use crate::fake_log::{Decision, FakeLog, Proposals, Rounds, Scene, expiry, master, registration};
 use crate::log::ProposeError;
-use crate::routes::command::{Claim, Expire, ExpiryCause, Register, RouteCommand, RouteOutcome};
-use crate::service::NameService;
+use crate::routes::command::{Claim, Register, RouteCommand, RouteOutcome};
 
 const TTL: Duration = Duration::from_secs(120);
 /// Between two scans, whatever the setting allows.
@@ -25,39 +23,24 @@ const SCAN: Duration = Duration::from_millis(800);
 /// A silent broker is gone so long after its ttl, with a second to spare.
 const SOON: Duration = Duration::from_secs(3);
 
-struct Scene {
-    log: Arc<FakeLog>,
-    service: Arc<NameService>,
-}
-
 impl Scene {
-    fn new() -> Self {
-        let (log, service) = FakeLog::lead(NodeConfig::new(1, "test"));
-        Self { log, service }
-    }
-
     /// Broker "a" has fallen silent, and the proposal of its expiry is held. Answers its epoch.
     async fn with_an_expiry_under_way() -> (Self, Index) {
         let scene = Self::new();
-        let epoch = scene.register("a").await;
+        let epoch = scene.add_broker("a").await;
         scene.log.set_proposals(Proposals::Hold);
         until(|| scene.log.held() > 0).await;
         (scene, epoch)
     }
 
-    async fn register(&self, name: &str) -> Index {
-        let register = registration(name, 1, &["TopicA"]);
-        let deadline = self.service.deadline();
-        self.service.by_operator().register(register, deadline).await.expect("registered").epoch
+    /// Registers a broker, and returns its epoch.
+    async fn add_broker(&self, name: &str) -> Index {
+        self.register(registration(name, 1, &["TopicA"])).await.expect("registered").epoch
     }
 
     fn heartbeat(&self, name: &str, epoch: Index) -> JoinHandle<Result<Renewed, ServiceError>> {
-        let service = Arc::clone(&self.service);
         let heartbeat = Heartbeat { key: master(name), incarnation: Some(1), epoch };
-        tokio::spawn(async move {
-            let deadline = service.deadline();
-            service.by_operator().heartbeat(heartbeat, deadline).await
-        })
+        tokio::spawn(self.operator().heartbeat(heartbeat, self.deadline()))
     }
 
     /// A broker that renews every 30 s and asks again a second after each failure.
@@ -74,7 +57,7 @@ impl Scene {
     }
 
     fn is_alive(&self, name: &str) -> bool {
-        self.service.reads().peek().tables.registration(&master(name)).is_some()
+        self.tables().registration(&master(name)).is_some()
     }
 
     fn expiries(&self) -> usize {
@@ -96,15 +79,11 @@ async fn within<T>(limit: Duration, future: impl Future<Output = T>) -> T {
     timeout(limit, future).await.expect("it should have come to an end")
 }
 
-fn expire(name: &str, epoch: Index) -> RouteCommand {
-    RouteCommand::Expire(Expire { key: master(name), epoch, cause: ExpiryCause::Silent })
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_silent_broker_goes_in_ttl_and_two_seconds_and_a_kept_one_stays() {
     let scene = Scene::new();
-    let silent = scene.register("silent").await;
-    let kept = scene.register("kept").await;
+    let silent = scene.add_broker("silent").await;
+    let kept = scene.add_broker("kept").await;
     scene.keep("kept", kept);
     let from = Instant::now();
     let index = scene.log.last_index();
@@ -123,19 +102,19 @@ async fn a_silent_broker_goes_in_ttl_and_two_seconds_and_a_kept_one_stays() {
 #[tokio::test(start_paused = true)]
 async fn a_heartbeat_is_judged_after_a_round_begun_after_it_arrived() {
     let scene = Scene::new();
-    let epoch = scene.register("a").await;
+    let epoch = scene.add_broker("a").await;
     scene.log.set_rounds(Rounds::Delay(Duration::from_millis(50)));
     let heartbeat = scene.heartbeat("a", epoch);
     sleep(Duration::from_millis(10)).await;
     // Inherited: an expiry that this leader knows nothing of comes to be applied meanwhile.
-    assert_eq!(scene.log.apply(expire("a", epoch)).outcome, RouteOutcome::Expired);
+    assert_eq!(scene.log.apply(expiry(master("a"), epoch)).outcome, RouteOutcome::Expired);
     assert_eq!(heartbeat.await.expect("no panic"), Err(ServiceError::Expired));
 }
 
 #[tokio::test(start_paused = true)]
 async fn without_a_quorum_nothing_is_acknowledged_and_nobody_expires() {
     let scene = Scene::new();
-    let epoch = scene.register("a").await;
+    let epoch = scene.add_broker("a").await;
     scene.log.set_rounds(Rounds::Hold);
     let answer = scene.heartbeat("a", epoch).await.expect("no panic");
     assert_eq!(answer, Err(Unavailable::NoQuorum.into()));
@@ -149,7 +128,7 @@ async fn what_was_overdue_at_one_scan_only_is_not_proposed() {
     let scene = Scene::new();
     // Overdue at the scan 122.6 s after the start, and not yet at the one before.
     sleep(Duration::from_secs(2)).await;
-    let epoch = scene.register("a").await;
+    let epoch = scene.add_broker("a").await;
     sleep(Duration::from_secs(121)).await;
     assert_eq!(scene.expiries(), 0, "once overdue");
     scene.heartbeat("a", epoch).await.expect("no panic").expect("renewed at the last moment");
@@ -161,7 +140,7 @@ async fn what_was_overdue_at_one_scan_only_is_not_proposed() {
 #[tokio::test(start_paused = true)]
 async fn a_new_term_gives_every_broker_its_full_ttl() {
     let scene = Scene::new();
-    scene.register("a").await;
+    scene.add_broker("a").await;
     sleep(TTL - Duration::from_secs(1)).await;
     scene.log.begin_term(2, 2);
     sleep(Duration::from_millis(500)).await;
@@ -175,9 +154,9 @@ async fn a_new_term_gives_every_broker_its_full_ttl() {
 #[tokio::test(start_paused = true)]
 async fn a_deposed_leader_neither_acknowledges_nor_expires() {
     let scene = Scene::new();
-    let epoch = scene.register("a").await;
+    let epoch = scene.add_broker("a").await;
     scene.log.begin_term(2, 2);
-    let round_of_another = scene.service.rounds.confirm(scene.service.deadline());
+    let round_of_another = scene.service.rounds.confirm(scene.deadline());
     let round = round_of_another.await.expect("confirmed through the new leader");
     let heartbeat = Heartbeat { key: master("a"), incarnation: Some(1), epoch };
     let renewed = scene.service.lessor.renew(&round, &heartbeat).err();
@@ -189,8 +168,8 @@ async fn a_deposed_leader_neither_acknowledges_nor_expires() {
 #[tokio::test(start_paused = true)]
 async fn a_paused_leader_takes_nobody_away_when_it_goes_on() {
     let scene = Scene::new();
-    let kept = scene.register("kept").await;
-    scene.register("silent").await;
+    let kept = scene.add_broker("kept").await;
+    scene.add_broker("silent").await;
     sleep(Duration::from_secs(1)).await;
     // Everything in this process stands still, and all timers are due at once.
     advance(3 * TTL).await;
@@ -207,8 +186,8 @@ async fn a_paused_leader_takes_nobody_away_when_it_goes_on() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_was_cut_off_in_its_own_term_takes_nobody_away() {
     let scene = Scene::new();
-    let kept = scene.register("kept").await;
-    scene.register("silent").await;
+    let kept = scene.add_broker("kept").await;
+    scene.add_broker("silent").await;
     scene.keep("kept", kept);
     sleep(Duration::from_secs(1)).await;
     scene.log.set_rounds(Rounds::Hold);
@@ -225,18 +204,10 @@ async fn a_short_ttl_is_looked_at_more_often() {
     let scene = Scene::new();
     sleep(Duration::from_secs(10)).await;
     let register = Register { lease_ttl_ms: 1_000, ..registration("a", 1, &["TopicA"]) };
-    scene
-        .service
-        .by_operator()
-        .register(register, scene.service.deadline())
-        .await
-        .expect("registered");
+    scene.register(register).await.expect("registered");
     // The next scan may be that long away; those after it follow the ttl.
-    within(
-        Duration::from_secs(1) + SCAN + Duration::from_millis(300),
-        until(|| !scene.is_alive("a")),
-    )
-    .await;
+    let limit = Duration::from_secs(1) + SCAN + Duration::from_millis(300);
+    within(limit, until(|| !scene.is_alive("a"))).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -254,7 +225,7 @@ async fn of_twenty_brokers_twelve_cut_off_lose_none_until_the_brake_is_released(
     let scene = Scene::new();
     for number in 0..20 {
         let name = format!("b{number}");
-        let epoch = scene.register(&name).await;
+        let epoch = scene.add_broker(&name).await;
         if number >= 12 {
             scene.keep(&name, epoch);
         }
@@ -262,25 +233,17 @@ async fn of_twenty_brokers_twelve_cut_off_lose_none_until_the_brake_is_released(
     let alive = || (0..20).filter(|number| scene.is_alive(&format!("b{number}"))).count();
     sleep(TTL + SOON + Duration::from_secs(60)).await;
     assert_eq!(alive(), 20, "not one is lost before the brake holds");
-    let alarms =
-        scene.service.by_operator().alarms(scene.service.deadline()).await.expect("the leader's");
+    let alarms = scene.operator().alarms(scene.deadline()).await.expect("the leader's");
     assert_eq!(alarms.len(), 1);
     assert_eq!(alarms[0].kind, MASS_EXPIRY);
     assert!(scene.service.counters().brake_holds);
 
-    let deadline = scene.service.deadline();
-    scene
-        .service
-        .by_operator()
-        .release_alarm(MASS_EXPIRY.into(), deadline)
-        .await
-        .expect("it stood");
+    let release = || scene.operator().release_alarm(MASS_EXPIRY.into(), scene.deadline());
+    release().await.expect("it stood");
     within(2 * SCAN, until(|| alive() == 8)).await;
     sleep(TTL).await;
     assert_eq!(alive(), 8, "those who renewed stay");
-    let deadline = scene.service.deadline();
-    let again = scene.service.by_operator().release_alarm(MASS_EXPIRY.into(), deadline).await;
-    assert_eq!(again.expect_err("none stands").wire().status, 404);
+    assert_eq!(release().await.expect_err("none stands").wire().status, 404);
 }
 
 #[tokio::test(start_paused = true)]
@@ -297,7 +260,7 @@ async fn a_registration_that_was_there_before_the_leader_started_has_a_lease_too
 async fn a_scan_without_a_round_breaks_the_succession() {
     let scene = Scene::new();
     sleep(Duration::from_secs(2)).await;
-    scene.register("a").await;
+    scene.add_broker("a").await;
     // Overdue from 122 s on; scans at 122.6 s, at 123.4 s without a quorum for all of its time, and
     // at 125 s.
     sleep(Duration::from_secs(121)).await;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use signpost_raft::network::Tcp;
+use signpost_raft::network::{Network, Tcp};
 use signpost_remoting::client::{Dial, Stream};
 use signpost_remoting::{Client, ClientOptions, DialTls, SigningKey};
 use signpost_tls::{ServerCheck, TlsClient, TlsKeys};
@@ -52,6 +52,12 @@ fn with_keys(plain: &Dial, keys: &TlsKeys) -> Dial {
 }
 
 impl NameService {
+    /// Dials brokers over this network instead of TCP, to find out whether they live. Simulations need this. It can be
+    /// set only once.
+    pub fn dial_brokers_over(&self, network: Arc<dyn Network>) {
+        self.liveness.network.set(network).ok();
+    }
+
     /// The key with which calls to brokers are signed. None: they are not signed.
     pub(crate) fn key_for_brokers(&self) -> Option<Arc<SigningKey>> {
         let (access_key, secret) = self.access.brokers_key()?;

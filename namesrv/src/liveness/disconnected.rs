@@ -176,50 +176,47 @@ impl DisconnectedBroker {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fake_log::master;
 
     const EPOCH: Index = 50;
     const GRACE: Duration = Duration::from_secs(1);
-
-    fn key(name: &str) -> BrokerKey {
-        BrokerKey { cluster: "c".into(), name: name.into(), id: 0 }
-    }
 
     #[test]
     fn nobody_is_due_before_the_grace_of_its_last_lost_connection() {
         let mut lost = Disconnected::new(GRACE);
         let start = Instant::now();
-        lost.add(&key("a"), EPOCH, start);
-        lost.add(&key("b"), EPOCH, start + GRACE / 2);
+        lost.add(&master("a"), EPOCH, start);
+        lost.add(&master("b"), EPOCH, start + GRACE / 2);
         assert_eq!(lost.next_due(), Some(start + GRACE));
-        lost.add(&key("a"), EPOCH, start + GRACE * 3 / 4);
+        lost.add(&master("a"), EPOCH, start + GRACE * 3 / 4);
         assert_eq!(lost.next_due(), Some(start + GRACE * 3 / 2));
-        assert_eq!(lost.take(9, start + GRACE), [(key("b"), EPOCH), (key("a"), EPOCH)]);
+        assert_eq!(lost.take(9, start + GRACE), [(master("b"), EPOCH), (master("a"), EPOCH)]);
         let again = lost.take(9, start + GRACE);
         assert_eq!((lost.next_due(), again), (None, vec![]), "they are asked about");
         let now = start + GRACE * 3 / 2;
-        assert!(lost.is_due(&key("b"), EPOCH, now) && !lost.is_due(&key("a"), EPOCH, now));
-        lost.keep(&key("a"), now);
+        assert!(lost.is_due(&master("b"), EPOCH, now) && !lost.is_due(&master("a"), EPOCH, now));
+        lost.keep(&master("a"), now);
         assert_eq!(lost.next_due(), Some(start + GRACE * 7 / 4), "its own grace");
-        lost.keep(&key("b"), now);
-        assert!(!lost.is_due(&key("b"), EPOCH, now), "another one");
-        assert_eq!(lost.take(1, now), [(key("a"), EPOCH)]);
+        lost.keep(&master("b"), now);
+        assert!(!lost.is_due(&master("b"), EPOCH, now), "another one");
+        assert_eq!(lost.take(1, now), [(master("a"), EPOCH)]);
     }
 
     #[test]
     fn a_replica_that_falls_silent_gives_nobody_more_time() {
         let mut lost = Disconnected::new(GRACE);
         let start = Instant::now();
-        lost.add(&key("a"), EPOCH, start);
+        lost.add(&master("a"), EPOCH, start);
         let asked = start + GRACE / 4;
         for name in ["a", "b"] {
-            lost.add_hearsay(&key(name), EPOCH, start + GRACE / 2);
+            lost.add_hearsay(&master(name), EPOCH, start + GRACE / 2);
         }
         assert_eq!(lost.next_due(), Some(start + GRACE));
-        lost.remove(&key("a"), EPOCH, asked);
+        lost.remove(&master("a"), EPOCH, asked);
         assert_eq!(lost.take(9, start + GRACE).len(), 2, "the answer was of before");
-        assert!(!lost.is_due(&key("b"), EPOCH, start + GRACE));
-        lost.add_hearsay(&key("a"), EPOCH + 1, start + GRACE);
-        assert!(!lost.is_due(&key("a"), EPOCH + 1, start + GRACE), "a later registration");
+        assert!(!lost.is_due(&master("b"), EPOCH, start + GRACE));
+        lost.add_hearsay(&master("a"), EPOCH + 1, start + GRACE);
+        assert!(!lost.is_due(&master("a"), EPOCH + 1, start + GRACE), "a later registration");
     }
 
     #[test]
@@ -227,7 +224,7 @@ mod tests {
         let mut lost = Disconnected::new(GRACE);
         let start = Instant::now();
         let (asked, late) = (start + GRACE, start + GRACE * 11 / 10);
-        let [gone, alive] = [key("gone"), key("alive")];
+        let [gone, alive] = [master("gone"), master("alive")];
         lost.add(&gone, EPOCH, start);
         lost.add(&alive, EPOCH, start);
         lost.take(9, asked);
@@ -250,10 +247,10 @@ mod tests {
         let mut lost = Disconnected::new(GRACE);
         let start = Instant::now();
         let names: Vec<String> = (0..5_000).map(|number| format!("b{number}")).collect();
-        names.iter().for_each(|name| lost.add(&key(name), EPOCH, start));
+        names.iter().for_each(|name| lost.add(&master(name), EPOCH, start));
         let asked = start + GRACE;
         assert_eq!(lost.take(4_000, asked).len(), 4_000);
-        names.iter().for_each(|name| lost.keep(&key(name), asked));
+        names.iter().for_each(|name| lost.keep(&master(name), asked));
         assert_eq!(lost.take(9, asked + 3 * GRACE), []);
         assert_eq!(lost.next_due(), Some(asked + 5 * GRACE));
     }
@@ -262,18 +259,18 @@ mod tests {
     fn what_was_told_during_the_question_or_of_a_later_registration_stays() {
         let mut lost = Disconnected::new(GRACE);
         let start = Instant::now();
-        lost.add(&key("a"), EPOCH, start);
+        lost.add(&master("a"), EPOCH, start);
         lost.take(9, start);
-        lost.add(&key("a"), EPOCH + 1, start);
+        lost.add(&master("a"), EPOCH + 1, start);
         assert_eq!(lost.take(9, start), [], "one question at a time");
-        lost.remove(&key("a"), EPOCH, start);
-        assert_eq!(lost.take(9, start), [(key("a"), EPOCH + 1)]);
+        lost.remove(&master("a"), EPOCH, start);
+        assert_eq!(lost.take(9, start), [(master("a"), EPOCH + 1)]);
         let asked = start + GRACE;
-        lost.add(&key("a"), EPOCH + 1, asked + GRACE / 10);
-        lost.remove(&key("a"), EPOCH + 1, asked);
+        lost.add(&master("a"), EPOCH + 1, asked + GRACE / 10);
+        lost.remove(&master("a"), EPOCH + 1, asked);
         let taken = lost.take(9, asked + GRACE);
-        assert_eq!(taken, [(key("a"), EPOCH + 1)], "its last connection has ended since");
-        lost.remove(&key("a"), EPOCH + 1, asked + GRACE);
+        assert_eq!(taken, [(master("a"), EPOCH + 1)], "its last connection has ended since");
+        lost.remove(&master("a"), EPOCH + 1, asked + GRACE);
         assert_eq!(lost.next_due(), None);
     }
 
@@ -282,13 +279,13 @@ mod tests {
         let mut lost = Disconnected::new(GRACE);
         let start = Instant::now();
         lost.lead(1);
-        lost.add(&key("a"), EPOCH, start);
+        lost.add(&master("a"), EPOCH, start);
         lost.lead(1);
         assert_eq!(lost.next_due(), Some(start + GRACE));
         lost.lead(2);
         assert_eq!(lost.next_due(), None);
         let mut lost = Disconnected::new(Duration::ZERO);
-        lost.add(&key("a"), EPOCH, start);
+        lost.add(&master("a"), EPOCH, start);
         assert_eq!(lost.next_due(), None);
     }
 }

@@ -77,7 +77,7 @@ impl NameService {
     async fn inquire(&self, brokers: Vec<(BrokerKey, Index)>) {
         // The round begins before the first question, so that a lease which is renewed after the questions does not
         // end.
-        let round = self.rounds.confirm_first(Instant::now() + ROUND_PATIENCE).await;
+        let round = self.rounds.confirm_in_background(Instant::now() + ROUND_PATIENCE).await;
         match round {
             Ok(round) if round.leader == self.config.node_id => {
                 self.liveness.disconnected().lead(round.term);

@@ -112,11 +112,6 @@ impl Liveness {
         lock(&self.disconnected)
     }
 
-    /// Dials brokers over this network from now on. It can be set only once.
-    pub(crate) fn dial_over(&self, network: Arc<dyn Network>) {
-        self.network.set(network).ok();
-    }
-
     /// Whether this replica may dial this broker at this host: see `address`.
     pub(crate) fn may_dial(&self, key: &BrokerKey, host: IpAddr) -> bool {
         self.connections().is_home(key, host)

@@ -180,15 +180,13 @@ impl OtherReplicas {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fake_log::master;
 
     const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
 
-    fn key(name: &str) -> BrokerKey {
-        BrokerKey { cluster: "c".into(), name: name.into(), id: 0 }
-    }
-
     fn connected(process: u64, names: &[&str]) -> Connected {
-        let broker = |name: &&str| ConnectedBroker { key: key(name), epoch: 50, home: Some(HOST) };
+        let broker =
+            |name: &&str| ConnectedBroker { key: master(name), epoch: 50, home: Some(HOST) };
         let upto = Position { process, change: names.len() as u64 };
         Connected { upto, brokers: names.iter().map(broker).collect() }
     }
@@ -215,13 +213,13 @@ mod tests {
             assert!(!others.has_unreported(), "once");
             others.report_all();
             assert_eq!(unreported(&mut others), ["both", "two"], "a new leader is told, too");
-            others.return_unreported(&[(key("two"), 50)]);
+            others.return_unreported(&[(master("two"), 50)]);
             assert_eq!(unreported(&mut others), ["two"]);
-            assert!(others.is_home(&key("two"), HOST), "so that it can be dialled");
-            others.forget(&key("two"), 50);
+            assert!(others.is_home(&master("two"), HOST), "so that it can be dialled");
+            others.forget(&master("two"), 50);
             others.report_all();
             assert_eq!(unreported(&mut others), ["both"]);
-            assert!(!others.is_home(&key("two"), HOST));
+            assert!(!others.is_home(&master("two"), HOST));
         }
     }
 

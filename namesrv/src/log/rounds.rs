@@ -68,7 +68,7 @@ impl ReadRounds {
     /// Confirms a round that begins after this call. Returns when the published tables have reached the round's index.
     pub(crate) async fn confirm(&self, deadline: Instant) -> Result<Round, ServiceError> {
         let _place = self.waiting.enter()?;
-        self.confirm_first(deadline).await
+        self.confirm_in_background(deadline).await
     }
 
     /// Like [`ReadRounds::confirm`], but fails if the round confirms another replica as the leader.
@@ -83,7 +83,10 @@ impl ReadRounds {
 
     /// Like [`ReadRounds::confirm`], but without its limit on waiting callers. Background tasks use this, so that they
     /// are not refused when clients have reached that limit.
-    pub(crate) async fn confirm_first(&self, deadline: Instant) -> Result<Round, ServiceError> {
+    pub(crate) async fn confirm_in_background(
+        &self,
+        deadline: Instant,
+    ) -> Result<Round, ServiceError> {
         let round = self.counted(self.log.read_index(deadline, None).await)?;
         self.remember(&round);
         Ok(round)

@@ -8,33 +8,17 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::{Consistency, Read, RouteAnswers, Wait};
-use crate::config::NodeConfig;
 use crate::errors::{ServiceError, Unavailable};
-use crate::fake_log::{FakeLog, Rounds, registration};
+use crate::fake_log::{Rounds, Scene, registration};
 use crate::routes::command::RouteCommand;
-use crate::service::NameService;
-
-struct Scene {
-    log: Arc<FakeLog>,
-    service: Arc<NameService>,
-}
 
 impl Scene {
-    fn new() -> Self {
-        Self::with(NodeConfig::new(1, "test"))
-    }
-
-    fn with(config: NodeConfig) -> Self {
-        let (log, service) = FakeLog::lead(config);
-        Self { log, service }
-    }
-
     fn put(&self, broker: &str, seq: u64, topics: &[&str]) -> Index {
         self.log.apply(RouteCommand::Register(registration(broker, seq, topics))).index
     }
 
     fn read(&self, consistency: Consistency, min_index: Option<Index>) -> Read {
-        Read { consistency, min_index, deadline: self.service.deadline() }
+        Read { consistency, min_index, deadline: self.deadline() }
     }
 
     async fn route(&self, read: Read, topic: &str) -> Result<RouteAnswers, ServiceError> {
@@ -140,21 +124,19 @@ async fn shutdown_cuts_waits() {
 async fn answers_are_made_once_for_each_change() {
     let scene = Scene::new();
     scene.put("a", 1, &["T"]);
-    let read = || scene.read(Consistency::Local, None);
-    let first = scene.route(read(), "T").await.expect("read").routes[0].json.clone();
-    let second = scene.route(read(), "T").await.expect("read").routes[0].json.clone();
-    let (first, second) = (first.expect("exists"), second.expect("exists"));
+    let json = async || {
+        let answers = scene.route(scene.read(Consistency::Local, None), "T").await.expect("read");
+        answers.routes[0].json.clone().expect("exists")
+    };
+    let (first, second) = (json().await, json().await);
     assert_eq!(first.as_ptr(), second.as_ptr(), "the very same bytes");
     scene.put("b", 1, &["T"]);
-    let third = scene.route(read(), "T").await.expect("read").routes[0].json.clone();
-    assert_ne!(third.expect("exists"), first);
+    assert_ne!(json().await, first);
 }
 
 #[tokio::test(start_paused = true)]
 async fn reads_that_wait_for_a_quorum_are_bounded_and_crowd_out_no_round_of_the_leader() {
-    let mut config = NodeConfig::new(1, "test");
-    config.limits.reads_waiting = 1;
-    let scene = Scene::with(config);
+    let scene = Scene::with(|config| config.limits.reads_waiting = 1);
     scene.log.set_rounds(Rounds::Hold);
     let read = scene.read(Consistency::Linearizable, None);
     let service = Arc::clone(&scene.service);
@@ -163,7 +145,7 @@ async fn reads_that_wait_for_a_quorum_are_bounded_and_crowd_out_no_round_of_the_
     let refused = scene.route(read, "T").await;
     assert_eq!(refused.expect_err("one waits").wire().status, 429);
     let soon = Instant::now() + Duration::from_millis(1);
-    let own = scene.service.rounds.confirm_first(soon).await;
+    let own = scene.service.rounds.confirm_in_background(soon).await;
     assert_eq!(own, Err(Unavailable::NoQuorum.into()), "begun, at least");
     scene.log.set_rounds(Rounds::Confirm);
     waiting.await.expect("no panic").expect("confirmed");

@@ -3,48 +3,24 @@
 
 mod stock;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::answers::{Patched, Registered, Renewal, RenewalAnswer};
-use crate::config::NodeConfig;
+use crate::answers::{Renewal, RenewalAnswer};
 use crate::errors::{ServiceError, Unavailable};
-use crate::fake_log::{Decision, FakeLog, Proposals, Rounds, master, queues, registration};
-use crate::routes::command::{
-    BrokerKey, Claim, Expire, ExpiryCause, Patch, Protocol, Register, RouteCommand,
-};
-use crate::service::NameService;
+use crate::fake_log::{Decision, Proposals, Rounds, Scene, expiry, master, queues, registration};
+use crate::routes::command::{BrokerKey, Claim, Patch, Protocol, Register, RouteCommand};
 
-struct Scene {
-    log: Arc<FakeLog>,
-    service: Arc<NameService>,
+fn last_proposed(scene: &Scene) -> Register {
+    match scene.log.proposed().pop() {
+        Some(RouteCommand::Register(register)) => register,
+        other => panic!("no registration: {other:?}"),
+    }
 }
 
-impl Scene {
-    fn new() -> Self {
-        let (log, service) = FakeLog::lead(NodeConfig::new(1, "test"));
-        Self { log, service }
-    }
-
-    async fn register(&self, register: Register) -> Result<Registered, ServiceError> {
-        self.service.by_operator().register(register, self.service.deadline()).await
-    }
-
-    async fn patch(&self, patch: Patch) -> Result<Patched, ServiceError> {
-        self.service.by_operator().patch(patch, self.service.deadline()).await
-    }
-
-    /// The last registration that was proposed.
-    fn proposed(&self) -> Register {
-        let proposed = self.log.proposed();
-        let last = proposed.iter().rev().find_map(|command| match command {
-            RouteCommand::Register(register) => Some(register.clone()),
-            _ => None,
-        });
-        last.expect("a registration was proposed")
-    }
+fn topics(scene: &Scene) -> Vec<String> {
+    scene.tables().topics().map(|(topic, _)| topic.to_string()).collect()
 }
 
 /// A registration as a stock broker repeats it: without a claim, on 9876.
@@ -78,10 +54,10 @@ async fn a_higher_seq_always_writes_and_only_what_differs() {
     let second = scene.register(registration("a", 2, &["A", "B", "C"])).await.expect("changed");
     assert!(second.index > first.index, "the fence must rise in the log");
     assert_eq!(second.epoch, first.epoch);
-    assert!(scene.proposed().topics.is_empty() && scene.proposed().gone.is_empty());
+    assert!(last_proposed(&scene).topics.is_empty() && last_proposed(&scene).gone.is_empty());
 
     scene.register(registration("a", 3, &["A", "D", "C"])).await.expect("changed");
-    let proposed = scene.proposed();
+    let proposed = last_proposed(&scene);
     assert_eq!(proposed.topics.keys().collect::<Vec<_>>(), ["D"]);
     assert_eq!(proposed.gone, ["B"]);
     assert_eq!(proposed.base.map(|base| base.epoch), Some(first.epoch));
@@ -92,37 +68,21 @@ async fn what_moved_while_it_was_compared_is_compared_anew() {
     let scene = Scene::new();
     scene.register(registration("a", 1, &["A"])).await.expect("registered");
     scene.log.set_proposals(Proposals::Hold);
-    let change = {
-        let service = Arc::clone(&scene.service);
-        tokio::spawn(async move {
-            let deadline = service.deadline();
-            service.by_operator().register(registration("a", 5, &["A", "B"]), deadline).await
-        })
-    };
-    while scene.log.held() == 0 {
-        sleep(Duration::from_millis(1)).await;
-    }
+    let change = tokio::spawn(scene.register(registration("a", 5, &["A", "B"])));
+    scene.until_held(1).await;
     // Another leader's write of this broker, inherited: the base is no longer what it was.
     scene.log.apply(RouteCommand::Register(registration("a", 2, &["C"])));
     scene.log.set_proposals(Proposals::Apply);
     scene.log.decide(Decision::Apply);
     change.await.expect("no panic").expect("compared anew");
-    let view = scene.service.reads().peek();
-    let topics: Vec<&str> = view.tables.topics().map(|(topic, _)| &**topic).collect();
-    assert_eq!(topics, ["A", "B"]);
+    assert_eq!(topics(&scene), ["A", "B"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_broker_is_compared_one_at_a_time() {
     let scene = Scene::new();
     scene.log.set_proposals(Proposals::Hold);
-    let spawn = |seq| {
-        let service = Arc::clone(&scene.service);
-        tokio::spawn(async move {
-            let deadline = service.deadline();
-            service.by_operator().register(registration("a", seq, &["T"]), deadline).await
-        })
-    };
+    let spawn = |seq| tokio::spawn(scene.register(registration("a", seq, &["T"])));
     let (first, second) = (spawn(1), spawn(1));
     sleep(Duration::from_millis(100)).await;
     assert_eq!(scene.log.held(), 1, "the retry waits for the first");
@@ -150,8 +110,7 @@ async fn an_answer_that_was_lost_is_unknown_and_the_retry_finds_it_done() {
 async fn a_retry_after_the_removal_is_refused_and_a_later_write_begins_anew() {
     let scene = Scene::new();
     let first = scene.register(registration("a", 1, &["T"])).await.expect("registered");
-    let cause = ExpiryCause::Silent;
-    scene.log.apply(RouteCommand::Expire(Expire { key: master("a"), epoch: first.epoch, cause }));
+    scene.log.apply(expiry(master("a"), first.epoch));
     let retry = scene.register(registration("a", 1, &["T"])).await;
     assert_eq!(retry, Err(ServiceError::Expired));
     let anew = scene.register(registration("a", 2, &["T"])).await.expect("registered");
@@ -173,10 +132,8 @@ async fn a_refused_registration_writes_nothing() {
 async fn a_slave_is_told_its_master_also_when_nothing_changes() {
     let scene = Scene::new();
     let ha_address = "a:10912".to_owned();
-    scene
-        .register(Register { ha_address: ha_address.clone(), ..registration("a", 1, &["T"]) })
-        .await
-        .expect("registered");
+    let of_master = Register { ha_address: ha_address.clone(), ..registration("a", 1, &["T"]) };
+    scene.register(of_master).await.expect("registered");
     let slave = Register {
         key: BrokerKey { id: 1, ..master("a") },
         address: "a1:10911".into(),
@@ -198,17 +155,16 @@ async fn a_patch_merges_is_idempotent_and_renews() {
         data_version: None,
         topics: [("B".to_owned(), None), ("C".to_owned(), Some(queues()))].into(),
     };
-    let patched = scene.patch(patch.clone()).await.expect("patched");
+    let send = |patch| scene.operator().patch(patch, scene.deadline());
+    let patched = send(patch.clone()).await.expect("patched");
     assert_eq!(patched.epoch, epoch);
     let index = scene.log.last_index();
     for _ in 0..3 {
         sleep(Duration::from_secs(100)).await;
-        scene.patch(patch.clone()).await.expect("a retry keeps it alive");
+        send(patch.clone()).await.expect("a retry keeps it alive");
     }
     assert_eq!(scene.log.last_index(), index);
-    let view = scene.service.reads().peek();
-    let topics: Vec<&str> = view.tables.topics().map(|(topic, _)| &**topic).collect();
-    assert_eq!(topics, ["A", "C"]);
-    let moved = scene.patch(Patch { epoch: epoch + 1, ..patch }).await;
+    assert_eq!(topics(&scene), ["A", "C"]);
+    let moved = send(Patch { epoch: epoch + 1, ..patch }).await;
     assert_eq!(moved, Err(ServiceError::Moved { epoch }));
 }

@@ -52,7 +52,8 @@ impl RouteTables {
         &self.access
     }
 
-    /// Like [`AccessTable::judge`], but a broker name without a cluster stands for the brokers of this name in all clusters.
+    /// Like [`AccessTable::judge`], but a broker name without a cluster stands for the brokers of this name in all
+    /// clusters.
     pub(crate) fn judge(&self, identity: &Identity, need: &Need<'_>) -> Result<(), Denial> {
         self.access.judge(identity, need)?;
         let Need::Broker(claimed) = need else { return Ok(()) };

@@ -29,7 +29,7 @@ pub enum Admission<'a> {
     Unchanged { epoch: Index },
     /// The live registration changes and keeps its epoch.
     Change(Change<'a>),
-    /// A new registration, whose epoch is the index at which it is applied. It has a claim even if the command names none.
+    /// A new registration. Its epoch is the index at which it is applied. It has a claim, even if the command has none.
     NewEpoch { claim: Claim },
     /// Nothing is written, and no lease is renewed.
     Refused(Refusal),

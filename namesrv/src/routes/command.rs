@@ -19,8 +19,10 @@ pub use crate::access::{
 
 /// RocketMQ's name of a broker group: a master and its slaves share it.
 pub type BrokerName = String;
+
 pub type Topic = String;
 pub type ClusterName = String;
+
 /// The name of a topic, broker, cluster or namespace as the tables hold it: they share its memory.
 pub type Name = Arc<str>;
 

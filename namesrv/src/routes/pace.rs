@@ -1,8 +1,7 @@
 //! A command that touches many rows is applied in steps, and other tasks run between them. The result does not depend
 //! on the steps.
 
-use std::fmt::{self, Debug, Formatter};
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
@@ -26,12 +25,6 @@ pub struct Pace {
 impl Default for Pace {
     fn default() -> Self {
         Self::new(ROWS_PER_STEP)
-    }
-}
-
-impl Debug for Pace {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Pace").field("rows", &self.rows).finish_non_exhaustive()
     }
 }
 

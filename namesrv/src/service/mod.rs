@@ -36,7 +36,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use signpost_raft::machine::{Index, NodeId};
-use signpost_raft::network::Network;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -186,11 +185,6 @@ impl NameService {
     /// that falls too far behind gets an error, and looks at the tables instead.
     pub(crate) fn registration_changes(&self) -> broadcast::Receiver<RegistrationChange> {
         self.registrations.subscribe()
-    }
-
-    /// Dials brokers over this network instead of TCP, to find out whether they live. Simulations need this.
-    pub fn dial_brokers_over(&self, network: Arc<dyn Network>) {
-        self.liveness.dial_over(network);
     }
 
     /// Stops the background tasks and ends waiting reads. Later calls are refused, because this replica is stopping.

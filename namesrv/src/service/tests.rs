@@ -5,6 +5,7 @@ mod access;
 use std::sync::Arc;
 use std::time::Duration;
 
+use signpost_raft::machine::NodeId;
 use signpost_raft::replica::CallHandler;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -13,9 +14,12 @@ use super::request::Request;
 use super::{Forwarded, Heartbeat, NameService};
 use crate::config::NodeConfig;
 use crate::errors::{Missing, ServiceError, Unavailable};
-use crate::fake_log::{Calls, Decision, FakeLog, Proposals, Rounds, master, registration};
+use crate::fake_log::{
+    Calls, Decision, FakeLog, Proposals, Rounds, Scene, master, queues, registration,
+};
 use crate::log::{Log, ProposeError};
-use crate::routes::command::RouteCommand;
+use crate::routes::RegistrationEvent;
+use crate::routes::command::{ExpiryCause, RouteCommand};
 
 /// A leader, and a follower that forwards to it.
 struct Pair {
@@ -29,11 +33,19 @@ struct Pair {
 
 impl Pair {
     fn new() -> Self {
-        let (leader_log, leader) = FakeLog::lead(NodeConfig::new(1, "test"));
-        let (follower_log, follower) = FakeLog::lead(NodeConfig::new(2, "test"));
+        Self::of(|node_id| FakeLog::lead(NodeConfig::new(node_id, "test")))
+    }
+
+    fn of(replica: impl Fn(NodeId) -> (Arc<FakeLog>, Arc<NameService>)) -> Self {
+        let ((leader_log, leader), (follower_log, follower)) = (replica(1), replica(2));
         follower_log.begin_term(1, 1);
         follower_log.set_peer(Arc::new(Forwarded::to(&leader)));
         Self { leader_log, leader, follower_log, follower, replicated: 0 }
+    }
+
+    /// Sends these bytes to the leader as a call of the follower.
+    async fn send(&self, bytes: Vec<u8>) -> Reply {
+        decode(&Forwarded::to(&self.leader).handle(2, bytes).await).expect("a reply")
     }
 }
 
@@ -44,29 +56,17 @@ fn heartbeat(epoch: u64) -> Heartbeat {
 #[tokio::test(start_paused = true)]
 async fn a_follower_forwards_every_call_to_the_leader() {
     let pair = Pair::new();
-    let deadline = pair.follower.deadline();
+    let (operator, deadline) = (pair.follower.by_operator(), pair.follower.deadline());
     let register = registration("a", 1, &["T"]);
-    let registered =
-        pair.follower.by_operator().register(register, deadline).await.expect("forwarded");
+    let registered = operator.register(register, deadline).await.expect("forwarded");
     assert_eq!(registered.index, pair.leader_log.last_index(), "the leader's index");
-    let renewed =
-        pair.follower.by_operator().heartbeat(heartbeat(registered.epoch), deadline).await;
+    let renewed = operator.heartbeat(heartbeat(registered.epoch), deadline).await;
     assert_eq!(renewed.expect("forwarded").lease_ttl_ms, 120_000);
-    let (namespace, key) = ("n".to_owned(), "k".to_owned());
-    let put = pair
-        .follower
-        .by_operator()
-        .put_kv(namespace.clone(), key.clone(), "v".into(), Some(0), deadline)
-        .await
-        .expect("forwarded");
-    let refused =
-        pair.follower.by_operator().put_kv(namespace, key, "w".into(), Some(0), deadline).await;
-    assert_eq!(refused, Err(ServiceError::IndexMismatch { modified: put.index }));
-    let missing = pair.follower.by_operator().put_topic(
-        "T".into(),
-        [("nobody".to_owned(), crate::fake_log::queues())].into(),
-        deadline,
-    );
+    let put =
+        |value: &str| operator.put_kv("n".into(), "k".into(), value.into(), Some(0), deadline);
+    let modified = put("v").await.expect("forwarded").index;
+    assert_eq!(put("w").await, Err(ServiceError::IndexMismatch { modified }));
+    let missing = operator.put_topic("T".into(), [("nobody".into(), queues())].into(), deadline);
     let missing = missing.await.expect_err("no such broker");
     assert_eq!(missing, ServiceError::NotFound(Missing::Broker("nobody".into())));
     assert_eq!(pair.follower_log.proposed(), [], "nothing is proposed where nobody leads");
@@ -91,9 +91,7 @@ async fn the_callers_deadline_travels_with_the_call() {
     pair.follower_log.set_calls(Calls::Deliver);
     let envelope = Envelope { remaining_ms: 700, request: Request::Heartbeat(heartbeat(1)) };
     let begun = Instant::now();
-    let bytes = encode(&envelope).expect("small");
-    let answer = Forwarded::to(&pair.leader).handle(2, bytes).await;
-    let reply: Reply = decode(&answer).expect("a reply");
+    let reply = pair.send(encode(&envelope).expect("small")).await;
     assert_eq!(reply, Err(Unavailable::NoQuorum.into()));
     assert_eq!(begun.elapsed().as_millis(), 700, "the leader gives up when the caller does");
 }
@@ -102,39 +100,28 @@ async fn the_callers_deadline_travels_with_the_call() {
 async fn rubbish_between_replicas_is_refused() {
     let pair = Pair::new();
     for bytes in [vec![], vec![9], vec![1, 2, 3], vec![1; 4096]] {
-        let answer = Forwarded::to(&pair.leader).handle(2, bytes).await;
-        let reply: Reply = decode(&answer).expect("a reply all the same");
+        let reply = pair.send(bytes).await;
         assert!(matches!(reply, Err(ServiceError::Unavailable(Unavailable::Refused(_)))));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn writes_in_flight_are_bounded() {
-    let mut config = NodeConfig::new(1, "test");
-    config.limits.proposals_in_flight = 1;
-    let (log, service) = FakeLog::lead(config);
-    log.set_proposals(Proposals::Hold);
-    let first = {
-        let service = Arc::clone(&service);
-        tokio::spawn(async move {
-            service.by_operator().delete_topic("T".into(), None, service.deadline()).await
-        })
-    };
-    while log.held() == 0 {
-        sleep(Duration::from_millis(1)).await;
-    }
-    let second = service.by_operator().delete_topic("T".into(), None, service.deadline()).await;
-    assert_eq!(second.expect_err("one is in flight").wire().status, 429);
-    log.decide(Decision::Apply);
+    let scene = Scene::with(|config| config.limits.proposals_in_flight = 1);
+    let write = || scene.operator().delete_topic("T".into(), None, scene.deadline());
+    scene.log.set_proposals(Proposals::Hold);
+    let first = tokio::spawn(write());
+    scene.until_held(1).await;
+    assert_eq!(write().await.expect_err("one is in flight").wire().status, 429);
+    scene.log.decide(Decision::Apply);
     first.await.expect("no panic").expect("done");
-    log.set_proposals(Proposals::Overload);
-    let third = service.by_operator().delete_topic("T".into(), None, service.deadline()).await;
-    assert_eq!(third.expect_err("the log's own bound").wire().status, 429);
+    scene.log.set_proposals(Proposals::Overload);
+    assert_eq!(write().await.expect_err("the log's own bound").wire().status, 429);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_deadline_that_passes_after_proposing_is_unknown_and_before_it_is_definite() {
-    let (log, service) = FakeLog::lead(NodeConfig::new(1, "test"));
+    let Scene { log, service } = Scene::new();
     log.set_proposals(Proposals::Hold);
     let late = service.by_operator().delete_topic("T".into(), None, service.deadline()).await;
     assert_eq!(late.expect_err("no answer").wire().status, 504);
@@ -167,7 +154,7 @@ async fn a_replica_that_has_moved_tells_the_leader_that_looks_for_it_elsewhere()
 
 #[tokio::test(start_paused = true)]
 async fn who_holds_connections_hears_of_each_removal_with_cause_and_index() {
-    let (log, service) = FakeLog::lead(NodeConfig::new(1, "test"));
+    let Scene { log, service } = Scene::new();
     let mut changes = service.registration_changes();
     let applied = log.apply(RouteCommand::Register(registration("a", 1, &["T"])));
     sleep(Duration::from_secs(150)).await;
@@ -176,8 +163,7 @@ async fn who_holds_connections_hears_of_each_removal_with_cause_and_index() {
     let expired = changes.recv().await.expect("it expired");
     assert_eq!(*expired.key, master("a"));
     assert_eq!(expired.index, log.last_index());
-    let silent = crate::routes::command::ExpiryCause::Silent;
-    assert_eq!(expired.what, crate::routes::RegistrationEvent::Expired(silent));
+    assert_eq!(expired.what, RegistrationEvent::Expired(ExpiryCause::Silent));
 }
 
 #[test]

@@ -47,7 +47,7 @@ mod tests {
     use signpost_api::{TopicConfig, TopicPut};
 
     use super::*;
-    use crate::routes::command::RouteCommand;
+    use crate::fake_log::put_kv;
 
     #[test]
     fn rows_are_read_as_they_were_written() {
@@ -58,14 +58,8 @@ mod tests {
         ]);
         let mut tables = RouteTables::new();
         assert!(!is_any(&tables) && of_topic(&tables, "T").is_empty());
-        let put = |key: &str, value: String| RouteCommand::PutKv {
-            namespace: PENDING_TOPICS.into(),
-            key: key.into(),
-            value,
-            if_index: None,
-        };
-        tables.apply(1, put("T", encode(&todos)));
-        tables.apply(2, put("U", "rubbish".into()));
+        tables.apply(1, put_kv(PENDING_TOPICS, "T", &encode(&todos)));
+        tables.apply(2, put_kv(PENDING_TOPICS, "U", "rubbish"));
         assert!(is_any(&tables));
         assert_eq!(of_topic(&tables, "T"), todos);
         assert_eq!(all(&tables).collect::<Vec<_>>(), [("T", todos), ("U", Todos::new())]);

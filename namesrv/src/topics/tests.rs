@@ -11,16 +11,15 @@ use signpost_remoting::{
 };
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::pending::{self, is_any};
 use crate::answers::{QueueChange, TopicChange, TopicChanged};
 use crate::config::NodeConfig;
 use crate::errors::ServiceError;
-use crate::fake_log::{FakeLog, registration};
-use crate::routes::command::{Protocol, Register, RouteCommand};
-use crate::service::NameService;
+use crate::fake_log::{Scene, master, registration, unregistration};
+use crate::routes::command::{Register, RouteCommand};
 
 /// What a broker was asked: request code, topic, queues to write.
 type Asked = (i32, String, Option<String>);
@@ -57,44 +56,34 @@ impl Handler for Broker {
     }
 }
 
-struct Scene {
-    log: Arc<FakeLog>,
-    service: Arc<NameService>,
-}
-
 impl Scene {
-    fn new() -> Self {
-        Self::with(|_| ())
-    }
-
-    fn with(change: impl FnOnce(&mut NodeConfig)) -> Self {
-        let mut config = NodeConfig::new(1, "test");
-        change(&mut config);
-        config.remoting.probe_networks = vec!["127.0.0.0/8".parse().expect("a network")];
-        let (log, service) = FakeLog::lead(config);
-        log.set_status(|status| {
+    /// A replica that may call brokers on loopback.
+    fn on_loopback(change: impl FnOnce(&mut NodeConfig)) -> Self {
+        let scene = Self::with(|config| {
+            config.remoting.probe_networks = vec!["127.0.0.0/8".parse().expect("a network")];
+            change(config);
+        });
+        scene.log.set_status(|status| {
             status.members.iter_mut().for_each(|member| member.peer = "127.0.0.1:7876".into());
         });
-        Self { log, service }
+        scene
     }
 
     /// Has a broker registered at this address.
-    fn register(&self, name: &str, seq: u64, address: SocketAddr, topics: &[&str]) {
-        let register = registered(name, seq, address, topics);
-        self.log.apply(RouteCommand::Register(register));
+    fn register_at(&self, name: &str, address: SocketAddr, topics: &[&str]) {
+        self.log.apply(RouteCommand::Register(registered(name, 1, address, topics)));
     }
 
     async fn change(&self, topic: &str, change: TopicChange) -> Result<TopicChanged, ServiceError> {
-        let deadline = Instant::now() + Duration::from_secs(5);
-        self.service.by_operator().change_topic(topic.to_owned(), change, deadline).await
+        self.operator().change_topic(topic.to_owned(), change, self.deadline()).await
     }
 
     fn is_routed(&self, topic: &str) -> bool {
-        self.service.reads().peek().tables.topic(topic).is_some()
+        self.tables().topic(topic).is_some()
     }
 
     fn is_pending(&self) -> bool {
-        is_any(&self.service.reads().peek().tables)
+        is_any(&self.tables())
     }
 }
 
@@ -141,9 +130,9 @@ fn deleted(topic: &str) -> Asked {
 
 #[tokio::test]
 async fn a_change_is_on_the_brokers_when_it_is_answered() {
-    let scene = Scene::new();
+    let scene = Scene::on_loopback(|_| ());
     let (address, broker, _serving) = listen("127.0.0.1:0", Broker::default()).await;
-    scene.register("a", 1, address, &[]);
+    scene.register_at("a", address, &[]);
     let changed = scene.change("T", put("a", Some(4))).await.expect("made");
     assert_eq!((changed.changed, changed.missing), (1, vec![]));
     assert_eq!(asked(&broker), [created("T", 4)]);
@@ -161,9 +150,9 @@ async fn a_change_is_on_the_brokers_when_it_is_answered() {
 
 #[tokio::test]
 async fn deleted_stays_deleted_until_the_broker_is_back_and_has_confirmed_it() {
-    let scene = Scene::new();
+    let scene = Scene::on_loopback(|_| ());
     let (address, _, serving) = listen("127.0.0.1:0", Broker::default()).await;
-    scene.register("a", 1, address, &["T", "U"]);
+    scene.register_at("a", address, &["T", "U"]);
     serving.abort();
     let _ = serving.await;
     let changed = scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
@@ -171,13 +160,11 @@ async fn deleted_stays_deleted_until_the_broker_is_back_and_has_confirmed_it() {
     assert!(changed.missing[0].reason.contains("gets the change when it is back"), "{changed:?}");
     assert!(scene.is_pending());
 
-    // Whatever it registers, also as another process, and by patches.
-    let deadline = Instant::now() + Duration::from_secs(5);
-    for (incarnation, protocol) in [(1, Protocol::Http), (2, Protocol::Http)] {
+    // Whatever it registers, also as another process.
+    for incarnation in [1, 2] {
         let mut register = registered("a", 2, address, &["T", "U"]);
         register.claim.as_mut().expect("named").incarnation = incarnation;
-        let register = Register { protocol, ..register };
-        scene.service.by_operator().register(register, deadline).await.expect("registered");
+        scene.register(register).await.expect("registered");
         assert!(scene.is_routed("U") && !scene.is_routed("T"), "{incarnation}");
     }
 
@@ -186,15 +173,15 @@ async fn deleted_stays_deleted_until_the_broker_is_back_and_has_confirmed_it() {
     assert_eq!(asked(&broker), [deleted("T")]);
     let mut register = registered("a", 3, address, &["T", "U"]);
     register.claim.as_mut().expect("named").incarnation = 2;
-    scene.service.by_operator().register(register, deadline).await.expect("registered");
+    scene.register(register).await.expect("registered");
     assert!(scene.is_routed("T"), "now it has been made anew");
 }
 
 #[tokio::test]
 async fn a_topic_that_is_made_anew_is_deleted_first_where_it_was_not() {
-    let scene = Scene::new();
+    let scene = Scene::on_loopback(|_| ());
     let (address, _, serving) = listen("127.0.0.1:0", Broker::default()).await;
-    scene.register("a", 1, address, &["T"]);
+    scene.register_at("a", address, &["T"]);
     serving.abort();
     let _ = serving.await;
     scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
@@ -207,10 +194,10 @@ async fn a_topic_that_is_made_anew_is_deleted_first_where_it_was_not() {
 
 #[tokio::test]
 async fn a_refusal_is_told_with_its_reason() {
-    let scene = Scene::new();
+    let scene = Scene::on_loopback(|_| ());
     let refuses = Broker { refuses: true, ..Broker::default() };
     let (address, _broker, _serving) = listen("127.0.0.1:0", refuses).await;
-    scene.register("a", 1, address, &[]);
+    scene.register_at("a", address, &[]);
     let changed = scene.change("T", put("a", None)).await.expect("made in the routes");
     assert!(changed.missing[0].reason.contains("no, thank you"), "{changed:?}");
 }
@@ -220,16 +207,16 @@ async fn a_broker_that_checks_signatures_takes_the_key_for_brokers() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let secrets_key = dir.path().join("secrets.key");
     std::fs::write(&secrets_key, STANDARD.encode([7; 32])).expect("written");
-    let scene = Scene::with(|config| config.remoting.secrets_key_file = Some(secrets_key));
+    let scene = Scene::on_loopback(|config| config.remoting.secrets_key_file = Some(secrets_key));
     scene.log.apply(RouteCommand::SetClusterVersion(2));
     let key = Some(SigningKey::new("ak", "not-a-real-secret"));
     let (address, broker, _serving) =
         listen("127.0.0.1:0", Broker { key, ..Broker::default() }).await;
-    scene.register("a", 1, address, &[]);
+    scene.register_at("a", address, &[]);
     let changed = scene.change("T", put("a", None)).await.expect("made in the routes");
     let why = &changed.missing[0].reason;
     assert!(why.contains("check signature failed") && why.contains("broker-key"), "{why}");
-    let (operator, deadline) = (scene.service.by_operator(), scene.service.deadline());
+    let (operator, deadline) = (scene.operator(), scene.deadline());
     let key = Some(("ak".to_owned(), "not-a-real-secret".into()));
     operator.set_brokers_key(key, deadline).await.expect("set");
     let changed = scene.change("U", put("a", Some(4))).await.expect("made");
@@ -239,44 +226,33 @@ async fn a_broker_that_checks_signatures_takes_the_key_for_brokers() {
 
 #[tokio::test]
 async fn who_was_away_deletes_it_on_return_and_registrations_by_hand_count_at_once() {
-    let scene = Scene::new();
+    let scene = Scene::on_loopback(|_| ());
     let (address, broker, _serving) = listen("127.0.0.1:0", Broker::default()).await;
-    scene.register("a", 1, address, &["T"]);
+    scene.register_at("a", address, &["T"]);
     for name in ["b", "by-hand"] {
-        scene.register(name, 1, address, &["T"]);
-        let gone = crate::fake_log::master(name);
-        let gone = crate::routes::command::Unregister { key: gone, claim: None, epoch: None };
-        scene.log.apply(RouteCommand::Unregister(gone));
+        scene.register_at(name, address, &["T"]);
+        scene.log.apply(unregistration(master(name)));
     }
     let changed = scene.change("T", TopicChange::Delete).await.expect("deleted");
     assert_eq!(changed.missing, [], "of those that are away nobody knows whether they come back");
     assert_eq!(asked(&broker), [deleted("T")]);
-    let deadline = Instant::now() + Duration::from_secs(5);
     let by_hand = registration("by-hand", 2, &["T"]);
-    scene.service.by_operator().register(by_hand, deadline).await.expect("registered");
+    scene.register(by_hand).await.expect("registered");
     assert!(scene.is_routed("T"), "its address cannot be called: what is said of it counts");
     let back = registered("b", 2, address, &["T"]);
-    scene.service.by_operator().register(back, deadline).await.expect("registered");
-    let lists = |name| {
-        let view = scene.service.reads().peek();
-        view.tables.topic("T").is_some_and(|row| row.queue(name).is_some())
-    };
-    assert!(!lists("b"), "a message that it acknowledged now would be deleted");
+    scene.register(back).await.expect("registered");
+    let is_listed = scene.tables().topic("T").is_some_and(|row| row.queue("b").is_some());
+    assert!(!is_listed, "a message that it acknowledged now would be deleted");
     until("b is told", || asked(&broker) == [deleted("T")]).await;
-    until("b has nothing left to do", || {
-        !pending::of_topic(&scene.service.reads().peek().tables, "T").contains_key("b")
-    })
-    .await;
+    let is_done = || !pending::of_topic(&scene.tables(), "T").contains_key("b");
+    until("b has nothing left to do", is_done).await;
 }
 
 #[tokio::test]
 async fn nobody_has_replicas_call_other_hosts() {
-    let mut config = NodeConfig::new(1, "test");
-    config.remoting.probe_networks = Vec::new();
-    let (log, service) = FakeLog::lead(config);
-    let scene = Scene { log, service };
+    let scene = Scene::new();
     let (address, broker, _serving) = listen("127.0.0.1:0", Broker::default()).await;
-    scene.register("a", 1, address, &["T"]);
+    scene.register_at("a", address, &["T"]);
     for change in [put("a", None), TopicChange::Delete] {
         let changed = scene.change("T", change).await.expect("changed in the routes");
         assert!(changed.missing[0].reason.contains("an embedded broker asks"), "{changed:?}");

@@ -186,11 +186,7 @@ impl Generator {
                 _ => Protocol::Remoting,
             },
             claim,
-            ha_address: if same_rest {
-                live.unwrap().ha_address.to_string()
-            } else {
-                "ha:1".into()
-            },
+            ha_address: live.filter(|_| same_rest).map_or("ha:1", |live| &live.ha_address).into(),
             address,
             data_version,
             lease_ttl_ms: if self.random.one_in(10) { 9 } else { 120_000 },
@@ -206,13 +202,7 @@ impl Generator {
             },
             zone: match live {
                 Some(live) if same_rest => live.zone.as_deref().map(str::to_owned),
-                _ => {
-                    if self.random.one_in(5) {
-                        Some("z".into())
-                    } else {
-                        None
-                    }
-                }
+                _ => self.random.one_in(5).then(|| "z".into()),
             },
             base,
             topics: (0..self.random.below(5)).map(|_| (self.topic(), self.queues())).collect(),

@@ -29,11 +29,6 @@ fn credential(name: &str) -> Identity {
     Identity::Credential { name: name.into(), proof: format!("cert:{name}").into() }
 }
 
-fn put_kv(value: &str) -> RouteCommand {
-    let (namespace, key, value) = ("n".into(), "k".into(), value.into());
-    RouteCommand::PutKv { namespace, key, value, if_index: None }
-}
-
 fn denied(log: &mut Log, identity: Identity, command: RouteCommand) -> Denial {
     match log.refused(by(identity, command)) {
         Refusal::Denied(denial) => denial,
@@ -62,12 +57,18 @@ fn a_write_that_was_proposed_before_its_credential_was_removed_changes_nothing()
     for (removal, expected) in removals {
         let mut log = enforced();
         let ops = || credential("ops");
-        assert_eq!(log.apply(by(ops(), put_kv("1"))), RouteOutcome::Written { changed: 1 });
+        assert_eq!(
+            log.apply(by(ops(), put_kv("n", "k", "1"))),
+            RouteOutcome::Written { changed: 1 }
+        );
         log.change_access(removal());
-        assert_eq!(denied(&mut log, ops(), put_kv("2")), expected);
+        assert_eq!(denied(&mut log, ops(), put_kv("n", "k", "2")), expected);
         assert_eq!(&*log.tables.kv("n", "k").expect("as it was").value, "1");
         set_mode(&mut log, AccessMode::Open);
-        assert_eq!(log.apply(by(ops(), put_kv("3"))), RouteOutcome::Written { changed: 1 });
+        assert_eq!(
+            log.apply(by(ops(), put_kv("n", "k", "3"))),
+            RouteOutcome::Written { changed: 1 }
+        );
         let change = RouteCommand::ChangeAccess(removal());
         let still = denied(&mut log, ops(), change);
         assert_eq!(still, expected, "access control itself needs an administrator in every mode");
@@ -85,9 +86,7 @@ fn a_broker_is_registered_only_by_whoever_may_speak_for_it() {
     };
     assert!(matches!(log.apply(by(of_a(), register("a"))), RouteOutcome::Registered { .. }));
     assert_eq!(denied(&mut log, of_a(), register("b")), foreign("C", "b"));
-    let unregister = Unregister { key: key("b", 0), claim: None, epoch: None };
-    let unregister = RouteCommand::Unregister(unregister);
-    assert_eq!(denied(&mut log, of_a(), unregister), foreign("C", "b"));
+    assert_eq!(denied(&mut log, of_a(), unregistration(key("b", 0))), foreign("C", "b"));
     let anonymous = Denial::Role { has: AccessRole::Anonymous, needs: AccessRole::Broker };
     assert_eq!(denied(&mut log, Identity::Anonymous, register("a")), anonymous);
 
@@ -101,8 +100,7 @@ fn a_broker_is_registered_only_by_whoever_may_speak_for_it() {
     let mut namesake = broker("a", 1, &["T", "U"]);
     (namesake.protocol, namesake.claim) = (Protocol::Remoting, None);
     namesake.key.cluster = "D".into();
-    let operator = Identity::Operator { replica: 1 };
-    log.apply(by(operator, RouteCommand::Register(namesake)));
+    log.apply(by(OPERATOR, RouteCommand::Register(namesake)));
     assert_eq!(denied(&mut log, of_a(), put_topic("a")), foreign("D", "a"));
     let nobody = Denial::Broker { cluster: None, name: "b".into() };
     assert_eq!(denied(&mut log, of_a(), put_topic("b")), nobody);
@@ -111,13 +109,12 @@ fn a_broker_is_registered_only_by_whoever_may_speak_for_it() {
 #[test]
 fn only_leases_end_without_a_caller_once_the_rules_are_enforced() {
     let mut log = enforced();
-    let operator = || Identity::Operator { replica: 1 };
     let register = || RouteCommand::Register(broker("a", 0, &["T"]));
     assert_eq!(log.refused(register()), Refusal::Denied(Denial::Unnamed));
-    log.apply(by(operator(), register()));
+    log.apply(by(OPERATOR, register()));
     let epoch = log.index;
-    let expiry = || RouteCommand::Expire(expire(&key("a", 0), epoch));
-    assert_eq!(denied(&mut log, operator(), expiry()), Denial::Unnamed, "nobody asks for this");
+    let expiry = || expiry(key("a", 0), epoch);
+    assert_eq!(denied(&mut log, OPERATOR, expiry()), Denial::Unnamed, "nobody asks for this");
     assert_eq!(log.apply(expiry()), RouteOutcome::Expired);
     set_mode(&mut log, AccessMode::Observe);
     log.begin(&with_claim(&broker("a", 0, &["T"]), 2, 1));
@@ -129,9 +126,8 @@ fn only_leases_end_without_a_caller_once_the_rules_are_enforced() {
 fn access_control_waits_for_the_version_of_the_cluster() {
     let mut log = Log::new();
     let mode = AccessChange::SetMode { mode: Some(AccessMode::Observe), anonymous_reads: None };
-    for command in [put_kv("1"), RouteCommand::ChangeAccess(mode)] {
-        let operator = Identity::Operator { replica: 1 };
-        assert_eq!(log.refused(by(operator, command)), Refusal::ClusterVersion { current: 1 });
+    for command in [put_kv("n", "k", "1"), RouteCommand::ChangeAccess(mode)] {
+        assert_eq!(log.refused(by(OPERATOR, command)), Refusal::ClusterVersion { current: 1 });
     }
 }
 

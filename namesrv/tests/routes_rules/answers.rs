@@ -7,11 +7,8 @@ use crate::build::*;
 
 fn touched(log: &mut Log, with_order_conf: bool) -> Vec<String> {
     let changes = log.tables.take_changes();
-    log.tables
-        .changed_routes(&changes, with_order_conf)
-        .iter()
-        .map(|topic| topic.to_string())
-        .collect()
+    let topics = log.tables.changed_routes(&changes, with_order_conf);
+    topics.iter().map(ToString::to_string).collect()
 }
 
 #[test]
@@ -28,9 +25,7 @@ fn a_change_of_a_broker_is_one_of_all_its_routes_and_of_no_other() {
     assert_eq!(touched(&mut log, false), ["T", "U"]);
     log.expire(&key("a", 1), 3);
     assert_eq!(touched(&mut log, false), ["T", "U"], "their deletion");
-    let value = "b:4".to_owned();
-    let (namespace, key) = ("ORDER_TOPIC_CONFIG".to_owned(), "V".to_owned());
-    let put = RouteCommand::PutKv { namespace, key, value, if_index: None };
+    let put = put_kv("ORDER_TOPIC_CONFIG", "V", "b:4");
     log.apply(put.clone());
     assert_eq!(touched(&mut log, true), ["V"]);
     log.apply(put);

@@ -1,8 +1,11 @@
 //! Commands with defaults, and tables that count their own log index.
 
 use signpost_namesrv::fake_log::registration;
+pub(crate) use signpost_namesrv::fake_log::{by, expiry, put_kv, unregistration};
 use signpost_namesrv::routes::command::*;
 use signpost_namesrv::routes::{RouteTables, RouteView};
+
+pub(crate) const OPERATOR: Identity = Identity::Operator { replica: 1 };
 
 /// Tables at the end of a log, which are checked after each command.
 pub(crate) struct Log {
@@ -76,18 +79,16 @@ impl Log {
 
     /// Changes access control as the operator of a replica. It must be a change.
     pub(crate) fn change_access(&mut self, change: AccessChange) {
-        let operator = Identity::Operator { replica: 1 };
-        let outcome = self.apply(by(operator, RouteCommand::ChangeAccess(change)));
+        let outcome = self.apply(by(OPERATOR, RouteCommand::ChangeAccess(change)));
         assert_eq!(outcome, RouteOutcome::Written { changed: 1 });
     }
 
-    pub(crate) fn unregister(&mut self, key: &BrokerKey, claim: Option<Claim>) -> RouteOutcome {
-        let unregister = Unregister { key: key.clone(), claim, epoch: None };
-        self.apply(RouteCommand::Unregister(unregister))
+    pub(crate) fn unregister(&mut self, key: &BrokerKey) -> RouteOutcome {
+        self.apply(unregistration(key.clone()))
     }
 
     pub(crate) fn expire(&mut self, key: &BrokerKey, epoch: u64) -> RouteOutcome {
-        self.apply(RouteCommand::Expire(expire(key, epoch)))
+        self.apply(expiry(key.clone(), epoch))
     }
 
     pub(crate) fn wipe(&mut self, name: &str, writable: bool) -> RouteOutcome {
@@ -109,17 +110,6 @@ impl Log {
     }
 }
 
-/// A command that somebody has asked for.
-pub(crate) fn by(identity: Identity, command: RouteCommand) -> RouteCommand {
-    let caller = Caller {
-        identity,
-        role: AccessRole::Admin,
-        address: Some([10, 0, 0, 1].into()),
-        call: "TEST".into(),
-    };
-    RouteCommand::By { caller, time_ms: 0, command: Box::new(command) }
-}
-
 pub(crate) fn key(name: &str, id: u64) -> BrokerKey {
     BrokerKey { cluster: "C".into(), name: name.into(), id }
 }
@@ -130,10 +120,6 @@ pub(crate) fn claim(incarnation: u64, seq: u64) -> Claim {
 
 pub(crate) fn queues(number: u32) -> QueueConfig {
     QueueConfig { read_queues: number, write_queues: number, perm: 6, sys_flag: 0, order: false }
-}
-
-pub(crate) fn expire(key: &BrokerKey, epoch: u64) -> Expire {
-    Expire { key: key.clone(), epoch, cause: ExpiryCause::Silent }
 }
 
 /// A whole registration over HTTP, at `<name>-<id>:10911`, incarnation 1, seq 1.

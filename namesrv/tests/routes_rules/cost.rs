@@ -1,6 +1,5 @@
 //! What the tables cost in memory, and how much one step of a command does.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
@@ -68,9 +67,6 @@ fn no_step_of_a_long_command_touches_more_rows_than_its_bound() {
         data_version: None,
         topics: deleted,
     };
-    let unregister = |name: &str| {
-        RouteCommand::Unregister(Unregister { key: key(name, 0), claim: None, epoch: None })
-    };
     let mut commands = vec![
         ("a registration of new topics", whole("a", 1, 8)),
         ("a registration of known topics", whole("b", 1, 8)),
@@ -78,7 +74,7 @@ fn no_step_of_a_long_command_touches_more_rows_than_its_bound() {
         ("a closed broker", wipe(false)),
         ("an opened broker", wipe(true)),
         ("a patch that deletes all topics", RouteCommand::Patch(patch)),
-        ("the end of all topics", unregister("b")),
+        ("the end of all topics", unregistration(key("b", 0))),
     ];
     let small = |number| RouteCommand::Register(broker(&named(number), 0, &[]));
     commands.extend((0..MANY).map(|number| ("one of many brokers", small(number))));
@@ -127,15 +123,13 @@ fn only_the_first_change_after_a_publication_copies_the_list_of_a_topics_brokers
     assert_ne!(before, copied, "what readers see has changed");
     type Step = fn(&mut Log, &[u64]) -> RouteOutcome;
     let steps: [(&str, Step); 6] = [
-        ("an unregistration", |log, _| log.unregister(&key("b", 0), None)),
+        ("an unregistration", |log, _| log.unregister(&key("b", 0))),
         ("an expiry", |log, epochs| log.expire(&key("c", 0), epochs[2])),
         ("a wiped permission", |log, _| log.wipe("d", false)),
         ("a topic changed by hand", |log, _| log.put_topic("shared", "d")),
         ("a registration", |log, _| log.register(&broker("g", 0, &["shared"]))),
         ("an order configuration", |log, _| {
-            let (namespace, key) = ("ORDER_TOPIC_CONFIG".to_owned(), "shared".to_owned());
-            let value = "d:4".to_owned();
-            log.apply(RouteCommand::PutKv { namespace, key, value, if_index: None })
+            log.apply(put_kv("ORDER_TOPIC_CONFIG", "shared", "d:4"))
         }),
     ];
     for (what, step) in steps {

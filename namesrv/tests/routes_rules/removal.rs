@@ -12,7 +12,7 @@ fn unregister(name: &str, claim: Option<Claim>, epoch: Option<u64>) -> RouteComm
 #[test]
 fn a_late_unregister_with_an_old_epoch_removes_nothing() {
     let mut log = Log::of(&broker("a", 0, &["T"]));
-    log.unregister(&key("a", 0), None);
+    log.unregister(&key("a", 0));
     log.begin(&with_claim(&broker("a", 0, &["T"]), 1, 2));
     let moved = Refusal::Moved { epoch: 3 };
     assert_eq!(log.refused(unregister("a", Some(claim(1, 9)), Some(1))), moved);
@@ -50,9 +50,7 @@ fn an_unregister_that_overtook_its_registration_still_fences_it() {
 fn an_expiry_of_an_old_epoch_is_refused() {
     let mut log = Log::of(&broker("a", 0, &["T"]));
     log.begin(&with_claim(&broker("a", 0, &["T"]), 2, 1));
-    let refusal = log.refused(RouteCommand::Expire(expire(&key("a", 0), 1)));
-    assert_eq!(refusal, Refusal::Moved { epoch: 2 });
+    assert_eq!(log.refused(expiry(key("a", 0), 1)), Refusal::Moved { epoch: 2 });
     assert_eq!(log.expire(&key("a", 0), 2), RouteOutcome::Expired);
-    let refusal = log.refused(RouteCommand::Expire(expire(&key("a", 0), 2)));
-    assert_eq!(refusal, Refusal::NotRegistered);
+    assert_eq!(log.refused(expiry(key("a", 0), 2)), Refusal::NotRegistered);
 }

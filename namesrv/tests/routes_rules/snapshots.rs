@@ -17,10 +17,8 @@ fn full() -> Log {
     }
     log.delete_topic("topic-7");
     log.wipe("b", false);
-    log.unregister(&key("b", 1), None);
-    let (namespace, key) = ("ORDER_TOPIC_CONFIG".to_owned(), "topic-9".to_owned());
-    let value = "a:4".to_owned();
-    log.apply(RouteCommand::PutKv { namespace, key, value, if_index: None });
+    log.unregister(&key("b", 1));
+    log.apply(put_kv("ORDER_TOPIC_CONFIG", "topic-9", "a:4"));
     log.apply(RouteCommand::SetClusterVersion(2));
     let (name, role) = ("broker-a".to_owned(), AccessRole::Broker);
     let brokers = vec!["C/*".parse().expect("a pattern")];
@@ -63,8 +61,8 @@ fn sections_are_bounded() {
 fn a_frozen_snapshot_does_not_see_later_commands() {
     let mut log = full();
     let (digest, sections) = (log.tables.digest(), log.tables.sections());
-    log.unregister(&key("a", 0), None);
-    log.unregister(&key("b", 0), None);
+    log.unregister(&key("a", 0));
+    log.unregister(&key("b", 0));
     assert_eq!(restore(sections.collect()).expect("a good snapshot").digest(), digest);
 }
 

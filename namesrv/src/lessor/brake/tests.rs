@@ -1,3 +1,5 @@
+use std::ops::Range;
+
 use super::*;
 
 const TTL: Duration = Duration::from_secs(120);
@@ -19,15 +21,26 @@ impl Scene {
         Self { leases, brake: Brake::new(BrakeConfig::default()), now }
     }
 
-    fn hear(&mut self, brokers: std::ops::Range<usize>) {
+    fn hear(&mut self, brokers: Range<usize>) {
         for number in brokers {
             self.leases.renew(&key(number), 1, TTL, self.now);
         }
     }
 
-    fn remove(&mut self, number: usize, own_request: bool) {
-        let ended = self.leases.end(&key(number), 1).expect("it has a lease");
-        self.brake.removed(ended, own_request, self.now);
+    fn remove(&mut self, brokers: Range<usize>, own_request: bool) {
+        for number in brokers {
+            let ended = self.leases.end(&key(number), 1).expect("it has a lease");
+            self.brake.removed(ended, own_request, self.now);
+        }
+    }
+
+    /// The processes of these brokers are found to have ended.
+    fn close(&mut self, brokers: Range<usize>) {
+        brokers.for_each(|number| self.leases.set_closed(&key(number), 1, true));
+    }
+
+    fn count(&mut self) -> MissingShare {
+        self.brake.count(&self.leases, self.now)
     }
 
     fn judge(&mut self) -> BrakeVerdict {
@@ -68,54 +81,36 @@ fn fewer_than_five_missing_never_hold_it() {
 #[test]
 fn removals_count_for_a_ttl_and_those_on_request_do_not() {
     let mut scene = Scene::of(20);
-    for number in 0..6 {
-        scene.remove(number, true);
-    }
-    for number in 6..16 {
-        scene.remove(number, false);
-    }
-    assert_eq!(
-        scene.brake.count(&scene.leases, scene.now),
-        MissingShare { missing: 10, registered: 20 }
-    );
+    scene.remove(0..6, true);
+    scene.remove(6..16, false);
+    assert_eq!(scene.count(), MissingShare { missing: 10, registered: 20 });
     assert_eq!(scene.judge(), BrakeVerdict::Free);
-    scene.remove(16, false);
+    scene.remove(16..17, false);
     assert_eq!(scene.judge(), BrakeVerdict::Began(MissingShare { missing: 11, registered: 20 }));
     scene.now += TTL;
     scene.hear(17..20);
     assert_eq!(scene.judge(), BrakeVerdict::Recovered { was_released: false });
-    assert_eq!(
-        scene.brake.count(&scene.leases, scene.now),
-        MissingShare { missing: 0, registered: 3 }
-    );
+    assert_eq!(scene.count(), MissingShare { missing: 0, registered: 3 });
 }
 
 #[test]
 fn a_broker_that_came_back_is_not_missing_and_counts_once() {
     let mut scene = Scene::of(6);
-    for number in 0..5 {
-        scene.remove(number, false);
-    }
+    scene.remove(0..5, false);
     for number in 0..5 {
         scene.brake.registered(&key(number));
         scene.leases.grant(&key(number), 2, TTL, scene.now);
     }
-    let count = scene.brake.count(&scene.leases, scene.now);
-    assert_eq!(count, MissingShare { missing: 0, registered: 6 });
+    assert_eq!(scene.count(), MissingShare { missing: 0, registered: 6 });
 }
 
 #[test]
 fn five_of_sixty_do_not_hold_it_however_young_they_all_are() {
     let mut scene = Scene::of(60);
-    for number in 0..5 {
-        scene.leases.set_closed(&key(number), 1, true);
-    }
+    scene.close(0..5);
     assert_eq!(scene.judge(), BrakeVerdict::Free);
-    for number in 0..5 {
-        scene.remove(number, false);
-    }
-    let count = scene.brake.count(&scene.leases, scene.now);
-    assert_eq!(count, MissingShare { missing: 5, registered: 60 });
+    scene.remove(0..5, false);
+    assert_eq!(scene.count(), MissingShare { missing: 5, registered: 60 });
     assert_eq!(scene.judge(), BrakeVerdict::Free);
 }
 
@@ -149,10 +144,8 @@ fn an_operator_may_release_it() {
 #[test]
 fn those_who_closed_all_their_connections_count_before_they_are_gone() {
     let mut scene = Scene::of(20);
-    for number in 0..10 {
-        scene.leases.set_closed(&key(number), 1, true);
-    }
+    scene.close(0..10);
     assert_eq!(scene.judge(), BrakeVerdict::Free);
-    scene.leases.set_closed(&key(10), 1, true);
+    scene.close(10..11);
     assert_eq!(scene.judge(), BrakeVerdict::Began(MissingShare { missing: 11, registered: 20 }));
 }

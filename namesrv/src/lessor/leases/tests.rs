@@ -1,11 +1,8 @@
 use super::*;
+use crate::fake_log::master;
 
 const TTL: Duration = Duration::from_secs(120);
 const TOLERATED_GAP: Duration = Duration::from_millis(300);
-
-fn key(name: &str) -> BrokerKey {
-    BrokerKey { cluster: "c".into(), name: name.into(), id: 0 }
-}
 
 fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -28,7 +25,7 @@ fn overdue_twice(leases: &mut Leases, now: Instant) -> Vec<(BrokerKey, Index)> {
 #[test]
 fn the_run_is_measured_from_a_rounds_start_to_the_next_ones_end() {
     let (mut leases, start) = table();
-    leases.grant(&key("a"), 7, TTL, start);
+    leases.grant(&master("a"), 7, TTL, start);
     let quarter = TTL / 4;
     assert_eq!(leases.confirm(1, start + quarter, start + quarter), Confirmation::Continued);
     // It began in time and ended late: what lay between is unknown.
@@ -42,9 +39,9 @@ fn the_run_is_measured_from_a_rounds_start_to_the_next_ones_end() {
 #[test]
 fn each_lease_breaks_at_a_quarter_of_its_own_ttl_but_never_below_an_election() {
     let (mut leases, start) = table();
-    leases.grant(&key("long"), 1, TTL, start);
-    leases.grant(&key("short"), 2, seconds(4), start);
-    leases.grant(&key("tiny"), 3, Duration::from_millis(100), start);
+    leases.grant(&master("long"), 1, TTL, start);
+    leases.grant(&master("short"), 2, seconds(4), start);
+    leases.grant(&master("tiny"), 3, Duration::from_millis(100), start);
     let gap = TOLERATED_GAP;
     assert_eq!(leases.confirm(1, start + gap, start + gap), Confirmation::Continued);
     let later = start + gap + seconds(2);
@@ -59,7 +56,7 @@ fn each_lease_breaks_at_a_quarter_of_its_own_ttl_but_never_below_an_election() {
 #[test]
 fn rounds_may_come_in_any_order_and_old_terms_say_nothing() {
     let (mut leases, start) = table();
-    leases.grant(&key("a"), 7, TTL, start);
+    leases.grant(&master("a"), 7, TTL, start);
     let late = start + seconds(20);
     assert_eq!(leases.confirm(1, late, late), Confirmation::Continued);
     assert_eq!(leases.confirm(1, start + seconds(1), late), Confirmation::Continued);
@@ -72,25 +69,26 @@ fn rounds_may_come_in_any_order_and_old_terms_say_nothing() {
 #[test]
 fn an_undecided_lease_is_settled_only_by_a_round_begun_later() {
     let (mut leases, start) = table();
-    leases.grant(&key("a"), 7, TTL, start);
-    leases.mark_expiring(&key("a"), 7, None);
+    leases.grant(&master("a"), 7, TTL, start);
+    leases.mark_expiring(&master("a"), 7, None);
     let hidden = start + seconds(2);
-    leases.mark_undecided(&key("a"), 7, hidden);
+    leases.mark_undecided(&master("a"), 7, hidden);
     leases.confirm(1, start + seconds(1), start + seconds(3));
-    assert!(!leases.renew(&key("a"), 7, TTL, hidden));
+    assert!(!leases.renew(&master("a"), 7, TTL, hidden));
     leases.confirm(1, hidden, start + seconds(4));
-    assert!(leases.renew(&key("a"), 7, TTL, hidden));
+    assert!(leases.renew(&master("a"), 7, TTL, hidden));
 }
 
 #[test]
 fn reconciling_grants_what_is_missing_and_ends_what_is_gone() {
     let (mut leases, start) = table();
-    leases.grant(&key("gone"), 1, TTL, start);
-    leases.grant(&key("same"), 2, TTL, start);
-    leases.grant(&key("other-ttl"), 3, TTL, start);
-    leases.grant(&key("newer"), 9, TTL, start);
+    leases.grant(&master("gone"), 1, TTL, start);
+    leases.grant(&master("same"), 2, TTL, start);
+    leases.grant(&master("other-ttl"), 3, TTL, start);
+    leases.grant(&master("newer"), 9, TTL, start);
     let now = start + TTL + seconds(1);
-    let (same, other, newer, new) = (key("same"), key("other-ttl"), key("newer"), key("new"));
+    let (same, other, newer, new) =
+        (master("same"), master("other-ttl"), master("newer"), master("new"));
     let alive = [
         (&same, 2, TTL),
         (&other, 3, 2 * TTL),
@@ -99,9 +97,9 @@ fn reconciling_grants_what_is_missing_and_ends_what_is_gone() {
         (&new, 4, TTL),
     ];
     let ended = leases.reconcile(alive.into_iter(), now);
-    assert_eq!(ended, [EndedLease { key: key("gone"), ttl: TTL }]);
+    assert_eq!(ended, [EndedLease { key: master("gone"), ttl: TTL }]);
     let overdue = overdue_twice(&mut leases, now);
-    assert_eq!(overdue, [(key("newer"), 9), (key("same"), 2)], "the others have a full ttl");
+    assert_eq!(overdue, [(master("newer"), 9), (master("same"), 2)], "the others have a full ttl");
     assert_eq!(leases.len(), 4);
     assert_eq!(leases.ttl_min(), Some(TTL));
 }
@@ -109,46 +107,46 @@ fn reconciling_grants_what_is_missing_and_ends_what_is_gone() {
 #[test]
 fn a_later_epoch_replaces_a_lease_and_an_earlier_one_does_not() {
     let (mut leases, start) = table();
-    leases.grant(&key("a"), 7, TTL, start);
-    leases.mark_expiring(&key("a"), 7, None);
-    leases.grant(&key("a"), 9, TTL, start);
-    assert!(leases.renew(&key("a"), 9, TTL, start));
-    leases.grant(&key("a"), 8, seconds(1), start);
+    leases.grant(&master("a"), 7, TTL, start);
+    leases.mark_expiring(&master("a"), 7, None);
+    leases.grant(&master("a"), 9, TTL, start);
+    assert!(leases.renew(&master("a"), 9, TTL, start));
+    leases.grant(&master("a"), 8, seconds(1), start);
     assert_eq!(overdue_twice(&mut leases, start + seconds(10)), []);
-    assert_eq!(leases.end(&key("a"), 7), None, "that epoch has no lease any more");
-    leases.end(&key("a"), 9).expect("the live one");
+    assert_eq!(leases.end(&master("a"), 7), None, "that epoch has no lease any more");
+    leases.end(&master("a"), 9).expect("the live one");
     assert_eq!(leases.len(), 0);
 }
 
 #[test]
 fn a_broker_whose_process_is_gone_is_missing_at_once_until_it_renews() {
     let (mut leases, start) = table();
-    leases.grant(&key("a"), 7, TTL, start);
-    leases.grant(&key("b"), 7, TTL, start);
+    leases.grant(&master("a"), 7, TTL, start);
+    leases.grant(&master("b"), 7, TTL, start);
     assert_eq!(leases.silent(start), 0);
-    leases.set_closed(&key("b"), 6, true);
-    leases.set_closed(&key("c"), 7, true);
+    leases.set_closed(&master("b"), 6, true);
+    leases.set_closed(&master("c"), 7, true);
     assert_eq!(leases.silent(start), 0, "another epoch, and nobody");
-    leases.set_closed(&key("a"), 7, true);
+    leases.set_closed(&master("a"), 7, true);
     assert_eq!(leases.silent(start), 1);
-    assert!(leases.renew(&key("a"), 7, TTL, start));
+    assert!(leases.renew(&master("a"), 7, TTL, start));
     assert_eq!(leases.silent(start), 0);
-    leases.set_closed(&key("a"), 7, true);
+    leases.set_closed(&master("a"), 7, true);
     leases.confirm(2, start, start);
     assert_eq!(leases.silent(start), 0, "in a new term everything is told anew");
-    leases.set_closed(&key("a"), 7, true);
-    leases.set_closed(&key("a"), 7, false);
+    leases.set_closed(&master("a"), 7, true);
+    leases.set_closed(&master("a"), 7, false);
     assert_eq!(leases.silent(start), 0, "it has a connection after all");
 }
 
 #[test]
 fn a_lease_renewed_after_the_question_was_asked_does_not_end() {
     let (mut leases, start) = table();
-    leases.grant(&key("a"), 7, TTL, start);
-    leases.renew(&key("a"), 7, TTL, start + seconds(5));
-    assert!(!leases.mark_expiring(&key("a"), 7, Some(start + seconds(4))));
-    assert!(leases.renew(&key("a"), 7, TTL, start + seconds(5)));
-    assert!(!leases.mark_expiring(&key("a"), 6, Some(start + seconds(5))));
-    assert!(leases.mark_expiring(&key("a"), 7, Some(start + seconds(5))));
-    assert!(!leases.renew(&key("a"), 7, TTL, start + seconds(6)));
+    leases.grant(&master("a"), 7, TTL, start);
+    leases.renew(&master("a"), 7, TTL, start + seconds(5));
+    assert!(!leases.mark_expiring(&master("a"), 7, Some(start + seconds(4))));
+    assert!(leases.renew(&master("a"), 7, TTL, start + seconds(5)));
+    assert!(!leases.mark_expiring(&master("a"), 6, Some(start + seconds(5))));
+    assert!(leases.mark_expiring(&master("a"), 7, Some(start + seconds(5))));
+    assert!(!leases.renew(&master("a"), 7, TTL, start + seconds(6)));
 }

@@ -33,11 +33,8 @@ async fn an_expiry_with_an_unknown_outcome_is_answered_503_and_a_later_round_dec
     assert!(scene.log.decide(Decision::Fail(ProposeError::Unknown)));
     let answer = heartbeat.await.expect("no panic");
     assert_eq!(answer, Err(Unavailable::ExpiryUndecided.into()));
-    scene
-        .heartbeat("a", epoch)
-        .await
-        .expect("no panic")
-        .expect("its own round shows that the broker is still registered");
+    let again = scene.heartbeat("a", epoch).await.expect("no panic");
+    again.expect("its own round shows that the broker is still registered");
 }
 
 #[tokio::test(start_paused = true)]
@@ -74,13 +71,7 @@ async fn an_expiry_of_a_former_epoch_is_refused_and_harms_nobody() {
 #[tokio::test(start_paused = true)]
 async fn an_unchanged_registration_waits_for_the_outcome_of_the_expiry_too() {
     let (scene, _) = Scene::with_an_expiry_under_way().await;
-    let repeat = {
-        let service = Arc::clone(&scene.service);
-        tokio::spawn(async move {
-            let deadline = service.deadline();
-            service.by_operator().register(registration("a", 1, &["TopicA"]), deadline).await
-        })
-    };
+    let repeat = tokio::spawn(scene.register(registration("a", 1, &["TopicA"])));
     sleep(Duration::from_secs(1)).await;
     assert!(!repeat.is_finished());
     assert!(scene.log.decide(Decision::Apply));
@@ -90,16 +81,7 @@ async fn an_unchanged_registration_waits_for_the_outcome_of_the_expiry_too() {
 #[tokio::test(start_paused = true)]
 async fn a_changed_registration_that_races_its_expiry_is_not_called_done() {
     let (scene, _) = Scene::with_an_expiry_under_way().await;
-    let change = {
-        let service = Arc::clone(&scene.service);
-        tokio::spawn(async move {
-            let deadline = service.deadline();
-            service
-                .by_operator()
-                .register(registration("a", 2, &["TopicA", "TopicB"]), deadline)
-                .await
-        })
-    };
+    let change = tokio::spawn(scene.register(registration("a", 2, &["TopicA", "TopicB"])));
     until(|| scene.log.held() == 2).await;
     // The change is applied first; the expiry names the same epoch and is applied after it.
     assert!(scene.log.decide_at(1, Decision::Apply));

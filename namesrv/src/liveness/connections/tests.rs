@@ -3,14 +3,13 @@
 mod homes;
 
 use super::*;
+use crate::fake_log::master;
 use crate::liveness::evidence::{ConnectionState, LastHeard};
 
 const ADDRESS: &str = "10.0.0.1:10911";
 const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
-
-fn key(name: &str) -> BrokerKey {
-    BrokerKey { cluster: "c".into(), name: name.into(), id: 0 }
-}
+/// What the table of a [`Scene`] says of a broker that it does not know.
+const UNSEEN: ConnectionState = ConnectionState::Unseen { since: Some(10) };
 
 /// Broker "a" as the tables have it, and the table of its connections.
 struct Scene {
@@ -28,19 +27,19 @@ impl Scene {
     }
 
     fn arrive(&mut self, id: ConnectionId) -> Option<Index> {
-        self.table.arrived(id, HOST, &key("a"), ADDRESS, self.now)
+        self.table.arrived(id, HOST, &master("a"), ADDRESS, self.now)
     }
 
     /// A registration that arrives and is acknowledged: it joins an epoch that others have begun.
     fn join(&mut self, id: ConnectionId, epoch: Index) {
         self.arrive(id);
-        self.table.registered(id, &key("a"), ADDRESS, epoch, self.now);
+        self.table.registered(id, &master("a"), ADDRESS, epoch, self.now);
         self.epoch = self.epoch.max(epoch);
     }
 
     fn begin(&mut self, id: ConnectionId, address: &'static str, epoch: Index) {
-        self.table.arrived(id, HOST, &key("a"), address, self.now);
-        self.table.registered(id, &key("a"), address, epoch, self.now);
+        self.table.arrived(id, HOST, &master("a"), address, self.now);
+        self.table.registered(id, &master("a"), address, epoch, self.now);
         (self.epoch, self.address) = (epoch, address);
     }
 
@@ -49,11 +48,11 @@ impl Scene {
     }
 
     fn state(&self) -> ConnectionState {
-        self.table.state_of(&key("a"), self.live())
+        self.table.state_of(&master("a"), self.live())
     }
 
     fn own(&self, id: ConnectionId) -> Option<Index> {
-        self.table.own(id, &key("a"), ADDRESS, self.now)
+        self.table.own(id, &master("a"), ADDRESS, self.now)
     }
 
     fn unreported(&mut self) -> Vec<Index> {
@@ -68,7 +67,7 @@ fn a_broker_that_was_never_here_is_unseen_since_the_table_began() {
     assert_eq!(scene.state(), ConnectionState::Unseen { since: None });
     scene.table.set_since(10);
     scene.table.set_since(99);
-    assert_eq!(scene.state(), ConnectionState::Unseen { since: Some(10) });
+    assert_eq!(scene.state(), UNSEEN);
 }
 
 #[test]
@@ -77,7 +76,7 @@ fn a_connection_is_open_before_anything_was_acknowledged_and_leaves_nothing_then
     scene.arrive(1);
     assert_eq!(scene.state(), ConnectionState::Open);
     scene.table.ended(1, true);
-    assert_eq!(scene.state(), ConnectionState::Unseen { since: Some(10) });
+    assert_eq!(scene.state(), UNSEEN);
     assert!(scene.unreported().is_empty());
 }
 
@@ -94,14 +93,14 @@ fn a_lost_connection_is_reported_once_and_to_each_new_leader_however_it_ended() 
         assert_eq!(scene.state(), ended);
         assert_eq!(scene.unreported(), [50]);
         assert!(scene.unreported().is_empty());
-        scene.table.return_unreported(vec![(key("a"), 50)]);
+        scene.table.return_unreported(vec![(master("a"), 50)]);
         assert_eq!(scene.unreported(), [50]);
         scene.table.report_all();
         assert_eq!(scene.unreported(), [50]);
-        scene.table.forget(&key("a"), 50);
+        scene.table.forget(&master("a"), 50);
         scene.table.report_all();
         assert!(scene.unreported().is_empty());
-        assert_eq!(scene.state(), ConnectionState::Unseen { since: Some(10) });
+        assert_eq!(scene.state(), UNSEEN);
     }
 }
 
@@ -146,10 +145,10 @@ fn a_new_connection_learns_once_what_former_ones_renewed() {
     scene.join(1, 50);
     scene.table.ended(1, true);
     assert_eq!((scene.arrive(2), scene.arrive(2)), (Some(50), None));
-    assert_eq!(scene.table.latest(2, &key("a")), None);
-    scene.table.renewed(2, &key("a"), 50, scene.now);
-    assert_eq!((scene.table.latest(2, &key("a")), scene.own(2)), (Some(50), Some(50)));
-    assert_eq!(scene.table.own(2, &key("a"), "10.0.0.2:10911", scene.now), None, "another's");
+    assert_eq!(scene.table.latest(2, &master("a")), None);
+    scene.table.renewed(2, &master("a"), 50, scene.now);
+    assert_eq!((scene.table.latest(2, &master("a")), scene.own(2)), (Some(50), Some(50)));
+    assert_eq!(scene.table.own(2, &master("a"), "10.0.0.2:10911", scene.now), None, "another's");
 }
 
 #[test]
@@ -157,9 +156,9 @@ fn what_is_acknowledged_after_its_connection_ended_is_reported_too() {
     let mut scene = Scene::new();
     scene.arrive(1);
     scene.table.ended(1, false);
-    assert!(scene.table.registered(1, &key("a"), ADDRESS, 50, scene.now));
+    assert!(scene.table.registered(1, &master("a"), ADDRESS, 50, scene.now));
     assert_eq!(scene.state(), ConnectionState::Lost { epoch: 50 });
-    assert!(scene.table.is_home(&key("a"), HOST), "so that it can be dialled");
+    assert!(scene.table.is_home(&master("a"), HOST), "so that it can be dialled");
     assert_eq!(scene.unreported(), [50]);
     assert_eq!(scene.arrive(2), Some(50));
 }
@@ -168,10 +167,10 @@ fn what_is_acknowledged_after_its_connection_ended_is_reported_too() {
 fn unregistering_leaves_nothing_to_report() {
     let mut scene = Scene::new();
     scene.join(1, 50);
-    scene.table.unregistered(1, &key("a"));
+    scene.table.unregistered(1, &master("a"));
     scene.table.ended(1, true);
     assert!(scene.unreported().is_empty());
-    assert_eq!(scene.state(), ConnectionState::Unseen { since: Some(10) });
+    assert_eq!(scene.state(), UNSEEN);
 }
 
 #[test]
@@ -179,9 +178,9 @@ fn the_connections_of_an_ended_epoch_are_found() {
     let mut scene = Scene::new();
     scene.join(1, 50);
     scene.join(2, 60);
-    assert_eq!(scene.table.connections_of(&key("a"), 50), [1]);
-    assert_eq!(scene.table.connections_of(&key("a"), 60), [2]);
-    assert_eq!(scene.table.sweep(|_, epoch| epoch == 60), [(key("a"), 50)]);
+    assert_eq!(scene.table.connections_of(&master("a"), 50), [1]);
+    assert_eq!(scene.table.connections_of(&master("a"), 60), [2]);
+    assert_eq!(scene.table.sweep(|_, epoch| epoch == 60), [(master("a"), 50)]);
 }
 
 #[test]
@@ -189,15 +188,15 @@ fn connections_that_outlive_their_epoch_leave_nothing_unless_they_began_another(
     for by_broker in [true, false] {
         let mut scene = Scene::new();
         scene.join(1, 50);
-        scene.table.forget(&key("a"), 50);
+        scene.table.forget(&master("a"), 50);
         assert_eq!(scene.state(), ConnectionState::Open);
         scene.table.ended(1, by_broker);
-        assert_eq!(scene.state(), ConnectionState::Unseen { since: Some(10) });
+        assert_eq!(scene.state(), UNSEEN);
         assert!(scene.unreported().is_empty());
     }
     let mut scene = Scene::new();
     scene.join(1, 50);
-    scene.table.forget(&key("a"), 50);
+    scene.table.forget(&master("a"), 50);
     scene.join(1, 60);
     scene.table.ended(1, true);
     assert_eq!(scene.unreported(), [60]);
@@ -210,8 +209,8 @@ fn a_connection_joins_what_begins_at_its_address_elsewhere_and_its_end_is_report
         scene.join(1, 50);
         let known = scene.table.connected(Position::default(), 9).upto;
         // The broker's connection to another replica was closed, and the next one has begun an epoch.
-        scene.table.forget(&key("a"), 50);
-        scene.table.begun(&key("a"), 60, ADDRESS);
+        scene.table.forget(&master("a"), 50);
+        scene.table.begun(&master("a"), 60, ADDRESS);
         scene.epoch = 60;
         let told = scene.table.connected(known, 9).brokers;
         assert_eq!(told.iter().map(|of| of.epoch).collect::<Vec<_>>(), [60], "others know it");
@@ -223,8 +222,8 @@ fn a_connection_joins_what_begins_at_its_address_elsewhere_and_its_end_is_report
         };
         assert_eq!(scene.state(), ended);
         assert_eq!(scene.unreported(), [epoch]);
-        scene.table.forget(&key("a"), 60);
-        assert_eq!(scene.state(), ConnectionState::Unseen { since: Some(10) });
+        scene.table.forget(&master("a"), 60);
+        assert_eq!(scene.state(), UNSEEN);
     }
 }
 
@@ -236,7 +235,7 @@ fn a_sweep_forgets_the_past_of_epochs_that_have_ended() {
     scene.table.sweep(|_, epoch| epoch == 50);
     assert_eq!(scene.state(), ConnectionState::Left { epoch: 50 });
     scene.table.sweep(|_, _| false);
-    assert_eq!(scene.state(), ConnectionState::Unseen { since: Some(10) });
+    assert_eq!(scene.state(), UNSEEN);
 }
 
 #[test]
@@ -254,10 +253,10 @@ fn a_process_holds_what_it_renewed_first_unless_it_lives_on_with_a_later_epoch()
 fn a_master_that_was_a_slave_for_a_while_holds_what_it_registered_since() {
     let mut scene = Scene::new();
     scene.join(1, 20);
-    let slave = BrokerKey { id: 1, ..key("a") };
+    let slave = BrokerKey { id: 1, ..master("a") };
     scene.table.arrived(1, HOST, &slave, ADDRESS, scene.now);
     scene.table.registered(1, &slave, ADDRESS, 30, scene.now);
-    assert_eq!((scene.own(1), scene.state()), (None, ConnectionState::Unseen { since: Some(10) }));
+    assert_eq!((scene.own(1), scene.state()), (None, UNSEEN));
     scene.join(1, 40);
     assert_eq!((scene.own(1), scene.state()), (Some(40), ConnectionState::Open));
 }
@@ -268,8 +267,8 @@ fn a_former_master_does_not_speak_for_the_new_one() {
     scene.join(1, 20);
     let elsewhere = "10.0.0.2:10911";
     scene.begin(2, elsewhere, 60);
-    scene.table.begun(&key("a"), 60, elsewhere);
-    let new = scene.table.own(2, &key("a"), elsewhere, scene.now);
+    scene.table.begun(&master("a"), 60, elsewhere);
+    let new = scene.table.own(2, &master("a"), elsewhere, scene.now);
     assert_eq!((scene.own(1), new), (None, Some(60)));
     scene.table.ended(2, true);
     assert_eq!(scene.state(), ConnectionState::Left { epoch: 60 });
@@ -285,7 +284,7 @@ fn a_broker_that_was_taken_back_before_its_loss_was_heard_of_stays_with_its_proc
     let mut scene = Scene::new();
     scene.join(1, 20);
     scene.join(1, 40);
-    scene.table.begun(&key("a"), 30, "10.0.0.2:10911");
+    scene.table.begun(&master("a"), 30, "10.0.0.2:10911");
     assert_eq!(scene.own(1), Some(40));
 }
 
@@ -296,7 +295,7 @@ fn tables_that_lag_do_not_make_a_former_master_speak_for_the_new_one() {
     scene.begin(2, "10.0.0.2:10911", 60);
     scene.table.ended(2, true);
     for live in [Some(LiveBroker { epoch: 20, address: ADDRESS }), None] {
-        assert_eq!(scene.table.state_of(&key("a"), live), ConnectionState::Left { epoch: 60 });
+        assert_eq!(scene.table.state_of(&master("a"), live), ConnectionState::Left { epoch: 60 });
     }
 }
 
@@ -305,7 +304,7 @@ async fn a_broker_was_heard_when_its_last_request_came() {
     let mut scene = Scene::new();
     let seconds = Duration::from_secs;
     let heard = |scene: &Scene, after| {
-        scene.table.heard(&key("a"), scene.live(), scene.now + seconds(after))
+        scene.table.heard(&master("a"), scene.live(), scene.now + seconds(after))
     };
     assert_eq!(heard(&scene, 9), LastHeard::default());
     scene.join(1, 50);

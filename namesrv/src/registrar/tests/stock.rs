@@ -6,21 +6,16 @@ use super::*;
 async fn a_stock_brokers_repeat_writes_nothing_and_undoes_no_operators_change() {
     let scene = Scene::new();
     scene.register(stock(&["A", "B"])).await.expect("registered");
-    let deadline = scene.service.deadline();
-    scene.service.by_operator().delete_topic("A".into(), None, deadline).await.expect("deleted");
-    scene
-        .service
-        .by_operator()
-        .set_write_permission(None, "a".into(), false, deadline)
-        .await
-        .expect("wiped");
+    let deadline = scene.deadline();
+    scene.operator().delete_topic("A".into(), None, deadline).await.expect("deleted");
+    scene.operator().set_write_permission(None, "a".into(), false, deadline).await.expect("wiped");
     let index = scene.log.last_index();
     let repeat = scene.register(stock(&["A", "B"])).await.expect("unchanged");
     assert!(!repeat.changed);
     assert_eq!(scene.log.last_index(), index);
-    let view = scene.service.reads().peek();
-    assert!(view.tables.topic("A").is_none(), "a deleted topic does not come back");
-    let row = view.tables.topic("B").expect("it stays");
+    let tables = scene.tables();
+    assert!(tables.topic("A").is_none(), "a deleted topic does not come back");
+    let row = tables.topic("B").expect("it stays");
     assert_eq!(row.queue("a").expect("its broker's").queues.perm, 4);
 }
 
@@ -28,15 +23,12 @@ async fn a_stock_brokers_repeat_writes_nothing_and_undoes_no_operators_change() 
 async fn a_stock_broker_with_the_name_of_another_cluster_s_raises_the_alarm_and_is_registered() {
     for (address, stand) in [("elsewhere:1", 1), ("a:10911", 0)] {
         let scene = Scene::new();
-        let deadline = scene.service.deadline();
-        let register =
-            |register| scene.service.by_operator().register_stock(register, None, deadline);
         let first = Register { address: "a:10911".into(), ..stock(&["T", "U"]) };
-        register(first.clone()).await.expect("registered");
+        scene.register_stock(first.clone(), None).await.expect("registered");
         let key = BrokerKey { cluster: "D".into(), ..master("a") };
         let second = Register { key, address: address.into(), ..first };
-        register(second).await.expect("registered, too");
-        let alarms = scene.service.by_operator().alarms(deadline).await.expect("the leader's");
+        scene.register_stock(second, None).await.expect("registered, too");
+        let alarms = scene.operator().alarms(scene.deadline()).await.expect("the leader's");
         assert_eq!(
             alarms.len(),
             stand,
@@ -48,12 +40,8 @@ async fn a_stock_broker_with_the_name_of_another_cluster_s_raises_the_alarm_and_
 #[tokio::test(start_paused = true)]
 async fn a_stock_broker_begins_anew_only_where_its_former_connection_renewed_the_live_epoch() {
     let scene = Scene::new();
-    let register = async |former| {
-        let deadline = scene.service.deadline();
-        let compared =
-            scene.service.by_operator().register_stock(stock(&["A", "B"]), former, deadline).await;
-        compared.expect("registered")
-    };
+    let register =
+        async |former| scene.register_stock(stock(&["A", "B"]), former).await.expect("registered");
     let first = register(None).await;
     assert_eq!(first.content_digest, None, "what a write made of the content is not known yet");
     let epoch = first.registered.epoch;
@@ -72,23 +60,11 @@ async fn a_stock_broker_begins_anew_only_where_its_former_connection_renewed_the
 #[tokio::test(start_paused = true)]
 async fn a_successor_that_somebody_else_began_first_is_joined() {
     let scene = Scene::new();
-    let deadline = scene.service.deadline();
-    let register =
-        |former| scene.service.by_operator().register_stock(stock(&["A", "B"]), former, deadline);
-    let epoch = register(None).await.expect("registered").registered.epoch;
+    let first = scene.register_stock(stock(&["A", "B"]), None).await.expect("registered");
+    let epoch = first.registered.epoch;
     scene.log.set_proposals(Proposals::Hold);
-    let late = {
-        let service = Arc::clone(&scene.service);
-        tokio::spawn(async move {
-            service
-                .by_operator()
-                .register_stock(stock(&["A", "B", "C"]), Some(epoch), deadline)
-                .await
-        })
-    };
-    while scene.log.held() == 0 {
-        sleep(Duration::from_millis(1)).await;
-    }
+    let late = tokio::spawn(scene.register_stock(stock(&["A", "B", "C"]), Some(epoch)));
+    scene.until_held(1).await;
     // Through another leader, whose entries this one inherits before its own is applied.
     let claim = Some(Claim { incarnation: 2, seq: 1 });
     let begun = scene.log.apply(RouteCommand::Register(Register { claim, ..stock(&["A", "B"]) }));
@@ -96,16 +72,16 @@ async fn a_successor_that_somebody_else_began_first_is_joined() {
     scene.log.decide(Decision::Apply);
     let late = late.await.expect("no panic").expect("joined").registered;
     assert_eq!(late.epoch, begun.index);
-    assert!(scene.service.reads().peek().tables.topic("C").is_some());
+    assert!(scene.tables().topic("C").is_some());
 }
 
 #[tokio::test(start_paused = true)]
 async fn repeats_are_answered_one_by_one_in_one_call() {
     let scene = Scene::new();
-    let deadline = scene.service.deadline();
-    let register = |register| scene.service.by_operator().register_stock(register, None, deadline);
-    let epoch = register(stock(&["A", "B"])).await.expect("registered").registered.epoch;
-    let compared = register(stock(&["A", "B"])).await.expect("unchanged");
+    let deadline = scene.deadline();
+    let register = || scene.register_stock(stock(&["A", "B"]), None);
+    let epoch = register().await.expect("registered").registered.epoch;
+    let compared = register().await.expect("unchanged");
     let content_digest = compared.content_digest.expect("compared");
     let renewal = |epoch, content_digest| Renewal { key: master("a"), epoch, content_digest };
     let renewals = vec![
@@ -117,7 +93,7 @@ async fn repeats_are_answered_one_by_one_in_one_call() {
     ];
     let unchanged = RenewalAnswer::Unchanged { master: None };
     let anew = RenewalAnswer::CompareAnew;
-    let caller = scene.service.by_operator();
+    let caller = scene.operator();
     let asked = renewals.into_iter().map(|renewal| caller.renewal(renewal)).collect();
     let answers = scene.service.renew_unchanged(asked, deadline).await;
     let expected = vec![unchanged.clone(), unchanged, anew.clone(), anew.clone(), anew];

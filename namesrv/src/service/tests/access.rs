@@ -1,8 +1,7 @@
-//! Who calls is judged where he calls, at the leader, and when his write is applied.
+//! A caller is judged by the replica that it calls, by the leader, and when its write is applied.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use signpost_raft::machine::NodeId;
 use signpost_raft::replica::CallFuture;
 
 use super::super::caller::AdmittedCaller;
@@ -11,7 +10,6 @@ use super::*;
 use crate::access::{AccessMode, AccessRole, Identity, Need, Secret};
 use crate::alarms::SECRETS_KEY;
 use crate::answers::{ModeChange, NewProof, Renewal, RenewalAnswer};
-use crate::fake_log::queues;
 
 /// A replica whose secrets key consists of this byte.
 fn replica(node_id: NodeId, key: Option<u8>) -> (Arc<FakeLog>, Arc<NameService>) {
@@ -28,12 +26,8 @@ fn replica(node_id: NodeId, key: Option<u8>) -> (Arc<FakeLog>, Arc<NameService>)
 impl Pair {
     /// Both have applied that the upgrade is finished, and that there is an administrator `ops`.
     async fn secured() -> Self {
-        let (leader_log, leader) = replica(1, Some(1));
-        let (follower_log, follower) = replica(2, Some(1));
-        follower_log.begin_term(1, 1);
-        follower_log.set_peer(Arc::new(Forwarded::to(&leader)));
-        leader_log.set_peer(Arc::new(Forwarded::to(&follower)));
-        let mut pair = Self { leader_log, leader, follower_log, follower, replicated: 0 };
+        let mut pair = Self::of(|node_id| replica(node_id, Some(1)));
+        pair.leader_log.set_peer(Arc::new(Forwarded::to(&pair.follower)));
         let (operator, deadline) = (pair.leader.by_operator(), pair.leader.deadline());
         let finished = operator.finish_upgrade(deadline).await.expect("all are new");
         assert_eq!(finished.cluster_version, 2);
@@ -92,8 +86,7 @@ async fn a_removed_credential_is_refused_by_the_leader_although_the_called_repli
     let renewed = pair.follower.renew_unchanged(asked, deadline).await.expect("answered");
     let unchanged = RenewalAnswer::Unchanged { master: None };
     assert_eq!(renewed, [RenewalAnswer::CompareAnew, unchanged]);
-    let heartbeat = Heartbeat { key: master("a"), incarnation: Some(1), epoch };
-    let refused = caller.heartbeat(heartbeat, deadline).await.expect_err("removed");
+    let refused = caller.heartbeat(heartbeat(epoch), deadline).await.expect_err("removed");
     refused_with(refused, 403, "credential \"ops\" (cert:ops.example) was removed");
     pair.replicate();
     assert!(pair.follower.access.holder_of_certificate(&["ops.example".to_owned()]).is_none());
@@ -262,10 +255,7 @@ async fn calls_without_a_caller_are_refused_once_the_rules_are_enforced() {
         Request::PutTopic { topic: "T".into(), brokers }
     };
     let send = async |request: Request| {
-        let envelope = Envelope { remaining_ms: 1_000, request };
-        let bytes = encode(&envelope).expect("small");
-        let answer = Forwarded::to(&pair.leader).handle(2, bytes).await;
-        decode::<Reply>(&answer).expect("a reply")
+        pair.send(encode(&Envelope { remaining_ms: 1_000, request }).expect("small")).await
     };
     pair.leader_log.apply(RouteCommand::Register(registration("a", 1, &[])));
     send(put()).await.expect("from a replica that has not applied the version yet");

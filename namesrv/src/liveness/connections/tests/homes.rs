@@ -10,17 +10,21 @@ fn its_home_is_the_host_that_it_registered_and_came_from() {
     let mut scene = Scene::new();
     let elsewhere = IpAddr::from([10, 0, 0, 2]);
     scene.arrive(1);
-    assert!(!scene.table.is_home(&key("a"), HOST), "nothing was acknowledged yet");
+    assert!(!scene.table.is_home(&master("a"), HOST), "nothing was acknowledged yet");
     scene.join(1, 50);
-    assert!(scene.table.is_home(&key("a"), HOST) && !scene.table.is_home(&key("a"), elsewhere));
+    assert!(
+        scene.table.is_home(&master("a"), HOST) && !scene.table.is_home(&master("a"), elsewhere)
+    );
     scene.table.ended(1, true);
-    assert!(scene.table.is_home(&key("a"), HOST), "as long as its epoch lives");
-    scene.table.forget(&key("a"), 50);
-    assert!(!scene.table.is_home(&key("a"), HOST));
+    assert!(scene.table.is_home(&master("a"), HOST), "as long as its epoch lives");
+    scene.table.forget(&master("a"), 50);
+    assert!(!scene.table.is_home(&master("a"), HOST));
     // Through a load balancer, or with another host's address.
-    scene.table.arrived(2, elsewhere, &key("a"), ADDRESS, scene.now);
-    scene.table.registered(2, &key("a"), ADDRESS, 60, scene.now);
-    assert!(!scene.table.is_home(&key("a"), HOST) && !scene.table.is_home(&key("a"), elsewhere));
+    scene.table.arrived(2, elsewhere, &master("a"), ADDRESS, scene.now);
+    scene.table.registered(2, &master("a"), ADDRESS, 60, scene.now);
+    assert!(
+        !scene.table.is_home(&master("a"), HOST) && !scene.table.is_home(&master("a"), elsewhere)
+    );
 }
 
 #[test]
@@ -28,31 +32,31 @@ fn a_connection_from_another_host_may_show_where_the_broker_listens() {
     let mut scene = Scene::new();
     let balancer = IpAddr::from([10, 0, 0, 99]);
     let register = |scene: &mut Scene, id, host, address, epoch| {
-        scene.table.arrived(id, host, &key("a"), address, scene.now);
-        scene.table.registered(id, &key("a"), address, epoch, scene.now);
+        scene.table.arrived(id, host, &master("a"), address, scene.now);
+        scene.table.registered(id, &master("a"), address, epoch, scene.now);
     };
-    let look = |scene: &mut Scene, id| scene.table.possible_home(id, &key("a"), scene.now);
+    let look = |scene: &mut Scene, id| scene.table.possible_home(id, &master("a"), scene.now);
     // It has registered a name, and the host of its connection is its own.
     register(&mut scene, 1, HOST, "broker.test:10911", 50);
     let home = SocketAddr::new(HOST, 10911);
     assert_eq!((look(&mut scene, 1), look(&mut scene, 1)), (Some(home), None), "once");
-    assert_eq!(scene.table.home(&key("a"), 50), None, "nobody has answered yet");
-    scene.table.listens_at_home(1, &key("a"));
-    assert_eq!(scene.table.home(&key("a"), 50), Some(HOST));
-    assert_eq!(scene.table.home(&key("a"), 60), None, "of another process nothing is known");
+    assert_eq!(scene.table.home(&master("a"), 50), None, "nobody has answered yet");
+    scene.table.listens_at_home(1, &master("a"));
+    assert_eq!(scene.table.home(&master("a"), 50), Some(HOST));
+    assert_eq!(scene.table.home(&master("a"), 60), None, "of another process nothing is known");
 
     // The next process is elsewhere, behind a load balancer, which does not listen for it.
     register(&mut scene, 2, balancer, "other.test:10911", 60);
-    assert_eq!(scene.table.home(&key("a"), 60), None);
+    assert_eq!(scene.table.home(&master("a"), 60), None);
     let at_balancer = SocketAddr::new(balancer, 10911);
     assert_eq!(look(&mut scene, 2), Some(at_balancer));
     scene.now += HOME_INTERVAL;
     assert_eq!(look(&mut scene, 2), Some(at_balancer), "it may have been too early");
-    scene.table.listens_at_home(1, &key("a"));
-    assert_eq!(scene.table.home(&key("a"), 60), None, "an answer of the former process");
+    scene.table.listens_at_home(1, &master("a"));
+    assert_eq!(scene.table.home(&master("a"), 60), None, "an answer of the former process");
 
     // Where a connection comes from the registered host nobody has to look.
     register(&mut scene, 3, HOST, ADDRESS, 70);
     assert_eq!(look(&mut scene, 3), None);
-    assert_eq!(scene.table.home(&key("a"), 70), Some(HOST));
+    assert_eq!(scene.table.home(&master("a"), 70), Some(HOST));
 }

@@ -1,0 +1,70 @@
+//! The fixture of this crate's unit tests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use signpost_raft::machine::Index;
+use tokio::time::{Instant, sleep};
+
+use super::FakeLog;
+use crate::answers::{Compared, Registered};
+use crate::config::NodeConfig;
+use crate::errors::ServiceError;
+use crate::routes::RouteTables;
+use crate::routes::command::Register;
+use crate::service::NameService;
+use crate::service::caller::AdmittedCaller;
+
+/// Replica 1, which leads, and its log. Calls are made by its operator, and their futures can be spawned.
+pub(crate) struct Scene {
+    pub(crate) log: Arc<FakeLog>,
+    pub(crate) service: Arc<NameService>,
+}
+
+impl Scene {
+    pub(crate) fn new() -> Self {
+        Self::with(|_| ())
+    }
+
+    /// The same with other settings.
+    pub(crate) fn with(change: impl FnOnce(&mut NodeConfig)) -> Self {
+        let mut config = NodeConfig::new(1, "test");
+        change(&mut config);
+        let (log, service) = FakeLog::lead(config);
+        Self { log, service }
+    }
+
+    pub(crate) fn operator(&self) -> AdmittedCaller {
+        self.service.by_operator()
+    }
+
+    pub(crate) fn deadline(&self) -> Instant {
+        self.service.deadline()
+    }
+
+    pub(crate) fn tables(&self) -> RouteTables {
+        self.service.published.load().tables.clone()
+    }
+
+    pub(crate) fn register(
+        &self,
+        register: Register,
+    ) -> impl Future<Output = Result<Registered, ServiceError>> + use<> {
+        self.operator().register(register, self.deadline())
+    }
+
+    pub(crate) fn register_stock(
+        &self,
+        register: Register,
+        former: Option<Index>,
+    ) -> impl Future<Output = Result<Compared, ServiceError>> + use<> {
+        self.operator().register_stock(register, former, self.deadline())
+    }
+
+    /// Waits until the log holds back this many proposals.
+    pub(crate) async fn until_held(&self, count: usize) {
+        while self.log.held() < count {
+            sleep(Duration::from_millis(1)).await;
+        }
+    }
+}
