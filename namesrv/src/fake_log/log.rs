@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use signpost_raft::machine::{Index, NodeId};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -10,8 +11,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::samples::member;
 use super::{Calls, FakeLog, HeldProposal, Proposals, ProposedOutcome, Rounds};
 use crate::log::{
-    Administered, CallError, Confirmed, Log, LogFuture, Member, MemberError, MemberRole,
-    ProposeError, Proposed, ReadError, Round, Status,
+    Administered, CallError, Confirmed, Log, Member, MemberError, MemberRole, ProposeError,
+    Proposed, ReadError, Round, Status,
 };
 use crate::routes::command::RouteCommand;
 
@@ -33,15 +34,11 @@ impl FakeLog {
             match rounds {
                 Rounds::Confirm => break,
                 Rounds::Delay(delay) => {
-                    if timeout_at(deadline, sleep(delay)).await.is_err() {
-                        return Err(ReadError::NoQuorum);
-                    }
+                    timeout_at(deadline, sleep(delay)).await.map_err(|_| ReadError::NoQuorum)?;
                     break;
                 }
                 Rounds::Hold => {
-                    if timeout_at(deadline, changed).await.is_err() {
-                        return Err(ReadError::NoQuorum);
-                    }
+                    timeout_at(deadline, changed).await.map_err(|_| ReadError::NoQuorum)?
                 }
             }
         }
@@ -63,19 +60,19 @@ impl FakeLog {
             state.proposed.push(command.clone());
             state.proposals
         };
-        match mode {
-            Proposals::Apply => {
-                reply.send(Ok(self.apply(command))).ok();
+        let outcome = match mode {
+            Proposals::Apply => Ok(self.apply(command)),
+            Proposals::Hold => {
+                self.lock().held.push(HeldProposal { command, reply });
+                return proposed;
             }
-            Proposals::Hold => self.lock().held.push(HeldProposal { command, reply }),
-            Proposals::Overload => {
-                reply.send(Err(ProposeError::Overloaded)).ok();
-            }
+            Proposals::Overload => Err(ProposeError::Overloaded),
             Proposals::ApplyAndForget => {
                 self.apply(command);
-                reply.send(Err(ProposeError::Unknown)).ok();
+                Err(ProposeError::Unknown)
             }
-        }
+        };
+        reply.send(outcome).ok();
         proposed
     }
 
@@ -98,16 +95,12 @@ impl Log for FakeLog {
         Box::pin(async move { proposed.await.unwrap_or(Err(ProposeError::Unknown)) })
     }
 
-    fn read_index(&self, deadline: Instant) -> Confirmed<'_> {
-        Box::pin(self.confirm(deadline))
-    }
-
-    fn read_index_early<'a>(
+    fn read_index<'a>(
         &'a self,
         deadline: Instant,
-        _: &'a watch::Sender<Index>,
+        _: Option<&watch::Sender<Index>>,
     ) -> Confirmed<'a> {
-        self.read_index(deadline)
+        Box::pin(self.confirm(deadline))
     }
 
     fn status(&self) -> Status {
@@ -127,7 +120,7 @@ impl Log for FakeLog {
         to: NodeId,
         request: Vec<u8>,
         deadline: Instant,
-    ) -> LogFuture<'_, Result<Vec<u8>, CallError>> {
+    ) -> BoxFuture<'_, Result<Vec<u8>, CallError>> {
         let from = self.status.borrow().node_id;
         let (calls, peer) = {
             let state = self.lock();
@@ -170,7 +163,7 @@ impl Log for FakeLog {
         self.done()
     }
 
-    fn transfer(&self, to: NodeId, _deadline: Instant) -> LogFuture<'_, Result<(), MemberError>> {
+    fn transfer(&self, to: NodeId, _deadline: Instant) -> BoxFuture<'_, Result<(), MemberError>> {
         let term = self.status.borrow().term + 1;
         self.begin_term(term, to);
         Box::pin(async { Ok(()) })

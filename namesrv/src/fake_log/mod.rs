@@ -6,9 +6,11 @@
 mod groups;
 mod log;
 mod samples;
+#[cfg(test)]
+mod scene;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use signpost_raft::machine::{Index, Machine, NodeId, Term};
@@ -17,10 +19,13 @@ use tokio::sync::{Notify, oneshot, watch};
 
 #[cfg(test)]
 pub(crate) use self::samples::status;
-pub use self::samples::{master, queues, registration};
+pub use self::samples::{by, expiry, master, put_kv, queues, registration, unregistration};
+#[cfg(test)]
+pub(crate) use self::scene::Scene;
 use crate::config::NodeConfig;
 use crate::log::{Applied, Log, ProposeError, Role, Status};
 use crate::machine::RouteMachine;
+use crate::mutex::lock;
 use crate::node::Assembly;
 use crate::routes::command::{RouteCommand, RouteOutcome};
 use crate::service::NameService;
@@ -129,7 +134,7 @@ impl FakeLog {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Appends and publishes an entry without a command.
