@@ -3,47 +3,53 @@
 //! Bodies may hold secrets, also where none belongs, so that refusals repeat nothing of them.
 
 use signpost_api as types;
+use signpost_raft::machine::NodeId;
 
-use super::access_bodies::signing_key;
 use super::names;
-use super::problem::HttpError;
-use super::request::ApiRequest;
-use super::state::JsonAnswer;
-use crate::service::caller::AdmittedCaller;
+use super::problem::HttpResult;
+use super::request::CallerRequest;
+use crate::access::{AccessMode, AccessRole, Identity, Secret};
+use crate::answers::{
+    AccessList, AccessRefusals, ListedCredential, ModeChange, NewProof, ProofAdded, RefusedCall,
+};
 
 /// `GET /v1/access`: the mode and all credentials, without their secrets.
-pub(super) async fn status(
-    request: ApiRequest<(), AdmittedCaller>,
-) -> Result<JsonAnswer<types::AccessStatus>, HttpError> {
+pub(super) async fn status(request: CallerRequest) -> HttpResult {
     let caller = request.sender.clone();
-    request.read(|tables| caller.list_access(tables).into()).await
+    request.read(|tables| access_status(caller.list_access(tables))).await
 }
 
 /// `PUT /v1/access/mode`: what happens to calls that are not allowed.
-pub(super) async fn set_mode(
-    mut request: ApiRequest<(), AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn set_mode(mut request: CallerRequest) -> HttpResult {
     request.query(&[])?;
-    let (body, due) = request.secret_json::<types::PutAccessMode>().await?;
-    let written = request.sender.change_access_mode(body.into(), due).await?;
+    let (types::PutAccessMode { mode, anonymous_reads, force }, due) =
+        request.secret_json().await?;
+    let mode = match mode {
+        types::AccessMode::Open => AccessMode::Open,
+        types::AccessMode::Observe => AccessMode::Observe,
+        types::AccessMode::Enforced => AccessMode::Enforced,
+    };
+    let change = ModeChange { mode: Some(mode), anonymous_reads, force };
+    let written = request.sender.change_access_mode(change, due).await?;
     Ok(request.api.written(written.index))
 }
 
 /// `PUT /v1/access/credentials/{name}`: creates a credential without proofs, or changes what one allows.
-pub(super) async fn put_credential(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn put_credential(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
     request.query(&[])?;
     let (types::PutCredential { role, brokers }, due) = request.secret_json().await?;
-    let written = request.sender.put_credential(request.path, role.into(), &brokers, due).await?;
+    let role = match role {
+        types::AccessRole::Reader => AccessRole::Reader,
+        types::AccessRole::Broker => AccessRole::Broker,
+        types::AccessRole::Admin => AccessRole::Admin,
+    };
+    let written = request.sender.put_credential(request.path, role, &brokers, due).await?;
     Ok(request.api.written(written.index))
 }
 
 /// `DELETE /v1/access/credentials/{name}`: removes it with all its proofs. Succeeds also when there is none.
-pub(super) async fn remove_credential(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn remove_credential(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
     request.query(&[])?;
     let due = request.no_body().await?;
@@ -52,20 +58,25 @@ pub(super) async fn remove_credential(
 }
 
 /// `POST /v1/access/credentials/{name}/proofs`: adds a proof. Earlier ones stay valid.
-pub(super) async fn add_proof(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<types::ProofAdded>, HttpError> {
+pub(super) async fn add_proof(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
     request.query(&[])?;
     let (proof, due) = request.secret_json::<types::NewProof>().await?;
-    let added = request.sender.add_proof(request.path, proof.into(), due).await?;
-    Ok(request.api.answer(added.index, added.into()))
+    let proof = match proof {
+        types::NewProof::TokenSha256(digits) => NewProof::TokenSha256(digits),
+        types::NewProof::SigningKey(key) => {
+            let (access_key, secret) = signing_key(&key);
+            NewProof::SigningKey { access_key, secret }
+        }
+        types::NewProof::Certificate(name) => NewProof::Certificate(name),
+        types::NewProof::Network(network) => NewProof::Network(network),
+    };
+    let ProofAdded { index, label } = request.sender.add_proof(request.path, proof, due).await?;
+    Ok(request.api.answer(index, types::ProofAdded { index, label }))
 }
 
 /// `DELETE /v1/access/credentials/{name}/proofs/{label}`: removes one proof. Succeeds also when there is none.
-pub(super) async fn remove_proof(
-    mut request: ApiRequest<(String, String), AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn remove_proof(mut request: CallerRequest<(String, String)>) -> HttpResult {
     names::registered("name", &request.path.0)?;
     names::registered("label", &request.path.1)?;
     request.query(&[])?;
@@ -76,28 +87,22 @@ pub(super) async fn remove_proof(
 }
 
 /// `GET /v1/access/refusals`: the calls of the last day that members have refused, or would refuse.
-pub(super) async fn refusals(
-    request: ApiRequest<(), AdmittedCaller>,
-) -> Result<JsonAnswer<types::Refusals>, HttpError> {
+pub(super) async fn refusals(request: CallerRequest) -> HttpResult {
     request.query(&[])?;
     let refused = request.sender.refused_calls(false, request.deadline.at).await?;
-    Ok(request.api.status_answer(refused.into()))
+    Ok(request.api.status_answer(refusals_of(refused)))
 }
 
 /// `DELETE /v1/access/refusals`: the same, and the members forget these calls.
-pub(super) async fn forget_refusals(
-    mut request: ApiRequest<(), AdmittedCaller>,
-) -> Result<JsonAnswer<types::Refusals>, HttpError> {
+pub(super) async fn forget_refusals(mut request: CallerRequest) -> HttpResult {
     request.query(&[])?;
     let due = request.no_body().await?;
     let refused = request.sender.refused_calls(true, due).await?;
-    Ok(request.api.status_answer(refused.into()))
+    Ok(request.api.status_answer(refusals_of(refused)))
 }
 
 /// `PUT /v1/access/broker-key`: the key with which replicas sign their calls to brokers.
-pub(super) async fn set_broker_key(
-    mut request: ApiRequest<(), AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn set_broker_key(mut request: CallerRequest) -> HttpResult {
     request.query(&[])?;
     let (key, due) = request.secret_json().await?;
     let written = request.sender.set_brokers_key(Some(signing_key(&key)), due).await?;
@@ -105,11 +110,58 @@ pub(super) async fn set_broker_key(
 }
 
 /// `DELETE /v1/access/broker-key`: replicas no longer sign their calls to brokers.
-pub(super) async fn remove_broker_key(
-    mut request: ApiRequest<(), AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn remove_broker_key(mut request: CallerRequest) -> HttpResult {
     request.query(&[])?;
     let due = request.no_body().await?;
     let written = request.sender.set_brokers_key(None, due).await?;
     Ok(request.api.written(written.index))
+}
+
+/// AccessKey and secret, which must not be encoded any more.
+fn signing_key(key: &types::SigningKey) -> (String, Secret) {
+    (key.access_key.clone(), Secret::from(key.secret_key.reveal()))
+}
+
+fn access_status(list: AccessList) -> types::AccessStatus {
+    let AccessList { mode, anonymous_reads, brokers_key: broker_key, credentials, problems } = list;
+    let mode = match mode {
+        AccessMode::Open => types::AccessMode::Open,
+        AccessMode::Observe => types::AccessMode::Observe,
+        AccessMode::Enforced => types::AccessMode::Enforced,
+    };
+    let credentials = credentials.into_iter().map(credential_entry).collect();
+    types::AccessStatus { mode, anonymous_reads, broker_key, credentials, problems }
+}
+
+fn credential_entry(listed: ListedCredential) -> types::CredentialEntry {
+    let ListedCredential { name, role, brokers, proofs } = listed;
+    let role = match role {
+        // No credential is anonymous.
+        AccessRole::Anonymous | AccessRole::Reader => types::AccessRole::Reader,
+        AccessRole::Broker => types::AccessRole::Broker,
+        AccessRole::Admin => types::AccessRole::Admin,
+    };
+    let proofs = proofs.into_iter().map(|(label, added)| types::ProofEntry { label, added });
+    types::CredentialEntry { name, role, brokers, proofs: proofs.collect() }
+}
+
+fn refusals_of(AccessRefusals { refused, missing, problems }: AccessRefusals) -> types::Refusals {
+    let problem = |(id, problem): (NodeId, String)| types::MemberProblem { id, problem };
+    types::Refusals {
+        refusals: refused.into_iter().map(refused_calls).collect(),
+        missing_members: missing.into_iter().map(problem).collect(),
+        misjudging_members: problems.into_iter().map(problem).collect(),
+    }
+}
+
+fn refused_calls(refused: RefusedCall) -> types::RefusedCalls {
+    let RefusedCall { identity, address, call, why, count, first_ms, last_ms } = refused;
+    let credential = match identity {
+        Identity::Credential { name, .. } => Some(name.to_string()),
+        // Operators may do everything.
+        Identity::Anonymous | Identity::Operator { .. } => None,
+    };
+    let host = address.map(|address| address.to_string());
+    let (first_age_ms, last_age_ms) = (first_ms, last_ms);
+    types::RefusedCalls { credential, host, call, why, count, first_age_ms, last_age_ms }
 }

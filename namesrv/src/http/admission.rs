@@ -1,6 +1,6 @@
 //! Who sends a request, and whether he may.
 //!
-//! Every method of every path asks this before its handler runs (`endpoint.rs`), and so does the shortcut in
+//! Every method of every path asks this before its handler runs (`request.rs`), and so does the shortcut in
 //! `entry.rs`.
 
 use axum::http::{HeaderMap, Method, header};
@@ -71,7 +71,8 @@ impl RequestSender for () {
         if *need == Need::Anyone || is_open() {
             return Ok(());
         }
-        access.check(&identity(api, head), need, head.connection.host(), &head.call())
+        let identity = identity(api, head.headers, head.connection);
+        access.check(&identity, need, head.connection.host(), &head.call())
     }
 }
 
@@ -82,23 +83,32 @@ impl RequestSender for AdmittedCaller {
         head: &RequestHead<'_>,
         need: &Need<'_>,
     ) -> Result<Self, ServiceError> {
-        api.service.admit(identity(api, head), need, head.connection.host(), head.call())
+        let identity = identity(api, head.headers, head.connection);
+        api.service.admit(identity, need, head.connection.host(), head.call())
     }
 }
 
 /// Whoever has the token of this request, else whoever has the certificate of its connection. A token that nobody has
 /// proves nothing.
-pub(super) fn identity(api: &ApiState, head: &RequestHead<'_>) -> Identity {
-    let access = &api.service.access;
-    let by_token = bearer_token(head.headers).and_then(|token| match api.token.equals(token) {
-        true => Some(Identity::Operator { replica: api.config.node_id }),
-        false => access.holder_of_token(token),
-    });
-    let by_certificate = || match head.connection.names() {
+pub(super) fn identity(
+    api: &ApiState,
+    headers: &HeaderMap,
+    connection: &ClientConnection,
+) -> Identity {
+    let by_token = bearer_token(headers).and_then(|token| holder_of_token(api, token));
+    let by_certificate = || match connection.tls.names() {
         [] => None,
-        names => access.holder_of_certificate(names),
+        names => api.service.access.holder_of_certificate(names),
     };
     by_token.or_else(by_certificate).unwrap_or(Identity::Anonymous)
+}
+
+/// This replica's operator, or the credential that has this token.
+pub(super) fn holder_of_token(api: &ApiState, token: &str) -> Option<Identity> {
+    match api.token.equals(token) {
+        true => Some(Identity::Operator { replica: api.config.node_id }),
+        false => api.service.access.holder_of_token(token),
+    }
 }
 
 /// The token in `Authorization: Bearer …`.

@@ -5,15 +5,18 @@
 
 use std::cell::RefCell;
 
+use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use serde::Serialize;
 use signpost_api::headers;
 use signpost_raft::machine::Index;
 use uuid::Uuid;
 
 use crate::reads::{Consistency, Freshness};
+use crate::service::forwarding::milliseconds;
 
 const NUMBERS_COUNT: usize = 7;
 /// Those whose values are numbers.
@@ -42,15 +45,21 @@ pub(super) struct AnswerHeaders {
 }
 
 impl AnswerHeaders {
-    /// An answer with these headers and this JSON body.
-    pub(super) fn json(&self, json: Bytes) -> Response {
+    /// An answer with these headers and this body, as JSON.
+    pub(super) fn json(&self, body: impl Serialize) -> Response {
+        self.added_to(Json(body))
+    }
+
+    /// The same for a body that is encoded already.
+    pub(super) fn encoded_json(&self, json: Bytes) -> Response {
         let mut response = Response::new(Body::from(json));
         *response.headers_mut() = self.to_map();
         response
     }
 
-    /// Adds them to an answer.
-    pub(super) fn add_to(&self, headers: &mut HeaderMap) {
+    pub(super) fn added_to(&self, answer: impl IntoResponse) -> Response {
+        let mut response = answer.into_response();
+        let headers = response.headers_mut();
         headers.reserve(HEADERS_MAX);
         for (name, value) in &self.to_map() {
             // The answer may have another content type.
@@ -58,6 +67,7 @@ impl AnswerHeaders {
                 headers.insert(name, value.clone());
             }
         }
+        response
     }
 
     /// The headers of a JSON answer.
@@ -67,11 +77,6 @@ impl AnswerHeaders {
             last.headers.clone()
         })
     }
-}
-
-/// Whether an answer has them already.
-pub(super) fn are_present(answer: &HeaderMap) -> bool {
-    answer.contains_key(headers::INDEX)
 }
 
 thread_local! {
@@ -97,14 +102,13 @@ impl Default for LastHeaders {
 impl LastHeaders {
     /// Changes them to those of this answer.
     fn update(&mut self, AnswerHeaders { freshness, consistency, modified }: &AnswerHeaders) {
-        let age_ms = |age: std::time::Duration| u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         let numbers = [
             Some(freshness.index),
             Some(freshness.term),
             Some(freshness.node),
             freshness.leader,
             *modified,
-            freshness.quorum_age.map(age_ms),
+            freshness.quorum_age.map(milliseconds),
             Some(freshness.membership_index).filter(|index| *index > 0),
         ];
         for ((name, last), number) in NUMBERS.iter().zip(&mut self.numbers).zip(numbers) {
@@ -180,9 +184,8 @@ mod tests {
             last.update(&answer);
             fresh.update(&answer);
             assert_eq!(text_of(&last.headers), text_of(&fresh.headers), "{answer:?}");
-            let mut problem = HeaderMap::new();
-            problem.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-            answer.add_to(&mut problem);
+            let problem = answer.added_to([(header::CONTENT_TYPE, "text/plain")]);
+            let problem = problem.headers();
             assert_eq!(problem[header::CONTENT_TYPE], "text/plain");
             assert_eq!(problem.len(), fresh.headers.len(), "{answer:?}");
         }

@@ -37,11 +37,9 @@ impl BodyBudget {
 
 /// The limits of a body.
 pub(super) struct BodyRules<'a> {
-    /// Its largest size.
     pub(super) bytes_max: usize,
     /// When it must have arrived.
     pub(super) deadline: Instant,
-    /// The memory that large bodies share.
     pub(super) budget: &'a BodyBudget,
     /// A refusal must repeat nothing of it.
     pub(super) is_secret: bool,
@@ -52,7 +50,6 @@ pub(super) struct BodyRules<'a> {
 pub(super) struct BudgetShare(Option<OwnedSemaphorePermit>);
 
 impl BudgetShare {
-    /// Whether the body is large.
     pub(super) fn is_large(&self) -> bool {
         self.0.is_some()
     }
@@ -131,7 +128,7 @@ fn is_json(headers: &HeaderMap) -> bool {
 /// Reads a body as it is.
 pub(super) async fn read(
     headers: &HeaderMap,
-    body: Body,
+    mut body: Body,
     rules: &BodyRules<'_>,
 ) -> Result<(Bytes, BudgetShare), HttpError> {
     let too_large = || {
@@ -146,7 +143,6 @@ pub(super) async fn read(
         return Err(too_large());
     }
     let collect = async {
-        let mut body = body;
         let (mut bytes, mut share) = (BytesMut::new(), BudgetShare::default());
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|_| HttpError::CutBody)?;
@@ -233,7 +229,6 @@ fn absent_or_doubled(message: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    use axum::body::Body;
     use futures_util::StreamExt as _;
     use signpost_api::PutKv;
 
@@ -250,25 +245,24 @@ mod tests {
 
     const MIB: usize = 1024 * 1024;
 
+    fn rules(budget: &BodyBudget, seconds: u64) -> BodyRules<'_> {
+        let deadline = Instant::now() + Duration::from_secs(seconds);
+        BodyRules { bytes_max: 2 * MIB, deadline, budget, is_secret: false }
+    }
+
     /// A body that announces or does not announce its size, and sends so much of it.
     async fn upload(
         budget: &BodyBudget,
         declared: Option<u64>,
         sent: usize,
     ) -> Result<BudgetShare, u16> {
-        let rules = BodyRules {
-            bytes_max: 2 * MIB,
-            deadline: Instant::now() + Duration::from_secs(5),
-            budget,
-            is_secret: false,
-        };
         let filled = format!(r#"{{"value":"{}"}}"#, "v".repeat(sent.saturating_sub(12)));
         let chunks: Vec<_> =
             filled.as_bytes().chunks(16 * 1024).map(Bytes::copy_from_slice).collect();
         let body = Body::from_stream(futures_util::stream::iter(
             chunks.into_iter().map(Ok::<_, std::io::Error>),
         ));
-        match json::<PutKv>(&json_headers(declared), body, rules).await {
+        match json::<PutKv>(&json_headers(declared), body, rules(budget, 5)).await {
             Ok((_, share)) => Ok(share),
             Err(error) => Err(error.problem().status),
         }
@@ -290,18 +284,12 @@ mod tests {
     async fn a_body_that_is_announced_and_does_not_come_keeps_nobody_out() {
         let budget = BodyBudget::new(2 * MIB as u64);
         let slow = || async {
-            let rules = BodyRules {
-                bytes_max: 2 * MIB,
-                deadline: Instant::now() + Duration::from_secs(60),
-                budget: &budget,
-                is_secret: false,
-            };
             let bytes = futures_util::stream::iter(b"{").then(|byte| async move {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 Ok::<_, std::io::Error>(Bytes::from_static(std::slice::from_ref(byte)))
             });
             let body = Body::from_stream(bytes.chain(futures_util::stream::pending()));
-            json::<PutKv>(&json_headers(Some(2 * MIB as u64)), body, rules).await.err()
+            json::<PutKv>(&json_headers(Some(2 * MIB as u64)), body, rules(&budget, 60)).await.err()
         };
         let honest = async {
             tokio::time::sleep(Duration::from_secs(30)).await;

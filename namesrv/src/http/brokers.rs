@@ -1,87 +1,99 @@
-//! `/v1/brokers` and `/v1/clusters`: registrations and their leases, and the lists of both.
+//! `/v1/brokers` and `/v1/clusters`: registrations and their leases, and the lists of both. A body is refused whole,
+//! at its first wrong field.
+
+use std::collections::BTreeMap;
 
 use signpost_api as types;
 use signpost_raft::apart::polled_apart;
 
-use super::convert::{self, BrokerPath};
+use super::excerpt::Excerpt;
 use super::names::{self, EXACT_MAX};
-use super::problem::HttpError;
-use super::request::ApiRequest;
-use super::responses;
-use super::state::JsonAnswer;
-use crate::service::Heartbeat;
-use crate::service::caller::AdmittedCaller;
+use super::problem::HttpResult;
+use super::request::{ApiRequest, BrokerPath, CallerRequest, broker_key};
+use crate::answers::{Heartbeat, Registered};
+use crate::config::{Limits, NodeConfig};
+use crate::errors::ServiceError;
+use crate::routes::command::{
+    BrokerKey, Claim, DataVersion, Patch, Protocol, QueueConfig, Register, Unregister,
+};
+use crate::routes::{Registration, RouteTables};
+use crate::service::forwarding::milliseconds;
+
+/// Most filter servers of one broker.
+const FILTER_SERVERS_MAX: usize = 64;
+
+/// The seq of a write that names its process and no seq.
+const FIRST_SEQ: u64 = 1;
 
 /// `PUT /v1/brokers/{cluster}/{name}/{id}`: registers, replacing all topics. Idempotent.
-pub(super) async fn register(
-    mut request: ApiRequest<BrokerPath, AdmittedCaller>,
-) -> Result<JsonAnswer<types::Registered>, HttpError> {
-    let key = convert::broker_key(&request.path)?;
+pub(super) async fn register(mut request: CallerRequest<BrokerPath>) -> HttpResult {
+    let key = broker_key(&request.path)?;
     names::broker_or_cluster("cluster", &key.cluster)?;
     names::broker_or_cluster("name", &key.name)?;
     let takeover = request.query(&["takeover"])?.flag("takeover")?;
     let (body, share, due) = request.large_json().await?;
     let (api, caller) = (&request.api, &request.sender);
     // This is noted before the registration, because a replica may call the broker as soon as it is registered.
-    api.service.heard_from(&key, request.peer_host());
+    api.service.heard_from(&key, request.connection.host());
     let registering = async {
-        let register = convert::register(key, body, takeover, &api.config)?;
+        let register = register_of(key, body, takeover, &api.config)?;
         api.service.report_callable(&register, due).await;
         caller.register(register, due).await
     };
-    let registered = polled_apart(share.is_large(), registering).await?;
-    Ok(api.answer(registered.index, registered.into()))
+    let Registered { epoch, index, lease_ttl_ms, master, .. } =
+        polled_apart(share.is_large(), registering).await?;
+    let (master_address, ha_address) = master.unzip();
+    Ok(api.answer(
+        index,
+        types::Registered { epoch, index, lease_ttl_ms, master_address, ha_address },
+    ))
 }
 
 /// `PATCH /v1/brokers/{cluster}/{name}/{id}/topics`: adds and changes topics; null deletes one.
-pub(super) async fn patch(
-    mut request: ApiRequest<BrokerPath, AdmittedCaller>,
-) -> Result<JsonAnswer<types::Patched>, HttpError> {
-    let key = convert::broker_key(&request.path)?;
+pub(super) async fn patch(mut request: CallerRequest<BrokerPath>) -> HttpResult {
+    let key = broker_key(&request.path)?;
     request.query(&[])?;
     let (body, share, due) = request.large_json().await?;
     let (api, caller) = (&request.api, &request.sender);
-    let patching = async {
-        let patch = convert::patch(key, body, &api.config.limits)?;
-        caller.patch(patch, due).await
-    };
+    let patching = async { caller.patch(patch_of(key, body, &api.config.limits)?, due).await };
     let patched = polled_apart(share.is_large(), patching).await?;
     let body = types::Patched { epoch: patched.epoch, index: patched.index };
     Ok(api.answer(patched.index, body))
 }
 
 /// `POST /v1/brokers/{cluster}/{name}/{id}/heartbeat`: renews the lease.
-pub(super) async fn heartbeat(
-    mut request: ApiRequest<BrokerPath, AdmittedCaller>,
-) -> Result<JsonAnswer<types::Renewed>, HttpError> {
-    let key = convert::broker_key(&request.path)?;
+pub(super) async fn heartbeat(mut request: CallerRequest<BrokerPath>) -> HttpResult {
+    let key = broker_key(&request.path)?;
     request.query(&[])?;
     let (types::Heartbeat { incarnation, epoch }, due) = request.json().await?;
     names::within("incarnation", incarnation.unwrap_or(1), 1, EXACT_MAX)?;
     names::within("epoch", epoch, 1, EXACT_MAX)?;
     let heartbeat = Heartbeat { key: key.clone(), incarnation, epoch };
     let renewed = request.sender.heartbeat(heartbeat, due).await?;
-    request.api.service.heard_from(&key, request.peer_host());
+    request.api.service.heard_from(&key, request.connection.host());
     let body = types::Renewed { epoch: renewed.epoch, lease_ttl_ms: renewed.lease_ttl_ms };
     Ok(request.api.answer(renewed.index, body))
 }
 
 /// `DELETE /v1/brokers/{cluster}/{name}/{id}`: unregisters. Succeeds also when the broker is not registered.
-pub(super) async fn unregister(
-    mut request: ApiRequest<BrokerPath, AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
-    let key = convert::broker_key(&request.path)?;
+pub(super) async fn unregister(mut request: CallerRequest<BrokerPath>) -> HttpResult {
+    let key = broker_key(&request.path)?;
     let query = request.query(&["incarnation", "seq", "epoch"])?;
-    let unregister = convert::unregister(key, &query)?;
+    let (incarnation, seq) = (query.number("incarnation")?, query.number("seq")?);
+    if incarnation.is_some() && seq.is_none() {
+        let expected = "given, as incarnation is: it orders the process's writes";
+        return Err(ServiceError::invalid("seq", expected).into());
+    }
+    let epoch = query.number("epoch")?;
+    names::within("epoch", epoch.unwrap_or(1), 1, EXACT_MAX)?;
+    let unregister = Unregister { key, claim: claim(incarnation, seq)?, epoch };
     let due = request.no_body().await?;
     let written = request.sender.unregister(unregister, due).await?;
     Ok(request.api.written(written.index))
 }
 
 /// `POST /v1/brokers/{cluster}/{name}/write-permission`: takes it from all topics of a broker, or gives it back.
-pub(super) async fn write_permission(
-    mut request: ApiRequest<(String, String), AdmittedCaller>,
-) -> Result<JsonAnswer<types::PermissionChanged>, HttpError> {
+pub(super) async fn write_permission(mut request: CallerRequest<(String, String)>) -> HttpResult {
     let (cluster, name) = request.path.clone();
     names::registered("cluster", &cluster)?;
     names::registered("name", &name)?;
@@ -95,13 +107,144 @@ pub(super) async fn write_permission(
 }
 
 /// `GET /v1/brokers`: live registrations.
-pub(super) async fn list(request: ApiRequest) -> Result<JsonAnswer<types::BrokerList>, HttpError> {
-    request.read(responses::brokers).await
+pub(super) async fn list(request: ApiRequest) -> HttpResult {
+    let list = |tables: &RouteTables| types::BrokerList {
+        brokers: tables.registrations().map(|live| entry(live)).collect(),
+    };
+    request.read(list).await
 }
 
 /// `GET /v1/clusters`: broker names by RocketMQ cluster.
-pub(super) async fn clusters(
-    request: ApiRequest,
-) -> Result<JsonAnswer<types::ClusterList>, HttpError> {
-    request.read(responses::clusters).await
+pub(super) async fn clusters(request: ApiRequest) -> HttpResult {
+    let list = |tables: &RouteTables| {
+        let clusters = tables.clusters().map(|(cluster, names)| {
+            (cluster.to_string(), names.map(|name| name.to_string()).collect())
+        });
+        types::ClusterList { clusters: clusters.collect() }
+    };
+    request.read(list).await
+}
+
+fn register_of(
+    key: BrokerKey,
+    body: types::Registration,
+    takeover: bool,
+    config: &NodeConfig,
+) -> Result<Register, ServiceError> {
+    let limits = &config.limits;
+    let claim = claim(body.incarnation, body.seq)?;
+    names::address("address", &body.address)?;
+    let ha_address = body.ha_address.unwrap_or_default();
+    if !ha_address.is_empty() {
+        names::address("haAddress", &ha_address)?;
+    }
+    let filter_servers = body.filter_servers.as_deref().unwrap_or_default();
+    if filter_servers.len() > FILTER_SERVERS_MAX {
+        let expected = format!("a list of at most {FILTER_SERVERS_MAX} addresses");
+        return Err(ServiceError::invalid("filterServers", expected));
+    }
+    for (at, server) in filter_servers.iter().enumerate() {
+        names::address(format_args!("filterServers[{at}]"), server)?;
+    }
+    let lease_ttl_ms = body.lease_ttl_ms.unwrap_or(milliseconds(config.timings.lease_ttl));
+    if body.lease_ttl_ms.is_some() {
+        let (min, max) = (milliseconds(limits.lease_ttl_min), milliseconds(limits.lease_ttl_max));
+        names::within("leaseTtlMs", lease_ttl_ms, min, max)?;
+    }
+    Ok(Register {
+        key,
+        protocol: Protocol::Http,
+        claim,
+        address: body.address,
+        ha_address,
+        data_version: body.data_version.map(data_version).unwrap_or_default(),
+        lease_ttl_ms,
+        filter_servers: body.filter_servers,
+        enable_acting_master: None,
+        zone: None,
+        base: None,
+        topics: topics(body.topics, limits, |topic, config| queue_config(topic, &config))?,
+        gone: Vec::new(),
+        takeover,
+        mappings: BTreeMap::new(),
+    })
+}
+
+fn patch_of(key: BrokerKey, body: types::Patch, limits: &Limits) -> Result<Patch, ServiceError> {
+    names::within("incarnation", body.incarnation, 1, EXACT_MAX)?;
+    names::within("epoch", body.epoch, 1, EXACT_MAX)?;
+    names::within("seq", body.seq, 0, EXACT_MAX)?;
+    Ok(Patch {
+        key,
+        claim: Claim { incarnation: body.incarnation, seq: body.seq },
+        epoch: body.epoch,
+        data_version: body.data_version.map(data_version),
+        topics: topics(body.topics, limits, |topic, config| {
+            config.map(|config| queue_config(topic, &config)).transpose()
+        })?,
+    })
+}
+
+fn claim(incarnation: Option<u64>, seq: Option<u64>) -> Result<Option<Claim>, ServiceError> {
+    let Some(incarnation) = incarnation else {
+        let expected = "given, as seq is: seq orders one process's writes";
+        return match seq {
+            None => Ok(None),
+            Some(_) => Err(ServiceError::invalid("incarnation", expected)),
+        };
+    };
+    let seq = seq.unwrap_or(FIRST_SEQ);
+    names::within("incarnation", incarnation, 1, EXACT_MAX)?;
+    names::within("seq", seq, 0, EXACT_MAX)?;
+    Ok(Some(Claim { incarnation, seq }))
+}
+
+/// Checks the number of topics and their names, and converts what belongs to each.
+fn topics<T, U>(
+    topics: BTreeMap<String, T>,
+    limits: &Limits,
+    convert: impl Fn(&str, T) -> Result<U, ServiceError>,
+) -> Result<BTreeMap<String, U>, ServiceError> {
+    let max = limits.topics_per_registration;
+    if topics.len() > max {
+        let expected = format!("an object with at most {max} topics");
+        return Err(ServiceError::invalid("topics", expected));
+    }
+    let convert = |(topic, value): (String, T)| {
+        names::topic(format_args!("topics.{}", Excerpt(&topic)), &topic)?;
+        let value = convert(&topic, value)?;
+        Ok((topic, value))
+    };
+    topics.into_iter().map(convert).collect()
+}
+
+fn queue_config(topic: &str, config: &types::TopicConfig) -> Result<QueueConfig, ServiceError> {
+    let &types::TopicConfig { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order } =
+        config;
+    let numbers = [read_queue_nums, write_queue_nums, perm, topic_sys_flag];
+    names::queues(format_args!("topics.{}", Excerpt(topic)), numbers)?;
+    let (read_queues, write_queues) = (read_queue_nums, write_queue_nums);
+    Ok(QueueConfig { read_queues, write_queues, perm, sys_flag: topic_sys_flag, order })
+}
+
+fn data_version(version: types::DataVersion) -> DataVersion {
+    let types::DataVersion { counter, timestamp, state_version } = version;
+    DataVersion { timestamp, counter, state_version }
+}
+
+fn entry(live: &Registration) -> types::BrokerEntry {
+    let DataVersion { counter, timestamp, state_version } = live.data_version;
+    types::BrokerEntry {
+        cluster: live.key.cluster.clone(),
+        name: live.key.name.clone(),
+        id: live.key.id,
+        address: live.address.to_string(),
+        ha_address: Some(live.ha_address.to_string()).filter(|address| !address.is_empty()),
+        epoch: live.epoch,
+        incarnation: live.claim.incarnation,
+        seq: Some(live.claim.seq),
+        lease_ttl_ms: live.lease_ttl_ms,
+        data_version: Some(types::DataVersion { counter, timestamp, state_version }),
+        topics: Some(live.content.len() as u64),
+    }
 }

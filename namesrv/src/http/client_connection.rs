@@ -10,9 +10,10 @@ use signpost_tls::TlsPeer;
 /// A connection of a client. All its requests share it. The router's requests have it in their extensions.
 #[derive(Debug, Default)]
 pub(super) struct ClientConnection {
-    /// None: the request did not come from a listener. That happens in tests only.
-    peer: Option<SocketAddr>,
-    tls: TlsPeer,
+    /// The address at its other end. None: the request did not come from a listener, as in tests.
+    pub(super) peer: Option<SocketAddr>,
+    /// This is known once a request has arrived.
+    pub(super) tls: TlsPeer,
     port_needs_tls: bool,
     /// Its number at the controller, if a member of a broker group has sent a heartbeat on it.
     heartbeat_id: OnceLock<u64>,
@@ -42,24 +43,9 @@ impl ClientConnection {
         extensions.get::<Arc<Self>>().cloned().unwrap_or_default()
     }
 
-    /// The address at its other end.
-    pub(super) fn peer(&self) -> Option<SocketAddr> {
-        self.peer
-    }
-
     /// The host at its other end.
     pub(super) fn host(&self) -> Option<IpAddr> {
         self.peer.map(|peer| peer.ip().to_canonical())
-    }
-
-    /// The DNS names that the client's certificate has proved.
-    pub(super) fn names(&self) -> &[String] {
-        self.tls.names()
-    }
-
-    /// Whether it speaks TLS. This is known once a request has arrived.
-    pub(super) fn is_encrypted(&self) -> bool {
-        self.tls.is_encrypted()
     }
 
     /// Whether it speaks plain text although its port needs TLS. This is known once a request has arrived.

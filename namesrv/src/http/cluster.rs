@@ -1,36 +1,59 @@
 //! `/v1/cluster` and `/v1/alarms`: status, membership, leadership, snapshots, upgrades and alarms.
 
-use serde::Serialize;
+use serde_json::json;
 use signpost_api as types;
 
 use super::names::{self, EXACT_MAX};
-use super::problem::HttpError;
+use super::problem::HttpResult;
 use super::query::number;
-use super::request::ApiRequest;
-use super::responses;
-use super::state::JsonAnswer;
+use super::request::{ApiRequest, CallerRequest};
+use crate::answers::{Alarm, UpgradeFinished};
+use crate::log::{Member, MemberRole, Status};
+use crate::machine::View;
 use crate::reads::Consistency;
-use crate::service::caller::AdmittedCaller;
-
-/// An empty JSON object.
-#[derive(Debug, Serialize)]
-pub(super) struct Empty {}
+use crate::service::overview::role_name;
 
 /// `GET /v1/cluster`: this replica's own view.
-pub(super) async fn status(
-    request: ApiRequest,
-) -> Result<JsonAnswer<types::ClusterStatus>, HttpError> {
+pub(super) async fn status(request: ApiRequest) -> HttpResult {
     request.query(&[])?;
     let service = &request.api.service;
     let view = service.reads().peek();
     let headers = request.api.headers(view.applied, Consistency::Local);
-    Ok(JsonAnswer { body: responses::cluster_status(service.status(), &view), headers })
+    Ok(headers.json(cluster_status(service.status(), &view)))
+}
+
+/// What a replica knows of itself and its cluster.
+pub(super) fn cluster_status(status: Status, view: &View) -> types::ClusterStatus {
+    types::ClusterStatus {
+        cluster: status.cluster.map(|cluster| cluster.to_string()),
+        cluster_name: Some(status.cluster_name),
+        node_id: status.node_id,
+        role: role_name(status.role).to_owned(),
+        term: status.term,
+        leader: status.leader,
+        applied: view.applied,
+        digest: format!("{:032x}", view.tables.digest()),
+        members: status.members.into_iter().map(member).collect(),
+    }
+}
+
+fn member(member: Member) -> types::Member {
+    let role = match member.role {
+        MemberRole::Voter => "voter",
+        MemberRole::Learner => "learner",
+    };
+    types::Member {
+        id: member.id,
+        role: role.to_owned(),
+        peer: member.peer,
+        http: member.http,
+        remoting: member.remoting,
+        disk_id: member.disk_id.to_string(),
+    }
 }
 
 /// `POST /v1/cluster/members`: adds a learner.
-pub(super) async fn add(
-    mut request: ApiRequest<(), AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn add(mut request: CallerRequest) -> HttpResult {
     request.query(&[])?;
     let (types::AddMember { id, peer }, due) = request.json().await?;
     names::within("id", id, 1, EXACT_MAX)?;
@@ -40,9 +63,7 @@ pub(super) async fn add(
 }
 
 /// `POST /v1/cluster/members/{id}/promote`: makes a learner a voter.
-pub(super) async fn promote(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn promote(mut request: CallerRequest<String>) -> HttpResult {
     let id = number("id", &request.path)?;
     request.query(&[])?;
     let due = request.no_body().await?;
@@ -51,9 +72,7 @@ pub(super) async fn promote(
 }
 
 /// `DELETE /v1/cluster/members/{id}`: removes a replica for ever.
-pub(super) async fn remove(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn remove(mut request: CallerRequest<String>) -> HttpResult {
     let id = number("id", &request.path)?;
     request.query(&[])?;
     let due = request.no_body().await?;
@@ -62,9 +81,7 @@ pub(super) async fn remove(
 }
 
 /// `POST /v1/cluster/transfer`: transfers the leadership.
-pub(super) async fn transfer(
-    mut request: ApiRequest<(), AdmittedCaller>,
-) -> Result<JsonAnswer<types::TransferLeader>, HttpError> {
+pub(super) async fn transfer(mut request: CallerRequest) -> HttpResult {
     request.query(&[])?;
     let (types::TransferLeader { leader }, due) = request.json().await?;
     names::within("leader", leader, 1, EXACT_MAX)?;
@@ -73,9 +90,7 @@ pub(super) async fn transfer(
 }
 
 /// `POST /v1/cluster/snapshot`: saves a snapshot of this replica's tables.
-pub(super) async fn snapshot(
-    mut request: ApiRequest<(), AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn snapshot(mut request: CallerRequest) -> HttpResult {
     request.query(&[])?;
     let due = request.no_body().await?;
     let index = request.sender.save_snapshot(due).await?;
@@ -83,33 +98,29 @@ pub(super) async fn snapshot(
 }
 
 /// `POST /v1/cluster/finish-upgrade`: from now on the log may hold what earlier releases cannot read.
-pub(super) async fn finish_upgrade(
-    mut request: ApiRequest<(), AdmittedCaller>,
-) -> Result<JsonAnswer<types::UpgradeFinished>, HttpError> {
+pub(super) async fn finish_upgrade(mut request: CallerRequest) -> HttpResult {
     request.query(&[])?;
     let due = request.no_body().await?;
-    let finished = request.sender.finish_upgrade(due).await?;
-    Ok(request.api.answer(finished.index, finished.into()))
+    let UpgradeFinished { index, cluster_version } = request.sender.finish_upgrade(due).await?;
+    Ok(request.api.answer(index, types::UpgradeFinished { index, cluster_version }))
 }
 
 /// `GET /v1/alarms`: the leader's alarms.
-pub(super) async fn alarms(
-    request: ApiRequest<(), AdmittedCaller>,
-) -> Result<JsonAnswer<types::Alarms>, HttpError> {
+pub(super) async fn alarms(request: CallerRequest) -> HttpResult {
     request.query(&[])?;
     let alarms = request.sender.alarms(request.deadline.at).await?;
-    let alarms = alarms.into_iter().map(Into::into).collect();
+    let alarm =
+        |Alarm { kind, detail, age_ms, .. }| types::Alarm { kind, detail, age_ms: Some(age_ms) };
+    let alarms = alarms.into_iter().map(alarm).collect();
     Ok(request.api.status_answer(types::Alarms { alarms }))
 }
 
 /// `POST /v1/alarms/{kind}/release`: an operator confirms an alarm; that of the mass-expiry brake also releases the
 /// brake.
-pub(super) async fn release(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<Empty>, HttpError> {
+pub(super) async fn release(mut request: CallerRequest<String>) -> HttpResult {
     names::broker_or_cluster("kind", &request.path)?;
     request.query(&[])?;
     let due = request.no_body().await?;
     request.sender.release_alarm(request.path, due).await?;
-    Ok(request.api.status_answer(Empty {}))
+    Ok(request.api.status_answer(json!({})))
 }

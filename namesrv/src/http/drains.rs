@@ -3,17 +3,14 @@
 use signpost_api::{self as types, DRAIN_MS};
 
 use super::names;
-use super::problem::HttpError;
-use super::request::ApiRequest;
-use super::state::JsonAnswer;
+use super::problem::HttpResult;
+use super::request::{ApiRequest, CallerRequest};
 use crate::history::author;
 use crate::routes::RouteTables;
-use crate::service::caller::AdmittedCaller;
+use crate::service::forwarding::milliseconds;
 
 /// `PUT /v1/drains/{broker}`: drains a broker name, or gives its drain another time and reason.
-pub(super) async fn put(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<types::DrainChanged>, HttpError> {
+pub(super) async fn put(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("broker", &request.path)?;
     request.query(&[])?;
     let (types::PutDrain { for_ms, reason, force }, due) = request.json().await?;
@@ -25,9 +22,7 @@ pub(super) async fn put(
 }
 
 /// `DELETE /v1/drains/{broker}`: ends a drain before its time. Succeeds also when there is none.
-pub(super) async fn delete(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<types::DrainChanged>, HttpError> {
+pub(super) async fn delete(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("broker", &request.path)?;
     request.query(&[])?;
     let due = request.no_body().await?;
@@ -37,13 +32,13 @@ pub(super) async fn delete(
 }
 
 /// `GET /v1/drains`: all drains.
-pub(super) async fn list(request: ApiRequest) -> Result<JsonAnswer<types::DrainList>, HttpError> {
+pub(super) async fn list(request: ApiRequest) -> HttpResult {
     let api = request.api.clone();
     let list = |tables: &RouteTables| {
         let drains = tables.drains().map(|(broker, drain)| types::DrainEntry {
             broker: broker.to_string(),
             index: drain.since,
-            left_ms: u64::try_from(api.service.drains.left(drain).as_millis()).unwrap_or(u64::MAX),
+            left_ms: milliseconds(api.service.drains.left(drain)),
             reason: drain.reason.clone(),
             by: author(&drain.caller),
         });

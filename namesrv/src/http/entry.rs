@@ -5,17 +5,13 @@
 //! the same functions directly, if the topic needs no decoding. Everything else goes through the router. A test
 //! compares the answers of both ways.
 
-use std::convert::Infallible;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Method, Request};
 use axum::response::{IntoResponse, Response};
-use tower::{BoxError, Service, ServiceExt};
+use tower::{BoxError, ServiceExt};
 
 use super::admission::{RequestHead, RequestSender};
 use super::client_connection::ClientConnection;
@@ -23,7 +19,6 @@ use super::problem::HttpError;
 use super::state::Api;
 use super::{middleware, names};
 use crate::access::Need;
-use crate::errors::ServiceError;
 
 /// The path of one topic's route.
 pub(super) const ROUTE: &str = "/v1/routes/{topic}";
@@ -36,7 +31,12 @@ pub struct HttpApi {
 }
 
 impl HttpApi {
-    /// Answers one request.
+    /// Answers a request that has not come from a listener.
+    #[cfg(any(test, feature = "fake-log"))]
+    pub async fn call(&self, request: Request<Body>) -> Response {
+        self.answer(request, &Arc::default()).await
+    }
+
     pub(super) async fn answer<B>(
         &self,
         mut request: Request<B>,
@@ -53,23 +53,15 @@ impl HttpApi {
         };
         let topic = topic.to_owned();
         let answer = |deadline, request: Request<B>| async move {
-            if let Err(error) = self.admit_reader(&request, connection) {
+            let (method, headers) = (request.method(), request.headers());
+            let head = RequestHead { method, route: ROUTE, headers, connection };
+            // The table of routes asks for the same role.
+            if let Err(error) = <()>::admit(&self.api, &head, &Need::Read) {
                 return HttpError::from(error).into_response();
             }
             self.api.route(&deadline, topic, request.uri().query()).await.into_response()
         };
         middleware::answer(&self.api, Some(ROUTE), connection, request, answer).await
-    }
-
-    /// Checks whether a request may read a route. The table of routes asks for the same role.
-    fn admit_reader<B>(
-        &self,
-        request: &Request<B>,
-        connection: &ClientConnection,
-    ) -> Result<(), ServiceError> {
-        let (method, headers) = (request.method(), request.headers());
-        let head = RequestHead { method, route: ROUTE, headers, connection };
-        <()>::admit(&self.api, &head, &Need::Read)
     }
 }
 
@@ -78,25 +70,6 @@ fn plain_topic<B>(request: &Request<B>) -> Option<&str> {
     let topic = request.uri().path().strip_prefix("/v1/routes/")?;
     let is_plain = !topic.contains('%') && names::topic("topic", topic).is_ok();
     (is_plain && *request.method() == Method::GET).then_some(topic)
-}
-
-impl<B> Service<Request<B>> for HttpApi
-where
-    B: HttpBody<Data = Bytes> + Send + 'static,
-    B::Error: Into<BoxError>,
-{
-    type Response = Response;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        let api = self.clone();
-        Box::pin(async move { Ok(api.answer(request, &Arc::default()).await) })
-    }
 }
 
 #[cfg(test)]
@@ -204,7 +177,7 @@ mod tests {
                         }
                         request.body(Body::empty()).expect("a well-formed request")
                     };
-                    let direct = seen(http.answer(request(), &Arc::default()).await).await;
+                    let direct = seen(http.call(request()).await).await;
                     if plain_topic(&request()).is_some() {
                         statuses.push(direct.0);
                     }
@@ -222,7 +195,7 @@ mod tests {
         let http = router(service, AdminToken::new(TOKEN).expect("long enough"));
         for path in ["/v1/routes/here", "/v1/routes/he%72e"] {
             let request = Request::get(path).body(Body::empty()).expect("a well-formed request");
-            http.answer(request, &Arc::default()).await;
+            http.call(request).await;
         }
         let text = http.api.metrics.encode().expect("encodes");
         let line = r#"{method="GET",route="/v1/routes/{topic}",status="404"} 2"#;

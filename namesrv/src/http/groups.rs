@@ -3,26 +3,21 @@
 use signpost_api as types;
 
 use super::names;
-use super::problem::HttpError;
-use super::query::number;
-use super::request::ApiRequest;
-use super::state::JsonAnswer;
+use super::problem::HttpResult;
+use super::request::{ApiRequest, CallerRequest};
 use crate::answers::Written;
 use crate::controller::{GroupCall, GroupState};
-use crate::service::caller::AdmittedCaller;
 use crate::service::forwarding::milliseconds;
 
 /// `GET /v1/groups`: all groups, as the leader sees them.
-pub(super) async fn list(request: ApiRequest) -> Result<JsonAnswer<types::GroupList>, HttpError> {
+pub(super) async fn list(request: ApiRequest) -> HttpResult {
     request.query(&[])?;
     let states = request.api.service.group_states(None, request.deadline.at).await?;
     Ok(request.api.status_answer(types::GroupList { groups: states.iter().map(entry).collect() }))
 }
 
 /// `POST /v1/groups/{name}/election`: elects a master.
-pub(super) async fn elect(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<types::GroupEntry>, HttpError> {
+pub(super) async fn elect(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
     request.query(&[])?;
     let (types::ElectMaster { member: id, force }, due) = request.json().await?;
@@ -32,9 +27,7 @@ pub(super) async fn elect(
 }
 
 /// `PUT /v1/groups/{name}/preferred`: names the member that is to be the master whenever it is in sync, or none.
-pub(super) async fn prefer(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<types::GroupEntry>, HttpError> {
+pub(super) async fn prefer(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
     request.query(&[])?;
     let (types::PreferMaster { member }, due) = request.json().await?;
@@ -44,12 +37,10 @@ pub(super) async fn prefer(
 }
 
 /// `DELETE /v1/groups/{name}`: forgets a group, or with `member` one of its members.
-pub(super) async fn clean(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn clean(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
     let query = request.query(&["member", "force"])?;
-    let member = query.text("member").map(|id| number("member", id)).transpose()?;
+    let member = query.number("member")?;
     let call = GroupCall::Clean { ids: member.map(|id| [id].into()), force: query.flag("force")? };
     let due = request.no_body().await?;
     let Written { index, .. } = request.sender.call_group((None, request.path), call, due).await?;

@@ -8,10 +8,9 @@ use tokio::time::{Instant, sleep};
 
 use super::answer_headers::AnswerHeaders;
 use super::names;
-use super::problem::HttpError;
+use super::problem::HttpResult;
 use super::query::Query;
 use super::request::{ApiRequest, read_options};
-use super::state::JsonAnswer;
 use crate::errors::{ServiceError, Unavailable};
 use crate::history::{self, Filter};
 use crate::reads::{Consistency, Read};
@@ -23,7 +22,7 @@ const LIMIT_MAX: u64 = 1_000;
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// `GET /v1/history`: the last changes, or with `after` the next ones. With `wait` it is answered when there are any.
-pub(super) async fn events(request: ApiRequest) -> Result<JsonAnswer<types::Events>, HttpError> {
+pub(super) async fn events(request: ApiRequest) -> HttpResult {
     let (api, (), deadline, query) = request.into_read();
     let known = &["consistency", "min_index", "after", "wait", "limit", "kind", "topic", "broker"];
     let query = Query::parse(query.as_deref(), known)?;
@@ -52,10 +51,7 @@ pub(super) async fn events(request: ApiRequest) -> Result<JsonAnswer<types::Even
         found = history::events(&reading.view, filter, Some(found.next), limit as usize);
     }
     let (freshness, consistency) = (reading.freshness, read.consistency);
-    Ok(JsonAnswer {
-        body: found,
-        headers: AnswerHeaders { freshness, consistency, modified: None },
-    })
+    Ok(AnswerHeaders { freshness, consistency, modified: None }.json(found))
 }
 
 fn filter_of<'q>(query: &'q Query<'_>) -> Result<Filter<'q>, ServiceError> {
@@ -68,9 +64,7 @@ fn filter_of<'q>(query: &'q Query<'_>) -> Result<Filter<'q>, ServiceError> {
 }
 
 /// `GET /v1/explain/{topic}`: why it has no route, or why its route is as it is.
-pub(super) async fn explain(
-    request: ApiRequest<String>,
-) -> Result<JsonAnswer<types::Explanation>, HttpError> {
+pub(super) async fn explain(request: ApiRequest<String>) -> HttpResult {
     names::registered("topic", &request.path)?;
     let (topic, api) = (request.path.clone(), request.api.clone());
     let left = |drain: &_| api.service.drains.left(drain);

@@ -1,15 +1,11 @@
 //! `/v1/kv`: the KV configuration, which also holds the order configuration of topics.
 
-use axum::response::{IntoResponse, Response};
 use signpost_api as types;
 
 use super::names::{self, VALUE_BYTES_MAX};
-use super::problem::HttpError;
-use super::request::ApiRequest;
-use super::responses;
-use super::state::JsonAnswer;
+use super::problem::{HttpError, HttpResult};
+use super::request::{ApiRequest, CallerRequest};
 use crate::errors::{Missing, ServiceError};
-use crate::service::caller::AdmittedCaller;
 
 /// Namespace and key.
 type KvPath = (String, String);
@@ -21,34 +17,28 @@ fn names_of<S>(request: &ApiRequest<KvPath, S>) -> Result<KvPath, ServiceError> 
 }
 
 /// `GET /v1/kv/{namespace}`: all of its values. A namespace that does not exist is empty.
-pub(super) async fn namespace(
-    request: ApiRequest<String>,
-) -> Result<JsonAnswer<types::KvNamespace>, HttpError> {
+pub(super) async fn namespace(request: ApiRequest<String>) -> HttpResult {
     let namespace = request.path.clone();
     names::kv_name("namespace", &namespace)?;
-    request.read(|tables| responses::kv_namespace(tables, &namespace)).await
+    let (view, headers) = request.view().await?;
+    let rows = view.tables.kv_namespace_rows(&namespace).into_iter().flatten();
+    let values = rows.map(|(key, row)| (key.to_string(), row.value.to_string())).collect();
+    Ok(headers.json(types::KvNamespace { values }))
 }
 
 /// `GET /v1/kv/{namespace}/{key}`: one value and its `modified`.
-pub(super) async fn get(request: ApiRequest<KvPath>) -> Result<Response, HttpError> {
+pub(super) async fn get(request: ApiRequest<KvPath>) -> HttpResult {
     let (namespace, key) = names_of(&request)?;
-    let JsonAnswer { body, headers } =
-        request.read(|tables| responses::kv(tables, &namespace, &key)).await?;
-    Ok(match body {
-        Some(body) => JsonAnswer { body, headers }.into_response(),
-        None => {
-            let missing = ServiceError::NotFound(Missing::KvKey { namespace, key });
-            let mut response = HttpError::from(missing).into_response();
-            response.extensions_mut().insert(headers);
-            response
-        }
-    })
+    let (view, headers) = request.view().await?;
+    let Some(row) = view.tables.kv(&namespace, &key) else {
+        let missing = ServiceError::NotFound(Missing::KvKey { namespace, key });
+        return Ok(headers.added_to(HttpError::from(missing)));
+    };
+    Ok(headers.json(types::Kv { value: row.value.to_string(), modified: row.modified }))
 }
 
 /// `PUT /v1/kv/{namespace}/{key}`: sets a value; with `if_index` only if its `modified` is that.
-pub(super) async fn put(
-    mut request: ApiRequest<KvPath, AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn put(mut request: CallerRequest<KvPath>) -> HttpResult {
     let (namespace, key) = names_of(&request)?;
     let if_index = request.query(&["if_index"])?.number("if_index")?;
     let (types::PutKv { value }, due) = request.json().await?;
@@ -61,9 +51,7 @@ pub(super) async fn put(
 }
 
 /// `DELETE /v1/kv/{namespace}/{key}`: deletes a value. Succeeds also when there is none.
-pub(super) async fn delete(
-    mut request: ApiRequest<KvPath, AdmittedCaller>,
-) -> Result<JsonAnswer<types::Written>, HttpError> {
+pub(super) async fn delete(mut request: CallerRequest<KvPath>) -> HttpResult {
     let (namespace, key) = names_of(&request)?;
     let if_index = request.query(&["if_index"])?.number("if_index")?;
     let due = request.no_body().await?;

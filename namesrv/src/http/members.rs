@@ -4,28 +4,23 @@ use std::time::Duration;
 
 use signpost_api as types;
 
-use super::convert::{self, BrokerPath};
 use super::names;
-use super::problem::HttpError;
-use super::request::ApiRequest;
-use super::state::JsonAnswer;
+use super::problem::HttpResult;
+use super::request::{BrokerPath, CallerRequest, broker_key};
 use crate::answers::Written;
 use crate::controller::{Beat, GroupCall, GroupState, Progress, roles_of};
 use crate::errors::ServiceError;
 use crate::reads::{Consistency, Read};
 use crate::routes::command::BrokerKey;
 use crate::routes::group::MEMBER_ID_MAX;
-use crate::service::caller::AdmittedCaller;
 
 /// A heartbeat waits for a change no longer than this, and than a fifth of its time-out.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-type MemberRequest = ApiRequest<BrokerPath, AdmittedCaller>;
+type MemberRequest = CallerRequest<BrokerPath>;
 
 /// `POST /v1/brokers/{cluster}/{name}/{id}/join`: a broker takes its place in its group. With the id 0 it gets one.
-pub(super) async fn join(
-    mut request: MemberRequest,
-) -> Result<JsonAnswer<types::Joined>, HttpError> {
+pub(super) async fn join(mut request: MemberRequest) -> HttpResult {
     let mut key = key_of(&request, 0)?;
     let (types::Join { log, store, starting }, due) = request.json::<types::Join>().await?;
     names::address("log.address", &log.address)?;
@@ -64,9 +59,7 @@ pub(super) async fn join(
 }
 
 /// `POST /v1/brokers/{cluster}/{name}/{id}/progress`: a member's heartbeat, which waits for a change of the roles.
-pub(super) async fn progress(
-    mut request: MemberRequest,
-) -> Result<JsonAnswer<types::GroupRoles>, HttpError> {
+pub(super) async fn progress(mut request: MemberRequest) -> HttpResult {
     let key = key_of(&request, 1)?;
     let (types::MemberProgress { log, known }, _) = request.json::<types::MemberProgress>().await?;
     names::address("log.address", &log.address)?;
@@ -78,9 +71,7 @@ pub(super) async fn progress(
 }
 
 /// `PUT /v1/brokers/{cluster}/{name}/{id}/in-sync`: a master asks for another in-sync set.
-pub(super) async fn set_in_sync(
-    mut request: MemberRequest,
-) -> Result<JsonAnswer<types::GroupRoles>, HttpError> {
+pub(super) async fn set_in_sync(mut request: MemberRequest) -> HttpResult {
     let BrokerKey { cluster, name, id: master } = key_of(&request, 1)?;
     let (types::PutInSync { master_epoch, in_sync_epoch, members }, due) = request.json().await?;
     let call = GroupCall::SetInSync { master, master_epoch, in_sync_epoch, members };
@@ -89,7 +80,7 @@ pub(super) async fn set_in_sync(
 }
 
 fn key_of(request: &MemberRequest, least_id: u64) -> Result<BrokerKey, ServiceError> {
-    let key = convert::broker_key(&request.path)?;
+    let key = broker_key(&request.path)?;
     names::broker_or_cluster("cluster", &key.cluster)?;
     names::broker_or_cluster("name", &key.name)?;
     names::within("id", key.id, least_id, MEMBER_ID_MAX)?;
@@ -108,12 +99,12 @@ fn hear(request: &MemberRequest, key: &BrokerKey, log: types::MemberLog) -> Dura
     let beat = Beat {
         cluster: key.cluster.clone(),
         id: key.id,
-        is_callable: service.may_call_member(key, &log.address, request.peer_host()),
+        is_callable: service.may_call_member(key, &log.address, request.connection.host()),
         address: log.address,
         timeout,
         progress: Some(Progress { epoch: log.log_epoch, max_offset: log.max_offset }),
         priority: i32::MAX,
     };
-    service.controller.hear(request.connection().brings_heartbeats(), &key.name, beat);
+    service.controller.hear(request.connection.brings_heartbeats(), &key.name, beat);
     timeout
 }

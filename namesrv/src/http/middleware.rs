@@ -1,18 +1,16 @@
 //! What happens to every request and every answer: checks of the head, deadline, `Signpost-*` headers, metrics and
 //! the debug log.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderMap, HeaderName, Method};
+use axum::http::{HeaderMap, HeaderName};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use signpost_api::headers;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::answer_headers::{AnswerHeaders, are_present};
 use super::client_connection::ClientConnection;
 use super::excerpt::Excerpt;
 use super::problem::HttpError;
@@ -55,8 +53,8 @@ pub(super) async fn answer<B, F: Future<Output = Response>>(
     handle: impl FnOnce(Deadline, axum::http::Request<B>) -> F,
 ) -> Response {
     let begun = Instant::now();
-    let log_line =
-        tracing::enabled!(tracing::Level::DEBUG).then(|| LogLine::of(&request, connection));
+    let logged_path =
+        tracing::enabled!(tracing::Level::DEBUG).then(|| Excerpt(request.uri().path()).to_string());
     let method = request.method().clone();
     let in_flight = api.metrics.enter();
     // Where TLS is needed, only these paths are served without.
@@ -70,12 +68,22 @@ pub(super) async fn answer<B, F: Future<Output = Response>>(
         Err(error) => error.into_response(),
     };
     drop(in_flight);
-    complete(api, &mut response);
+    // Where the handler has set no `Signpost-*` headers, they say what this replica knows now.
+    if !response.headers().contains_key(headers::INDEX) {
+        response = api.status_headers().added_to(response);
+    }
     let status = response.status().as_u16();
     let elapsed = begun.elapsed();
     api.metrics.answered(&method, route, status, elapsed);
-    if let Some(line) = log_line {
-        line.write(&method, status, elapsed);
+    if let Some(path) = logged_path {
+        tracing::debug!(
+            method = %Excerpt(method.as_str()),
+            path,
+            peer = connection.peer.map(tracing::field::display),
+            status,
+            elapsed_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX),
+            "request"
+        );
     }
     response
 }
@@ -148,38 +156,6 @@ fn is_percent_encoded(text: &str) -> bool {
     bytes.iter().enumerate().filter(|(_, byte)| **byte == b'%').all(|(at, _)| {
         bytes.get(at + 1..at + 3).is_some_and(|hex| hex.iter().all(u8::is_ascii_hexdigit))
     })
-}
-
-/// Adds the `Signpost-*` headers. Where the handler has set none, they say what this replica knows now.
-fn complete(api: &ApiState, response: &mut Response) {
-    match response.extensions_mut().remove::<AnswerHeaders>() {
-        Some(headers) => headers.add_to(response.headers_mut()),
-        None if are_present(response.headers()) => {}
-        None => api.status_headers().add_to(response.headers_mut()),
-    }
-}
-
-/// A request in the debug log. Made only if that is written.
-struct LogLine {
-    path: String,
-    peer: Option<SocketAddr>,
-}
-
-impl LogLine {
-    fn of<B>(request: &axum::http::Request<B>, connection: &ClientConnection) -> Self {
-        Self { path: Excerpt(request.uri().path()).to_string(), peer: connection.peer() }
-    }
-
-    fn write(&self, method: &Method, status: u16, elapsed: Duration) {
-        tracing::debug!(
-            method = %Excerpt(method.as_str()),
-            path = self.path,
-            peer = self.peer.map(tracing::field::display),
-            status,
-            elapsed_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX),
-            "request"
-        );
-    }
 }
 
 #[cfg(test)]

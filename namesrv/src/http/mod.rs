@@ -3,28 +3,25 @@
 //! | module | holds |
 //! | --- | --- |
 //! | this file | the routes, and **the role that each call needs** |
-//! | `endpoint`, `admission` | a row of that table; who sends a request, and whether he may |
+//! | `admission` | who sends a request, and whether he may |
 //! | `entry` | the entry point: axum's router, and a shortcut past it |
 //! | `server`, `connection_slots` | serves connections: how many there may be, and how they end |
 //! | `client_connection` | what is known of a connection's other end |
 //! | `peer_stream`, `parse_errors` | closes connections whose peer does not read; explains what hyper refuses |
 //! | `middleware`, `answer_headers` | what happens to every request and answer: deadline, headers, metrics, log |
-//! | `state`, `request` | what handlers share; what they read from a request |
-//! | `brokers`, `topics`, `kv`, `routes`, `drains`, `groups`, `members`, `history`, `cluster`, `access`, `backup` | the handlers under `/v1` |
+//! | `state`, `request` | what handlers share; how their requests are admitted and read |
+//! | `brokers`, `topics`, `kv`, `routes`, `drains`, `groups`, `members`, `history`, `cluster`, `access`, `backup` | the handlers under `/v1`, each with the conversions of its bodies |
 //! | `console` | `/` and `/console`: pages for people, with a table of paths of their own |
 //! | `nsaddr` | `/rocketmq/nsaddr`: where stock clients find the name servers |
 //! | `openapi` | `/v1/openapi.json`: the description of these calls |
 //! | `probes`, `metrics`, `replica_metrics` | `/livez`, `/readyz`, `/metrics` |
 //! | `query`, `body`, `names` | strict checks of what callers send |
-//! | `convert`, `responses` | from the bodies of requests to commands; from tables and answers to the bodies of responses |
-//! | `access_bodies` | both for access control |
 //! | `problem`, `excerpt` | errors as RFC 9457 problem details; callers' strings, made safe for logs |
 //! | `token` | the admin token |
 //!
 //! Handlers check the request, call the name service and answer. They decide nothing.
 
 mod access;
-mod access_bodies;
 mod admission;
 mod answer_headers;
 mod backup;
@@ -34,9 +31,7 @@ mod client_connection;
 mod cluster;
 mod connection_slots;
 mod console;
-mod convert;
 mod drains;
-mod endpoint;
 mod entry;
 mod excerpt;
 mod groups;
@@ -55,7 +50,6 @@ mod problem;
 mod query;
 mod replica_metrics;
 mod request;
-mod responses;
 mod routes;
 mod server;
 mod state;
@@ -64,19 +58,22 @@ mod topics;
 
 use std::sync::Arc;
 
+use axum::extract::{Request, State};
 use axum::http::Method;
+use axum::routing::{MethodFilter, MethodRouter, on};
 
 pub use self::admission::CallRole;
+use self::admission::RequestSender;
 use self::body::BodyBudget;
-use self::endpoint::{Endpoint, delete, get, patch, post, put};
 pub use self::entry::HttpApi;
 use self::entry::ROUTE;
 use self::metrics::Metrics;
-use self::problem::HttpError;
+use self::problem::{HttpError, HttpResult};
 pub use self::replica_metrics::Storage;
 use self::replica_metrics::{AskStorage, ReplicaMetrics};
+use self::request::{ApiRequest, PathVariables};
 pub use self::server::{ServeLimits, nodelay, serve};
-use self::state::{ApiState, Leaderless};
+use self::state::{Api, ApiState, Leaderless};
 pub use self::token::{ADMIN_TOKEN_FILE, AdminToken, admin_token};
 use crate::service::NameService;
 
@@ -143,6 +140,34 @@ fn route_table() -> Vec<Endpoint> {
     ]
 }
 
+/// A row of that table: one method of a path.
+struct Endpoint {
+    method: Method,
+    path: &'static str,
+    role: CallRole,
+    handler: MethodRouter<Api>,
+}
+
+/// Declares a function for each method. It takes the path, the role that the call needs, and the handler.
+macro_rules! methods {
+    ($($name:ident $method:ident),*) => {
+        $(fn $name<P: PathVariables, S: RequestSender, F: Future<Output = HttpResult> + Send + 'static>(
+            path: &'static str,
+            role: CallRole,
+            handler: impl Fn(ApiRequest<P, S>) -> F + Clone + Send + Sync + 'static,
+        ) -> Endpoint {
+            let admit_and_handle = move |State(api): State<Api>, request: Request| async move {
+                let request = ApiRequest::<P, S>::admit(api, request, role).await?;
+                handler(request).await
+            };
+            let handler = on(MethodFilter::$method, admit_and_handle);
+            Endpoint { method: Method::$method, path, role, handler }
+        })*
+    };
+}
+
+methods!(get GET, put PUT, post POST, patch PATCH, delete DELETE);
+
 /// Method and path of all calls, and the role that each needs.
 pub fn calls() -> Vec<(Method, &'static str, CallRole)> {
     let call = |Endpoint { method, path, role, .. }| (method, path, role);
@@ -165,11 +190,11 @@ pub fn router_with_storage(
 
 fn build(service: Arc<NameService>, token: AdminToken, storage: AskStorage) -> HttpApi {
     let config = service.config().clone();
-    let calls = route_table();
-    let mut paths: Vec<_> = calls.iter().map(|call| call.path).collect();
+    let endpoints = route_table();
+    let mut paths: Vec<_> = endpoints.iter().map(|call| call.path).collect();
     paths.dedup();
     paths.extend(console::paths());
-    let for_anyone = calls.iter().filter(|call| call.role == CallRole::Anyone);
+    let for_anyone = endpoints.iter().filter(|call| call.role == CallRole::Anyone);
     let in_plain_text = for_anyone.map(|call| call.path).collect();
     let metrics = Metrics::new(paths, ReplicaMetrics { service: Arc::clone(&service), storage });
     let largest = config.limits.registration_bytes as u64;
@@ -177,8 +202,8 @@ fn build(service: Arc<NameService>, token: AdminToken, storage: AskStorage) -> H
     let leaderless = Leaderless::since_now();
     let api = ApiState { service, config, token, metrics, bodies, leaderless, in_plain_text };
     let api = Arc::new(api);
-    let mut router = console::router(&calls);
-    for Endpoint { path, handler, .. } in calls {
+    let mut router = console::router(calls());
+    for Endpoint { path, handler, .. } in endpoints {
         router = router.route(path, handler);
     }
     let router = router

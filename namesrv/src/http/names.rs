@@ -18,6 +18,15 @@ pub(super) const VALUE_BYTES_MAX: usize = 64 * 1024;
 /// Incarnations, seqs and epochs stay below 2^53, so that every JSON parser reads them exactly.
 pub(super) const EXACT_MAX: u64 = (1 << 53) - 1;
 
+/// The fields that describe a topic's queues, and their highest values. Java reads `topicSysFlag` as a signed 32 bit
+/// number.
+const QUEUE_FIELDS: [(&str, u32); 4] = [
+    ("readQueueNums", 65_535),
+    ("writeQueueNums", 65_535),
+    ("perm", 7),
+    ("topicSysFlag", i32::MAX as u32),
+];
+
 /// Refuses a value that is not `right`. The texts are made only for a refusal, because a registration may hold 100,000
 /// topics.
 fn require(right: bool, field: impl Display, expected: impl Display) -> Result<(), ServiceError> {
@@ -98,6 +107,14 @@ pub(super) fn within(
 ) -> Result<(), ServiceError> {
     let right = (min..=max).contains(&value);
     require(right, field, format_args!("a whole number from {min} to {max}"))
+}
+
+/// The numbers of [`QUEUE_FIELDS`], which belong to `field`.
+pub(super) fn queues(field: impl Display, numbers: [u32; 4]) -> Result<(), ServiceError> {
+    for ((name, max), number) in QUEUE_FIELDS.into_iter().zip(numbers) {
+        within(format_args!("{field}.{name}"), number.into(), 0, max.into())?;
+    }
+    Ok(())
 }
 
 /// `500ms`, `30s`, `2m`: a whole number and its unit.

@@ -5,20 +5,19 @@
 //! minutes, and expect 200 with `host:port;host:port`. A unit asks for `nsaddr-<unit>?nofix=1` (RocketMQ
 //! `MixAll.getWSAddr`, `DefaultTopAddressing`).
 
-use axum::http::{HeaderValue, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::header;
+use axum::response::IntoResponse as _;
 
-use super::problem::HttpError;
+use super::problem::{HttpError, HttpResult};
 use super::request::ApiRequest;
 use crate::errors::{ServiceError, Unavailable};
-use crate::log::Status;
-use crate::log::removed;
+use crate::log::{Status, removed};
 
 /// RocketMQ's default subgroup.
 const SUBGROUP: &str = "nsaddr";
 
 /// `GET /rocketmq/nsaddr`: where the members serve RocketMQ's protocol, by number.
-pub(super) async fn addresses(request: ApiRequest<String>) -> Result<Response, HttpError> {
+pub(super) async fn addresses(request: ApiRequest<String>) -> HttpResult {
     let unit = request.path.strip_prefix(SUBGROUP).ok_or(HttpError::NoSuchPath)?;
     if !unit.is_empty() && !unit.starts_with('-') {
         return Err(HttpError::NoSuchPath);
@@ -31,8 +30,7 @@ pub(super) async fn addresses(request: ApiRequest<String>) -> Result<Response, H
         let why = "this replica does not know where the members serve RocketMQ's protocol";
         ServiceError::from(Unavailable::Refused(why.into()))
     })?;
-    let text = HeaderValue::from_static("text/plain; charset=utf-8");
-    Ok(([(header::CONTENT_TYPE, text)], body).into_response())
+    Ok(([(header::CONTENT_TYPE, "text/plain; charset=utf-8")], body).into_response())
 }
 
 /// The addresses that the members have announced, with `;` between them. None if there is none.

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use signpost_api::Probe;
 use tokio::time::Instant;
 
-use super::problem::HttpError;
+use super::problem::HttpResult;
 use super::request::ApiRequest;
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::Status;
@@ -19,13 +19,13 @@ use crate::reads::{Consistency, Read};
 const LEADERLESS_WAIT: Duration = Duration::from_secs(10);
 
 /// `GET /livez`: the process answers.
-pub(super) async fn live(request: ApiRequest) -> Result<Response, HttpError> {
+pub(super) async fn live(request: ApiRequest) -> HttpResult {
     request.query(&[])?;
     Ok(answer(true, Vec::new()))
 }
 
 /// `GET /readyz`: whether the replica may be sent requests. With `?quorum`: whether it also has a quorum.
-pub(super) async fn ready(request: ApiRequest) -> Result<Response, HttpError> {
+pub(super) async fn ready(request: ApiRequest) -> HttpResult {
     let quorum = request.query(&["quorum"])?.flag("quorum")?;
     let api = &request.api;
     let status = api.service.status();
@@ -48,7 +48,7 @@ pub(super) async fn ready(request: ApiRequest) -> Result<Response, HttpError> {
 }
 
 /// `GET /metrics`.
-pub(super) async fn metrics(request: ApiRequest) -> Result<Response, HttpError> {
+pub(super) async fn metrics(request: ApiRequest) -> HttpResult {
     request.query(&[])?;
     let text = request.api.metrics.encode().map_err(|_| {
         ServiceError::from(Unavailable::Refused("metrics cannot be encoded".into()))

@@ -16,6 +16,9 @@ use crate::errors::{Missing, ServiceError};
 /// `Retry-After` of an overloaded replica, in seconds.
 const RETRY_AFTER_S: u64 = 1;
 
+/// What a handler returns.
+pub(super) type HttpResult = Result<Response, HttpError>;
+
 /// Why a request failed.
 #[derive(Debug)]
 pub(super) enum HttpError {

@@ -1,11 +1,14 @@
-//! What all handlers do with a request: read its path, parameters and body, and compute when the answer is due.
+//! The request that a handler gets: how it is admitted, and how its path, parameters and body are read.
+//!
+//! Only [`ApiRequest::admit`] makes one, and it takes the role that the call needs. So a handler without a role does not
+//! compile.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{FromRequest, FromRequestParts, MatchedPath, Path, Request};
+use axum::extract::{FromRequestParts, MatchedPath, Path, Request};
 use axum::http::request::Parts;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
@@ -13,29 +16,32 @@ use super::admission::{CallRole, RequestHead, RequestSender};
 use super::answer_headers::AnswerHeaders;
 use super::body::{self, BodyRules, BudgetShare};
 use super::client_connection::ClientConnection;
-use super::convert::{BrokerPath, broker_key};
 use super::middleware::Deadline;
-use super::problem::HttpError;
-use super::query::Query;
-use super::state::{Api, JsonAnswer};
+use super::names;
+use super::problem::{HttpError, HttpResult};
+use super::query::{Query, number};
+use super::state::Api;
 use crate::errors::ServiceError;
+use crate::machine::View;
 use crate::reads::{Consistency, Read};
 use crate::routes::RouteTables;
 use crate::routes::command::BrokerKey;
+use crate::service::caller::AdmittedCaller;
 
-/// A request to a route. `P` holds the decoded variables of its path, and `S` whoever has sent it: an
-/// [`AdmittedCaller`](crate::service::caller::AdmittedCaller), or nothing if this replica answers it itself.
+/// An admitted request. `P` holds the decoded variables of its path. `S` is whoever has sent it, or nothing if this
+/// replica answers it itself.
 pub(super) struct ApiRequest<P = (), S = ()> {
     pub(super) api: Api,
     pub(super) path: P,
     pub(super) sender: S,
+    pub(super) connection: Arc<ClientConnection>,
     pub(super) deadline: Deadline,
     parts: Parts,
     body: Body,
 }
 
-/// Stands for the sender of a request as long as it is not known whether he may send it.
-pub(super) struct NotAdmitted;
+/// A request that calls the name service in its sender's name.
+pub(super) type CallerRequest<P = ()> = ApiRequest<P, AdmittedCaller>;
 
 /// The decoded variables of a path.
 pub(super) trait PathVariables: DeserializeOwned + Send + 'static {
@@ -54,46 +60,42 @@ impl PathVariables for BrokerPath {
     }
 }
 
-impl<P: PathVariables> FromRequest<Api> for ApiRequest<P, NotAdmitted> {
-    type Rejection = HttpError;
+/// The variables `{cluster}/{name}/{id}` of a path.
+pub(super) type BrokerPath = (String, String, String);
 
-    async fn from_request(request: Request, api: &Api) -> Result<Self, HttpError> {
+pub(super) fn broker_key((cluster, name, id): &BrokerPath) -> Result<BrokerKey, ServiceError> {
+    names::registered("cluster", cluster)?;
+    names::registered("name", name)?;
+    Ok(BrokerKey { cluster: cluster.clone(), name: name.clone(), id: number("id", id)? })
+}
+
+impl<P: PathVariables, S: RequestSender> ApiRequest<P, S> {
+    /// Admits a request, if its sender has this role.
+    pub(super) async fn admit(
+        api: Api,
+        request: Request,
+        role: CallRole,
+    ) -> Result<Self, HttpError> {
         let (mut parts, body) = request.into_parts();
-        let path = Path::from_request_parts(&mut parts, api).await;
+        let path = Path::<P>::from_request_parts(&mut parts, &api).await;
         let Path(path) =
             path.map_err(|_| ServiceError::invalid("path", "percent-encoded UTF-8"))?;
         // The middleware puts it there. A route without the middleware must not be served.
-        let deadline = parts.extensions.get().copied().ok_or(HttpError::NoSuchPath)?;
-        Ok(Self { api: api.clone(), path, sender: NotAdmitted, deadline, parts, body })
-    }
-}
-
-impl<P: PathVariables> ApiRequest<P, NotAdmitted> {
-    /// Admits its sender, if he has the role that this call needs.
-    pub(super) async fn admit<S: RequestSender>(
-        self,
-        role: CallRole,
-    ) -> Result<ApiRequest<P, S>, HttpError> {
-        let admitted = self.find_sender(role);
-        let Self { api, path, sender: NotAdmitted, deadline, parts, body } = self;
-        match admitted {
-            Ok(sender) => Ok(ApiRequest { api, path, sender, deadline, parts, body }),
+        let deadline: Deadline = parts.extensions.get().copied().ok_or(HttpError::NoSuchPath)?;
+        let connection = ClientConnection::of(&parts.extensions);
+        let head = RequestHead {
+            method: &parts.method,
+            route: parts.extensions.get().map_or("", MatchedPath::as_str),
+            headers: &parts.headers,
+            connection: &connection,
+        };
+        match path.broker().and_then(|broker| S::admit(&api, &head, &role.need(broker.as_ref()))) {
+            Ok(sender) => Ok(Self { api, path, sender, connection, deadline, parts, body }),
             Err(error) => {
                 body::ignore(&parts.headers, body, deadline.at).await;
                 Err(error.into())
             }
         }
-    }
-
-    fn find_sender<S: RequestSender>(&self, role: CallRole) -> Result<S, ServiceError> {
-        let broker = self.path.broker()?;
-        let head = RequestHead {
-            method: &self.parts.method,
-            route: self.parts.extensions.get().map_or("", MatchedPath::as_str),
-            headers: &self.parts.headers,
-            connection: &ClientConnection::of(&self.parts.extensions),
-        };
-        S::admit(&self.api, &head, &role.need(broker.as_ref()))
     }
 }
 
@@ -108,16 +110,6 @@ impl<P, S> ApiRequest<P, S> {
     /// Its parameters. Others than the `known` ones are refused.
     pub(super) fn query(&self, known: &'static [&'static str]) -> Result<Query<'_>, ServiceError> {
         Query::parse(self.parts.uri.query(), known)
-    }
-
-    /// The connection that it came on.
-    pub(super) fn connection(&self) -> Arc<ClientConnection> {
-        ClientConnection::of(&self.parts.extensions)
-    }
-
-    /// The host that sent it.
-    pub(super) fn peer_host(&self) -> Option<IpAddr> {
-        self.connection().host()
     }
 
     /// Reads a JSON body of the usual size. Also returns when the answer is due.
@@ -176,18 +168,23 @@ impl<P, S> ApiRequest<P, S> {
         }
     }
 
-    /// Answers from the tables at one index, as fresh as the parameters ask for.
-    pub(super) async fn read<T>(
-        self,
-        look: impl FnOnce(&RouteTables) -> T,
-    ) -> Result<JsonAnswer<T>, HttpError> {
+    /// The tables at one index, as fresh as the parameters ask for, and the headers of an answer from them.
+    pub(super) async fn view(self) -> Result<(Arc<View>, AnswerHeaders), HttpError> {
         let (api, _, deadline, query) = self.into_read();
         let query = Query::parse(query.as_deref(), &["consistency", "min_index"])?;
         let read = read_options(&query, &deadline)?;
         let reading = api.service.reads().read(&read).await?;
         let (freshness, consistency) = (reading.freshness, read.consistency);
-        let headers = AnswerHeaders { freshness, consistency, modified: None };
-        Ok(JsonAnswer { body: look(&reading.view.tables), headers })
+        Ok((reading.view, AnswerHeaders { freshness, consistency, modified: None }))
+    }
+
+    /// Answers with what `look` finds in these tables.
+    pub(super) async fn read<T: Serialize>(
+        self,
+        look: impl FnOnce(&RouteTables) -> T,
+    ) -> HttpResult {
+        let (view, headers) = self.view().await?;
+        Ok(headers.json(look(&view.tables)))
     }
 }
 

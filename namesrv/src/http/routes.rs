@@ -2,35 +2,35 @@
 
 use std::time::Duration;
 
-use axum::response::{IntoResponse, Response};
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::time::Instant;
 
 use super::answer_headers::AnswerHeaders;
 use super::middleware::Deadline;
 use super::names;
-use super::problem::HttpError;
+use super::problem::{HttpError, HttpResult};
 use super::query::Query;
 use super::request::{ApiRequest, read_options};
 use super::state::ApiState;
 use crate::errors::{Missing, ServiceError};
 use crate::reads::{RouteAnswer, RouteAnswers, Wait};
 use crate::routes::command::Topic;
+use crate::service::forwarding::milliseconds;
 
 /// `GET /v1/routes/{topic}`: one route. With `index` and `wait` it is answered when it has changed.
-pub(super) async fn one(request: ApiRequest<String>) -> Result<Response, HttpError> {
+pub(super) async fn one(request: ApiRequest<String>) -> HttpResult {
     let (api, topic, deadline, query) = request.into_read();
     api.route(&deadline, topic, query.as_deref()).await
 }
 
 /// `GET /v1/routes?topics=a,b,c`: many routes at one index. A topic that does not exist is null.
-pub(super) async fn many(request: ApiRequest) -> Result<Response, HttpError> {
+pub(super) async fn many(request: ApiRequest) -> HttpResult {
     let (api, (), deadline, query) = request.into_read();
     let known = &["topics", "consistency", "min_index", "index", "wait"];
     let query = Query::parse(query.as_deref(), known)?;
     let topics = topics_of(&query, api.config.limits.topics_per_read)?;
     let (answers, headers) = api.routes(&deadline, &query, &topics).await?;
-    Ok(headers.json(joined(&answers)))
+    Ok(headers.encoded_json(joined(&answers)))
 }
 
 impl ApiState {
@@ -40,19 +40,17 @@ impl ApiState {
         deadline: &Deadline,
         topic: Topic,
         query: Option<&str>,
-    ) -> Result<Response, HttpError> {
+    ) -> HttpResult {
         names::registered("topic", &topic)?;
         let query = Query::parse(query, &["consistency", "min_index", "index", "wait"])?;
         let topics = [topic];
         let (answers, headers) = self.routes(deadline, &query, &topics).await?;
         let [topic] = topics;
         if let Some(RouteAnswer { json: Some(json), .. }) = answers.routes.into_iter().next() {
-            return Ok(headers.json(json));
+            return Ok(headers.encoded_json(json));
         }
         let missing = Missing::Topic { topic, modified: answers.modified };
-        let mut response = HttpError::from(ServiceError::NotFound(missing)).into_response();
-        headers.add_to(response.headers_mut());
-        Ok(response)
+        Ok(headers.added_to(HttpError::from(ServiceError::NotFound(missing))))
     }
 
     async fn routes(
@@ -95,8 +93,7 @@ impl ApiState {
         wait: &str,
         deadline: &Deadline,
     ) -> Result<Instant, ServiceError> {
-        let wait_max_ms = u64::try_from(self.config.timings.wait_max.as_millis());
-        let wait_ms = names::duration_ms("wait", wait, wait_max_ms.unwrap_or(u64::MAX))?;
+        let wait_ms = names::duration_ms("wait", wait, milliseconds(self.config.timings.wait_max))?;
         let wait = Duration::from_millis(wait_ms);
         Ok(deadline.begun + deadline.asked.unwrap_or(wait).min(wait))
     }

@@ -151,7 +151,7 @@ async fn drive<Io>(
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = pin!(connection);
-    let peer = served.client.peer().map(tracing::field::display);
+    let peer = served.client.peer.map(tracing::field::display);
     let idle_max = Duration::from_millis(limits.header_read_ms);
     let ended = tokio::select! {
         biased;

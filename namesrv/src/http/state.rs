@@ -3,8 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use axum::Json;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use serde::Serialize;
 use signpost_api::Written;
 use signpost_raft::machine::Index;
@@ -34,18 +33,18 @@ pub(super) type Api = Arc<ApiState>;
 
 impl ApiState {
     /// The answer to a write that took effect at `index`.
-    pub(super) fn answer<T>(&self, index: Index, body: T) -> JsonAnswer<T> {
-        JsonAnswer { body, headers: self.headers(index, Consistency::Linearizable) }
+    pub(super) fn answer(&self, index: Index, body: impl Serialize) -> Response {
+        self.headers(index, Consistency::Linearizable).json(body)
     }
 
     /// The same for a write that returns nothing but its index.
-    pub(super) fn written(&self, index: Index) -> JsonAnswer<Written> {
+    pub(super) fn written(&self, index: Index) -> Response {
         self.answer(index, Written { index })
     }
 
     /// An answer that was not read from the tables.
-    pub(super) fn status_answer<T>(&self, body: T) -> JsonAnswer<T> {
-        JsonAnswer { body, headers: self.status_headers() }
+    pub(super) fn status_answer(&self, body: impl Serialize) -> Response {
+        self.status_headers().json(body)
     }
 
     /// What this replica knows at the moment.
@@ -55,20 +54,6 @@ impl ApiState {
 
     pub(super) fn headers(&self, index: Index, consistency: Consistency) -> AnswerHeaders {
         AnswerHeaders { freshness: self.service.freshness(index), consistency, modified: None }
-    }
-}
-
-/// A JSON body and the headers of its answer.
-pub(super) struct JsonAnswer<T> {
-    pub(super) body: T,
-    pub(super) headers: AnswerHeaders,
-}
-
-impl<T: Serialize> IntoResponse for JsonAnswer<T> {
-    fn into_response(self) -> Response {
-        let mut response = Json(self.body).into_response();
-        response.extensions_mut().insert(self.headers);
-        response
     }
 }
 

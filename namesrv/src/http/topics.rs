@@ -1,46 +1,70 @@
 //! `/v1/topics`: creates, changes and deletes topics in the routes and on their brokers, and lists them.
 
-use signpost_api as types;
+use std::collections::BTreeMap;
 
-use super::problem::HttpError;
-use super::request::ApiRequest;
-use super::state::JsonAnswer;
-use super::{convert, names, responses};
-use crate::answers::TopicChange;
-use crate::service::caller::AdmittedCaller;
+use signpost_api as types;
+use tokio::time::Instant;
+
+use super::excerpt::Excerpt;
+use super::names;
+use super::problem::HttpResult;
+use super::request::{ApiRequest, CallerRequest};
+use crate::answers::{QueueChange, TopicChange, TopicChanged};
+use crate::errors::ServiceError;
+use crate::routes::RouteTables;
 
 /// `PUT /v1/topics/{topic}`: creates or changes a topic on the brokers that the body names. Settings that it does
 /// not name stay as they are.
-pub(super) async fn put(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<types::TopicChanged>, HttpError> {
+pub(super) async fn put(mut request: CallerRequest<String>) -> HttpResult {
     names::topic("topic", &request.path)?;
     request.query(&[])?;
     let (body, due) = request.json().await?;
-    change(request, TopicChange::Put(convert::topic_brokers(body)?), due).await
+    change(request, TopicChange::Put(queue_changes(body)?), due).await
 }
 
 /// `DELETE /v1/topics/{topic}`: deletes it everywhere.
-pub(super) async fn delete(
-    mut request: ApiRequest<String, AdmittedCaller>,
-) -> Result<JsonAnswer<types::TopicChanged>, HttpError> {
+pub(super) async fn delete(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("topic", &request.path)?;
     request.query(&[])?;
     let due = request.no_body().await?;
     change(request, TopicChange::Delete, due).await
 }
 
-async fn change(
-    request: ApiRequest<String, AdmittedCaller>,
-    change: TopicChange,
-    due: tokio::time::Instant,
-) -> Result<JsonAnswer<types::TopicChanged>, HttpError> {
-    let ApiRequest { api, path: topic, sender: caller, .. } = request;
-    let changed = caller.change_topic(topic, change, due).await?;
-    Ok(api.answer(changed.index, changed.into()))
+async fn change(request: CallerRequest<String>, change: TopicChange, due: Instant) -> HttpResult {
+    let TopicChanged { index, missing, .. } =
+        request.sender.change_topic(request.path, change, due).await?;
+    let missing =
+        missing.into_iter().map(|it| types::MissingBroker { broker: it.broker, reason: it.reason });
+    Ok(request.api.answer(index, types::TopicChanged { index, missing_brokers: missing.collect() }))
 }
 
 /// `GET /v1/topics`: all names.
-pub(super) async fn list(request: ApiRequest) -> Result<JsonAnswer<types::TopicList>, HttpError> {
-    request.read(responses::topics).await
+pub(super) async fn list(request: ApiRequest) -> HttpResult {
+    let list = |tables: &RouteTables| types::TopicList {
+        topics: tables.topics().map(|(topic, _)| topic.to_string()).collect(),
+    };
+    request.read(list).await
+}
+
+/// The change on each broker. The body is refused whole, at its first wrong field.
+pub(super) fn queue_changes(
+    body: types::ChangeTopic,
+) -> Result<BTreeMap<String, QueueChange>, ServiceError> {
+    if body.brokers.is_empty() {
+        let expected = "an object with at least one broker name";
+        return Err(ServiceError::invalid("brokers", expected));
+    }
+    let change = |(name, settings): (String, types::TopicSettings)| {
+        let types::TopicSettings { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order } =
+            settings;
+        let field = format!("brokers.{}", Excerpt(&name));
+        names::registered(&field, &name)?;
+        let numbers = [read_queue_nums, write_queue_nums, perm, topic_sys_flag];
+        names::queues(&field, numbers.map(Option::unwrap_or_default))?;
+        let (read_queues, write_queues) = (read_queue_nums, write_queue_nums);
+        let change =
+            QueueChange { read_queues, write_queues, perm, sys_flag: topic_sys_flag, order };
+        Ok((name, change))
+    };
+    body.brokers.into_iter().map(change).collect()
 }

@@ -11,7 +11,6 @@ use signpost_namesrv::config::NodeConfig;
 use signpost_namesrv::fake_log::FakeLog;
 use signpost_namesrv::http::{self, AdminToken, router};
 use signpost_namesrv::service::NameService;
-use tower::ServiceExt;
 
 use crate::description::DESCRIPTION;
 
@@ -188,7 +187,7 @@ impl Ask<'_> {
         let (head, ()) = self.request.body(()).expect("a well-formed request").into_parts();
         let what = format!("{} {}", head.method, head.uri);
         let request = Request::from_parts(head.clone(), self.body);
-        let Ok(response) = self.api.router.clone().oneshot(request).await;
+        let response = self.api.router.call(request).await;
         let (parts, body) = response.into_parts();
         let bytes = body.collect().await.expect("a body in memory").to_bytes();
         let text = match &*bytes {

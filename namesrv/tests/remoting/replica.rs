@@ -23,7 +23,6 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::codec::Framed;
 use tokio_util::sync::CancellationToken;
-use tower::ServiceExt;
 
 /// Nothing here takes so long.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
@@ -98,7 +97,7 @@ impl Replica {
         let token = AdminToken::new("an-admin-token-for-tests").expect("long enough");
         let router = router(Arc::clone(&self.service), token);
         let request = Request::get(uri).body(Body::empty()).expect("a well-formed request");
-        let Ok(response) = router.oneshot(request).await;
+        let response = router.call(request).await;
         let status = response.status().as_u16();
         (status, response.into_body().collect().await.expect("in memory").to_bytes())
     }

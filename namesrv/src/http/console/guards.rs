@@ -62,7 +62,8 @@ pub(super) fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
 /// Whether the browser speaks TLS, with this replica or with a proxy before it.
 pub(super) fn is_over_tls(visit: &Visit) -> bool {
     let origin = text_of(&visit.head.headers, header::ORIGIN);
-    visit.connection.is_encrypted() || origin.is_some_and(|origin| origin.starts_with("https://"))
+    visit.connection.tls.is_encrypted()
+        || origin.is_some_and(|origin| origin.starts_with("https://"))
 }
 
 fn text_of(headers: &HeaderMap, name: HeaderName) -> Option<&str> {

@@ -4,7 +4,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::html;
 
-use super::layout::{Page, Refusal};
+use super::layout::Page;
 use super::logins::set_cookie;
 use super::visit::Visit;
 use super::{LOGIN, guards};
@@ -34,18 +34,18 @@ pub(super) fn form(visit: &Visit, problem: Option<&str>) -> Page {
     Page::still("Log in", body)
 }
 
-pub(super) fn log_in(visit: &Visit) -> Result<Response, Refusal> {
+pub(super) fn log_in(visit: &Visit) -> Response {
     let (api, logins) = (&visit.api, &visit.console.logins);
-    let Ok(cookie) = logins.begin(api, visit.fields.text("token").trim()) else {
+    let Some(cookie) = logins.begin(api, visit.fields.text("token").trim()) else {
         let problem = "This replica does not know this token. It may be revoked, or the admin token of another \
                        replica.";
-        return Ok(form(visit, Some(problem)).with_status(StatusCode::UNAUTHORIZED).answer(visit));
+        return form(visit, Some(problem)).with_status(StatusCode::UNAUTHORIZED).answer(visit);
     };
     if let Some(former) = &visit.login {
         logins.end(former);
     }
     let cookie = set_cookie(api, guards::is_over_tls(visit), Some(&cookie));
-    Ok(([(header::SET_COOKIE, cookie)], Redirect::to(next(visit))).into_response())
+    ([(header::SET_COOKIE, cookie)], Redirect::to(next(visit))).into_response()
 }
 
 pub(super) fn log_out(visit: &Visit) -> Response {

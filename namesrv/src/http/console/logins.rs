@@ -12,10 +12,10 @@ use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::super::admission::holder_of_token;
 use super::super::state::ApiState;
 use super::layout::Notice;
 use crate::access::{Identity, token_hash};
-use crate::errors::ServiceError;
 
 /// How long a login lasts.
 pub(super) const LOGIN_LASTS: Duration = Duration::from_secs(8 * 3_600);
@@ -63,15 +63,9 @@ impl Logins {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Logs the holder of a token in, and returns the value of his cookie.
-    ///
-    /// # Errors
-    /// Nobody has this token.
-    pub(super) fn begin(&self, api: &ApiState, token: &str) -> Result<String, ServiceError> {
-        let identity = match api.token.equals(token) {
-            true => Identity::Operator { replica: api.config.node_id },
-            false => api.service.access.holder_of_token(token).ok_or(ServiceError::Unauthorized)?,
-        };
+    /// Logs the holder of a token in, and returns the value of his cookie. None: nobody has this token.
+    pub(super) fn begin(&self, api: &ApiState, token: &str) -> Option<String> {
+        let identity = holder_of_token(api, token)?;
         let (cookie, token) = (random_text(), token_hash(token));
         let (key, ends) = (token_hash(&cookie), Instant::now() + LOGIN_LASTS);
         let (csrf_token, notice) = (random_text(), Mutex::default());
@@ -83,7 +77,7 @@ impl Logins {
             logins.remove(&oldest);
         }
         logins.insert(key, Arc::new(Login { identity, csrf_token, key, token, ends, notice }));
-        Ok(cookie)
+        Some(cookie)
     }
 
     /// The login whose cookie a request has.

@@ -41,7 +41,6 @@ use self::logins::Logins;
 use self::pages::Section;
 use self::visit::Visit;
 use super::admission::CallRole;
-use super::endpoint::Endpoint;
 use super::problem::HttpError;
 use super::state::Api;
 use crate::gate::Gate;
@@ -132,12 +131,9 @@ pub(super) fn paths() -> impl Iterator<Item = &'static str> {
 }
 
 /// A router with these paths. `calls` is the route table of the API.
-pub(super) fn router(calls: &[Endpoint]) -> Router<Api> {
-    let console = Arc::new(Console {
-        calls: calls.iter().map(|call| (call.method.clone(), call.path, call.role)).collect(),
-        logins: Logins::default(),
-        streams: Gate::new(STREAMS_MAX, "open pages of the console"),
-    });
+pub(super) fn router(calls: Vec<(Method, &'static str, CallRole)>) -> Router<Api> {
+    let streams = Gate::new(STREAMS_MAX, "open pages of the console");
+    let console = Arc::new(Console { calls, logins: Logins::default(), streams });
     PATHS.into_iter().fold(Router::new(), |router, row| {
         let console = Arc::clone(&console);
         let handler =
@@ -193,7 +189,7 @@ async fn serve(visit: &Visit, target: Target) -> Result<Response, Refusal> {
         Target::Page(section) => Ok(section.show(visit, &caller).await?.answer(visit)),
         Target::Action(action) => action.serve(visit, &caller).await,
         Target::Changes => changes::stream(visit),
-        Target::Login if visit.is_post() => login_page::log_in(visit),
+        Target::Login if visit.is_post() => Ok(login_page::log_in(visit)),
         Target::Login => Ok(login_page::form(visit, None).answer(visit)),
         Target::Logout => Ok(login_page::log_out(visit)),
         Target::Asset(kind, text) => Ok(([(header::CONTENT_TYPE, kind)], text).into_response()),

@@ -9,7 +9,7 @@ use axum::http::request::Parts;
 use maud::{Markup, html};
 use tokio::time::Instant;
 
-use super::super::admission::{CallRole, RequestHead, identity};
+use super::super::admission::{CallRole, identity};
 use super::super::body::{self, BodyRules};
 use super::super::client_connection::ClientConnection;
 use super::super::state::Api;
@@ -51,25 +51,12 @@ impl Visit {
     ) -> Self {
         let connection = ClientConnection::of(&head.extensions);
         let login = console.logins.of_request(&api, &head.headers);
-        let (method, headers) = (&head.method, &head.headers);
         let identity = match &login {
             Some(login) => login.identity.clone(),
-            None => identity(
-                &api,
-                &RequestHead { method, route: path, headers, connection: &connection },
-            ),
+            None => identity(&api, &head.headers, &connection),
         };
-        Self {
-            api,
-            console,
-            path,
-            role,
-            head,
-            connection,
-            login,
-            identity,
-            fields: Fields::default(),
-        }
+        let fields = Fields::default();
+        Self { api, console, path, role, head, connection, login, identity, fields }
     }
 
     pub(super) async fn read_fields(&mut self, body: Body) -> Result<(), Refusal> {

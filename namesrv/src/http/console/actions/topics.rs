@@ -10,7 +10,8 @@ use super::super::parts::{ROWS, count, counted, name, permission, some_names, ta
 use super::{Plan, ServiceCall};
 use crate::answers::TopicChange;
 use crate::errors::{Missing, ServiceError};
-use crate::http::{convert, names};
+use crate::http::names;
+use crate::http::topics::queue_changes;
 use crate::routes::RouteTables;
 use crate::routes::command::QueueConfig;
 use crate::topics::{changed_queues, holders, system};
@@ -66,21 +67,21 @@ pub(super) fn put(fields: &Fields, tables: &RouteTables) -> Result<Plan, Service
     names::topic("topic", topic)?;
     system::refuse(tables, topic)?;
     // The API's own check refuses what is too large.
-    let number = |field| Ok(fields.number(field)?.map(|it| u32::try_from(it).unwrap_or(u32::MAX)));
-    let numbers: Result<Vec<_>, ServiceError> =
-        ["read", "write", "perm"].into_iter().map(number).collect();
-    let numbers = numbers?;
+    let number = |field| {
+        fields.number(field).map(|given| given.map(|it| u32::try_from(it).unwrap_or(u32::MAX)))
+    };
+    let (read_queue_nums, write_queue_nums, perm) =
+        (number("read")?, number("write")?, number("perm")?);
     let order = match fields.text("order") {
         "" => None,
         given @ ("yes" | "no") => Some(given == "yes"),
         _ => return Err(ServiceError::invalid("order", "yes or no")),
     };
-    let (read_queue_nums, write_queue_nums, perm) = (numbers[0], numbers[1], numbers[2]);
     let settings =
         TopicSettings { read_queue_nums, write_queue_nums, perm, topic_sys_flag: None, order };
     let brokers =
         brokers(fields, tables, topic)?.into_iter().map(|name| (name.to_owned(), settings));
-    let changes = convert::topic_brokers(ChangeTopic { brokers: brokers.collect() })?;
+    let changes = queue_changes(ChangeTopic { brokers: brokers.collect() })?;
 
     let (row, after) = (tables.topic(topic), changed_queues(tables, topic, &changes));
     let before = |broker: &str| row.and_then(|row| row.queue(broker)).map(|row| &row.queues);
@@ -138,12 +139,13 @@ fn brokers<'a>(
         (None, Some(row)) => (row.queues.iter().map(|(name, _)| &**name).collect(), "brokers"),
         (None, None) => (all.collect(), "brokers"),
     };
-    match brokers.is_empty() {
-        true => {
-            Err(ServiceError::invalid(field, "at least one registered broker, but there is none"))
-        }
-        false => Ok(brokers),
+    if brokers.is_empty() {
+        return Err(ServiceError::invalid(
+            field,
+            "at least one registered broker, but there is none",
+        ));
     }
+    Ok(brokers)
 }
 
 fn described(queues: &QueueConfig) -> String {
@@ -168,9 +170,6 @@ pub(super) fn delete(fields: &Fields, tables: &RouteTables) -> Result<Plan, Serv
             p.note.bad { "Its messages are deleted with it. This cannot be undone." }
         }
     };
-    Ok(Plan {
-        call: ServiceCall::ChangeTopic { topic, change: TopicChange::Delete },
-        preview,
-        background: None,
-    })
+    let call = ServiceCall::ChangeTopic { topic, change: TopicChange::Delete };
+    Ok(Plan { call, preview, background: None })
 }

@@ -14,7 +14,7 @@ use super::super::visit::Visit;
 use super::Section;
 use crate::answers::Alarm;
 use crate::errors::ServiceError;
-use crate::http::responses::cluster_status;
+use crate::http::cluster::cluster_status;
 use crate::machine::wall_clock_ms;
 use crate::routes::RouteTables;
 use crate::service::caller::AdmittedCaller;

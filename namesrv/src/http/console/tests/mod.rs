@@ -94,9 +94,7 @@ impl Scene {
         let request = Request::builder().method(method).uri(address);
         let request =
             browser.0.iter().fold(request, |request, (name, value)| request.header(*name, value));
-        self.http
-            .answer(request.body(Body::from(body)).expect("well-formed"), &Arc::default())
-            .await
+        self.http.call(request.body(Body::from(body)).expect("well-formed")).await
     }
 
     async fn send(&self, browser: &Browser, line: &str, body: String) -> Answer {
