@@ -5,7 +5,6 @@
 //! every replica. Repeating a change has no effect.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use signpost_remoting::body::{QueueData, TopicRouteData};
@@ -13,10 +12,10 @@ use signpost_remoting::namesrv::{
     AddWritePermResponseHeader, DeleteTopicHeader, RegisterTopicHeader,
     WipeWritePermResponseHeader, WritePermHeader,
 };
-use signpost_remoting::{RemotingCommand, Reply, response};
+use signpost_remoting::{Connection, RemotingCommand, Reply, request as code, response};
 
 use super::writing::until_led;
-use super::{Shared, done};
+use super::{Handled, Shared, check_length, done};
 use crate::answers::TopicChange;
 use crate::errors::{Missing, ServiceError};
 use crate::reads::{Consistency, Read};
@@ -35,8 +34,8 @@ pub(super) fn set_write_permission(
     shared: &Arc<Shared>,
     caller: AdmittedCaller,
     request: RemotingCommand,
-    writable: bool,
 ) -> Reply {
+    let writable = request.code == code::ADD_WRITE_PERM_OF_BROKER;
     shared.write(move |shared, deadline| async move {
         let topics = match WritePermHeader::from_ext(&request.ext) {
             Ok(WritePermHeader { broker_name }) => {
@@ -100,15 +99,13 @@ pub(super) fn delete_topic(
 /// 217: creates a topic on registered brokers.
 pub(super) fn put_topic(
     shared: &Arc<Shared>,
+    _: &Connection,
     caller: AdmittedCaller,
     request: RemotingCommand,
-) -> Reply {
-    shared.write(move |_, deadline| async move {
+) -> Handled {
+    Ok(shared.write(move |_, deadline| async move {
         let RegisterTopicHeader { topic } = RegisterTopicHeader::from_ext(&request.ext)?;
-        if topic.len() > TOPIC_BYTES_MAX {
-            let expected = format!("at most {TOPIC_BYTES_MAX} bytes");
-            return Err(ServiceError::invalid("topic", expected));
-        }
+        check_length("topic", &topic, TOPIC_BYTES_MAX)?;
         let brokers = queues_of(&request.body)?;
         if brokers.is_empty() {
             return Ok(done());
@@ -119,7 +116,7 @@ pub(super) fn put_topic(
             Ok(_) | Err(ServiceError::NotFound(Missing::Broker(_))) => Ok(done()),
             Err(error) => Err(error),
         }
-    })
+    }))
 }
 
 /// The queues that a topic is to have, by broker.
@@ -159,7 +156,7 @@ pub(super) fn update_config() -> RemotingCommand {
 
 /// 319: the settings that have the same meaning in RocketMQ, under its names. Paths and everything about the
 /// machine are left out.
-pub(super) fn config(shared: &Shared) -> RemotingCommand {
+pub(super) fn config(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     let (service, remoting) = (shared.service.config(), &shared.config);
     let port = remoting.advertise.as_deref().and_then(|address| address.rsplit_once(':'));
     let properties = BTreeMap::from([
@@ -174,10 +171,6 @@ pub(super) fn config(shared: &Shared) -> RemotingCommand {
         ("signpostVersion", env!("CARGO_PKG_VERSION").to_owned()),
         ("supportActingMaster", remoting.support_acting_master.to_string()),
     ]);
-    let mut text = String::new();
-    for (name, value) in properties {
-        // Writing into a string does not fail.
-        let _ = writeln!(text, "{name}={value}");
-    }
-    done().with_body(text.into_bytes())
+    let lines = properties.iter().map(|(name, value)| format!("{name}={value}\n"));
+    Reply::Now(done().with_body(lines.collect::<String>()))
 }

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use signpost_remoting::{Connection, RemotingCommand, Reply, request as code};
 
 use super::claims::{self, ClaimedBrokers};
-use super::{Shared, admin, cluster_info, controller, failed, kv, lists, routes, versions};
+use super::{
+    Handled, Shared, admin, cluster_info, controller, failed, kv, lists, registration, routes,
+    versions,
+};
 use crate::access::Need;
 use crate::errors::ServiceError;
 use crate::service::caller::AdmittedCaller;
@@ -17,7 +20,7 @@ pub(super) enum RequestHandler {
     /// Whoever may speak for the brokers that the first function finds in the request.
     Broker(
         fn(&RemotingCommand) -> Result<ClaimedBrokers, ServiceError>,
-        fn(&Arc<Shared>, &Connection, AdmittedCaller, RemotingCommand) -> Reply,
+        fn(&Arc<Shared>, &Connection, AdmittedCaller, RemotingCommand) -> Handled,
     ),
     /// Administrators.
     Admin(fn(&Arc<Shared>, AdmittedCaller, RemotingCommand) -> Reply),
@@ -28,57 +31,28 @@ pub(super) fn handler_of(code: i32) -> Option<RequestHandler> {
     use RequestHandler::{Admin, Broker, Reader};
     Some(match code {
         code::GET_ROUTEINFO_BY_TOPIC => Reader(routes::route),
-        code::GET_BROKER_CLUSTER_INFO => {
-            Reader(|shared, request| cluster_info::cluster_info(shared, &request))
-        }
+        code::GET_BROKER_CLUSTER_INFO => Reader(cluster_info::answer),
         code::GET_BROKER_MEMBER_GROUP => Reader(lists::member_group),
-        code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => Reader(|shared, _| lists::all_topics(shared)),
+        code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => Reader(lists::all_topics),
         code::GET_TOPICS_BY_CLUSTER => Reader(lists::topics_of_cluster),
-        code::GET_SYSTEM_TOPIC_LIST_FROM_NS => Reader(|shared, _| lists::system_topics(shared)),
-        code::GET_UNIT_TOPIC_LIST => Reader(|shared, _| lists::unit_topics(shared)),
-        code::GET_HAS_UNIT_SUB_TOPIC_LIST => {
-            Reader(|shared, _| lists::unit_subscription_topics(shared))
-        }
-        code::GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST => {
-            Reader(|shared, _| lists::unit_subscription_only_topics(shared))
-        }
+        code::GET_SYSTEM_TOPIC_LIST_FROM_NS => Reader(lists::system_topics),
+        code::GET_UNIT_TOPIC_LIST => Reader(lists::unit_topics),
+        code::GET_HAS_UNIT_SUB_TOPIC_LIST => Reader(lists::unit_subscription_topics),
+        code::GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST => Reader(lists::unit_subscription_only_topics),
         code::GET_KV_CONFIG => Reader(kv::get),
         code::GET_KVLIST_BY_NAMESPACE => Reader(kv::namespace),
-        code::GET_NAMESRV_CONFIG => Reader(|shared, _| Reply::Now(admin::config(shared))),
+        code::GET_NAMESRV_CONFIG => Reader(admin::config),
 
-        code::REGISTER_BROKER => {
-            Broker(claims::in_header, |shared, connection, caller, request| {
-                shared.registrations.register(connection, caller, request)
-            })
-        }
-        code::UNREGISTER_BROKER => {
-            Broker(claims::in_header, |shared, connection, caller, request| {
-                shared.registrations.unregister(connection, caller, &request)
-            })
-        }
-        code::BROKER_HEARTBEAT => {
-            Broker(claims::in_header, |shared, connection, caller, request| {
-                match controller::is_meant(&request) {
-                    true => or_failed(controller::heartbeat(shared, connection, &request)),
-                    false => shared.registrations.heartbeat(connection, caller, &request),
-                }
-            })
-        }
+        code::REGISTER_BROKER => Broker(claims::in_header, registration::register),
+        code::UNREGISTER_BROKER => Broker(claims::in_header, registration::unregister),
+        code::BROKER_HEARTBEAT => Broker(claims::in_header, heartbeat),
         code::QUERY_DATA_VERSION => Broker(claims::in_header, versions::query),
-        code::REGISTER_TOPIC_IN_NAMESRV => {
-            Broker(claims::in_route, |shared, _, caller, request| {
-                admin::put_topic(shared, caller, request)
-            })
-        }
+        code::REGISTER_TOPIC_IN_NAMESRV => Broker(claims::in_route, admin::put_topic),
 
         code::PUT_KV_CONFIG => Admin(kv::put),
         code::DELETE_KV_CONFIG => Admin(kv::delete),
-        code::WIPE_WRITE_PERM_OF_BROKER => Admin(|shared, caller, request| {
-            admin::set_write_permission(shared, caller, request, false)
-        }),
-        code::ADD_WRITE_PERM_OF_BROKER => Admin(|shared, caller, request| {
-            admin::set_write_permission(shared, caller, request, true)
-        }),
+        code::WIPE_WRITE_PERM_OF_BROKER => Admin(admin::set_write_permission),
+        code::ADD_WRITE_PERM_OF_BROKER => Admin(admin::set_write_permission),
         code::DELETE_TOPIC_IN_NAMESRV => Admin(admin::delete_topic),
         code::UPDATE_NAMESRV_CONFIG => Admin(|_, _, _| Reply::Now(admin::update_config())),
         _ => return controller_handler_of(code),
@@ -105,22 +79,22 @@ fn controller_handler_of(code: i32) -> Option<RequestHandler> {
 
         code::CONTROLLER_ALTER_SYNC_STATE_SET => {
             Broker(claims::by_name, |shared, _, caller, request| {
-                or_failed(controller::alter_in_sync_set(shared, caller, &request))
+                controller::alter_in_sync_set(shared, caller, &request)
             })
         }
         code::CONTROLLER_ELECT_MASTER => {
             Broker(claims::in_election, |shared, _, caller, request| {
-                or_failed(controller::elect_master(shared, caller, &request))
+                controller::elect_master(shared, caller, &request)
             })
         }
         code::CONTROLLER_REGISTER_BROKER => {
             Broker(claims::in_header, |shared, connection, caller, request| {
-                or_failed(controller::register(shared, connection, caller, &request))
+                controller::register(shared, connection, caller, &request)
             })
         }
         code::CONTROLLER_APPLY_BROKER_ID => {
             Broker(claims::in_header, |shared, _, caller, request| {
-                or_failed(controller::apply_id(shared, caller, &request))
+                controller::apply_id(shared, caller, &request)
             })
         }
 
@@ -132,7 +106,20 @@ fn controller_handler_of(code: i32) -> Option<RequestHandler> {
     })
 }
 
-fn or_failed(checked: controller::Checked) -> Reply {
+/// 904, for the controller or for the name server.
+fn heartbeat(
+    shared: &Arc<Shared>,
+    connection: &Connection,
+    caller: AdmittedCaller,
+    request: RemotingCommand,
+) -> Handled {
+    match controller::is_meant(&request) {
+        true => controller::heartbeat(shared, connection, &request),
+        false => registration::heartbeat(shared, connection, caller, &request),
+    }
+}
+
+fn or_failed(checked: Handled) -> Reply {
     checked.unwrap_or_else(|error| Reply::Now(failed(&error)))
 }
 
@@ -143,7 +130,7 @@ impl RequestHandler {
         shared: &Arc<Shared>,
         connection: &Connection,
         request: RemotingCommand,
-    ) -> Result<Reply, ServiceError> {
+    ) -> Handled {
         match self {
             Self::Reader(answer) => {
                 shared.check_reader(connection, &request)?;
@@ -158,7 +145,7 @@ impl RequestHandler {
                 ) {
                     connection.keep();
                 }
-                Ok(answer(shared, connection, caller, request))
+                answer(shared, connection, caller, request)
             }
             Self::Admin(answer) => {
                 let caller = shared.admit(connection, &request, &Need::Admin)?;

@@ -11,9 +11,9 @@ use signpost_remoting::namesrv::{
 use signpost_remoting::{RemotingCommand, Reply, response};
 
 use super::writing::until_led;
-use super::{Shared, done, failed};
+use super::{Shared, check_length, done, failed};
 use crate::errors::{Missing, ServiceError};
-use crate::routes::{ORDER_TOPIC_CONFIG, RouteTables};
+use crate::routes::RouteTables;
 use crate::service::caller::AdmittedCaller;
 
 /// The longest namespace and key in bytes, as in the HTTP API.
@@ -33,14 +33,8 @@ pub(super) fn put(shared: &Arc<Shared>, caller: AdmittedCaller, request: Remotin
         check_names(&namespace, &key)?;
         // A stock name server stores null, and then answers that there is no such key.
         let value = value.ok_or_else(|| ServiceError::invalid("value", "a value, not null"))?;
-        if value.len() > VALUE_BYTES_MAX {
-            let expected = format!("at most {VALUE_BYTES_MAX} bytes");
-            return Err(ServiceError::invalid("value", expected));
-        }
-        let put = || {
-            let (namespace, key) = (namespace.clone(), key.clone());
-            caller.put_kv(namespace, key, value.clone(), None, deadline)
-        };
+        check_length("value", &value, VALUE_BYTES_MAX)?;
+        let put = || caller.put_kv(namespace.clone(), key.clone(), value.clone(), None, deadline);
         until_led(deadline, put).await?;
         Ok(done())
     })
@@ -59,10 +53,7 @@ pub(super) fn delete(
             return Ok(done()); // Without a name there is nothing to delete.
         };
         check_names(&namespace, &key)?;
-        let delete = || {
-            let (namespace, key) = (namespace.clone(), key.clone());
-            caller.delete_kv(namespace, key, None, deadline)
-        };
+        let delete = || caller.delete_kv(namespace.clone(), key.clone(), None, deadline);
         until_led(deadline, delete).await?;
         Ok(done())
     })
@@ -97,23 +88,14 @@ pub(super) fn namespace(shared: &Arc<Shared>, request: RemotingCommand) -> Reply
     })
 }
 
-/// The order configuration of all topics for the answer to a registration. None: there never was one.
-pub(super) fn order_conf(tables: &RouteTables) -> Option<Bytes> {
-    table(tables, ORDER_TOPIC_CONFIG)
-}
-
-fn table(tables: &RouteTables, namespace: &str) -> Option<Bytes> {
+/// The values of a namespace, as JSON. None: it never had any.
+pub(super) fn table(tables: &RouteTables, namespace: &str) -> Option<Bytes> {
     let rows = tables.kv_namespace_rows(namespace)?;
     let table = rows.map(|(key, row)| ((**key).into(), (*row.value).into())).collect();
     Some(KvTable { table }.to_json().into())
 }
 
 fn check_names(namespace: &str, key: &str) -> Result<(), ServiceError> {
-    for (field, name) in [("namespace", namespace), ("key", key)] {
-        if name.len() > NAME_BYTES_MAX {
-            let expected = format!("at most {NAME_BYTES_MAX} bytes");
-            return Err(ServiceError::invalid(field, expected));
-        }
-    }
-    Ok(())
+    check_length("namespace", namespace, NAME_BYTES_MAX)?;
+    check_length("key", key, NAME_BYTES_MAX)
 }

@@ -56,21 +56,8 @@ impl ReservedAddress {
     }
 }
 
-/// Waits until the replica has data, and then serves connections in plain text until `shutdown` or until the
-/// replica is removed.
-///
-/// # Errors
-/// The system does not let the process listen on the address.
-pub async fn serve(
-    service: Arc<NameService>,
-    reserved: ReservedAddress,
-    shutdown: CancellationToken,
-) -> io::Result<()> {
-    serve_secured(service, reserved, PortSecurity::Plain, shutdown).await
-}
-
-/// The same on a port that speaks TLS, beside plain text or alone. Then this replica also speaks TLS with brokers that
-/// do, and shows them the same certificate.
+/// Waits until the replica has data, and then serves connections until `shutdown` or until the replica is removed. If
+/// the port speaks TLS, this replica also speaks TLS with brokers that do, and shows them the same certificate.
 ///
 /// # Errors
 /// The system does not let the process listen on the address.
@@ -120,10 +107,10 @@ pub async fn serve_on<L: Listener>(
 /// Waits until the replica has data. False: it stops or is removed before.
 async fn has_data(service: &NameService, shutdown: &CancellationToken) -> bool {
     let mut status = service.log.watch();
-    let settled = status.wait_for(|status| status.initialized || status.removed || status.stopped);
+    let decided = status.wait_for(|status| status.initialized || status.removed || status.stopped);
     tokio::select! {
         () = shutdown.cancelled() => false,
-        settled = settled => settled.is_ok_and(|status| status.initialized && !status.removed),
+        decided = decided => decided.is_ok_and(|status| status.initialized && !status.removed),
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) fn member_group(shared: &Arc<Shared>, request: RemotingCommand) -> Re
 }
 
 /// 206: every topic.
-pub(super) fn all_topics(shared: &Arc<Shared>) -> Reply {
+pub(super) fn all_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     shared.read(|_, view| answer(&topic_list(view.tables.topics().map(|(topic, _)| topic))))
 }
 
@@ -55,7 +55,7 @@ pub(super) fn topics_of_cluster(shared: &Arc<Shared>, request: RemotingCommand) 
 
 /// 304: the names of clusters and brokers, which are also topics, and the address of any broker, which knows the
 /// other system topics.
-pub(super) fn system_topics(shared: &Arc<Shared>) -> Reply {
+pub(super) fn system_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     shared.read(|_, view| {
         let mut names = BTreeSet::new();
         for (cluster, brokers) in view.tables.clusters() {
@@ -69,17 +69,17 @@ pub(super) fn system_topics(shared: &Arc<Shared>) -> Reply {
 }
 
 /// 311: topics of a unit.
-pub(super) fn unit_topics(shared: &Arc<Shared>) -> Reply {
+pub(super) fn unit_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     topics_with(shared, |flag| flag & UNIT != 0)
 }
 
 /// 312: topics that are subscribed to in a unit.
-pub(super) fn unit_subscription_topics(shared: &Arc<Shared>) -> Reply {
+pub(super) fn unit_subscription_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     topics_with(shared, |flag| flag & UNIT_SUBSCRIPTION != 0)
 }
 
 /// 313: those of them that do not belong to a unit themselves.
-pub(super) fn unit_subscription_only_topics(shared: &Arc<Shared>) -> Reply {
+pub(super) fn unit_subscription_only_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     topics_with(shared, |flag| flag & (UNIT | UNIT_SUBSCRIPTION) == UNIT_SUBSCRIPTION)
 }
 

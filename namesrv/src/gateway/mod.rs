@@ -17,6 +17,7 @@
 //! | `controller` | 1001 to 1013, and 904 of brokers in controller mode |
 //! | `notices` | 905, which is sent to brokers |
 //! | `registration` | 103, 104, 904, and the ends of brokers' connections |
+//! | `stock_broker` | for tests: the requests that a stock broker sends |
 //!
 //! One table in [`crate::errors`] turns errors into response codes. Requests that need no wait are answered on
 //! the connection's own task.
@@ -34,6 +35,8 @@ mod reading;
 mod registration;
 mod routes;
 mod senders;
+#[cfg(test)]
+mod stock_broker;
 mod versions;
 mod writing;
 
@@ -58,6 +61,9 @@ use crate::service::NameService;
 
 /// The shortest time between two log lines about peers that do not speak RocketMQ's protocol.
 const NO_FRAME_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The reply to a request, unless that is refused at once.
+type Handled = Result<Reply, ServiceError>;
 
 /// Answers the requests of stock programs from the name service of one replica.
 struct Gateway(Arc<Shared>);
@@ -229,4 +235,12 @@ fn done() -> RemotingCommand {
 /// Java's `Boolean.parseBoolean`.
 fn is_true(ext: &ExtFields, field: &str) -> bool {
     ext.get(field).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+/// Refuses a text that is too long.
+fn check_length(field: &str, text: &str, bytes_max: usize) -> Result<(), ServiceError> {
+    if text.len() > bytes_max {
+        return Err(ServiceError::invalid(field, format!("at most {bytes_max} bytes")));
+    }
+    Ok(())
 }

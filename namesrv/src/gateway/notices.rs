@@ -52,22 +52,17 @@ struct Watch {
 impl Watch {
     async fn run(&mut self, mut changes: Receiver<RegistrationChange>) {
         loop {
-            let view = match changes.recv().await {
-                Ok(change) => {
-                    let view = self.service.reads().peek();
-                    self.look_at(&change.key.name.as_str().into(), &view.tables);
-                    continue;
-                }
+            let change = changes.recv().await;
+            let view = self.service.reads().peek();
+            let names: BTreeSet<Name> = match change {
+                Ok(change) => [change.key.name.as_str().into()].into(),
                 // Some changes were missed, so any group may have changed.
-                Err(RecvError::Lagged(_)) => self.service.reads().peek(),
+                Err(RecvError::Lagged(_)) => {
+                    let now = view.tables.brokers().map(|(name, _)| name);
+                    self.groups.keys().chain(now).cloned().collect()
+                }
                 Err(RecvError::Closed) => return,
             };
-            let names: BTreeSet<Name> = self
-                .groups
-                .keys()
-                .chain(view.tables.brokers().map(|(name, _)| name))
-                .cloned()
-                .collect();
             for name in names {
                 self.look_at(&name, &view.tables);
             }

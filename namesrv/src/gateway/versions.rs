@@ -7,7 +7,7 @@ use signpost_remoting::body::DataVersion;
 use signpost_remoting::namesrv::{BrokerIdentityHeader, QueryDataVersionResponseHeader};
 use signpost_remoting::{Connection, RemotingCommand, Reply};
 
-use super::{Shared, done, failed};
+use super::{Handled, Shared, done, failed};
 use crate::errors::ServiceError;
 use crate::machine::View;
 use crate::routes::command::BrokerKey;
@@ -19,14 +19,12 @@ pub(super) fn query(
     connection: &Connection,
     caller: AdmittedCaller,
     request: RemotingCommand,
-) -> Reply {
+) -> Handled {
     let (shared, connection) = (Arc::clone(shared), connection.clone());
-    Reply::later(async move {
-        match answer(&shared, &connection, caller, &request).await {
-            Ok(answer) => answer,
-            Err(error) => failed(&error),
-        }
-    })
+    Ok(Reply::later(async move {
+        let answer = answer(&shared, &connection, caller, &request).await;
+        answer.unwrap_or_else(|error| failed(&error))
+    }))
 }
 
 async fn answer(
@@ -39,14 +37,10 @@ async fn answer(
         BrokerIdentityHeader::from_ext(&request.ext)?;
     let key = BrokerKey { cluster: cluster_name, name: broker_name, id: broker_id };
     let asked =
-        match &request.body[..] {
-            [] => None,
-            body => Some(DataVersion::from_json(body).map_err(|error| {
-                ServiceError::invalid("body", format!("a data version: {error}"))
-            })?),
-        };
-    let is_live = shared.registrations.renew(connection, caller, &key, &broker_addr);
-    let is_live = is_live.await?;
+        (!request.body.is_empty()).then(|| DataVersion::from_json(&request.body)).transpose();
+    let asked =
+        asked.map_err(|error| ServiceError::invalid("body", format!("a data version: {error}")))?;
+    let is_live = shared.registrations.renew(connection, caller, &key, &broker_addr).await?;
     let stored = shared.service.reads().look(|view| stored(view, &key, &broker_addr))?;
     // If only the leader or only this replica knows the broker, it registers again, which does no harm.
     Ok(match stored.filter(|_| is_live) {
@@ -58,7 +52,7 @@ async fn answer(
     })
 }
 
-/// Has a broker register.
+/// The answer that makes a broker register.
 pub(super) fn changed() -> RemotingCommand {
     answer_of(true)
 }

@@ -1,11 +1,11 @@
 //! Changes that stock programs request. They are finished even if the sender hangs up, and tried again while
 //! there is no leader.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_remoting::{RemotingCommand, Reply};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::{Shared, failed};
@@ -22,13 +22,19 @@ impl Shared {
         F: Future<Output = Result<RemotingCommand, ServiceError>> + Send + 'static,
     {
         let deadline = Instant::now() + self.config.write_patience;
-        let task = tokio::spawn(begin(Arc::clone(self), deadline));
-        Reply::later(async move {
-            let done = task.await;
-            let done = done.unwrap_or_else(|_| Err(ServiceError::unknown("the write was cut")));
-            done.unwrap_or_else(|error| failed(&error))
-        })
+        answer_of(tokio::spawn(begin(Arc::clone(self), deadline)), "the write was cut")
     }
+}
+
+/// Answers with the result of a task. If it has none, the outcome is unknown for the reason `if_cut`.
+pub(super) fn answer_of(
+    task: JoinHandle<Result<RemotingCommand, ServiceError>>,
+    if_cut: &'static str,
+) -> Reply {
+    Reply::later(async move {
+        let result = task.await.unwrap_or_else(|_| Err(ServiceError::unknown(if_cut)));
+        result.unwrap_or_else(|error| failed(&error))
+    })
 }
 
 /// Tries again while there is no leader, because stock tools do not. A change that may have been applied is

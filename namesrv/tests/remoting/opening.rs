@@ -1,10 +1,9 @@
 //! A replica accepts no connections before it has data, and after it is removed.
 
-use std::sync::Arc;
-
 use signpost_namesrv::config::NodeConfig;
 use signpost_namesrv::fake_log::FakeLog;
-use signpost_namesrv::gateway::listener::{self, ReservedAddress};
+use signpost_namesrv::gateway::listener::{ReservedAddress, serve_secured};
+use signpost_tls::PortSecurity;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -18,7 +17,7 @@ async fn no_connection_is_accepted_before_the_replica_has_data() {
     let closed = ReservedAddress::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
     let address = closed.local_addr().expect("bound");
     let stop = CancellationToken::new();
-    let serving = tokio::spawn(listener::serve(Arc::clone(&service), closed, stop.clone()));
+    let serving = tokio::spawn(serve_secured(service, closed, PortSecurity::Plain, stop.clone()));
     for _ in 0..20 {
         TcpStream::connect(address).await.expect_err("nobody listens");
         tokio::task::yield_now().await;
@@ -37,7 +36,7 @@ async fn a_replica_can_stop_before_it_has_data() {
     log.set_status(|status| status.initialized = false);
     let closed = ReservedAddress::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
     let stop = CancellationToken::new();
-    let serving = tokio::spawn(listener::serve(service, closed, stop.clone()));
+    let serving = tokio::spawn(serve_secured(service, closed, PortSecurity::Plain, stop.clone()));
     stop.cancel();
     let ended = timeout(DEADLINE, serving).await.expect("it ends");
     ended.expect("without a panic").expect("without an error");

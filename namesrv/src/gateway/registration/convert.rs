@@ -13,6 +13,7 @@ use crate::errors::ServiceError;
 use crate::routes::command::{
     BrokerKey, DataVersion, Protocol, QueueConfig, QueueMapping, Register,
 };
+use crate::service::forwarding::milliseconds;
 
 /// The longest name of a cluster or a broker, and the longest address, in bytes.
 const NAME_BYTES_MAX: usize = 255;
@@ -29,9 +30,8 @@ pub(in crate::gateway) fn key_of(
     name: &str,
     id: u64,
 ) -> Result<BrokerKey, ServiceError> {
-    for (field, text) in [("clusterName", cluster), ("brokerName", name)] {
-        check_text(field, text, NAME_BYTES_MAX)?;
-    }
+    check_text("clusterName", cluster, NAME_BYTES_MAX)?;
+    check_text("brokerName", name, NAME_BYTES_MAX)?;
     Ok(BrokerKey { cluster: cluster.to_owned(), name: name.to_owned(), id })
 }
 
@@ -57,7 +57,7 @@ pub(super) fn register_of(
     }
     let RegisterBody { mut topics, data_version, filter_servers, mut mapping_infos, .. } = body;
     let listed = topics.len();
-    topics.retain(|topic, _| is_topic(topic));
+    topics.retain(|topic, _| is_text(topic, TOPIC_BYTES_MAX));
     if topics.len() < listed {
         let left_out = listed - topics.len();
         tracing::warn!(broker = %key.name, left_out, "topics with unusable names were left out");
@@ -87,23 +87,22 @@ pub(super) fn register_of(
 }
 
 fn check_text(field: &str, text: &str, bytes_max: usize) -> Result<(), ServiceError> {
-    if (1..=bytes_max).contains(&text.len()) && !text.chars().any(char::is_control) {
+    if is_text(text, bytes_max) {
         return Ok(());
     }
     let expected = format!("1 to {bytes_max} bytes of UTF-8 without control characters");
     Err(ServiceError::invalid(field, expected))
 }
 
-fn is_topic(topic: &str) -> bool {
-    (1..=TOPIC_BYTES_MAX).contains(&topic.len()) && !topic.chars().any(char::is_control)
+fn is_text(text: &str, bytes_max: usize) -> bool {
+    (1..=bytes_max).contains(&text.len()) && !text.chars().any(char::is_control)
 }
 
 /// The lease that the broker asks for, or the default one, within the limits of this cluster.
 fn lease_ttl_ms(asked_ms: Option<i64>, timings: &Timings, limits: &Limits) -> u64 {
     let asked = asked_ms.and_then(|asked| u64::try_from(asked).ok()).filter(|asked| *asked > 0);
     let ttl = asked.map_or(timings.lease_ttl, Duration::from_millis);
-    let ttl = ttl.clamp(limits.lease_ttl_min, limits.lease_ttl_max);
-    u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)
+    milliseconds(ttl.clamp(limits.lease_ttl_min, limits.lease_ttl_max))
 }
 
 fn queues_of(config: &TopicConfig) -> QueueConfig {
@@ -127,16 +126,7 @@ fn mapping_of(info: TopicQueueMappingInfo) -> QueueMapping {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn header() -> RegisterBrokerHeader {
-        RegisterBrokerHeader {
-            broker_name: "a".into(),
-            broker_addr: "10.0.0.1:10911".into(),
-            cluster_name: "C".into(),
-            ha_server_addr: "10.0.0.1:10912".into(),
-            ..RegisterBrokerHeader::default()
-        }
-    }
+    use crate::gateway::stock_broker::stock;
 
     fn convert(
         header: &RegisterBrokerHeader,
@@ -155,7 +145,7 @@ mod tests {
             mapping_infos: [("U".to_owned(), TopicQueueMappingInfo::default())].into(),
             ..RegisterBody::default()
         };
-        let register = convert(&header(), body).expect("taken");
+        let register = convert(&stock().header, body).expect("taken");
         assert_eq!(register.topics.keys().collect::<Vec<_>>(), ["T"]);
         let queues = &register.topics["T"];
         assert_eq!((queues.read_queues, queues.write_queues, queues.perm), (0, 16, 7));
@@ -173,7 +163,7 @@ mod tests {
             ("haServerAddr", |header| header.ha_server_addr = "a\0".into()),
         ];
         for (field, spoil) in cases {
-            let mut header = header();
+            let mut header = stock().header;
             spoil(&mut header);
             let refused = convert(&header, RegisterBody::default()).expect_err(field);
             assert_eq!(refused.wire().field, Some(field));

@@ -84,14 +84,8 @@ impl<C: Clone> RequestHistory<C> {
         key: &BrokerKey,
         former: impl FnOnce() -> Option<Index>,
     ) -> Result<Turn, ServiceError> {
-        let brokers = &mut self
-            .connections
-            .entry(id)
-            .or_insert_with(|| OpenConnection {
-                connection: connection.clone(),
-                brokers: BTreeMap::new(),
-            })
-            .brokers;
+        let opened = || OpenConnection { connection: connection.clone(), brokers: BTreeMap::new() };
+        let brokers = &mut self.connections.entry(id).or_insert_with(opened).brokers;
         if !brokers.contains_key(key) && brokers.len() >= BROKERS_PER_CONNECTION_MAX {
             return Err(ServiceError::overloaded("brokers on one connection"));
         }
@@ -182,10 +176,7 @@ impl BrokerRequests {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn key(name: &str) -> BrokerKey {
-        BrokerKey { cluster: "c".into(), name: name.into(), id: 0 }
-    }
+    use crate::fake_log::master as key;
 
     fn arrive(history: &mut RequestHistory<u64>, id: u64, former: Option<Index>) -> Turn {
         history.arrive(id, &id, &key("a"), || former).expect("few brokers")

@@ -3,7 +3,7 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | this file | [`Registrations`]: one function for each request |
+//! | this file | one function for each request, and [`Registrations`], which they share |
 //! | `registering` | 103 |
 //! | `convert` | from header and body to the command of the log |
 //! | `decoding` | how many registrations are read at once, and on which threads |
@@ -33,6 +33,7 @@ use signpost_raft::machine::Index;
 use signpost_remoting::connection::Ended;
 use signpost_remoting::namesrv::{BrokerHeartbeatHeader, BrokerIdentityHeader};
 use signpost_remoting::{Connection, RemotingCommand, Reply};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 use self::connections::BrokerConnections;
@@ -40,8 +41,8 @@ pub(super) use self::convert::{check_address, key_of};
 use self::decoding::RegistrationDecoder;
 use self::history::Turn;
 use self::renewals::Renewals;
-use super::writing::retry;
-use super::{done, failed};
+use super::writing::{answer_of, retry};
+use super::{Handled, Shared, done};
 use crate::answers::{Renewal, RenewalAnswer};
 use crate::errors::{ServiceError, Unavailable};
 use crate::routes::command::{BrokerKey, Unregister};
@@ -65,6 +66,73 @@ struct BegunRenewal {
     turn: Turn,
 }
 
+/// 103.
+pub(super) fn register(
+    shared: &Arc<Shared>,
+    connection: &Connection,
+    caller: AdmittedCaller,
+    request: RemotingCommand,
+) -> Handled {
+    let is_oneway = request.is_oneway();
+    let (arrived, turn) = shared.registrations.arrive(connection, caller, request)?;
+    let answer = Arc::clone(&shared.registrations).answer_registration(arrived, turn);
+    Ok(if is_oneway { unanswered(tokio::spawn(answer)) } else { Reply::later(answer) })
+}
+
+/// 104.
+pub(super) fn unregister(
+    shared: &Arc<Shared>,
+    connection: &Connection,
+    caller: AdmittedCaller,
+    request: RemotingCommand,
+) -> Handled {
+    let header = BrokerIdentityHeader::from_ext(&request.ext)?;
+    let key = key_of(&header.cluster_name, &header.broker_name, header.broker_id)?;
+    let (registrations, id) = (Arc::clone(&shared.registrations), connection.id());
+    let turn = registrations.connections.history().arrive_again(id, &key);
+    // This runs on a task of its own, because the broker may close the connection at once.
+    let task = tokio::spawn(async move {
+        registrations.unregister_own(id, caller, key, &header.broker_addr, turn).await?;
+        Ok(done())
+    });
+    Ok(answer_of(task, "the unregistration was cut"))
+}
+
+/// 904. As at stock name servers, the answer is always a success, and brokers do not wait for it.
+pub(super) fn heartbeat(
+    shared: &Shared,
+    connection: &Connection,
+    caller: AdmittedCaller,
+    request: &RemotingCommand,
+) -> Handled {
+    let header = BrokerHeartbeatHeader::from_ext(&request.ext)?;
+    let (registrations, id) = (Arc::clone(&shared.registrations), connection.id());
+    let Some(key) = registrations.key_of_heartbeat(&header) else { return Ok(Reply::Now(done())) };
+    // This must not be part of the task, because the connection may have ended when that runs.
+    let begun = registrations.begin_renewal(connection, caller, &key, &header.broker_addr);
+    let renewal = tokio::spawn(async move {
+        if let Err(error) = registrations.end_renewal(id, &key, begun).await {
+            tracing::debug!(broker = %key.name, %error, "a heartbeat renewed nothing");
+        }
+    });
+    if request.is_oneway() {
+        return Ok(unanswered(renewal));
+    }
+    Ok(Reply::later(async move {
+        renewal.await.ok();
+        done()
+    }))
+}
+
+/// The reply to a one-way request. Its sender may close the connection, and the task is finished anyway. Until then it
+/// counts as a request in flight, of which each connection may have a limited number, because each holds its body.
+fn unanswered<T: Send + 'static>(task: JoinHandle<T>) -> Reply {
+    Reply::Later(Box::pin(async move {
+        task.await.ok();
+        None
+    }))
+}
+
 impl Registrations {
     /// Starts the background tasks, which end with the service.
     pub(super) fn start(service: &Arc<NameService>) -> Arc<Self> {
@@ -77,95 +145,6 @@ impl Registrations {
             connections,
             repeated: AtomicU64::new(0),
             compared: AtomicU64::new(0),
-        })
-    }
-
-    /// 103.
-    pub(super) fn register(
-        self: &Arc<Self>,
-        connection: &Connection,
-        caller: AdmittedCaller,
-        request: RemotingCommand,
-    ) -> Reply {
-        let is_oneway = request.is_oneway();
-        let (arrived, turn) = match self.arrive(connection, caller, request) {
-            Ok(arrived) => arrived,
-            Err(error) => return Reply::Now(failed(&error)),
-        };
-        let answer = Arc::clone(self).answer_registration(arrived, turn);
-        if is_oneway {
-            // The sender may close the connection, and the registration is finished anyway. Until then it counts as
-            // a request in flight, of which each connection may have a limited number, because each holds its body.
-            let carried_out = tokio::spawn(answer);
-            return Reply::Later(Box::pin(async move {
-                carried_out.await.ok();
-                None
-            }));
-        }
-        Reply::later(answer)
-    }
-
-    /// 104.
-    pub(super) fn unregister(
-        self: &Arc<Self>,
-        connection: &Connection,
-        caller: AdmittedCaller,
-        request: &RemotingCommand,
-    ) -> Reply {
-        let asked = BrokerIdentityHeader::from_ext(&request.ext).map_err(ServiceError::from);
-        let asked = asked.and_then(|header| {
-            let key = key_of(&header.cluster_name, &header.broker_name, header.broker_id)?;
-            Ok((key, header.broker_addr))
-        });
-        let (key, address) = match asked {
-            Ok(asked) => asked,
-            Err(error) => return Reply::Now(failed(&error)),
-        };
-        let id = connection.id();
-        let turn = self.connections.history().arrive_again(id, &key);
-        let this = Arc::clone(self);
-        // This runs on a task of its own, because the broker may close the connection at once.
-        let task =
-            tokio::spawn(async move { this.unregister_own(id, caller, key, &address, turn).await });
-        Reply::later(async move {
-            match task.await {
-                Ok(Ok(())) => done(),
-                Ok(Err(error)) => failed(&error),
-                Err(_) => failed(&ServiceError::unknown("the unregistration was cut")),
-            }
-        })
-    }
-
-    /// 904. As at stock name servers, the answer is always a success, and brokers do not wait for it.
-    pub(super) fn heartbeat(
-        self: &Arc<Self>,
-        connection: &Connection,
-        caller: AdmittedCaller,
-        request: &RemotingCommand,
-    ) -> Reply {
-        let header = match BrokerHeartbeatHeader::from_ext(&request.ext) {
-            Ok(header) => header,
-            Err(error) => return Reply::Now(failed(&error.into())),
-        };
-        let Some(key) = self.key_of_heartbeat(&header) else { return Reply::Now(done()) };
-        // This must not be part of the task, because the connection may have ended when that runs.
-        let begun = self.begin_renewal(connection, caller, &key, &header.broker_addr);
-        let (this, id) = (Arc::clone(self), connection.id());
-        let renewal = tokio::spawn(async move {
-            if let Err(error) = this.end_renewal(id, &key, begun).await {
-                tracing::debug!(broker = %key.name, %error, "a heartbeat renewed nothing");
-            }
-        });
-        if request.is_oneway() {
-            // Until then it counts as a request in flight, as in `register`.
-            return Reply::Later(Box::pin(async move {
-                renewal.await.ok();
-                None
-            }));
-        }
-        Reply::later(async move {
-            renewal.await.ok();
-            done()
         })
     }
 

@@ -17,7 +17,8 @@ use super::{Registrations, is_temporary};
 use crate::answers::{Renewal, RenewalAnswer};
 use crate::errors::ServiceError;
 use crate::gateway::writing::retry;
-use crate::gateway::{failed, kv};
+use crate::gateway::{done, failed, kv};
+use crate::routes::ORDER_TOPIC_CONFIG;
 use crate::routes::command::{BrokerKey, Register};
 use crate::service::caller::AdmittedCaller;
 
@@ -169,11 +170,11 @@ impl Registrations {
     fn registered(&self, master: Option<(String, String)>) -> RemotingCommand {
         let (master_addr, ha_server_addr) = master.unzip();
         let header = RegisterBrokerResponseHeader { ha_server_addr, master_addr };
-        let answer = RemotingCommand::response(response::SUCCESS).with_ext(header.to_ext());
+        let answer = done().with_ext(header.to_ext());
         if !self.service.config().remoting.return_order_conf {
             return answer;
         }
-        match kv::order_conf(&self.service.reads().peek().tables) {
+        match kv::table(&self.service.reads().peek().tables, ORDER_TOPIC_CONFIG) {
             Some(body) => answer.with_body(body),
             None => answer,
         }

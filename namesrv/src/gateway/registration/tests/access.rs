@@ -5,11 +5,12 @@ use std::time::Duration;
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::time::sleep;
 
-use super::scene::{HOST, Scene, key};
-use super::stock::{Stock, Wire};
+use super::scene::{HOST, Scene};
+use super::wire::Wire;
 use crate::access::{AccessMode, AccessRole};
 use crate::answers::{ModeChange, NewProof};
-use crate::fake_log::registration;
+use crate::fake_log::{master, registration};
+use crate::gateway::stock_broker::{Stock, stock};
 use crate::service::caller::AdmittedCaller;
 
 /// Three replicas that enforce the rules. Whoever calls from [`HOST`] may speak for broker `a`.
@@ -48,7 +49,7 @@ async fn a_broker_does_not_speak_for_another_one() {
     operator.register(registration("b", 1, &["T"]), deadline).await.expect("registered");
     scene.replicate().await;
     let epoch = scene.epoch("b");
-    let (own, foreign) = (Stock::new("a", &["T", "U"]), Stock::new("b", &["T", "U"]));
+    let (own, foreign) = (stock(), Stock::new("b", &["T", "U"]));
     for replica in scene.replicas.values() {
         let mut wire = replica.connect();
         wire.register_ok(&own).await;
@@ -61,15 +62,15 @@ async fn a_broker_does_not_speak_for_another_one() {
     }
     sleep(Duration::from_secs(10)).await;
     assert_eq!(scene.epoch("b"), epoch);
-    let view = scene.leader().service.reads().peek();
-    let live = view.tables.registration(&key("b", 0)).expect("alive");
+    let view = scene.view();
+    let live = view.tables.registration(&master("b")).expect("alive");
     assert!(live.content.get("U").is_none(), "it has the topics that it had");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_revoked_broker_renews_nothing_on_its_open_connection_even_by_the_same_bytes() {
     let (scene, operator) = enforced().await;
-    let stock = Stock::new("a", &["T", "U"]);
+    let stock = stock();
     let mut wire = scene.leader().connect();
     for _ in 0..3 {
         wire.register_ok(&stock).await;
@@ -89,7 +90,7 @@ async fn a_revoked_broker_renews_nothing_on_its_open_connection_even_by_the_same
     let answer = wire.ask_ok(query).await;
     assert_eq!(answer.ext.get("changed"), Some("true"));
     assert!(scene.is_alive("a"), "its lease has not ended");
-    scene.until(Duration::from_secs(200), |scene| !scene.is_alive("a")).await;
+    scene.is_gone_within(Duration::from_secs(200)).await;
 
     trust_host(&operator).await;
     scene.leader().connect().register_ok(&stock).await;

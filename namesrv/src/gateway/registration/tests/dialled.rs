@@ -1,7 +1,6 @@
 //! Brokers whose addresses may be dialled: a closed connection is never proof alone, and a port that
 //! refuses two replicas is, whatever the others say.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,10 +9,10 @@ use signpost_raft::replica::{CallFuture, CallHandler};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::scene::{HOST, Port, Scene};
-use super::stock::{Stock, Wire};
-use crate::config::NodeConfig;
+use super::wire::Wires;
 use crate::errors::Unavailable;
 use crate::fake_log::Rounds;
+use crate::gateway::stock_broker::{self, Stock};
 use crate::liveness::evidence::ConnectionState;
 use crate::service::Forwarded;
 use crate::service::forwarding::{Envelope, Reply, decode, encode};
@@ -23,25 +22,19 @@ use crate::service::request::{Answer, Request};
 const SOON: Duration = Duration::from_millis(1_500);
 const LONG: Duration = Duration::from_secs(60);
 
+/// The broker, with the address that its connections come from.
 fn stock() -> Stock {
     at(HOST)
 }
 
 fn at(host: &str) -> Stock {
-    let mut stock = Stock::new("a", &["T", "U"]);
-    stock.header.broker_addr = format!("{host}:10911");
-    stock
+    stock_broker::stock().at(&format!("{host}:10911"))
 }
 
 /// A broker that is registered with these replicas, and listens.
-async fn registered_at(scene: &Scene, replicas: &[NodeId]) -> BTreeMap<NodeId, Wire> {
+async fn registered_at(scene: &Scene, replicas: &[NodeId]) -> Wires {
     scene.hosts.set(Port::Accepts);
-    let mut wires = BTreeMap::new();
-    for id in replicas {
-        let mut wire = scene.replica(*id).connect();
-        wire.register_ok(&stock()).await;
-        wires.insert(*id, wire);
-    }
+    let wires = scene.broker_at(replicas, &stock()).await;
     scene.replicate().await;
     sleep(Duration::from_millis(100)).await;
     wires
@@ -57,12 +50,12 @@ async fn a_killed_broker_is_gone_whatever_replicas_it_knew_and_whichever_is_down
             // The other replicas have heard of its connections.
             sleep(Duration::from_secs(2)).await;
             if let Some(down) = down {
-                wires.remove(&down);
+                wires.close(down);
                 scene.take_down(down);
                 sleep(Duration::from_secs(10)).await;
                 assert!(scene.is_alive("a"), "it listens, and will be back");
             }
-            let had_one = !wires.is_empty();
+            let had_one = !wires.0.is_empty();
             scene.kill(wires);
             let killed = Instant::now();
             while scene.is_alive("a") {
@@ -103,12 +96,12 @@ async fn a_broker_whose_only_replica_was_restarted_is_gone_when_it_is_killed_bef
     let mut scene = Scene::new();
     let wires = registered_at(&scene, &[2]).await;
     sleep(Duration::from_secs(2)).await;
-    scene.replicas.get_mut(&2).expect("it is there").reopen();
+    scene.restart(2);
     drop(wires);
     sleep(Duration::from_secs(10)).await;
     assert!(scene.is_alive("a"), "it listens, and will be back");
     scene.hosts.set(Port::Refuses);
-    scene.until(SOON, |scene| !scene.is_alive("a")).await;
+    scene.is_gone_within(SOON).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,11 +111,9 @@ async fn a_heartbeat_that_comes_together_with_the_end_of_its_connection_keeps_no
     let mut heartbeat = stock().heartbeat();
     heartbeat.mark_oneway();
     // The replicas read both at once.
-    for wire in wires.values_mut() {
-        wire.send(heartbeat.clone()).await;
-    }
+    wires.send(heartbeat).await;
     scene.kill(wires);
-    scene.until(SOON, |scene| !scene.is_alive("a")).await;
+    scene.is_gone_within(SOON).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -141,7 +132,7 @@ async fn a_broker_that_went_from_replica_to_replica_is_gone_when_the_last_one_is
     sleep(Duration::from_secs(10)).await;
     assert!(scene.is_alive("a"), "it listens, and will be back");
     scene.hosts.set(Port::Refuses);
-    scene.until(2 * SOON, |scene| !scene.is_alive("a")).await;
+    scene.is_gone_within(2 * SOON).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -149,13 +140,11 @@ async fn a_broker_that_is_killed_while_it_waits_for_an_answer_is_gone_too() {
     let scene = Scene::new();
     let mut wires = registered_at(&scene, &[1, 2, 3]).await;
     scene.leader().log.set_rounds(Rounds::Hold);
-    for wire in wires.values_mut() {
-        wire.send(stock().registration()).await;
-    }
+    wires.send(stock().registration()).await;
     sleep(Duration::from_millis(10)).await;
     scene.kill(wires);
     scene.leader().log.set_rounds(Rounds::Confirm);
-    scene.until(SOON, |scene| !scene.is_alive("a")).await;
+    scene.is_gone_within(SOON).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -172,7 +161,7 @@ async fn who_lives_stays_when_all_its_connections_are_closed_by_others() {
     sleep(Duration::from_secs(10)).await;
     assert!(scene.is_alive("a"));
     scene.hosts.set(Port::Refuses);
-    scene.until(2 * SOON, |scene| !scene.is_alive("a")).await;
+    scene.is_gone_within(2 * SOON).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -182,7 +171,7 @@ async fn a_host_that_does_not_answer_leaves_it_to_the_lease() {
     scene.hosts.set(Port::Silent);
     drop(wires);
     scene.lives_on().await;
-    scene.until(Duration::from_secs(62), |scene| !scene.is_alive("a")).await;
+    scene.is_gone_within(Duration::from_secs(62)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -190,11 +179,11 @@ async fn one_open_connection_keeps_a_broker_whose_port_refuses() {
     let scene = Scene::new();
     let mut wires = registered_at(&scene, &[1, 2, 3]).await;
     scene.hosts.set(Port::Refuses);
-    wires.remove(&1);
-    wires.remove(&2);
+    wires.close(1);
+    wires.close(2);
     scene.lives_on().await;
     drop(wires);
-    scene.until(SOON, |scene| !scene.is_alive("a")).await;
+    scene.is_gone_within(SOON).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -246,8 +235,7 @@ async fn behind_a_load_balancer_that_hides_them_brokers_live_until_their_leases_
 #[tokio::test(start_paused = true)]
 async fn in_the_networks_that_an_operator_gives_brokers_are_dialled_wherever_they_come_from() {
     let networks = ["198.51.100.0/24".parse().expect("a network")];
-    let scene =
-        Scene::with(|config: &mut NodeConfig| config.remoting.probe_networks = networks.into());
+    let scene = Scene::with(|config| config.remoting.probe_networks = networks.into());
     let stock = at("198.51.100.7");
     scene.hosts.set(Port::Accepts);
     let wires = scene.broker(&stock).await;
@@ -255,7 +243,7 @@ async fn in_the_networks_that_an_operator_gives_brokers_are_dialled_wherever_the
     drop(wires);
     scene.lives_on().await;
     scene.hosts.set(Port::Refuses);
-    scene.until(2 * SOON, |scene| !scene.is_alive("a")).await;
+    scene.is_gone_within(2 * SOON).await;
 }
 
 /// A replica of the release that knows [`Request::ConnectionStates`] and no [`Request::Probe`].
@@ -302,7 +290,7 @@ async fn replicas_of_the_earlier_release_are_asked_what_they_can_read() {
             scene.lives_on().await;
         } else {
             scene.kill(wires);
-            scene.until(SOON, |scene| !scene.is_alive("a")).await;
+            scene.is_gone_within(SOON).await;
         }
         assert_eq!(*unreadable.lock().expect("no panic"), [""; 0]);
     }

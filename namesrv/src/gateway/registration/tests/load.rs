@@ -3,23 +3,21 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use signpost_testkit::random::number_from;
 use tokio::time::{sleep, timeout};
 
 use super::scene::Scene;
-use super::stock::Stock;
 use crate::fake_log::{Decision, Proposals, Rounds};
+use crate::gateway::stock_broker::{Stock, stock};
 
-/// Topics of each broker, unless the environment says so: 5,000 are compared in the same way, and take
-/// minutes without optimisation.
-const TOPICS: usize = 500;
-/// Names how many it shall be.
-const TOPICS_VARIABLE: &str = "SIGNPOST_LOAD_TOPICS";
+/// Topics of each broker, unless the environment says otherwise: 5,000 are compared in the same way, and take minutes
+/// without optimisation.
+const TOPICS: u64 = 500;
 
 #[tokio::test(start_paused = true)]
 async fn two_hundred_brokers_that_repeat_themselves_to_three_replicas_write_nothing() {
     let scene = Scene::new();
-    let count =
-        std::env::var(TOPICS_VARIABLE).map_or(TOPICS, |text| text.parse().expect("how many"));
+    let count = number_from("SIGNPOST_LOAD_TOPICS").unwrap_or(TOPICS);
     let topics: Vec<String> = (0..count).map(|number| format!("Topic-{number:05}")).collect();
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
     // All have the same topics, and so the same body; encoding it is no part of what is tested.
@@ -70,15 +68,13 @@ async fn repeats_that_wait_for_the_leader_share_its_rounds() {
         wires.push(wire);
     }
     scene.leader().log.set_rounds(Rounds::Delay(Duration::from_millis(20)));
-    let (forwards, renewed) = {
-        let counters = scene.replica(2).service.counters();
-        (counters.forwards, scene.leader().service.counters().renewed)
-    };
+    let forwards = scene.replica(2).service.counters().forwards;
+    let renewed = scene.leader().service.counters().renewed;
     for (wire, stock) in wires.iter_mut().zip(&stocks) {
         wire.send(stock.registration()).await;
     }
     for wire in &mut wires {
-        assert_eq!(wire.receive().await.expect("an answer").code, 0);
+        assert_eq!(wire.answered().await, 0);
     }
     assert_eq!(scene.leader().service.counters().renewed - renewed, 100);
     let calls = scene.replica(2).service.counters().forwards - forwards;
@@ -105,15 +101,14 @@ async fn registrations_that_do_not_fit_memory_together_wait_for_each_other() {
         log.decide(Decision::Apply);
     }
     for wire in &mut wires {
-        assert_eq!(wire.receive().await.expect("an answer").code, 0);
+        assert_eq!(wire.answered().await, 0);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_way_heartbeats_that_wait_are_not_read_without_end() {
     const MANY: usize = 10_000;
-    let scene = Scene::new();
-    let stock = Stock::new("a", &["T", "U"]);
+    let (scene, stock) = (Scene::new(), stock());
     let mut wire = scene.leader().connect();
     wire.register_ok(&stock).await;
     scene.leader().log.set_rounds(Rounds::Hold);
@@ -152,6 +147,6 @@ async fn a_compressed_registration_takes_the_memory_of_what_it_becomes() {
         log.decide(Decision::Apply);
     }
     for wire in &mut wires {
-        assert_eq!(wire.receive().await.expect("an answer").code, 0);
+        assert_eq!(wire.answered().await, 0);
     }
 }

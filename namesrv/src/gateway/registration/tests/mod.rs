@@ -7,4 +7,4 @@ mod epochs;
 mod load;
 mod repeats;
 mod scene;
-mod stock;
+mod wire;

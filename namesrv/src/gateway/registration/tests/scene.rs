@@ -1,4 +1,4 @@
-//! Three replicas, and brokers that send what stock ones send.
+//! Three replicas, and the hosts of brokers as they dial them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,18 +11,21 @@ use signpost_raft::network::{Network, NetworkFuture, Stream};
 use signpost_raft::replica::{CallFuture, CallHandler};
 use signpost_remoting::server::Listener;
 use signpost_remoting::{ServerLimits, serve};
+use signpost_testkit::lock;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::super::Registrations;
-use super::stock::{Stock, Wire, frame_limits};
+use super::wire::{Wire, Wires, frame_limits};
 use crate::config::NodeConfig;
-use crate::fake_log::FakeLog;
+use crate::fake_log::{FakeLog, master};
 use crate::gateway::Gateway;
+use crate::gateway::stock_broker::Stock;
 use crate::liveness::connections::ConnectionTable;
-use crate::routes::command::{BrokerKey, RouteCommand};
+use crate::machine::View;
+use crate::routes::command::RouteCommand;
 use crate::service::{Forwarded, NameService};
 
 /// Bytes that a connection holds before its writer waits.
@@ -74,19 +77,19 @@ pub(super) struct Hosts {
 
 impl Hosts {
     pub(super) fn set(&self, port: Port) {
-        *self.port.lock().expect("no panic") = port;
+        *lock(&self.port) = port;
     }
 
     /// Every address that was dialled.
     pub(super) fn dialled(&self) -> Vec<String> {
-        self.dialled.lock().expect("no panic").clone()
+        lock(&self.dialled).clone()
     }
 }
 
 impl Network for Hosts {
     fn dial<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Box<dyn Stream>> {
-        self.dialled.lock().expect("no panic").push(address.to_owned());
-        let port = *self.port.lock().expect("no panic");
+        lock(&self.dialled).push(address.to_owned());
+        let port = *lock(&self.port);
         Box::pin(async move {
             match port {
                 Port::Refuses => {}
@@ -121,28 +124,16 @@ impl Listener for Arrivals {
     }
 }
 
-fn limits() -> ServerLimits {
-    let mut limits = ServerLimits::default();
-    limits.connection.frame = frame_limits();
-    limits
-}
-
 impl Replica {
     fn open(log: Arc<FakeLog>, service: Arc<NameService>) -> Self {
         let gateway = Arc::new(Gateway::new(Arc::clone(&service)));
         let registrations = Arc::clone(&gateway.0.registrations);
         let (arrivals, incoming) = mpsc::unbounded_channel();
         let stop = CancellationToken::new();
-        tokio::spawn(serve(Arrivals(incoming), gateway, limits(), stop.clone()));
+        let mut limits = ServerLimits::default();
+        limits.connection.frame = frame_limits();
+        tokio::spawn(serve(Arrivals(incoming), gateway, limits, stop.clone()));
         Self { log, service, registrations, arrivals, stop }
-    }
-
-    /// Restarts the server, which then knows nothing of former connections.
-    pub(super) fn reopen(&mut self) {
-        self.stop.cancel();
-        *self.service.liveness.connections() = ConnectionTable::new(RESTARTED);
-        let (log, service) = (Arc::clone(&self.log), Arc::clone(&self.service));
-        *self = Self::open(log, service);
     }
 
     pub(super) fn connect(&self) -> Wire {
@@ -182,7 +173,7 @@ impl Scene {
 
     /// Applies on the followers what the leader has proposed: their logs do not do it by themselves.
     pub(super) async fn replicate(&self) {
-        let proposed = self.leader().log.proposed();
+        let proposed = self.proposed();
         for follower in self.replicas.values().skip(1) {
             let applied = usize::try_from(follower.log.last_index()).expect("few") - BLANK_ENTRIES;
             for command in &proposed[applied..] {
@@ -197,6 +188,15 @@ impl Scene {
         &self.replicas[&id]
     }
 
+    /// Restarts the server of a replica, which then knows nothing of former connections.
+    pub(super) fn restart(&mut self, id: NodeId) {
+        let Replica { log, service, stop, .. } = self.replica(id);
+        stop.cancel();
+        *service.liveness.connections() = ConnectionTable::new(RESTARTED);
+        let restarted = Replica::open(Arc::clone(log), Arc::clone(service));
+        self.replicas.insert(id, restarted);
+    }
+
     /// From now on this follower neither answers the others nor reaches the leader.
     pub(super) fn take_down(&self, id: NodeId) {
         for (_, other) in self.replicas.iter().filter(|(other, _)| **other != id) {
@@ -209,10 +209,19 @@ impl Scene {
         self.replica(1)
     }
 
-    /// The live epoch of a broker, as the leader's tables hold it.
+    /// The leader's tables.
+    pub(super) fn view(&self) -> Arc<View> {
+        self.leader().service.reads().peek()
+    }
+
+    /// What the leader has proposed.
+    pub(super) fn proposed(&self) -> Vec<RouteCommand> {
+        self.leader().log.proposed()
+    }
+
+    /// The live epoch of a master.
     pub(super) fn epoch(&self, name: &str) -> Option<Index> {
-        let view = self.leader().service.reads().peek();
-        view.tables.registration(&key(name, 0)).map(|live| live.epoch)
+        self.view().tables.registration(&master(name)).map(|live| live.epoch)
     }
 
     pub(super) fn is_alive(&self, name: &str) -> bool {
@@ -220,23 +229,26 @@ impl Scene {
     }
 
     pub(super) fn expiries(&self) -> usize {
-        let proposed = self.leader().log.proposed();
-        proposed.iter().filter(|command| matches!(command, RouteCommand::Expire(_))).count()
+        self.proposed().iter().filter(|command| matches!(command, RouteCommand::Expire(_))).count()
     }
 
     /// A broker connected to, and registered at, all three.
-    pub(super) async fn broker(&self, broker: &Stock) -> BTreeMap<NodeId, Wire> {
+    pub(super) async fn broker(&self, broker: &Stock) -> Wires {
+        self.broker_at(&[1, 2, 3], broker).await
+    }
+
+    pub(super) async fn broker_at(&self, replicas: &[NodeId], broker: &Stock) -> Wires {
         let mut wires = BTreeMap::new();
-        for (id, replica) in &self.replicas {
-            let mut wire = replica.connect();
+        for id in replicas {
+            let mut wire = self.replica(*id).connect();
             wire.register_ok(broker).await;
             wires.insert(*id, wire);
         }
-        wires
+        Wires(wires)
     }
 
     /// A broker's process ends: its host closes its connections, and refuses new ones.
-    pub(super) fn kill<W>(&self, wires: W) {
+    pub(super) fn kill(&self, wires: Wires) {
         self.hosts.set(Port::Refuses);
         drop(wires);
     }
@@ -248,7 +260,11 @@ impl Scene {
         assert_eq!(self.expiries(), 0);
     }
 
-    /// Waits until it holds.
+    /// Broker `a` leaves the leader's tables in this time.
+    pub(super) async fn is_gone_within(&self, time: Duration) {
+        self.until(time, |scene| !scene.is_alive("a")).await;
+    }
+
     pub(super) async fn until(&self, within: Duration, holds: impl Fn(&Self) -> bool) {
         let end = Instant::now() + within;
         while !holds(self) {
@@ -256,8 +272,4 @@ impl Scene {
             sleep(Duration::from_millis(10)).await;
         }
     }
-}
-
-pub(super) fn key(name: &str, id: u64) -> BrokerKey {
-    BrokerKey { cluster: "C".into(), name: name.into(), id }
 }

@@ -1,0 +1,144 @@
+//! What signatures and certificates prove, and when they prove nothing.
+
+use signpost_remoting::DialTls;
+use signpost_testkit::certificates::TestAuthority;
+use signpost_tls::{ServerCheck, TlsClient, TlsKeys};
+
+use super::*;
+use crate::fake_log::registration;
+
+#[tokio::test]
+async fn a_recorded_lookup_that_comes_back_as_a_deletion_deletes_nothing_in_plain_text() {
+    let mut recorded = lookup();
+    SigningKey::new("admin", SECRET).sign(&mut recorded);
+    let deletion = RemotingCommand { code: code::DELETE_TOPIC_IN_NAMESRV, ..recorded.clone() };
+    for is_trusted in [false, true] {
+        let replica = match is_trusted {
+            true => SecuredReplica::trusting().await,
+            false => SecuredReplica::start(PortSecurity::Plain, &["192.0.2.0/24"]).await,
+        };
+        prepare(&replica, code::GET_ROUTEINFO_BY_TOPIC).await;
+        replica.set_mode(AccessMode::Enforced, true).await;
+        let answer = replica.send(&replica.client, recorded.clone()).await;
+        assert_eq!(answer.code, response::SUCCESS, "{answer:?}");
+        let answer = replica.send(&replica.client, deletion.clone()).await;
+        // Where nobody can listen, nobody can have recorded it.
+        assert_eq!(replica.has_topic("T"), !is_trusted, "{answer:?}");
+        if !is_trusted {
+            let why = answer.remark.expect("a reason");
+            let words = ["access denied by Signpost", "AccessKey admin", "--trusted-networks"];
+            assert!(words.iter().all(|word| why.contains(word)), "{why}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_signature_of_a_known_key_is_refused_for_reads_too() {
+    let replica = SecuredReplica::trusting().await;
+    prepare(&replica, code::GET_ROUTEINFO_BY_TOPIC).await;
+    let wrong = replica.signing("admin", "another secret");
+    let observed = || replica.service.counters().observed;
+    assert_eq!(replica.send(&wrong, lookup()).await.code, response::SUCCESS);
+    assert_eq!(observed(), 0, "nobody is judged in open mode");
+
+    replica.set_mode(AccessMode::Observe, true).await;
+    for request in [lookup(), write(code::PUT_KV_CONFIG)] {
+        assert_eq!(replica.send(&wrong, request).await.code, response::SUCCESS);
+    }
+    assert_eq!(observed(), 2);
+    let (operator, deadline) = (replica.service.by_operator(), replica.service.deadline());
+    let refused = operator.refused_calls(true, deadline).await.expect("listed").refused;
+    let calls: Vec<&str> = refused.iter().map(|refused| &*refused.call).collect();
+    let note = "(wrong signature of AccessKey admin)";
+    assert_eq!(calls, [format!("GET_ROUTEINFO_BY_TOPIC {note}"), format!("PUT_KV_CONFIG {note}")]);
+
+    replica.set_mode(AccessMode::Enforced, true).await;
+    let before = replica.state();
+    for request in [lookup(), write(code::DELETE_KV_CONFIG)] {
+        let answer = replica.send(&wrong, request).await;
+        assert_eq!(answer.code, response::NO_PERMISSION);
+        assert!(answer.remark.expect("a reason").contains("another SecretKey"));
+    }
+    assert_eq!(replica.state(), before);
+    assert_eq!(replica.ask("", lookup()).await.code, response::SUCCESS, "unsigned");
+}
+
+#[tokio::test]
+async fn the_key_that_mqadmin_is_shipped_with_reads_and_does_not_write() {
+    let replica = SecuredReplica::trusting().await;
+    prepare(&replica, code::GET_ROUTEINFO_BY_TOPIC).await;
+    replica.set_mode(AccessMode::Enforced, true).await;
+    let mqadmin = replica.signing("rocketmq2", "12345678");
+    for code in [code::GET_ROUTEINFO_BY_TOPIC, code::GET_BROKER_CLUSTER_INFO] {
+        let answer = replica.send(&mqadmin, request(code, &[("topic", "T")])).await;
+        assert_eq!(answer.code, response::SUCCESS, "{answer:?}");
+    }
+    let before = replica.state();
+    for (code, _) in WRITES {
+        replica.send(&mqadmin, write(code)).await;
+        assert_eq!(replica.state(), before, "{code}");
+    }
+    let refused = replica.send(&mqadmin, write(code::DELETE_TOPIC_IN_NAMESRV)).await;
+    let why = refused.remark.expect("a reason");
+    assert!(why.contains("needs the role admin") && why.contains("no credential has"), "{why}");
+}
+
+#[tokio::test]
+async fn over_tls_signatures_and_certificates_tell_who_calls_and_plain_text_does_nothing() {
+    let authority = TestAuthority::new();
+    let security = PortSecurity::TlsOnly(authority.keys(&["127.0.0.1"]));
+    let replica = SecuredReplica::start(security, &["127.0.0.0/8"]).await;
+    let over_tls = |keys: TlsKeys| {
+        let tls = TlsClient::new(keys, ServerCheck::Host);
+        Client::new(ClientOptions::default().with_tls(tls, DialTls::Always))
+    };
+    let admin = Some(Arc::new(SigningKey::new("admin", SECRET)));
+    let put = |value: &str| {
+        let mut put = write(code::PUT_KV_CONFIG);
+        put.ext.insert("value", value);
+        put
+    };
+    for mode in [AccessMode::Open, AccessMode::Enforced] {
+        replica.set_mode(mode, true).await;
+        let before = replica.state();
+        for key in [None, admin.clone()] {
+            let answer = replica.send(&replica.client.signing_with(key), put("plain")).await;
+            assert_eq!(answer.code, response::NO_PERMISSION, "{mode}");
+        }
+        assert_eq!(replica.state(), before, "{mode}");
+    }
+    let nobody = over_tls(authority.trust());
+    for (client, value, is_allowed) in [
+        (over_tls(authority.keys(&["admin"])), "by certificate", true),
+        (over_tls(authority.keys(&["reader"])), "by reader", false),
+        (nobody.signing_with(admin), "by signature", true),
+        (nobody, "by nobody", false),
+    ] {
+        let answer = replica.send(&client, put(value)).await;
+        assert_eq!(answer.code == response::SUCCESS, is_allowed, "{value}: {answer:?}");
+        let view = replica.service.reads().peek();
+        let stored = view.tables.kv("n", "k").expect("the first one was allowed");
+        assert_eq!(*stored.value == *value, is_allowed, "{value}");
+    }
+}
+
+#[tokio::test]
+async fn a_replica_without_the_secrets_key_says_that_it_cannot_check_a_signature() {
+    let able = SecuredReplica::trusting().await;
+    able.set_mode(AccessMode::Enforced, true).await;
+    let mut config = NodeConfig::new(1, "test");
+    config.remoting.trusted_networks = vec!["127.0.0.0/8".parse().expect("a network")];
+    let mut commands = vec![RouteCommand::SetClusterVersion(2)];
+    commands.extend(able.log.proposed());
+    let (log, service) = FakeLog::lead_with(config, commands);
+    let replica = SecuredReplica::serve(log, service, PortSecurity::Plain).await;
+    let by_operator = replica.service.by_operator();
+    let deadline = replica.service.deadline();
+    by_operator.register(registration("a", 1, &["T"]), deadline).await.expect("registered");
+    assert_eq!(replica.ask("admin", lookup()).await.code, response::SUCCESS, "everybody may read");
+    let answer = replica.ask("admin", write(code::DELETE_TOPIC_IN_NAMESRV)).await;
+    assert!(answer.remark.expect("a reason").contains("lacks the cluster's secrets key"));
+    assert!(replica.has_topic("T"));
+    let told_to_register = replica.ask("of-a", write(code::QUERY_DATA_VERSION)).await;
+    assert_eq!(told_to_register.ext.get("changed"), Some("true"));
+}

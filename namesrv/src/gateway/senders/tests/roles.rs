@@ -1,0 +1,64 @@
+//! Each request code with each role.
+
+use super::*;
+use crate::gateway::handlers::handler_of;
+
+/// The request codes that only read.
+const READS: [i32; 17] =
+    [101, 105, 106, 206, 219, 224, 304, 311, 312, 313, 319, 901, 1004, 1005, 1006, 1010, 1012];
+
+/// Whether each of [`CALLERS`] may read if anonymous callers may not.
+const READERS: [bool; 5] = [false, true, true, true, true];
+
+#[test]
+fn the_tables_of_these_tests_hold_every_code_that_is_served() {
+    let served: Vec<i32> = (0..10_000).filter(|code| handler_of(*code).is_some()).collect();
+    let mut listed: Vec<i32> = WRITES.iter().map(|(code, _)| *code).chain(READS).collect();
+    listed.sort_unstable();
+    assert_eq!(served, listed);
+}
+
+#[tokio::test]
+async fn each_caller_changes_what_his_role_allows_and_no_more() {
+    for mode in [AccessMode::Open, AccessMode::Observe, AccessMode::Enforced] {
+        for (code, allowed) in WRITES {
+            for (caller, allowed) in CALLERS.into_iter().zip(allowed) {
+                let replica = SecuredReplica::trusting().await;
+                prepare(&replica, code).await;
+                replica.set_mode(mode, true).await;
+                let before = replica.state();
+                let answer = replica.ask(caller, write(code)).await;
+                let is_done = replica.state() != before;
+                let is_possible =
+                    ![code::UPDATE_NAMESRV_CONFIG, code::UPDATE_CONTROLLER_CONFIG].contains(&code);
+                let expected = is_possible && (allowed || mode != AccessMode::Enforced);
+                assert_eq!(is_done, expected, "{mode}: {caller:?} sent {code}: {answer:?}");
+                // Brokers would take an error for "unchanged", and would not register.
+                let is_refused = !expected && code != code::QUERY_DATA_VERSION;
+                assert_eq!(answer.code == response::NO_PERMISSION, is_refused, "{answer:?}");
+                replica.end().await;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn everybody_reads_unless_that_is_switched_off() {
+    let replica = SecuredReplica::trusting().await;
+    for (mode, anonymous_reads) in [
+        (AccessMode::Open, false),
+        (AccessMode::Observe, false),
+        (AccessMode::Enforced, true),
+        (AccessMode::Enforced, false),
+    ] {
+        replica.set_mode(mode, anonymous_reads).await;
+        for code in READS {
+            for (caller, is_reader) in CALLERS.into_iter().zip(READERS) {
+                let answer = replica.ask(caller, request(code, &[("topic", "T")])).await;
+                let is_refused = mode == AccessMode::Enforced && !anonymous_reads && !is_reader;
+                let is_denied = answer.code == response::NO_PERMISSION;
+                assert_eq!(is_denied, is_refused, "{mode} {anonymous_reads} {caller:?} {code}");
+            }
+        }
+    }
+}
