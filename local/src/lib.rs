@@ -17,6 +17,11 @@ pub mod ports;
 pub mod process;
 pub mod usage;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
 /// Why something could not be started or did not come up, in words.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -33,5 +38,25 @@ impl Error {
 impl From<std::io::Error> for Error {
     fn from(error: std::io::Error) -> Error {
         Error::new(error)
+    }
+}
+
+/// Locks `mutex`, also when a task that held it has panicked.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Makes attempts, with a pause between them, until one succeeds or time is up. Returns what came of the last one.
+pub async fn retry<T, E, F: Future<Output = Result<T, E>>>(
+    within: Duration,
+    pause: Duration,
+    attempt: impl Fn() -> F,
+) -> Result<T, E> {
+    let deadline = Instant::now() + within;
+    loop {
+        match attempt().await {
+            Err(_) if Instant::now() <= deadline => sleep(pause).await,
+            ended => return ended,
+        }
     }
 }

@@ -12,6 +12,17 @@ use crate::ports::Ports;
 /// Options of a command, without the leading dashes.
 pub type CommandOptions = BTreeMap<String, String>;
 
+/// The options with these names and values.
+pub fn options<const N: usize>(options: [(&str, impl Into<String>); N]) -> CommandOptions {
+    options.map(|(name, value)| (name.to_owned(), value.into())).into()
+}
+
+/// The options with which a broker works on a disk that is full of other things.
+#[must_use]
+pub fn on_any_disk() -> CommandOptions {
+    options([("disk-clean-above", "1"), ("disk-refuse-above", "1")])
+}
+
 /// Which member of the cluster a replica is when it starts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Membership {
@@ -65,9 +76,6 @@ impl ReplicaPlan {
     }
 
     /// A bootstrapping replica on three free ports of loopback.
-    ///
-    /// # Errors
-    /// When there are no ports left.
     pub fn on_loopback(ports: &mut Ports) -> io::Result<ReplicaPlan> {
         Ok(ReplicaPlan::new(ports.take()?, ports.take()?, ports.take()?))
     }
@@ -110,18 +118,17 @@ pub(crate) fn replica_args(
     };
     let peers = replicas.iter().filter(|(other, plan)| is_named(**other, plan));
     let peers: Vec<String> = peers.map(|(id, plan)| format!("{id}={}", plan.peer)).collect();
-    let own = [
+    let mut own = options([
         ("node-id", id.to_string()),
         ("data-dir", data_dir.display().to_string()),
         ("http-addr", replica.http.to_string()),
         ("remoting-addr", replica.remoting.to_string()),
         ("peer-addr", replica.peer_listen.unwrap_or(replica.peer).to_string()),
         ("peers", peers.join(",")),
-    ];
-    let mut options: CommandOptions = own.map(|(name, value)| (name.to_owned(), value)).into();
-    options.extend(cluster.clone());
-    options.extend(replica.options.clone());
-    let mut args = arguments("namesrv", options);
+    ]);
+    own.extend(cluster.clone());
+    own.extend(replica.options.clone());
+    let mut args = arguments("namesrv", own);
     if replica.membership == Membership::Joining {
         args.push("--join".to_owned());
     }
@@ -149,7 +156,7 @@ mod tests {
                 (id.into(), ReplicaPlan { membership, ..plan })
             })
             .collect();
-        let cluster = CommandOptions::from([("lease-ttl".to_owned(), "1s".to_owned())]);
+        let cluster = options([("lease-ttl", "1s")]);
         let args = |id| replica_args(id, &replicas, &replicas[&id], Path::new("data"), &cluster);
         let peers = |id| args(id).iter().skip_while(|arg| *arg != "--peers").nth(1).cloned();
         assert_eq!(peers(1).as_deref(), Some("1=127.0.0.1:1"));

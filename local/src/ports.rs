@@ -12,7 +12,6 @@ use rustix::process::getuid;
 const FIRST: u16 = 12_000;
 /// Ports in a block.
 const BLOCK: u16 = 24;
-/// How many blocks there are.
 const BLOCKS: u16 = 320;
 /// Where the locks are, in the system's directory for temporary files; each user has a directory of
 /// their own, for nobody may lock another one's files. (Their ports are still told apart: by binding.)

@@ -39,13 +39,18 @@ pub fn signpost(program: &Path, launcher: &[String], args: &[String]) -> Command
     };
     // Ctrl-C at the terminal is for the parent, which stops its children in order.
     command.args(args).arg(EXIT_WITH_PARENT).process_group(0);
+    remove_own_variables(&mut command);
+    command
+}
+
+/// Keeps this process's `SIGNPOST_…` variables from a child, except [`PLANTED`]. They would set its options.
+pub fn remove_own_variables(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("SIGNPOST_") && text != PLANTED {
             command.env_remove(name);
         }
     }
-    command
 }
 
 /// A running child process. It is killed when this is dropped.
@@ -64,17 +69,11 @@ pub struct Process {
 
 impl Process {
     /// Starts `command`, and appends its output to the file `log`.
-    ///
-    /// # Errors
-    /// When the log cannot be opened or the process cannot be started.
     pub fn start(name: &str, command: Command, log: &Path) -> io::Result<Process> {
         Self::start_with_output(name, command, log, LogOutput::File)
     }
 
     /// Starts `command`, and sends its output where `output` says.
-    ///
-    /// # Errors
-    /// When the output cannot be opened or the process cannot be started.
     pub fn start_with_output(
         name: &str,
         mut command: Command,
@@ -137,18 +136,12 @@ impl Process {
 
     /// Sends SIGSTOP: the process stands still, with its connections open, until [`Process::resume`]. Its
     /// threads stop shortly after; [`Process::is_stopped`] says when.
-    ///
-    /// # Errors
-    /// When the system refuses.
     pub fn pause(&mut self) -> io::Result<()> {
         self.paused = true;
         self.signal(Signal::STOP)
     }
 
     /// Sends SIGCONT.
-    ///
-    /// # Errors
-    /// When the system refuses.
     pub fn resume(&mut self) -> io::Result<()> {
         self.paused = false;
         self.signal(Signal::CONT)
@@ -173,9 +166,6 @@ impl Process {
     }
 
     /// Sends SIGTERM, which begins a graceful stop.
-    ///
-    /// # Errors
-    /// When the system refuses.
     pub fn terminate(&self) -> io::Result<()> {
         self.signal(Signal::TERM)
     }

@@ -1,4 +1,4 @@
-//! What a process uses, as `/proc` shows it.
+//! What a process uses, as `/proc` shows it. Asking for one that has ended is an error.
 
 use std::fs;
 use std::io;
@@ -8,9 +8,6 @@ use std::time::Duration;
 const CPU_TICK: Duration = Duration::from_millis(10);
 
 /// The CPU time that a process has used, in user and kernel mode, to within a hundredth of a second.
-///
-/// # Errors
-/// When the process has ended.
 pub fn cpu_time(pid: u32) -> io::Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     // The name in parentheses may contain anything; utime and stime are fields 14 and 15.
@@ -20,9 +17,6 @@ pub fn cpu_time(pid: u32) -> io::Result<Duration> {
 }
 
 /// The resident memory of a process in bytes: now, and the most so far.
-///
-/// # Errors
-/// When the process has ended.
 pub fn resident_memory(pid: u32) -> io::Result<(u64, u64)> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let kibibytes = |name: &str| {
