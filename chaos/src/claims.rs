@@ -24,10 +24,14 @@ pub struct Claim {
     pub not_made: Option<String>,
 }
 
+/// The checks that could not be made, each with the reason.
+pub(crate) type NotMade = BTreeMap<&'static str, String>;
+
 /// Number, summary, checks, and what they judge.
 pub(crate) type Row = (&'static str, &'static str, &'static [&'static str], &'static str);
 
-const CLAIMS: [Row; 14] = [
+/// Those of a run of the name service.
+pub(crate) const CLAIMS: [Row; 14] = [
     (
         "1",
         "writes and linearizable reads behave as one atomic table in real time",
@@ -109,21 +113,12 @@ const CLAIMS: [Row; 14] = [
     ),
 ];
 
-/// Every claim, by what was judged, found, and not made (with the reason), by check.
+/// The claims of these rows, by what each check has judged and found.
 pub(crate) fn table(
-    judged: &BTreeMap<&'static str, u64>,
-    found: &[Violation],
-    not_made: &BTreeMap<&'static str, String>,
-) -> Vec<Claim> {
-    table_of(&CLAIMS, judged, found, not_made)
-}
-
-/// The same for other promises.
-pub(crate) fn table_of(
     rows: &[Row],
     judged: &BTreeMap<&'static str, u64>,
     found: &[Violation],
-    not_made: &BTreeMap<&'static str, String>,
+    not_made: &NotMade,
 ) -> Vec<Claim> {
     let claim = |(number, says, checks, of): &Row| {
         let count =
@@ -173,7 +168,7 @@ mod tests {
         let judged = BTreeMap::from([("digests", 7), ("order", 3), ("sends", 2)]);
         let not_made = ["agreement", "answers", "durability"].map(|check| (check, "x".to_owned()));
         let found = [Violation::new("order", "y")];
-        let table = table(&judged, &found, &not_made.into());
+        let table = table(&CLAIMS, &judged, &found, &not_made.into());
         let numbers: Vec<&str> = table.iter().map(|claim| claim.number.as_str()).collect();
         assert_eq!(
             numbers,
@@ -187,7 +182,7 @@ mod tests {
         let twice = total(&[&table, &table]);
         assert_eq!(twice[8].judged["digests"], 14);
         assert_eq!(twice[3].not_made.as_deref(), Some("x"));
-        let once_made = super::table(&judged, &[], &BTreeMap::new());
+        let once_made = super::table(&CLAIMS, &judged, &[], &BTreeMap::new());
         assert_eq!(total(&[&table, &once_made])[3].not_made, None);
     }
 }

@@ -10,7 +10,7 @@ use signpost_raft::codec;
 
 use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
-use crate::history::{Call, Operation, Outcome};
+use crate::history::{Operation, Outcome};
 use crate::run::Run;
 
 /// A fault of the leader, and how long no write went through.
@@ -27,8 +27,12 @@ pub struct Failover {
 
 /// How often what happened, by name.
 pub(crate) fn count(run: &Run) -> BTreeMap<String, u64> {
+    use FaultKind as Kind;
     let done: Vec<&FaultRecord> = run.faults.iter().filter(|record| !record.failed).collect();
-    let count = |is: &dyn Fn(&FaultRecord) -> bool| done.iter().filter(|r| is(r)).count() as u64;
+    let faults = |kinds: &[Kind], is: &dyn Fn(&FaultRecord) -> bool| {
+        done.iter().filter(|record| kinds.contains(&record.kind) && is(record)).count() as u64
+    };
+    let all = |kinds: &[Kind]| faults(kinds, &|_| true);
     // Another one led, in a later term, before the fault was over or soon after.
     let deposed = |record: &FaultRecord| {
         record.is_on_leader()
@@ -39,70 +43,38 @@ pub(crate) fn count(run: &Run) -> BTreeMap<String, u64> {
                     && record.leader.is_some_and(|(term, _)| change.term > term)
             })
     };
-    let of = |kinds: &[FaultKind], record: &FaultRecord| kinds.contains(&record.kind);
-    let calls = |is: &dyn Fn(&Operation) -> bool| {
-        run.operations.iter().filter(|operation| is(operation)).count() as u64
+    let calls =
+        |is: fn(&Operation) -> bool| run.operations.iter().filter(|one| is(one)).count() as u64;
+    let at_follower = |one: &Operation| {
+        one.is_linearizable_read() && one.answer().is_some_and(|answer| answer.at_follower)
     };
-    let full = u64::from(run.convergences.len() > 1);
+    let kills = [Kind::KillLeader, Kind::KillMajority, Kind::RegisterStorm];
+    let stock_killed = run.lifetimes.iter().filter(|one| one.ended.is_some());
     let counts = [
         ("faults", done.len() as u64),
         ("faults that could not be made", (run.faults.len() - done.len()) as u64),
-        (
-            "leader killed",
-            count(&|r| {
-                r.is_on_leader()
-                    && of(
-                        &[FaultKind::KillLeader, FaultKind::KillMajority, FaultKind::RegisterStorm],
-                        r,
-                    )
-            }),
-        ),
-        (
-            "leader paused past its election time",
-            count(&|r| r.kind == FaultKind::PauseLeader && deposed(r)),
-        ),
-        (
-            "leader in a minority",
-            count(&|r| of(&[FaultKind::MinorityLeader, FaultKind::Split], r) && deposed(r)),
-        ),
-        (
-            "stock brokers killed",
-            run.lifetimes.iter().filter(|one| one.ended.is_some()).count() as u64,
-        ),
+        ("leader killed", faults(&kills, &FaultRecord::is_on_leader)),
+        ("leader paused past its election time", faults(&[Kind::PauseLeader], &deposed)),
+        ("leader in a minority", faults(&[Kind::MinorityLeader, Kind::Split], &deposed)),
+        ("stock brokers killed", stock_killed.count() as u64),
         ("stock brokers killed while a replica was away", killed_while_away(run)),
-        (
-            "one-way cuts",
-            count(&|r| {
-                of(&[FaultKind::MuteLeader, FaultKind::DeafLeader, FaultKind::DeafFollower], r)
-            }),
-        ),
-        ("flapping", count(&|r| r.kind == FaultKind::Flapping)),
+        ("one-way cuts", all(&[Kind::MuteLeader, Kind::DeafLeader, Kind::DeafFollower])),
+        ("flapping", all(&[Kind::Flapping])),
         ("snapshots installed on followers", snapshots_installed(run)),
-        ("full restarts", full + count(&|r| r.kind == FaultKind::KillAll)),
-        (
-            "members replaced",
-            count(&|r| {
-                of(&[FaultKind::ReplaceDead, FaultKind::ReplaceLeader, FaultKind::DiskDamaged], r)
-            }),
-        ),
+        ("full restarts", u64::from(run.convergences.len() > 1) + all(&[Kind::KillAll])),
+        ("members replaced", all(&[Kind::ReplaceDead, Kind::ReplaceLeader, Kind::DiskDamaged])),
         ("expiries", expiries(run)),
         ("operations", run.operations.len() as u64),
-        ("unknown outcomes", calls(&|o| matches!(o.outcome, Outcome::Unknown(_)))),
-        (
-            "linearizable reads at followers",
-            calls(&|o| {
-                o.read().is_some_and(|read| read.linearizable)
-                    && o.answer().is_some_and(|answer| answer.at_follower)
-            }),
-        ),
-        ("acknowledged writes", calls(&|o| o.write().is_some() && o.answer().is_some())),
-        (
-            "acknowledged messages",
-            calls(&|o| matches!(o.call, Call::Send(_)) && o.answer().is_some()),
-        ),
+        ("unknown outcomes", calls(|one| matches!(one.outcome, Outcome::Unknown(_)))),
+        ("linearizable reads at followers", calls(at_follower)),
+        ("acknowledged writes", calls(Operation::is_acknowledged_write)),
+        ("acknowledged messages", calls(|one| one.is_send() && one.answer().is_some())),
         ("registrations that the fleet lost", run.fleet_lost),
         ("runs with access control enforced", run.scenario.enforces_access(run.seed).into()),
-        ("calls of intruders that were refused", calls(&|o| o.is_by_intruder() && o.is_denied())),
+        (
+            "calls of intruders that were refused",
+            calls(|one| one.is_by_intruder() && one.is_denied()),
+        ),
     ];
     let mut counts: BTreeMap<String, u64> =
         counts.into_iter().map(|(what, count)| (what.to_owned(), count)).collect();
@@ -167,11 +139,9 @@ pub(crate) fn failovers(faults: &[FaultRecord], operations: &[Operation]) -> Vec
     let of_leader =
         faults.iter().filter(|r| r.is_on_leader() && !r.failed && KINDS.contains(&r.kind));
     let first = of_leader.filter_map(|record| {
-        let acknowledged = operations.iter().filter(|operation| {
-            operation.began >= record.began
-                && operation.write().is_some()
-                && operation.answer().is_some()
-        });
+        let acknowledged = operations
+            .iter()
+            .filter(|one| one.began >= record.began && one.is_acknowledged_write());
         let first = acknowledged.map(|operation| operation.ended).min()?;
         let took = first - record.began;
         Some(Failover { kind: record.kind, at: record.began, took })

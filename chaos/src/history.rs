@@ -206,6 +206,26 @@ impl Operation {
         }
     }
 
+    /// The index of its answer, if it is a read or a write that was done. Of other calls an index means nothing.
+    pub(crate) fn index(&self) -> Option<Index> {
+        let answer = self.answer()?;
+        matches!(self.call, Call::Write(_) | Call::Read(_)).then_some(answer.index)
+    }
+
+    pub(crate) fn is_acknowledged_write(&self) -> bool {
+        self.write().is_some() && self.answer().is_some()
+    }
+
+    pub(crate) fn is_linearizable_read(&self) -> bool {
+        self.read().is_some_and(|read| read.linearizable)
+    }
+
+    /// Whether it sends a message to a broker.
+    #[must_use]
+    pub fn is_send(&self) -> bool {
+        matches!(self.call, Call::Send(_))
+    }
+
     /// Whether its client may not do what it tries.
     #[must_use]
     pub fn is_by_intruder(&self) -> bool {
@@ -257,7 +277,6 @@ pub(crate) fn is_same_write(asked: &RouteCommand, logged: &RouteCommand) -> bool
     }
 }
 
-/// Did applying it do something?
 pub(crate) fn has_effect(outcome: &RouteOutcome) -> bool {
     match outcome {
         RouteOutcome::Registered { changed, .. } => *changed,

@@ -24,9 +24,6 @@ pub fn disagreement(journals: &[PathBuf]) -> Option<String> {
 }
 
 /// The indices that a replica has applied by itself; those between came in a snapshot.
-///
-/// # Errors
-/// What the system says, or that a record is damaged.
 pub fn indices(journal: &Path) -> io::Result<BTreeSet<u64>> {
     Ok(read_journal(journal)?.iter().map(|record| record.index).collect())
 }

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::checks::findings::{Judged, Violation};
+use crate::checks::findings::{CheckResults, Judged, Violation};
 use crate::checks::leases::{self, ExpiryBounds};
 use crate::checks::stock::{self, DepartureBounds};
 use crate::checks::{self, Evidence, harmless, sends};
-use crate::claims::{self, Claim};
+use crate::claims::{self, CLAIMS, Claim, NotMade, Row};
 use crate::coverage::{self, Failover};
-use crate::history::Call;
 use crate::resources::{self, Growth};
 use crate::run::Run;
 use crate::steady::steady;
@@ -52,6 +51,26 @@ pub struct Judgement {
     pub growth: Option<Growth>,
 }
 
+impl Judgement {
+    /// What these results come to. `not_made` says of other checks why they were left out.
+    pub(crate) fn new(rows: &[Row], results: CheckResults, not_made: &NotMade) -> Judgement {
+        let CheckResults { violations, unknown: doubts, judged } = results;
+        Judgement {
+            verdict: verdict(&violations, &doubts, &[]),
+            claims: claims::table(rows, &judged, &violations, not_made),
+            violations,
+            doubts,
+            ..Judgement::default()
+        }
+    }
+
+    /// How often something happened.
+    #[must_use]
+    pub fn count(&self, what: &str) -> u64 {
+        self.coverage.get(what).copied().unwrap_or(0)
+    }
+}
+
 /// Judges a run.
 #[must_use]
 pub fn judge(run: &mut Run) -> Judgement {
@@ -69,122 +88,97 @@ pub fn judge(run: &mut Run) -> Judgement {
     run.convergences = evidence.convergences;
     run.lifetimes = evidence.lifetimes;
 
-    let mut violations = [&run.violations[..], &run.seen.violations].concat();
-    let mut doubts = run.doubts.clone();
-    violations.extend(checked.violations);
-    doubts.extend(checked.unknown);
-    let mut judged = checked.judged;
-    judged.insert("digests", run.seen.compared);
-    let mut not_made = run.not_made.clone();
-    if !not_made.contains_key("late") {
-        match late(run) {
-            Ok(late) => {
-                judged.insert("late", late.judged);
-                violations.extend(checks::told(late.violations));
-            }
-            Err(why) => drop(not_made.insert("late", why)),
-        }
+    let mut results = CheckResults {
+        violations: [&run.violations[..], &run.seen.violations, &checked.violations].concat(),
+        unknown: [&run.doubts[..], &checked.unknown].concat(),
+        judged: checked.judged,
+    };
+    let not_made = not_made(run);
+    let is_made = |check: &str| !not_made.contains_key(check);
+    let steady = || steady(&run.seen.leaderships, &run.faults, run.ended);
+    results.judged.insert("digests", run.seen.compared);
+    if is_made("late") {
+        let slack = run.scenario.scan_interval() * 2 + COMMIT + UNSEEN_BREAK;
+        let bounds = ExpiryBounds { steady: steady(), slack };
+        results.add("late", leases::late(&run.operations, &bounds));
     }
-    judged.insert("logs", run.log_checks.len() as u64);
+    results.judged.insert("logs", run.log_checks.len() as u64);
     let of_logs = run.log_checks.iter().filter_map(|found| found.as_ref().err());
-    violations.extend(of_logs.map(|why| Violation::new("logs", why.as_str())));
-    let mut took = Vec::new();
+    results.violations.extend(of_logs.map(|why| Violation::new("logs", why.as_str())));
+    let mut departures = Vec::new();
+    if is_made("dead_brokers") {
+        let (refused, silent) = (REFUSED + COMMIT, SILENT + COMMIT + UNSEEN_BREAK);
+        let bounds = DepartureBounds { steady: steady(), refused, silent };
+        let late = stock::late(&run.operations, &run.lifetimes, &bounds);
+        results.add("dead_brokers", Judged { violations: late.violations, judged: late.judged });
+        departures = late.took;
+        departures.sort_unstable();
+    }
+    if is_made("live_brokers") && results.is_idle("live_brokers") {
+        results.doubt("live_brokers", "no registration of a stock broker was acknowledged");
+    }
+    if run.scenario.enforces_access(run.seed) && results.is_idle("access") {
+        results.doubt("access", "no call of an intruder was refused");
+    }
+    results.add("calm", harmless::check(&run.faults, &run.seen.role_changes, &run.operations));
+    if is_made("sends") {
+        let judged = run.operations.iter().filter(|one| one.is_send()).count() as u64;
+        results.add(
+            "sends",
+            Judged { violations: sends::check(&run.operations, &run.stored), judged },
+        );
+    }
+    if run.forgotten > 0 {
+        results.doubt("history", format!("{} operations were too many to keep", run.forgotten));
+    }
+    if !run.operations.iter().any(|operation| operation.answer().is_some()) {
+        results.doubt("history", "no operation was answered at all");
+    }
+    let growth = resources::growth(&run.used, run.struck);
+    if run.scenario.soak {
+        soaked(run, growth.as_ref(), &mut results);
+    }
+    Judgement {
+        coverage: coverage::count(run),
+        failovers: coverage::failovers(&run.faults, &run.operations),
+        departures,
+        growth,
+        ..Judgement::new(&CLAIMS, results, &not_made)
+    }
+}
+
+/// The checks that cannot be made for this run. Each gets the first reason that applies.
+fn not_made(run: &Run) -> NotMade {
+    let mut not_made = run.not_made.clone();
+    if run.scenario.options.get("brake-share").is_none_or(|share| share != NO_BRAKE) {
+        let why = format!("the mass-expiry brake may hold: brake-share is not {NO_BRAKE}");
+        not_made.entry("late").or_insert(why);
+    }
     if run.lifetimes.is_empty() {
         for check in ["live_brokers", "dead_brokers"] {
             not_made.entry(check).or_insert_with(|| "there were no stock brokers".to_owned());
         }
     } else if let Some(why) = not_made.get("late").cloned() {
         not_made.insert("dead_brokers", why);
-    } else {
-        let late = dead(run);
-        judged.insert("dead_brokers", late.judged);
-        violations.extend(checks::told(late.violations));
-        took = late.took;
-        took.sort_unstable();
-    }
-    if !run.lifetimes.is_empty() && judged.get("live_brokers").is_none_or(|count| *count == 0) {
-        let text = "no registration of a stock broker was acknowledged";
-        doubts.push(Violation::new("live_brokers", text));
     }
     if !run.scenario.enforces_access(run.seed) {
         not_made.entry("access").or_insert_with(|| "access control was open".to_owned());
-    } else if judged.get("access").is_none_or(|count| *count == 0) {
-        doubts.push(Violation::new("access", "no call of an intruder was refused"));
     }
-    let harmless = harmless::check(&run.faults, &run.seen.role_changes, &run.operations);
-    judged.insert("calm", harmless.judged);
-    violations.extend(checks::told(harmless.violations));
     if run.scenario.producers == 0 {
         not_made.entry("sends").or_insert_with(|| "there were no producers".to_owned());
-    } else if !not_made.contains_key("sends") {
-        let sends = run.operations.iter().filter(|one| matches!(one.call, Call::Send(_)));
-        judged.insert("sends", sends.count() as u64);
-        violations.extend(checks::told(sends::check(&run.operations, &run.stored)));
     }
-    if run.forgotten > 0 {
-        let text = format!("{} operations were too many to keep", run.forgotten);
-        doubts.push(Violation::new("history", text));
-    }
-    if !run.operations.iter().any(|operation| operation.answer().is_some()) {
-        doubts.push(Violation::new("history", "no operation was answered at all"));
-    }
-    let growth = resources::growth(&run.used, run.struck);
-    if run.scenario.soak {
-        soaked(run, growth.as_ref(), &mut violations, &mut doubts);
-    }
-    Judgement {
-        departures: took,
-        verdict: verdict(&violations, &doubts, &[]),
-        coverage: coverage::count(run),
-        claims: claims::table(&judged, &violations, &not_made),
-        failovers: coverage::failovers(&run.faults, &run.operations),
-        violations,
-        doubts,
-        growth,
-    }
-}
-
-/// Claim 8, or why it cannot be judged.
-fn late(run: &Run) -> Result<Judged, String> {
-    let share = run.scenario.options.get("brake-share").map(String::as_str);
-    if share != Some(NO_BRAKE) {
-        return Err(format!("the mass-expiry brake may hold: brake-share is not {NO_BRAKE}"));
-    }
-    let slack = run.scenario.scan_interval() * 2 + COMMIT + UNSEEN_BREAK;
-    let steady = steady(&run.seen.leaderships, &run.faults, run.ended);
-    Ok(leases::late(&run.operations, &ExpiryBounds { steady, slack }))
-}
-
-/// Claim 8, of stock brokers whose processes have ended.
-fn dead(run: &Run) -> stock::LateDepartures {
-    let steady = steady(&run.seen.leaderships, &run.faults, run.ended);
-    let bounds = DepartureBounds {
-        steady,
-        refused: REFUSED + COMMIT,
-        silent: SILENT + COMMIT + UNSEEN_BREAK,
-    };
-    stock::late(&run.operations, &run.lifetimes, &bounds)
+    not_made
 }
 
 /// A soak: nothing may grow, and nobody of the fleet may lose its lease.
-fn soaked(
-    run: &Run,
-    growth: Option<&Growth>,
-    violations: &mut Vec<Violation>,
-    doubts: &mut Vec<Violation>,
-) {
-    match growth {
-        None => {
-            let text = "no process lived long enough to say whether it grew";
-            doubts.push(Violation::new("resources", text));
-        }
-        Some(growth) => {
-            let grown = growth.grown().into_iter();
-            violations.extend(grown.map(|text| Violation::new("resources", text)));
-        }
+fn soaked(run: &Run, growth: Option<&Growth>, results: &mut CheckResults) {
+    if growth.is_none() {
+        results.doubt("resources", "no process lived long enough to say whether it grew");
     }
+    let grown = growth.into_iter().flat_map(Growth::grown);
+    results.violations.extend(grown.map(|text| Violation::new("resources", text)));
     if run.fleet_lost > 0 {
         let text = format!("brokers of the fleet had to register again {} times", run.fleet_lost);
-        violations.push(Violation::new("leases", text));
+        results.violations.push(Violation::new("leases", text));
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`scenario`] | what a run consists of |
+//! | [`scenario`], [`request`] | what a run consists of, and where it is made |
 //! | [`runner`], `phases` | one run, from start to end |
 //! | [`run`] | what is known of a run |
 //! | [`observe`] | the same against a cluster that runs already: nothing is broken |
@@ -23,6 +23,7 @@
 //! | `watch`, [`roles`], `steady`, [`resources`] | the state of the replicas, when the leader was steady, and what they use |
 //! | [`history`] | what clients asked for, when, and what they were answered |
 //! | [`journal`] | what replicas applied, from their journals |
+//! | [`stored`] | what brokers stored, from their logs |
 //! | [`checks`] | one invariant, one file; all are pure |
 //! | [`verdict`] | pass, violation or unknown: missing evidence is no pass |
 //! | [`random`] | chance from a seed |
@@ -42,6 +43,7 @@ pub mod observe;
 mod phases;
 pub mod random;
 pub mod report;
+pub mod request;
 pub mod resources;
 pub mod roles;
 pub mod run;
@@ -49,14 +51,10 @@ pub mod runner;
 pub mod scenario;
 pub mod series;
 mod steady;
+pub mod stored;
 pub mod summary;
 pub mod verdict;
 mod watch;
 pub mod workload;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-/// Locks `mutex`, also when a task that held it has panicked.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+use signpost_local::lock;

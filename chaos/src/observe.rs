@@ -10,9 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_client::types::BrokerEntry;
-use signpost_client::{BrokerIdentity, CallError, Options, ReadMode};
-use signpost_local::Error;
-use signpost_local::http;
+use signpost_client::{BrokerIdentity, CallError, Client, Options, ReadMode};
+use signpost_local::{Error, http};
 use signpost_raft::machine::NodeId;
 use tokio::net::lookup_host;
 use tokio::sync::watch;
@@ -22,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::access::AccessChoice;
 use crate::access::proofs::ClientProof;
 use crate::checks::findings::Violation;
+use crate::claims::NotMade;
 use crate::run::{Live, Run};
 use crate::scenario::Scenario;
 use crate::watch::Watch;
@@ -88,10 +88,9 @@ pub async fn observe(
     let mut run = Run::begin(scenario, request.seed);
     let replicas: Replicas = Arc::new(move || named.clone());
     let prefix = format!("chaos-observe-{:x}", request.seed);
-    let clients =
-        ClientSettings::new(&run.scenario, Arc::clone(&replicas), prefix, ClientProof::Nothing);
+    let clients = ClientSettings::new(&run.scenario, replicas, prefix, ClientProof::Nothing);
     let recorder = &clients.recorder;
-    let watch = Watch::new(replicas, recorder.clone());
+    let watch = Watch::new(&clients);
     let seen = Live { recorder: recorder.clone(), watch: watch.clone(), testbed: None };
     live.send_replace(Some(seen));
 
@@ -118,7 +117,7 @@ pub async fn observe(
     Ok(run)
 }
 
-fn not_made() -> BTreeMap<&'static str, String> {
+fn not_made() -> NotMade {
     let replay =
         "needs a replay of what the replicas applied, and their journals are not to be had";
     [
@@ -169,7 +168,7 @@ async fn find(urls: &[String]) -> Result<Vec<(NodeId, SocketAddr)>, Error> {
 async fn clean(clients: &ClientSettings) -> Option<Violation> {
     let (begun, names) = (Instant::now(), &clients.names);
     let replicas = (clients.replicas)().into_iter().map(|(_, address)| address.to_string());
-    let client = match signpost_client::Client::new(replicas, Options::default()) {
+    let client = match Client::new(replicas, Options::default()) {
         Ok(client) => client,
         Err(error) => return Some(Violation::new("cleaning", error.to_string())),
     };
@@ -191,10 +190,7 @@ async fn clean(clients: &ClientSettings) -> Option<Violation> {
 
 /// Asks to remove everything that has the run's names, and returns what that was. The next call shows whether it is
 /// gone.
-async fn remove_all(
-    client: &signpost_client::Client,
-    names: &Names,
-) -> Result<Vec<String>, CallError> {
+async fn remove_all(client: &Client, names: &Names) -> Result<Vec<String>, CallError> {
     let is_own = |name: &String| name.starts_with(&format!("{}-", names.prefix));
     let mut found = Vec::new();
     for broker in client.brokers(ReadMode::Linearizable).await?.value.brokers {

@@ -34,7 +34,6 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 const ELECTION_TIME: Duration = Duration::from_millis(500);
 /// Claim 10 allows ten of them.
 const CONVERGED_WITHIN: Duration = ELECTION_TIME.saturating_mul(10);
-/// Between two sends of a producer.
 const SEND_INTERVAL: Duration = Duration::from_millis(25);
 /// Between two looks at memory and descriptors.
 const USED_INTERVAL: Duration = Duration::from_secs(5);
@@ -120,10 +119,7 @@ fn start_intruders(testbed: &Testbed, seed: u64, workers: &mut Workers) -> Resul
     let intruder = intruder::intrude(broker, address, replicas, clients.recorder.clone(), Tcp);
     let stop = workers.stop.clone();
     workers.tasks.spawn(async move {
-        tokio::select! {
-            () = intruder => {}
-            () = stop.cancelled() => {}
-        }
+        stop.run_until_cancelled(intruder).await;
     });
     Ok(())
 }

@@ -8,20 +8,15 @@ use serde::{Deserialize, Serialize};
 use signpost_local::usage::resident_memory;
 use signpost_raft::machine::NodeId;
 
-use crate::summary::at_most;
-
 /// What one process had at a moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ResourceUsage {
     /// Since the run began.
     pub(crate) at: Duration,
-    /// Which replica.
     pub(crate) node: NodeId,
     /// Its process id: a replica that was restarted is another process.
     pub(crate) pid: u32,
-    /// Resident memory.
     pub(crate) resident_bytes: u64,
-    /// Open descriptors.
     pub(crate) descriptors: u64,
 }
 
@@ -98,16 +93,11 @@ pub(crate) fn growth(used: &[ResourceUsage], struck: (Duration, Duration)) -> Op
             of.iter().copied().filter(|one| one.at < early_to).collect();
         let last: Vec<&ResourceUsage> = of.iter().copied().filter(|one| one.at >= late).collect();
         let (begin, end) = (first.first()?, last.last()?);
+        let medians = |of: fn(&ResourceUsage) -> u64| (median(&first, of), median(&last, of));
         Some(Growth {
             node: begin.node,
-            resident_bytes: (
-                median(&first, |one| one.resident_bytes),
-                median(&last, |one| one.resident_bytes),
-            ),
-            descriptors: (
-                median(&first, |one| one.descriptors),
-                median(&last, |one| one.descriptors),
-            ),
+            resident_bytes: medians(|one| one.resident_bytes),
+            descriptors: medians(|one| one.descriptors),
             peak_bytes: 0,
             mebibytes_per_minute: slope(&of),
             judged_s: (end.at - begin.at).as_secs_f64(),
@@ -122,6 +112,13 @@ pub(crate) fn growth(used: &[ResourceUsage], struck: (Duration, Duration)) -> Op
 
 fn median(used: &[&ResourceUsage], of: impl Fn(&ResourceUsage) -> u64) -> u64 {
     at_most(used.iter().map(|one| of(one)).collect(), 50).unwrap_or(0)
+}
+
+/// So many of a hundred values are at most this one.
+pub(crate) fn at_most<T: Ord + Copy>(mut values: Vec<T>, percent: usize) -> Option<T> {
+    values.sort_unstable();
+    let place = (values.len() * percent).div_ceil(100).saturating_sub(1);
+    values.get(place).copied()
 }
 
 /// Least squares, in MiB a minute.

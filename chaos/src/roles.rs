@@ -24,9 +24,7 @@ pub struct RoleChange {
 /// soon enough, by the replica's own count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Leadership {
-    /// Who.
     pub(crate) node: NodeId,
-    /// In which term.
     pub(crate) term: Term,
     /// How often it had to grant all leases anew, because no quorum confirmed it for a while.
     pub(crate) rounds_missed: u64,

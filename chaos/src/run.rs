@@ -10,6 +10,7 @@ use signpost_raft::store::journal::JournalRecord;
 
 use crate::checks::convergence::Convergence;
 use crate::checks::findings::Violation;
+use crate::claims::NotMade;
 use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
 use crate::faults::testbed::Testbed;
@@ -36,9 +37,7 @@ pub struct Run {
     pub(crate) started: Duration,
     /// Operations that were too many to keep.
     pub(crate) forgotten: u64,
-    /// The faults that were injected.
     pub(crate) faults: Vec<FaultRecord>,
-    /// What was seen of the replicas.
     pub(crate) seen: Seen,
     /// When the faults began, and when they ended.
     pub(crate) struck: (Duration, Duration),
@@ -58,8 +57,7 @@ pub struct Run {
     pub(crate) used: Vec<ResourceUsage>,
     /// How often brokers of the fleet lost their registration.
     pub(crate) fleet_lost: u64,
-    /// Checks that could not be made, and why.
-    pub(crate) not_made: BTreeMap<&'static str, String>,
+    pub(crate) not_made: NotMade,
     /// What else was found while it ran.
     pub(crate) violations: Vec<Violation>,
     /// Problems of the run itself, because of which less can be said.

@@ -1,7 +1,5 @@
 //! Makes one run: starts a cluster, lets the phases of the run happen, and gathers the evidence.
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 
@@ -17,32 +15,13 @@ use crate::cluster::Cluster;
 use crate::faults::kind::FaultKind;
 use crate::faults::testbed::Testbed;
 use crate::network::NetworkKind;
-use crate::phases;
+use crate::request::RunRequest;
 use crate::run::{Live, Run};
-use crate::scenario::Scenario;
 use crate::watch::Watch;
 use crate::workload::Replicas;
 use crate::workload::client::ClientSettings;
 use crate::workload::names::OWN_PREFIX;
-
-/// Reads the bodies of a topic's messages in a stopped broker's data directory.
-pub type ReadLog = fn(&Path, &str) -> Result<BTreeSet<String>, String>;
-
-/// What is to be run.
-pub struct RunRequest {
-    /// What the run consists of.
-    pub scenario: Scenario,
-    /// Determines the schedule of its faults.
-    pub seed: u64,
-    /// The `signpost` binary.
-    pub program: PathBuf,
-    /// The directory for data, journals and logs.
-    pub dir: PathBuf,
-    /// Whether this process is inside namespaces of its own.
-    pub inside: bool,
-    /// How the brokers' logs are read at the end.
-    pub read_log: ReadLog,
-}
+use crate::{phases, stored};
 
 /// Makes a run. `live` gets a value as soon as there is something to be seen.
 ///
@@ -68,13 +47,9 @@ pub async fn run(
     cluster.stop().await;
     let testbed = made?;
     (run.operations, run.forgotten) = testbed.clients.recorder.take();
+    let topic = testbed.clients.names.sent_topic();
     for name in cluster.brokers.keys() {
-        let (read_log, topic) = (request.read_log, testbed.clients.names.sent_topic());
-        let dir = cluster.local.data_dir(name.as_str());
-        let read = tokio::task::spawn_blocking(move || read_log(&dir, &topic)).await;
-        let read = read.map_err(Error::new)?;
-        let read = read.map_err(|why| Error::new(format!("the log of {name}: {why}")))?;
-        run.stored.insert(name.clone(), read);
+        run.stored.insert(name.clone(), stored::ids(&cluster.local, name, &topic).await?);
     }
     read_journals(&cluster, &mut run);
     run.network = cluster.network.name().to_owned();
@@ -98,9 +73,8 @@ fn testbed(
         false => ClientProof::Nothing,
     };
     let prefix = OWN_PREFIX.to_owned();
-    let clients = ClientSettings::new(scenario, Arc::clone(&replicas), prefix, proof);
-    let recorder = clients.recorder.clone();
-    let watch = Watch::new(replicas, recorder.clone());
+    let clients = ClientSettings::new(scenario, replicas, prefix, proof);
+    let (recorder, watch) = (clients.recorder.clone(), Watch::new(&clients));
     let testbed = Arc::new(Testbed::new(cluster, watch.clone(), clients, scenario)?);
     live.send_replace(Some(Live { recorder, watch, testbed: Some(Arc::clone(&testbed)) }));
     Ok(testbed)

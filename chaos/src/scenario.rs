@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use signpost_local::plan::options;
 
 use crate::access::AccessChoice;
-use crate::faults::kind::FaultKind;
-use crate::messages::MessageRunKind;
+use crate::faults::kind::{FaultKind, MessageRunKind};
 use crate::network::NetworkKind;
 
 macro_rules! built_in {
@@ -59,7 +59,7 @@ pub struct Scenario {
     pub about: String,
     /// How long faults are injected, in seconds.
     pub duration_s: u64,
-    /// How many replicas found the cluster: 3 or 5.
+    /// How many replicas bootstrap the cluster: 3 or 5.
     pub replicas: u64,
     /// Embedded brokers.
     pub brokers: u64,
@@ -106,8 +106,6 @@ pub struct Scenario {
 
 impl Default for Scenario {
     fn default() -> Scenario {
-        let options = [("snapshot-every", "300"), ("log-keep", "30"), ("brake-share", "1.0")];
-        let options = options.map(|(name, of)| (name.to_owned(), of.to_owned()));
         Scenario {
             name: "usual".to_owned(),
             about: "everything that can be made to go wrong on this machine".to_owned(),
@@ -132,16 +130,17 @@ impl Default for Scenario {
             access: AccessChoice::BySeed,
             soak: false,
             operations_max: 1_000_000,
-            options: options.into(),
+            options: options([
+                ("snapshot-every", "300"),
+                ("log-keep", "30"),
+                ("brake-share", "1.0"),
+            ]),
         }
     }
 }
 
 impl Scenario {
-    /// Reads one.
-    ///
-    /// # Errors
-    /// What is wrong with it.
+    /// Reads one from TOML, and checks it.
     pub fn read(text: &str) -> Result<Scenario, String> {
         let mut scenario: Scenario = toml::from_str(text).map_err(|error| error.to_string())?;
         for (name, of) in Scenario::default().options {
@@ -151,18 +150,12 @@ impl Scenario {
     }
 
     /// One of the [`BUILT_IN`] ones, if there is one of this name.
-    ///
-    /// # Errors
-    /// What is wrong with it.
     pub fn built_in(name: &str) -> Option<Result<Scenario, String>> {
         let (_, text) = BUILT_IN.iter().find(|(known, _)| *known == name)?;
         Some(Scenario::read(text))
     }
 
-    /// Looks at every number.
-    ///
-    /// # Errors
-    /// Which one is out of bounds, and what they are.
+    /// Checks that every number is within its bounds, and that the settings fit together.
     pub fn check(&self) -> Result<(), String> {
         if !matches!(self.replicas, 3 | 5) {
             return Err(format!("replicas: 3 or 5, but it is {}", self.replicas));
@@ -235,12 +228,10 @@ impl Scenario {
         Duration::from_secs(self.duration_s)
     }
 
-    /// The brokers' leases.
     pub(crate) fn lease_ttl(&self) -> Duration {
         Duration::from_millis(self.lease_ttl_ms)
     }
 
-    /// Between two looks for silent brokers.
     pub(crate) fn scan_interval(&self) -> Duration {
         Duration::from_millis(self.scan_interval_ms)
     }

@@ -1,14 +1,14 @@
 //! Many runs, each in a process of its own (`signpost chaos`), one after the other or side by side.
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, StreamExt as _};
 use serde::{Deserialize, Serialize};
 use signpost_local::Error;
-use signpost_local::process::PLANTED;
+use signpost_local::process::remove_own_variables;
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
@@ -68,9 +68,6 @@ struct RunOutput {
 
 /// Makes all runs, and calls `told` with each as it ends. When the series is stopped, those that have not begun are
 /// left out.
-///
-/// # Errors
-/// When the directory cannot be written.
 pub async fn run(
     planned: Vec<PlannedRun>,
     place: &SeriesSettings,
@@ -102,13 +99,7 @@ async fn one(planned: PlannedRun, place: &SeriesSettings) -> Result<FinishedRun,
     command.arg("--report").arg(&report);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(File::create(&log)?);
     command.kill_on_drop(true);
-    // Options of the whole are not for each.
-    for (name, _) in std::env::vars_os() {
-        let text = name.to_string_lossy();
-        if text.starts_with("SIGNPOST_") && text != PLANTED {
-            command.env_remove(name);
-        }
-    }
+    remove_own_variables(command.as_std_mut());
     let begun = Instant::now();
     let child = command.spawn().map_err(|error| {
         Error::new(format!("{} could not be started: {error}", place.program.display()))
@@ -127,12 +118,6 @@ async fn one(planned: PlannedRun, place: &SeriesSettings) -> Result<FinishedRun,
         }
     };
     Ok(FinishedRun { name, seed, command, report, took: begun.elapsed(), judgement })
-}
-
-/// Where the reports of a series are put, beside the summary's own.
-#[must_use]
-pub fn dir_beside(report: &Path) -> PathBuf {
-    report.with_extension("runs")
 }
 
 #[cfg(test)]

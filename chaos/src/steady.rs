@@ -13,7 +13,6 @@ use crate::roles::Leadership;
 /// How long a replica that was away may take to be one of the quorum again.
 const RECOVERY: Duration = Duration::from_secs(3);
 
-/// The steady times among these.
 pub(crate) fn steady(
     leaderships: &[Leadership],
     faults: &[FaultRecord],

@@ -10,6 +10,7 @@ use crate::checks::findings::Violation;
 use crate::claims::{self, Claim};
 use crate::coverage::Failover;
 use crate::judge::Judgement;
+use crate::resources::at_most;
 use crate::series::FinishedRun;
 use crate::verdict::{Required, Shortfall, Verdict, shortfalls, verdict};
 
@@ -72,8 +73,7 @@ impl Summary {
             "scenario", "seed", "verdict", "took", "faults", "operations", "unknown", "median"
         );
         for run in &self.runs {
-            let count = |what: &str| run.judgement.coverage.get(what).copied().unwrap_or(0);
-            let middle = quantile(&run.judgement.failovers, 50);
+            let count = |what| run.judgement.count(what);
             let _ = writeln!(
                 text,
                 "{:<15} {:>6} {:<9} {:>4} s {:>7} {:>10} {:>8} {:>7}",
@@ -84,7 +84,7 @@ impl Summary {
                 count("faults"),
                 count("operations"),
                 count("unknown outcomes"),
-                middle.map_or("–".to_owned(), |took| format!("{} ms", took.as_millis()))
+                millis(quantile(&run.judgement.failovers, 50))
             );
         }
         let _ = writeln!(text);
@@ -140,11 +140,9 @@ pub fn quantile(failovers: &[Failover], percent: usize) -> Option<Duration> {
     at_most(failovers.iter().map(|one| one.took).collect(), percent)
 }
 
-/// So many of a hundred values are at most this one.
-pub(crate) fn at_most<T: Ord + Copy>(mut values: Vec<T>, percent: usize) -> Option<T> {
-    values.sort_unstable();
-    let place = (values.len() * percent).div_ceil(100).saturating_sub(1);
-    values.get(place).copied()
+/// A time in milliseconds, or a dash if there is none.
+pub(crate) fn millis(took: Option<Duration>) -> String {
+    took.map_or("–".to_owned(), |took| format!("{} ms", took.as_millis()))
 }
 
 /// How many failovers took how long, in steps of this time; the last count is also of all that took longer.

@@ -62,7 +62,6 @@ pub struct Shortfall {
     pub least: u64,
 }
 
-/// The counters that fell short.
 pub(crate) fn shortfalls(
     counters: &BTreeMap<String, u64>,
     required: &[Required],

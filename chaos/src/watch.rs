@@ -17,9 +17,9 @@ use crate::checks::findings::Violation;
 use crate::lock;
 use crate::roles::{GONE, Leadership, RoleChange};
 use crate::workload::Replicas;
+use crate::workload::client::ClientSettings;
 use crate::workload::recorder::Recorder;
 
-/// Between two looks at a replica.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// A replica that takes longer to answer counts as silent.
 const PATIENCE: Duration = Duration::from_millis(400);
@@ -54,8 +54,9 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Nothing was looked at yet.
-    pub(crate) fn new(replicas: Replicas, recorder: Recorder) -> Watch {
+    /// Observes the replicas that these clients ask, by their clock.
+    pub(crate) fn new(clients: &ClientSettings) -> Watch {
+        let (replicas, recorder) = (Arc::clone(&clients.replicas), clients.recorder.clone());
         Watch { replicas, recorder, seen: Arc::default() }
     }
 
@@ -99,14 +100,9 @@ impl Watch {
         if let (Some(1), Some(term), Some(rounds_missed)) =
             (of("signpost_is_leader"), of("signpost_raft_term"), of("signpost_rounds_missed_total"))
         {
-            let from = self.recorder.now();
-            lock(&self.seen).note_leader(Leadership {
-                node,
-                term,
-                rounds_missed,
-                from,
-                until: asked,
-            });
+            let led =
+                Leadership { node, term, rounds_missed, from: self.recorder.now(), until: asked };
+            lock(&self.seen).note_leader(led);
         }
     }
 

@@ -1,4 +1,4 @@
-//! The operator who has access control enforced, and changes its mode. In simulations he makes the same calls.
+//! The operator who has access control enforced, and changes its mode. Simulations make the same calls.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use serde_json::json;
 use signpost_client::types::{
     AccessMode, AccessRole, NewProof, PutAccessMode, PutCredential, SigningKey,
 };
-use signpost_local::http::{Caller, Connect, Reply, Request};
+use signpost_local::http::{Caller, Connect, Request};
 use tokio::time::{Instant, sleep};
 
 use super::proofs::{BROKERS, FORMER_OPERATOR, OPERATORS, OTHER_BROKER, token_of};
@@ -19,8 +19,8 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// After all replicas were asked in vain.
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// An operator of a cluster. He makes each call at one replica after the other until it succeeds. All of his calls may
-/// be made again.
+/// An operator of a cluster. Each call is made at one replica after the other until it succeeds. All calls may
+/// be repeated.
 pub struct AccessOperator<C, R> {
     caller: Caller<C>,
     /// Where the replicas serve HTTP now.
@@ -36,17 +36,12 @@ impl<C: Connect, R: Fn() -> Vec<String>> AccessOperator<C, R> {
     }
 
     /// Creates the credentials of a run whose brokers belong to these RocketMQ clusters, and has access control enforced.
-    ///
-    /// # Errors
-    /// A call did not succeed in time; why the last try has failed.
+    /// If a call does not succeed in time, the error says why its last try has failed.
     pub async fn enforce(&mut self, clusters: &[&str], within: Duration) -> Result<(), String> {
         self.insist(requests_to_enforce(clusters), within).await
     }
 
     /// Says what happens to calls that are not allowed.
-    ///
-    /// # Errors
-    /// As [`AccessOperator::enforce`].
     pub async fn set_mode(&mut self, mode: AccessMode, within: Duration) -> Result<(), String> {
         self.insist(vec![request_for_mode(mode)], within).await
     }
@@ -69,10 +64,10 @@ impl<C: Connect, R: Fn() -> Vec<String>> AccessOperator<C, R> {
     async fn ask_all(&mut self, request: &Request) -> Result<(), String> {
         let mut failure = "there is no replica".to_owned();
         for replica in (self.replicas)() {
-            failure = match self.caller.ask(replica, request, PATIENCE).await {
-                Reply::Answered(answer) if answer.status == 200 => return Ok(()),
-                Reply::Answered(answer) => answer.text(),
-                Reply::NotSent(why) | Reply::Lost(why) => why,
+            failure = match self.caller.ask(replica, request, PATIENCE).await.answer() {
+                Ok(answer) if answer.status == 200 => return Ok(()),
+                Ok(answer) => answer.text(),
+                Err(why) => why,
             };
         }
         Err(failure)
@@ -95,7 +90,7 @@ fn requests_to_enforce(clusters: &[&str]) -> Vec<Request> {
     let key = SigningKey { access_key: BROKERS.into(), secret_key: token_of(BROKERS).into() };
     requests.push(request_for_proof(BROKERS, &NewProof::SigningKey(key)));
     requests.push(request_for_mode(AccessMode::Enforced));
-    // Replicas that do not know of this yet still take him for an operator. The leader must not.
+    // Replicas that do not know of this yet still accept that credential. The leader must not.
     requests.push(Request::new(Method::DELETE, path_of(FORMER_OPERATOR), None));
     requests
 }

@@ -14,10 +14,7 @@ const CHECK: &str = "answers";
 /// Every answer, against the tables at its index.
 #[must_use]
 pub fn check(truth: &Truth, operations: &[Operation]) -> Vec<Violation> {
-    let answered = operations.iter().filter_map(|operation| {
-        let answer = operation.answer()?;
-        Some((answer.index, (operation, answer)))
-    });
+    let answered = operations.iter().filter_map(|one| Some((one.index()?, (one, one.answer()?))));
     let mut violations = Vec::new();
     truth.at_each(answered, |tables, (operation, answer)| {
         let judged = match (operation.write(), operation.read()) {
@@ -81,7 +78,11 @@ fn read(tables: &RouteTables, what: &ReadTarget, answer: &Answer) -> Result<(), 
             (None, true) => Err("the key does not exist at this index".into()),
             (Some(row), _) => {
                 let expected = json!({ "value": &*row.value, "modified": row.modified });
-                same_json(&expected, answer)
+                let told = serde_json::from_slice::<Value>(&answer.body).ok();
+                if answer.found && told.as_ref() == Some(&expected) {
+                    return Ok(());
+                }
+                Err(format!("the tables say {expected}"))
             }
         },
         ReadTarget::Brokers => brokers(tables, answer),
@@ -121,14 +122,6 @@ fn brokers(tables: &RouteTables, answer: &Answer) -> Result<(), String> {
 
 fn same(expected: &str, answer: &Answer) -> Result<(), String> {
     if answer.found && answer.body == expected.as_bytes() {
-        return Ok(());
-    }
-    Err(format!("the tables say {expected}"))
-}
-
-fn same_json(expected: &Value, answer: &Answer) -> Result<(), String> {
-    let told = serde_json::from_slice::<Value>(&answer.body).ok();
-    if answer.found && told.as_ref() == Some(expected) {
         return Ok(());
     }
     Err(format!("the tables say {expected}"))

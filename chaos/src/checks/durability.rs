@@ -24,7 +24,7 @@ pub fn check(
         let before = operations.iter().filter(|operation| operation.ended <= rest.at);
         let acknowledged = before.filter(|operation| operation.write().is_some());
         let highest = acknowledged
-            .filter_map(|operation| operation.answer().map(|answer| (answer.index, operation)))
+            .filter_map(|one| Some((one.index()?, one)))
             .max_by_key(|(index, _)| *index);
         for replica in &rest.replicas {
             // While rest was not reached it may be on its way; that is `convergence`'s to judge.

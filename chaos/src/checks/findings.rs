@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+/// At most this many violations of one kind are reported.
+pub(super) const TOLD_MAX: usize = 5;
+
 /// An invariant that did not hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
@@ -39,4 +42,33 @@ pub struct CheckResults {
     pub unknown: Vec<Violation>,
     /// How often each check had something to judge, by its file: one that judged nothing held nothing.
     pub judged: BTreeMap<&'static str, u64>,
+}
+
+impl CheckResults {
+    /// Adds what a check has found, and how often it had something to judge.
+    pub(crate) fn add(&mut self, check: &'static str, found: Judged) {
+        self.judged.insert(check, found.judged);
+        self.violations.extend(told(found.violations));
+    }
+
+    /// Notes why a check cannot be trusted to have held.
+    pub(crate) fn doubt(&mut self, check: &str, why: impl Into<String>) {
+        self.unknown.push(Violation::new(check, why));
+    }
+
+    /// Whether a check had nothing to judge.
+    pub(crate) fn is_idle(&self, check: &str) -> bool {
+        self.judged.get(check).is_none_or(|count| *count == 0)
+    }
+}
+
+/// Keeps as many violations of one kind as are reported, and counts the others.
+#[must_use]
+pub fn told(mut found: Vec<Violation>) -> Vec<Violation> {
+    if found.len() > TOLD_MAX {
+        let (check, more) = (found[0].check.clone(), found.len() - TOLD_MAX);
+        found.truncate(TOLD_MAX);
+        found.push(Violation { check, text: format!("{more} more of this kind") });
+    }
+    found
 }

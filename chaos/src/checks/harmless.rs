@@ -23,22 +23,19 @@ pub fn check(
     role_changes: &[RoleChange],
     operations: &[Operation],
 ) -> Judged {
-    let mut written: Vec<Duration> = operations
-        .iter()
-        .filter(|operation| operation.write().is_some() && operation.answer().is_some())
-        .map(|operation| operation.ended)
-        .collect();
+    let written = operations.iter().filter(|one| one.is_acknowledged_write());
+    let mut written: Vec<Duration> = written.map(|one| one.ended).collect();
     written.sort_unstable();
     let mut found = Judged::default();
     for record in faults.iter().filter(|record| record.kind.is_harmless() && !record.failed) {
         let Some(until) = record.ended else { continue };
         let from = record.began;
-        let disturbs = |other: &&FaultRecord| {
+        let disturbs = |other: &FaultRecord| {
             !other.kind.is_harmless()
                 && other.began <= until
                 && other.ended.is_none_or(|ended| from <= ended + RECOVERY)
         };
-        if faults.iter().any(|other| disturbs(&other)) {
+        if faults.iter().any(disturbs) {
             continue;
         }
         found.judged += 1;

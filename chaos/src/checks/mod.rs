@@ -43,8 +43,9 @@ use std::collections::BTreeMap;
 use signpost_raft::machine::NodeId;
 use signpost_raft::store::journal::JournalRecord;
 
-use self::findings::{CheckResults, Violation};
-use crate::history::{BrokerLifetime, Operation};
+pub use self::findings::told;
+use self::findings::{CheckResults, TOLD_MAX, Violation};
+use crate::history::{BrokerLifetime, Operation, identity};
 
 /// All that is known of a run.
 #[derive(Debug, Default)]
@@ -60,9 +61,6 @@ pub struct Evidence {
     /// By how much a replica's clock may have been too quick, in percent.
     pub clocks_quick_percent: u32,
 }
-
-/// At most this many violations of one kind are reported.
-const TOLD_MAX: usize = 5;
 
 /// Runs every checker that needs nothing but this evidence: [`leases::late`], [`stock::late`], [`harmless`] and
 /// [`sends`] need more than that.
@@ -94,25 +92,13 @@ pub fn all(evidence: &Evidence) -> CheckResults {
     CheckResults { violations, unknown: searched.unknown, judged }
 }
 
-/// Keeps as many violations of one kind as are reported, and counts the others.
-#[must_use]
-pub fn told(mut found: Vec<Violation>) -> Vec<Violation> {
-    if found.len() > TOLD_MAX {
-        let (check, more) = (found[0].check.clone(), found.len() - TOLD_MAX);
-        found.truncate(TOLD_MAX);
-        found.push(Violation { check, text: format!("{more} more of this kind") });
-    }
-    found
-}
-
 /// How often each check had something to judge.
 fn how_often(evidence: &Evidence) -> [(&'static str, u64); 9] {
     let count = |is: &dyn Fn(&Operation) -> bool| {
         evidence.operations.iter().filter(|operation| is(operation)).count() as u64
     };
-    let answered = |operation: &Operation| {
-        operation.answer().is_some() && (operation.write().is_some() || operation.read().is_some())
-    };
+    let answered = |operation: &Operation| operation.index().is_some();
+    let has_min_index = |one: &Operation| one.read().is_some_and(|read| read.min_index.is_some());
     let replayed: u64 = evidence.journals.values().map(|journal| journal.len() as u64).sum();
     let at_rest: u64 = evidence.convergences.iter().map(|rest| rest.replicas.len() as u64).sum();
     let (leases, live_brokers) = leases::count(&evidence.operations);
@@ -122,14 +108,8 @@ fn how_often(evidence: &Evidence) -> [(&'static str, u64); 9] {
         ("agreement", replayed),
         ("answers", with_replay(count(&answered))),
         ("order", count(&|one| answered(one) && one.read().is_none_or(|read| read.linearizable))),
-        (
-            "min_index",
-            count(&|one| answered(one) && one.read().is_some_and(|read| read.min_index.is_some())),
-        ),
-        (
-            "outcomes",
-            with_replay(count(&|one| one.write().and_then(crate::history::identity).is_some())),
-        ),
+        ("min_index", count(&|one| answered(one) && has_min_index(one))),
+        ("outcomes", with_replay(count(&|one| one.write().and_then(identity).is_some()))),
         ("durability", with_replay(at_rest)),
         ("leases", leases),
         ("live_brokers", live_brokers),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use signpost_raft::machine::Index;
 
-use crate::history::{Call, Operation};
+use crate::history::Operation;
 
 /// Between which moments each index was applied.
 pub(super) struct Moments<'a> {
@@ -20,16 +20,14 @@ impl<'a> Moments<'a> {
         let mut not_yet: BTreeMap<Index, Duration> = BTreeMap::new();
         let mut seen: BTreeMap<Index, &Operation> = BTreeMap::new();
         for operation in operations {
-            let Some(answer) = operation.answer() else { continue };
-            if operation.read().is_some_and(|read| read.linearizable) {
-                let latest = not_yet.entry(answer.index).or_default();
+            let Some(index) = operation.index() else { continue };
+            if operation.is_linearizable_read() {
+                let latest = not_yet.entry(index).or_default();
                 *latest = operation.began.max(*latest);
             }
-            if matches!(operation.call, Call::Write(_) | Call::Read(_)) {
-                let first = seen.entry(answer.index).or_insert(operation);
-                if operation.ended < first.ended {
-                    *first = operation;
-                }
+            let first = seen.entry(index).or_insert(operation);
+            if operation.ended < first.ended {
+                *first = operation;
             }
         }
         let mut latest = Duration::ZERO;

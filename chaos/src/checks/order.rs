@@ -5,8 +5,6 @@
 //! A local answer counts among the earlier ones: what a replica has applied is committed. It does
 //! not count among the later ones, for it may be as old as its replica is.
 
-use std::time::Duration;
-
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_raft::machine::Index;
 
@@ -18,14 +16,8 @@ const CHECK: &str = "order";
 /// Indices against real time.
 #[must_use]
 pub fn check(operations: &[Operation]) -> Vec<Violation> {
-    let mut answered: Vec<(&Operation, Index)> = Vec::new();
-    for operation in operations {
-        if let (Some(answer), Call::Write(_) | Call::Read(_)) =
-            (operation.answer(), &operation.call)
-        {
-            answered.push((operation, answer.index));
-        }
-    }
+    let mut answered: Vec<(&Operation, Index)> =
+        operations.iter().filter_map(|operation| Some((operation, operation.index()?))).collect();
     let mut by_end = answered.clone();
     by_end.sort_by_key(|(operation, _)| operation.ended);
     answered.sort_by_key(|(operation, _)| operation.began);
@@ -43,15 +35,12 @@ pub fn check(operations: &[Operation]) -> Vec<Violation> {
         }
         let Some((earlier, earlier_index)) = highest else { continue };
         if !holds(operation, index, earlier_index) {
-            let gap: Duration = operation.began - earlier.ended;
-            violations.push(Violation::new(
-                CHECK,
-                format!(
-                    "index {index} follows index {earlier_index} by {gap:?}:\n    {}\n    {}",
-                    earlier.line(),
-                    operation.line()
-                ),
-            ));
+            let (gap, first, second) =
+                (operation.began - earlier.ended, earlier.line(), operation.line());
+            let text = format!(
+                "index {index} follows index {earlier_index} by {gap:?}:\n    {first}\n    {second}"
+            );
+            violations.push(Violation::new(CHECK, text));
         }
     }
     violations

@@ -11,7 +11,7 @@ use signpost_raft::machine::Index;
 pub struct Entry {
     /// What was applied, without the one who asked for it, and without its time.
     pub command: RouteCommand,
-    /// Who asked for it, if the log names him.
+    /// Who asked for it, if the log says so.
     pub caller: Option<Caller>,
     /// What came of it.
     pub outcome: RouteOutcome,

@@ -8,9 +8,9 @@ use std::time::Duration;
 use signpost_client::types::AccessMode;
 use signpost_client::{Client, Options, Secret};
 use signpost_local::Error;
-use signpost_local::cluster::START_TIMEOUT;
+use signpost_local::cluster::{BROKER_CLUSTER, START_TIMEOUT};
 use signpost_local::http::Tcp;
-use signpost_local::plan::CommandOptions;
+use signpost_local::plan::{CommandOptions, options};
 
 use super::Cluster;
 use crate::access::operator::AccessOperator;
@@ -21,19 +21,15 @@ use crate::workload::names::{Names, OWN_PREFIX};
 const SECRETS_KEY_FILE: &str = "secrets.key";
 /// The file with the token of all embedded brokers.
 const TOKEN_FILE: &str = "brokers-token";
-/// The RocketMQ cluster of the embedded brokers.
-const EMBEDDED_CLUSTER: &str = "DefaultCluster";
 /// How long a change of the mode may take, other faults included.
 const MODE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Writes the files that processes need. Returns options with which replicas believe signatures from this network.
-pub(super) fn prepare(dir: &Path, network: String) -> io::Result<CommandOptions> {
+pub(super) fn prepare(dir: &Path, network: &str) -> io::Result<CommandOptions> {
     let key_file = dir.join(SECRETS_KEY_FILE);
     fs::write(&key_file, SECRETS_KEY)?;
     fs::write(dir.join(TOKEN_FILE), token_of(BROKERS))?;
-    let options =
-        [("secrets-key-file", key_file.display().to_string()), ("trusted-networks", network)];
-    Ok(options.map(|(name, value)| (name.to_owned(), value)).into())
+    Ok(options([("secrets-key-file", &*key_file.to_string_lossy()), ("trusted-networks", network)]))
 }
 
 impl Cluster {
@@ -43,8 +39,7 @@ impl Cluster {
             return Ok(());
         }
         let own = Names { prefix: OWN_PREFIX.to_owned() }.cluster();
-        let enforced =
-            self.access_operator().enforce(&[&own, EMBEDDED_CLUSTER], START_TIMEOUT).await;
+        let enforced = self.access_operator().enforce(&[&own, BROKER_CLUSTER], START_TIMEOUT).await;
         enforced.map_err(|why| Error::new(format!("access control is not enforced: {why}")))
     }
 
@@ -54,18 +49,15 @@ impl Cluster {
     }
 
     fn access_operator(&self) -> AccessOperator<Tcp, impl Fn() -> Vec<String>> {
-        let replicas =
-            || self.http_addresses().into_iter().map(|(_, address)| address.to_string()).collect();
-        AccessOperator::new(Tcp, replicas, self.token.reveal())
+        AccessOperator::new(Tcp, || self.http_hosts(), self.token.reveal())
     }
 
     /// A client of all members. It shows the credential of a broker, and that of an operator where a call needs one.
     pub(crate) fn client(&self) -> Result<Client, Error> {
-        let addresses = self.http_addresses().into_iter().map(|(_, address)| address.to_string());
         let own_token = |name| self.enforces_access.then(|| Secret::from(token_of(name)));
         let admin_token = own_token(OPERATORS).unwrap_or_else(|| self.token.clone());
         let options = Options { admin_token: Some(admin_token), ..Options::default() };
-        let client = Client::new(addresses, options).map_err(Error::new)?;
+        let client = Client::new(self.http_hosts(), options).map_err(Error::new)?;
         client.set_token(own_token(BROKERS));
         Ok(client)
     }

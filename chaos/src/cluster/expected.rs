@@ -38,7 +38,6 @@ impl Expectations {
         }
     }
 
-    /// Those for which something holds.
     fn those(&self, holds: impl Fn(&Expected) -> bool) -> Vec<NodeId> {
         lock(&self.replicas).iter().filter(|(_, one)| holds(one)).map(|(id, _)| *id).collect()
     }

@@ -15,14 +15,14 @@ use signpost_client::Secret;
 use signpost_local::Error;
 use signpost_local::cluster::{LocalCluster, START_TIMEOUT};
 use signpost_local::log::{LogOutput, tail};
-use signpost_local::plan::{CommandOptions, Membership, ReplicaPlan};
+use signpost_local::plan::{Membership, ReplicaPlan, options};
 use signpost_local::process::describe_exit;
 use signpost_namesrv::http::{ADMIN_TOKEN_FILE, admin_token};
 use signpost_raft::machine::NodeId;
 
 use self::expected::Expectations;
 use crate::network::{Network, namespaces};
-use crate::runner::RunRequest;
+use crate::request::RunRequest;
 
 /// The size of a replica's disk, where disks are to be filled up.
 const SMALL_DISK_MEBIBYTES: u64 = 96;
@@ -30,7 +30,6 @@ const SMALL_DISK_MEBIBYTES: u64 = 96;
 /// A running cluster. Its processes end with it.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    /// The processes.
     pub(crate) local: LocalCluster,
     /// The network between the replicas.
     pub(crate) network: Network,
@@ -42,7 +41,6 @@ pub(crate) struct Cluster {
     dir: PathBuf,
     /// Whether each replica has a small file system of its own, to be filled up.
     small_disks: bool,
-    /// Whether this run enforces access control.
     enforces_access: bool,
     /// The admin token of all replicas.
     token: Secret,
@@ -52,14 +50,12 @@ impl Cluster {
     /// Prepares directories and network; nothing runs yet. Small disks need namespaces.
     pub(crate) async fn prepare(request: &RunRequest, small_disks: bool) -> Result<Cluster, Error> {
         let RunRequest { scenario, seed, program, dir, inside, .. } = request;
-        let options = [
+        let mut options = options([
             ("cluster-id", "chaos".to_owned()),
             ("lease-ttl", format!("{}ms", scenario.lease_ttl_ms)),
             ("scan-interval", format!("{}ms", scenario.scan_interval_ms)),
             ("first-scan", format!("{}ms", scenario.scan_interval_ms)),
-        ];
-        let mut options: CommandOptions =
-            options.map(|(name, value)| (name.to_owned(), value)).into();
+        ]);
         options.extend(scenario.options.clone());
         let round_trip = Duration::from_millis(scenario.round_trip_ms);
         let network = Network::create(scenario.network, *inside, round_trip).await?;
@@ -101,11 +97,10 @@ impl Cluster {
         // Every replica gets the same token before it would create its own, so it does not matter who leads.
         // `copy` keeps the mode: only the owner may read the file.
         fs::copy(self.dir.join(ADMIN_TOKEN_FILE), dir.join(ADMIN_TOKEN_FILE))?;
-        let own = [
+        let options = options([
             ("journal", self.journal(id).display().to_string()),
             ("http-advertise", plan.http.to_string()),
-        ];
-        let options = own.map(|(name, value)| (name.to_owned(), value)).into();
+        ]);
         self.local.plan_replica(id, ReplicaPlan { membership, options, ..plan });
         self.expected.add(id);
         Ok(())
@@ -152,6 +147,11 @@ impl Cluster {
     /// Where the members serve HTTP.
     pub(crate) fn http_addresses(&self) -> Vec<(NodeId, SocketAddr)> {
         self.plans().map(|(id, plan)| (id, plan.http)).collect()
+    }
+
+    /// The same addresses, as clients take them.
+    fn http_hosts(&self) -> Vec<String> {
+        self.plans().map(|(_, plan)| plan.http.to_string()).collect()
     }
 
     /// Where the members accept stock programs.
@@ -278,9 +278,8 @@ impl Cluster {
         if self.local.exit_status(name).is_some() {
             self.local.take(name);
         }
-        let members = self.http_addresses().into_iter().map(|(_, address)| address.to_string());
         let mut options = self.broker_access();
-        options.insert("namesrv".to_owned(), members.collect::<Vec<_>>().join(","));
+        options.insert("namesrv".to_owned(), self.http_hosts().join(","));
         Ok(self.local.start_broker(name, self.brokers[name], options)?)
     }
 

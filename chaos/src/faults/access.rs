@@ -3,7 +3,7 @@
 use signpost_client::types::AccessMode;
 use signpost_local::Error;
 
-use super::lanes::ActiveFault;
+use super::active::ActiveFault;
 
 pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let cluster = &fault.testbed.cluster;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use signpost_local::Error;
 
+use super::active::ActiveFault;
 use super::kind::FaultKind;
-use super::lanes::ActiveFault;
 use crate::workload::{large, storm};
 
 /// How long the brokers of a storm try to register, and then to unregister.
@@ -27,7 +27,7 @@ pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
             Ok(balancer.start().await?)
         }
         FaultKind::LargeRegistration => register_much(fault).await,
-        _ => rage(fault).await,
+        _ => kill_leader_in_storm(fault).await,
     }
 }
 
@@ -49,7 +49,7 @@ async fn crash(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let what = if (choice >> 32).is_multiple_of(4) {
         format!("{name} killed, and back at once")
     } else {
-        match stock.until_gone(number, &fault.testbed.clients, GONE_TIMEOUT).await {
+        match stock.until_gone(number, GONE_TIMEOUT).await {
             Some(took) => format!("{name} killed, gone after {:.1} s", took.as_secs_f64()),
             None => format!("{name} killed, and not seen to be gone"),
         }
@@ -68,7 +68,7 @@ async fn register_much(fault: &ActiveFault<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-async fn rage(fault: &ActiveFault<'_>) -> Result<(), Error> {
+async fn kill_leader_in_storm(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let testbed = fault.testbed;
     let (leader, _) = testbed.leader_and_others(fault.planned.choice)?;
     testbed.cluster.kill(leader).await;
@@ -77,7 +77,7 @@ async fn rage(fault: &ActiveFault<'_>) -> Result<(), Error> {
         fault.lasts([leader], format!("replica {leader} killed")).await;
         testbed.cluster.start_replica(leader, None).await
     };
-    let storm = storm::rage(&testbed.clients, number, count, STORM_TIMEOUT);
+    let storm = storm::register_at_once(&testbed.clients, number, count, STORM_TIMEOUT);
     let (restarted, what) = tokio::join!(restart, storm);
     restarted?;
     fault.add_note(&what);

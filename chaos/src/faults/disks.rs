@@ -10,8 +10,8 @@ use signpost_local::{Error, http};
 use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
+use super::active::ActiveFault;
 use super::kind::FaultKind;
-use super::lanes::ActiveFault;
 use super::members;
 use super::testbed::Testbed;
 use crate::random::Random;

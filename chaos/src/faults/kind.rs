@@ -14,7 +14,6 @@ macro_rules! kinds {
         }
 
         impl FaultKind {
-            /// All of them.
             pub(crate) const ALL: &[FaultKind] = &[$(FaultKind::$kind,)*];
 
             /// As it is written on the command line and in scenarios.
@@ -23,7 +22,6 @@ macro_rules! kinds {
                 match self { $(FaultKind::$kind => $name,)* }
             }
 
-            /// The group that it belongs to.
             pub(crate) fn group(self) -> Group {
                 match self { $(FaultKind::$kind => Group::$group,)* }
             }
@@ -190,7 +188,6 @@ pub(crate) enum Lane {
 }
 
 impl Lane {
-    /// All of them.
     pub(crate) const ALL: [Lane; 4] = [Lane::Cluster, Lane::Members, Lane::Brokers, Lane::Access];
 }
 
@@ -231,6 +228,33 @@ impl FaultKind {
 impl fmt::Display for FaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
+    }
+}
+
+/// What a run that judges messages is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MessageRunKind {
+    /// Brokers without slaves, name replicas and consumers are killed.
+    Consumers,
+    /// Groups of brokers replicate synchronously. They and the name replicas are killed, frozen and cut off.
+    BrokerFailover,
+}
+
+impl MessageRunKind {
+    /// Its name in `--faults`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Consumers => "consumers",
+            Self::BrokerFailover => "broker-failover",
+        }
+    }
+
+    /// The kind that these faults name, if they name one.
+    #[must_use]
+    pub fn of(faults: &[String]) -> Option<Self> {
+        let is_named = |kind: &Self| faults.iter().any(|name| name == kind.name());
+        [Self::Consumers, Self::BrokerFailover].into_iter().find(is_named)
     }
 }
 

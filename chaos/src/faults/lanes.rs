@@ -3,51 +3,17 @@
 use std::time::Duration;
 
 use signpost_local::Error;
-use signpost_raft::machine::NodeId;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::active::ActiveFault;
 use super::kind::Group;
-use super::schedule::{PlannedFault, Schedule};
+use super::schedule::Schedule;
 use super::testbed::Testbed;
 use super::{access, brokers, disks, links, logs, members, processes};
 
 /// A fault whose beginning and end take longer together is given up, and recorded as failed.
 const INJECTION_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A fault that goes on.
-pub(super) struct ActiveFault<'a> {
-    pub(super) testbed: &'a Testbed,
-    pub(super) planned: PlannedFault,
-    /// The place of its record.
-    record: usize,
-    /// Ends it before its time.
-    stop: &'a CancellationToken,
-}
-
-impl ActiveFault<'_> {
-    /// Records which replicas it affects, and what happens.
-    pub(super) fn begins(&self, nodes: impl Into<Vec<NodeId>>, what: impl AsRef<str>) {
-        self.testbed.change_record(self.record, |record| {
-            record.nodes = nodes.into();
-            record.note = what.as_ref().to_owned();
-        });
-    }
-
-    /// The same, and lets it last for its time.
-    pub(super) async fn lasts(&self, nodes: impl Into<Vec<NodeId>>, what: impl AsRef<str>) {
-        self.begins(nodes, what);
-        tokio::select! {
-            () = sleep(self.planned.hold) => {}
-            () = self.stop.cancelled() => {}
-        }
-    }
-
-    /// Adds to what happens.
-    pub(super) fn add_note(&self, what: &str) {
-        self.testbed.change_record(self.record, |record| record.add_note(what));
-    }
-}
 
 /// Injects the planned faults, one after the other, until it is stopped; then ends the last one.
 pub(crate) async fn run_lane(testbed: &Testbed, schedule: Schedule, stop: CancellationToken) {

@@ -4,8 +4,8 @@ use signpost_local::Error;
 use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
+use super::active::ActiveFault;
 use super::kind::FaultKind;
-use super::lanes::ActiveFault;
 use crate::network::shapes::{between, bridge, from, isolated, ring, to, trouble};
 use crate::network::{Link, Trouble};
 use crate::random::Random;

@@ -7,8 +7,8 @@ use signpost_local::log::LogOutput;
 use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
+use super::active::ActiveFault;
 use super::kind::FaultKind;
-use super::lanes::ActiveFault;
 use super::testbed::Testbed;
 
 /// How long such a replica may take to be ready, and then to lead.

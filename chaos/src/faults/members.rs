@@ -10,8 +10,8 @@ use signpost_local::cluster::leader_of;
 use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
+use super::active::ActiveFault;
 use super::kind::FaultKind;
-use super::lanes::ActiveFault;
 use super::testbed::Testbed;
 
 /// How long a step may take, other faults included.

@@ -7,8 +7,8 @@ use signpost_local::{Error, http};
 use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
+use super::active::ActiveFault;
 use super::kind::FaultKind;
-use super::lanes::ActiveFault;
 use super::testbed::Testbed;
 
 /// How long a replica that was restarted in turn may take to be ready.

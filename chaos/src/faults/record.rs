@@ -36,7 +36,11 @@ impl FaultRecord {
         self.leader.is_some_and(|(_, leader)| self.nodes.contains(&leader))
     }
 
-    /// Adds to what happened.
+    /// The replicas concerned, as a report lists them.
+    pub(crate) fn listed_nodes(&self) -> String {
+        self.nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    }
+
     pub(super) fn add_note(&mut self, what: &str) {
         if !self.note.is_empty() {
             self.note += "; ";

@@ -12,7 +12,6 @@ const ACCESS_GAPS: u64 = 10;
 /// A fault to come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PlannedFault {
-    /// What.
     pub(super) kind: FaultKind,
     /// How long after the end of the one before in its lane.
     pub(super) gap: Duration,
@@ -69,13 +68,17 @@ mod tests {
 
     const GAP_MS: (u64, u64) = (100, 900);
 
+    fn planned(seed: u64, lane: Lane, kinds: &[FaultKind], count: usize) -> Vec<PlannedFault> {
+        Schedule::new(seed, lane, kinds, GAP_MS).take(count).collect()
+    }
+
+    fn kinds_of(lane: Lane) -> Vec<FaultKind> {
+        FaultKind::ALL.iter().copied().filter(|kind| kind.lane() == lane).collect()
+    }
+
     #[test]
     fn a_seed_names_a_schedule() {
-        let first = |seed| {
-            Schedule::new(seed, Lane::Cluster, FaultKind::ALL, GAP_MS)
-                .take(100)
-                .collect::<Vec<PlannedFault>>()
-        };
+        let first = |seed| planned(seed, Lane::Cluster, FaultKind::ALL, 100);
         assert_eq!(first(7), first(7));
         assert_ne!(first(7), first(8));
     }
@@ -83,23 +86,16 @@ mod tests {
     #[test]
     fn every_kind_comes_before_any_comes_again() {
         for lane in Lane::ALL {
-            let of_lane: BTreeSet<FaultKind> =
-                FaultKind::ALL.iter().copied().filter(|kind| kind.lane() == lane).collect();
-            let schedule = Schedule::new(1, lane, FaultKind::ALL, GAP_MS);
-            let first: BTreeSet<FaultKind> =
-                schedule.take(of_lane.len()).map(|planned| planned.kind).collect();
-            assert_eq!(first, of_lane);
+            let first = planned(1, lane, FaultKind::ALL, kinds_of(lane).len());
+            let first: BTreeSet<FaultKind> = first.iter().map(|planned| planned.kind).collect();
+            assert_eq!(first, BTreeSet::from_iter(kinds_of(lane)));
         }
     }
 
     #[test]
     fn lanes_do_not_move_each_other_and_an_empty_one_ends() {
-        let with =
-            Schedule::new(3, Lane::Brokers, FaultKind::ALL, GAP_MS).take(20).collect::<Vec<_>>();
-        let own: Vec<FaultKind> =
-            FaultKind::ALL.iter().copied().filter(|kind| kind.lane() == Lane::Brokers).collect();
-        let without = Schedule::new(3, Lane::Brokers, &own, GAP_MS);
-        assert_eq!(with, without.take(20).collect::<Vec<_>>());
+        let of_brokers = |kinds: &[FaultKind]| planned(3, Lane::Brokers, kinds, 20);
+        assert_eq!(of_brokers(FaultKind::ALL), of_brokers(&kinds_of(Lane::Brokers)));
         assert_eq!(Schedule::new(3, Lane::Members, &[FaultKind::KillAll], GAP_MS).next(), None);
     }
 

@@ -22,7 +22,6 @@ use crate::workload::stock::StockBrokers;
 
 /// The cluster of a run with everything around it.
 pub(crate) struct Testbed {
-    /// The processes and their network.
     pub(crate) cluster: Arc<Cluster>,
     /// The observed state of the replicas.
     pub(crate) watch: Watch,
@@ -34,7 +33,6 @@ pub(crate) struct Testbed {
     pub(super) balancer: Balancer,
     /// How many brokers register in a storm.
     pub(super) storm_brokers: u64,
-    /// The size of a large registration.
     pub(super) large_bytes: u64,
     storms: AtomicU64,
     records: Mutex<Vec<FaultRecord>>,
@@ -54,7 +52,7 @@ impl Testbed {
         Ok(Testbed {
             cluster: Arc::clone(cluster),
             watch,
-            stock: StockBrokers::new(&clients),
+            stock: StockBrokers::new(clients.clone()),
             clients,
             balancer: Balancer::new(address, host, Arc::new(move || behind.remoting())),
             storm_brokers: scenario.storm_brokers,
@@ -78,7 +76,7 @@ impl Testbed {
         }
         self.balancer.start().await?;
         for number in 0..count {
-            let (cluster, balancer) = (Arc::clone(&self.cluster), self.balancer.at());
+            let (cluster, balancer) = (Arc::clone(&self.cluster), self.balancer.at);
             let balanced = number % 2 == 1;
             let replicas = move || if balanced { vec![(0, balancer)] } else { cluster.remoting() };
             let address = self.cluster.network.own_address()?;
@@ -98,12 +96,10 @@ impl Testbed {
         }
     }
 
-    /// The results of all these checks.
     pub(crate) fn log_checks(&self) -> Vec<Result<(), String>> {
         lock(&self.log_checks).clone()
     }
 
-    /// The faults so far.
     pub(crate) fn records(&self) -> Vec<FaultRecord> {
         lock(&self.records).clone()
     }
@@ -124,7 +120,6 @@ impl Testbed {
         records.len() - 1
     }
 
-    /// Changes the record of a fault.
     pub(super) fn change_record(&self, at: usize, change: impl FnOnce(&mut FaultRecord)) {
         if let Some(record) = lock(&self.records).get_mut(at) {
             change(record);
@@ -178,7 +173,6 @@ impl Testbed {
         self.storms.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Repairs all links.
     pub(super) async fn repair_links(&self) -> Result<(), Error> {
         self.cluster.network.set(&BTreeMap::new()).await
     }

@@ -3,20 +3,18 @@
 use std::io;
 use std::time::Duration;
 
-use signpost_mq::producer::SendStatus;
-use signpost_mq::{Client, Error, Message, MessageQueue, Options, Producer, SendError};
+use signpost_mq::{Client, Error, MessageQueue, Options, Producer};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::consumer::{HandledFile, handled_event};
 use super::events::{Event, History, Place};
 use super::{GROUP, TOPIC};
+use crate::workload::sends::{SendFailure, send_one};
 
-/// The group of the pull consumers.
 const PULL_GROUP: &str = "chaos-pulls";
 /// Clients of a `namesrvAddr` have routes that are up to this old. So they go on using masters that were replaced.
 const ROUTE_POLL: Duration = Duration::from_secs(3);
-/// Between two sends of one sender.
 const SEND_PAUSE: Duration = Duration::from_millis(30);
 /// Between two looks at the progress, and the time for which a pull consumer reads.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -34,13 +32,12 @@ pub(super) async fn send(
 ) {
     for count in (1_u64..).take_while(|_| !stop.is_cancelled()) {
         let id = format!("{sender}-{count}");
-        history.add(match producer.send(&Message::new(TOPIC, id.clone())).await {
-            Ok(sent) if sent.status == SendStatus::Ok => {
+        history.add(match send_one(producer, TOPIC, &id).await {
+            Ok(sent) => {
                 Event::Acknowledged { id, place: Place::of(&sent.queue, sent.queue_offset) }
             }
-            Ok(sent) => Event::Unknown { id, why: format!("{:?}", sent.status) },
-            Err(error @ SendError::Unknown { .. }) => Event::Unknown { id, why: error.to_string() },
-            Err(error) => Event::Refused { id, why: error.to_string() },
+            Err(SendFailure::Refused(why)) => Event::Refused { id, why },
+            Err(SendFailure::Unknown(why)) => Event::Unknown { id, why },
         });
         sleep(SEND_PAUSE).await;
     }

@@ -15,6 +15,7 @@ use super::clients::connect;
 use super::events::{Event, Place};
 use super::{GROUP, TOPIC};
 use crate::random::Random;
+use crate::stored;
 
 /// Messages in work at once.
 const CONCURRENCY: usize = 64;
@@ -25,9 +26,6 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Works as a member of the run's group until it is stopped. Messages take different times, so they are finished out of
 /// order. Each is appended to the file `handled` before it is acknowledged.
-///
-/// # Errors
-/// When the file cannot be opened.
 pub async fn work(addresses: &str, handled: &Path, stop: CancellationToken) -> Result<(), Error> {
     let file = Arc::new(OpenOptions::new().append(true).open(handled)?);
     let join = async {
@@ -62,7 +60,7 @@ pub async fn work(addresses: &str, handled: &Path, stop: CancellationToken) -> R
 pub(super) fn handled_event(group: &str, message: &Received) -> Event {
     Event::Handled {
         group: group.to_owned(),
-        id: String::from_utf8_lossy(&message.record().body).into_owned(),
+        id: stored::id_of(message.record()),
         place: Place::of(message.queue(), message.offset()),
     }
 }

@@ -68,7 +68,6 @@ pub struct Struck {
     pub(crate) began: Duration,
     /// How long it was planned to last.
     pub(crate) hold: Duration,
-    /// The process.
     pub(crate) process: String,
     /// Its role and what was done to it, such as "master killed".
     pub(crate) what: String,

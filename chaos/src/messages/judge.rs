@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::events::Event;
 use super::{GROUP, MessageRun, MessageRunKind};
-use crate::checks::findings::{Judged, Violation};
-use crate::checks::{messages, told};
-use crate::claims::{self, Row};
+use crate::checks::findings::{CheckResults, Judged};
+use crate::checks::messages;
+use crate::claims::Row;
 use crate::judge::Judgement;
-use crate::verdict::verdict;
 
 const PROMISES: [Row; 8] = [
     (
@@ -60,7 +59,7 @@ pub fn judge(run: &MessageRun) -> Judgement {
         ("recovery", recovery),
     ];
     let mut coverage = coverage(run);
-    let mut doubts = Vec::new();
+    let mut results = CheckResults::default();
     let (left_out, why) = match run.kind {
         MessageRunKind::Consumers => {
             checks.push(("progress", messages::progress(history)));
@@ -70,32 +69,23 @@ pub fn judge(run: &MessageRun) -> Judgement {
             checks.push(("copies", messages::copies(logs)));
             coverage.insert("elections of a master".to_owned(), run.elections);
             if run.elections == 0 {
-                doubts.push(Violation::new("recovery", "no master was replaced"));
+                results.doubt("recovery", "no master was replaced");
             }
             ("progress", "a new master may have older progress than the former one")
         }
     };
-    let (mut judged, mut violations) = (BTreeMap::new(), Vec::new());
     for (check, found) in checks {
         if found.judged == 0 {
-            doubts.push(Violation::new(check, "there was nothing to judge"));
+            results.doubt(check, "there was nothing to judge");
         }
-        judged.insert(check, found.judged);
-        violations.extend(told(found.violations));
+        results.add(check, found);
     }
     let struck: BTreeSet<&str> = run.faults.iter().map(|fault| &*fault.process).collect();
     if !logs.values().flat_map(BTreeMap::keys).any(|process| struck.contains(&**process)) {
-        doubts.push(Violation::new("recovery", "the run was too short for a fault of a broker"));
+        results.doubt("recovery", "the run was too short for a fault of a broker");
     }
     let not_made = BTreeMap::from([(left_out, why.to_owned())]);
-    Judgement {
-        verdict: verdict(&violations, &doubts, &[]),
-        claims: claims::table_of(&PROMISES, &judged, &violations, &not_made),
-        violations,
-        doubts,
-        coverage,
-        ..Judgement::default()
-    }
+    Judgement { coverage, ..Judgement::new(&PROMISES, results, &not_made) }
 }
 
 fn coverage(run: &MessageRun) -> BTreeMap<String, u64> {

@@ -19,53 +19,22 @@ pub mod judge;
 mod phases;
 mod processes;
 
-use std::path::Path;
-
 use signpost_local::Error;
-use signpost_remoting::message::StoredMessage;
 use tokio_util::sync::CancellationToken;
 
 use self::events::{Entry, Logs, Place, Record};
 use self::faults::Struck;
 use self::processes::Processes;
 use crate::checks::findings::Violation;
-use crate::runner::RunRequest;
+use crate::faults::kind::MessageRunKind;
+use crate::request::RunRequest;
 use crate::scenario::Scenario;
+use crate::stored;
 
 /// The topic of all messages.
 const TOPIC: &str = "chaos-messages";
 /// The group of the consumer processes.
 const GROUP: &str = "chaos-members";
-
-/// What a run that judges messages is about.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MessageRunKind {
-    /// Brokers without slaves, name replicas and consumers are killed.
-    Consumers,
-    /// Groups of brokers replicate synchronously. They and the name replicas are killed, frozen and cut off.
-    BrokerFailover,
-}
-
-impl MessageRunKind {
-    /// Its name in `--faults`.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Consumers => "consumers",
-            Self::BrokerFailover => "broker-failover",
-        }
-    }
-
-    /// The kind that these faults name, if they name one.
-    #[must_use]
-    pub fn of(faults: &[String]) -> Option<Self> {
-        let is_named = |kind: &Self| faults.iter().any(|name| name == kind.name());
-        [Self::Consumers, Self::BrokerFailover].into_iter().find(is_named)
-    }
-}
-
-/// Reads all messages in a stopped broker's data directory.
-pub type ReadMessages = fn(&Path) -> Result<Vec<StoredMessage>, String>;
 
 /// All that is known of a run that judges messages.
 #[derive(Debug)]
@@ -97,7 +66,6 @@ pub struct MessageRun {
 pub async fn run(
     kind: MessageRunKind,
     request: RunRequest,
-    read: ReadMessages,
     told: fn(&Struck),
     stop: CancellationToken,
 ) -> Result<MessageRun, Error> {
@@ -121,11 +89,9 @@ pub async fn run(
     processes.kill_all().await;
     played?;
     for (process, broker) in processes.brokers() {
-        let dir = processes.cluster.local.data_dir(process);
-        let stored = tokio::task::spawn_blocking(move || read(&dir)).await.map_err(Error::new)?;
-        let stored = stored.map_err(|why| Error::new(format!("the log of {process}: {why}")))?;
-        let records = stored.iter().filter(|one| one.topic == TOPIC).map(|one| Record {
-            id: String::from_utf8_lossy(&one.body).into_owned(),
+        let messages = stored::messages(&processes.cluster.local, process, TOPIC).await?;
+        let records = messages.iter().map(|one| Record {
+            id: stored::id_of(one),
             place: Place::new(broker, one.queue_id.cast_unsigned(), one.queue_offset),
             position: one.physical_offset,
         });

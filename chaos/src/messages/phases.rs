@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use signpost_client::Client;
 use signpost_client::types::{GroupEntry, GroupMember};
-use signpost_local::Error;
+use signpost_local::{Error, retry};
 use signpost_mq::ProducerConfig;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -199,14 +199,6 @@ where
     E: std::fmt::Display,
     F: Future<Output = Result<T, E>>,
 {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match attempt().await {
-            Ok(value) => return Ok(value),
-            Err(why) if Instant::now() > deadline => {
-                return Err(format!("after {} s without a fault: {why}", PATIENCE.as_secs()));
-            }
-            Err(_) => sleep(LOOK_INTERVAL).await,
-        }
-    }
+    let ended = retry(PATIENCE, LOOK_INTERVAL, attempt).await;
+    ended.map_err(|why| format!("after {} s without a fault: {why}", PATIENCE.as_secs()))
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use signpost_local::Error;
 use signpost_local::log::tail;
-use signpost_local::plan::{CommandOptions, replica_name};
+use signpost_local::plan::{CommandOptions, on_any_disk, options, replica_name};
 use signpost_local::process::{Process, describe_exit, signpost};
 use signpost_raft::machine::NodeId;
 use tokio::sync::Mutex;
@@ -16,8 +16,7 @@ use crate::checks::findings::Violation;
 use crate::cluster::Cluster;
 use crate::network::shapes::{between, trouble};
 use crate::network::{Network, Trouble};
-use crate::runner::RunRequest;
-use crate::scenario::Scenario;
+use crate::request::RunRequest;
 
 /// Members of the consumer group.
 const CONSUMERS: usize = 3;
@@ -36,14 +35,14 @@ pub(super) struct Target {
 #[derive(Debug)]
 pub(super) enum Program {
     Replica(NodeId),
-    Broker(Broker),
+    Broker(BrokerPlan),
     /// A consumer that finds its brokers at these addresses.
     Consumer(String),
 }
 
 /// How a broker is started.
 #[derive(Debug)]
-pub(super) struct Broker {
+pub(super) struct BrokerPlan {
     /// Its name in routes.
     pub(super) name: String,
     pub(super) address: SocketAddr,
@@ -53,7 +52,7 @@ pub(super) struct Broker {
 }
 
 impl Target {
-    pub(super) fn broker(&self) -> Option<&Broker> {
+    pub(super) fn broker(&self) -> Option<&BrokerPlan> {
         match &self.program {
             Program::Broker(broker) => Some(broker),
             _ => None,
@@ -95,12 +94,8 @@ impl Processes {
             let dir = dir.display();
             return Err(Error::new(format!("{dir} holds an earlier run: give an empty directory")));
         }
-        let only_replicas = RunRequest {
-            scenario: Scenario { brokers: 0, ..scenario.clone() },
-            program: program.clone(),
-            dir: dir.clone(),
-            ..*request
-        };
+        let mut only_replicas = request.clone();
+        only_replicas.scenario.brokers = 0;
         let cluster = Cluster::prepare(&only_replicas, false).await?;
         let replica = |id| Target { name: replica_name(id), program: Program::Replica(id) };
         let mut targets: Vec<Target> = cluster.nodes().into_iter().map(replica).collect();
@@ -146,7 +141,7 @@ impl Processes {
         let (local, name) = (&self.cluster.local, target.name.as_str());
         match &target.program {
             Program::Replica(id) => self.cluster.start_replica(*id, None).await?,
-            Program::Broker(Broker { address, launcher, options, .. }) => {
+            Program::Broker(BrokerPlan { address, launcher, options, .. }) => {
                 local.start_broker_with_launcher(launcher, name, *address, options.clone())?;
             }
             Program::Consumer(addresses) => {
@@ -204,16 +199,19 @@ async fn broker(
     cluster: &Cluster,
     name: String,
     node: NodeId,
-) -> Result<Broker, Error> {
+) -> Result<BrokerPlan, Error> {
     // It gets the addresses that a replica would get at this node.
     let plan = cluster.network.add(node).await?;
     let ha_listen = plan.http.to_string();
-    // The machine's disk may be full of other things.
-    let mut options = vec![("name", &*name), ("disk-clean-above", "1"), ("disk-refuse-above", "1")];
+    let mut own = on_any_disk();
+    own.insert("name".to_owned(), name.clone());
     if kind == MessageRunKind::BrokerFailover {
         // A silent master is given up after its lease, and a silent slave as soon.
-        options.extend([("replicate", "sync"), ("ha-listen", &ha_listen), ("slave-lag-max", "2s")]);
+        own.extend(options([
+            ("replicate", "sync"),
+            ("ha-listen", &ha_listen),
+            ("slave-lag-max", "2s"),
+        ]));
     }
-    let options = options.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-    Ok(Broker { name, address: plan.remoting, node, launcher: plan.launcher, options })
+    Ok(BrokerPlan { name, address: plan.remoting, node, launcher: plan.launcher, options: own })
 }

@@ -21,7 +21,8 @@ const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The balancer, whether it runs or not.
 pub(crate) struct Balancer {
-    at: SocketAddr,
+    /// Where it listens.
+    pub(crate) at: SocketAddr,
     /// The host that its connections to the replicas come from.
     host: IpAddr,
     /// Where the replicas accept stock programs.
@@ -34,11 +35,6 @@ impl Balancer {
     /// One that listens here once it is started.
     pub(crate) fn new(at: SocketAddr, host: IpAddr, behind: Replicas) -> Balancer {
         Balancer { at, host, behind, turn: Arc::default(), running: Mutex::default() }
-    }
-
-    /// Where it listens.
-    pub(crate) fn at(&self) -> SocketAddr {
-        self.at
     }
 
     /// Starts it, unless it runs.

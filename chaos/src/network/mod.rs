@@ -57,7 +57,6 @@ pub enum NetworkKind {
     Proxies,
 }
 
-/// The network of a run.
 #[derive(Debug)]
 pub(crate) enum Network {
     /// See [`namespaces`].
@@ -146,23 +145,23 @@ impl Network {
     /// An address at which this process may serve, as the replicas see it.
     pub(crate) fn own_address(&self) -> Result<SocketAddr, Error> {
         match self {
-            Network::Namespaces(made) => Ok((namespaces::hub(), made.next_port()).into()),
+            Network::Namespaces(made) => Ok((namespaces::HUB, made.next_port()).into()),
             Network::Proxies { ports, .. } => Ok(lock(ports).take()?),
         }
     }
 
     /// The network that all processes of the run are in, and nobody else.
-    pub(crate) fn range(&self) -> String {
+    pub(crate) fn range(&self) -> &'static str {
         match self {
-            Network::Namespaces(_) => namespaces::range(),
-            Network::Proxies { .. } => "127.0.0.0/8".to_owned(),
+            Network::Namespaces(_) => namespaces::RANGE,
+            Network::Proxies { .. } => "127.0.0.0/8",
         }
     }
 
     /// The host that a load balancer's connections come from.
     pub(crate) fn balancer_host(&self) -> IpAddr {
         match self {
-            Network::Namespaces(_) => namespaces::balancer().into(),
+            Network::Namespaces(_) => namespaces::BALANCER.into(),
             Network::Proxies { .. } => [127, 0, 0, 2].into(),
         }
     }

@@ -20,12 +20,12 @@ use tokio::sync::Mutex;
 
 use super::{Link, Trouble};
 
-/// The first three bytes of all addresses; nothing outside the namespaces sees them.
-const NET: [u8; 3] = [10, 66, 0];
+/// The network of all addresses; nothing outside the namespaces sees it.
+pub(super) const RANGE: &str = "10.66.0.0/24";
 /// This process, on the bridge.
-const HUB: u8 = 254;
+pub(super) const HUB: Ipv4Addr = Ipv4Addr::new(10, 66, 0, 254);
 /// A load balancer of this process, on the same bridge.
-const BALANCER: u8 = 253;
+pub(super) const BALANCER: Ipv4Addr = Ipv4Addr::new(10, 66, 0, 253);
 /// The ports of every replica in its namespace: HTTP, RocketMQ's protocol, peers.
 const REPLICA_PORTS: [u16; 3] = [8876, 9876, 7876];
 /// The first port of this process that is given out.
@@ -61,25 +61,8 @@ pub async fn enter() -> Option<Vec<String>> {
     None
 }
 
-/// The address of a replica.
 fn address(node: NodeId) -> Ipv4Addr {
-    let last = u8::try_from(node.min(NODE_MAX)).unwrap_or(u8::MAX);
-    Ipv4Addr::new(NET[0], NET[1], NET[2], last)
-}
-
-/// The address of this process as the replicas see it.
-pub(super) fn hub() -> Ipv4Addr {
-    Ipv4Addr::new(NET[0], NET[1], NET[2], HUB)
-}
-
-/// All of these addresses.
-pub(super) fn range() -> String {
-    format!("{}/24", Ipv4Addr::new(NET[0], NET[1], NET[2], 0))
-}
-
-/// The address that a load balancer's connections come from.
-pub(super) fn balancer() -> Ipv4Addr {
-    Ipv4Addr::new(NET[0], NET[1], NET[2], BALANCER)
+    Ipv4Addr::new(10, 66, 0, u8::try_from(node.min(NODE_MAX)).unwrap_or(u8::MAX))
 }
 
 /// How a replica is started in its namespace.
@@ -93,7 +76,6 @@ fn namespace(node: NodeId) -> String {
     format!("r{node}")
 }
 
-/// The namespaces of a run.
 #[derive(Debug)]
 pub(crate) struct Namespaces {
     ports: AtomicU16,
@@ -113,7 +95,7 @@ impl Namespaces {
         run("mkdir", ["-p", "/run/netns"]).await?;
         run("ip", ["link", "set", "lo", "up"]).await?;
         run("ip", ["link", "add", "hub", "type", "bridge"]).await?;
-        for own in [hub(), balancer()] {
+        for own in [HUB, BALANCER] {
             run("ip", ["addr", "add", &format!("{own}/24"), "dev", "hub"]).await?;
         }
         run("ip", ["link", "set", "hub", "up"]).await?;

@@ -39,19 +39,18 @@ const LOST: Duration = Duration::from_millis(200);
 
 type Troubles = Arc<BTreeMap<Link, Trouble>>;
 
-/// The proxies of a run.
 #[derive(Debug)]
 pub(crate) struct Proxies {
     /// How long a message takes from one replica to another while the link works.
     one_way: Duration,
     troubles: watch::Sender<Troubles>,
-    fronts: Mutex<BTreeMap<NodeId, Front>>,
+    proxies: Mutex<BTreeMap<NodeId, Proxy>>,
     wires: Arc<Mutex<JoinSet<()>>>,
 }
 
 /// The proxy of one replica.
 #[derive(Debug)]
-struct Front {
+struct Proxy {
     at: SocketAddr,
     before: SocketAddr,
     /// None while the replica does not run: its port refuses, so this one must.
@@ -65,7 +64,7 @@ impl Proxies {
         Proxies {
             one_way: round_trip / 2,
             troubles,
-            fronts: Mutex::default(),
+            proxies: Mutex::default(),
             wires: Arc::default(),
         }
     }
@@ -73,12 +72,12 @@ impl Proxies {
     /// Sets where the proxy of this replica listens once it is opened, and where the replica does.
     pub(super) async fn lay(&self, node: NodeId, at: SocketAddr, before: SocketAddr) {
         self.close(node).await;
-        lock(&self.fronts).insert(node, Front { at, before, listening: None });
+        lock(&self.proxies).insert(node, Proxy { at, before, listening: None });
     }
 
     /// Refuses connections to a replica that has ended. Its open connections end by themselves.
     pub(super) async fn close(&self, node: NodeId) {
-        let listening = lock(&self.fronts).get_mut(&node).and_then(|front| front.listening.take());
+        let listening = lock(&self.proxies).get_mut(&node).and_then(|proxy| proxy.listening.take());
         if let Some(task) = listening {
             task.abort();
             // Until then the port is taken.
@@ -89,7 +88,7 @@ impl Proxies {
     /// The replica starts: connections are passed on to it.
     pub(super) async fn open(&self, node: NodeId) -> io::Result<()> {
         self.close(node).await;
-        let place = lock(&self.fronts).get(&node).map(|front| (front.at, front.before));
+        let place = lock(&self.proxies).get(&node).map(|proxy| (proxy.at, proxy.before));
         let Some((at, before)) = place else { return Ok(()) };
         let listener = TcpListener::bind(at).await?;
         let (troubles, usual) = (self.troubles.subscribe(), self.one_way);
@@ -105,8 +104,8 @@ impl Proxies {
                 while wires.try_join_next().is_some() {}
             }
         });
-        if let Some(front) = lock(&self.fronts).get_mut(&node) {
-            front.listening = Some(task);
+        if let Some(proxy) = lock(&self.proxies).get_mut(&node) {
+            proxy.listening = Some(task);
         }
         Ok(())
     }
@@ -119,7 +118,7 @@ impl Proxies {
 
 impl Drop for Proxies {
     fn drop(&mut self) {
-        for task in lock(&self.fronts).values().filter_map(|front| front.listening.as_ref()) {
+        for task in lock(&self.proxies).values().filter_map(|proxy| proxy.listening.as_ref()) {
             task.abort();
         }
     }

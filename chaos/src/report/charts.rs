@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::millis;
 use crate::coverage::Failover;
 use crate::resources::{Growth, ResourceUsage};
 use crate::run::Run;
-use crate::summary::{by_time, quantile};
+use crate::summary::{by_time, millis, quantile};
 
 /// Both charts' width, and their bars' or lines' height.
 const WIDTH: f64 = 1_100.0;

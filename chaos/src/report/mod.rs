@@ -14,20 +14,19 @@ mod tables;
 mod timeline;
 
 use std::fmt::Write as _;
-use std::time::Duration;
 
 use crate::checks::findings::Violation;
 use crate::judge::Judgement;
 use crate::messages::MessageRun;
 use crate::run::Run;
-use crate::summary::{Summary, quantile};
+use crate::summary::{Summary, millis, quantile};
 use crate::verdict::Verdict;
 
 /// The page of one run. `command` is how to run it again.
 #[must_use]
 pub fn page(run: &Run, judgement: &Judgement, command: &str) -> String {
     let mut page = head(judgement.verdict, &run.scenario.name);
-    let count = |what: &str| judgement.coverage.get(what).copied().unwrap_or(0);
+    let count = |what| judgement.count(what);
     let lasted = run.struck.1.saturating_sub(run.struck.0);
     let access = match run.scenario.enforces_access(run.seed) {
         true => ", access control enforced",
@@ -85,7 +84,7 @@ pub fn messages(run: &MessageRun, judgement: &Judgement, command: &str) -> Strin
         run.seed,
     );
     let tiles = ["faults", "sends acknowledged", "unknown outcomes", "deliveries, repeated"];
-    let count = |what: &str| judgement.coverage.get(what).copied().unwrap_or(0);
+    let count = |what| judgement.count(what);
     overview(&mut page, &tiles.map(|what| (count(what).to_string(), what.to_owned())), command);
     findings(&mut page, &judgement.violations, &judgement.doubts);
     tables::claims(&mut page, &judgement.claims);
@@ -171,10 +170,6 @@ fn civil(unix_s: u64) -> String {
     let year = year + era * 400 + u64::from(month <= 2);
     let (hour, minute) = (second / 3_600, second / 60 % 60);
     format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}")
-}
-
-fn millis(took: Option<Duration>) -> String {
-    took.map_or("–".to_owned(), |took| format!("{} ms", took.as_millis()))
 }
 
 fn escaped(text: &str) -> String {

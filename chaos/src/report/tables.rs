@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::{escaped, millis};
+use super::escaped;
 use crate::claims::Claim;
 use crate::faults::kind::FaultKind;
 use crate::run::Run;
 use crate::series::FinishedRun;
-use crate::summary::{line, quantile};
+use crate::summary::{line, millis, quantile};
 
 /// Counters of kinds of faults begin so.
 const OF_KIND: &str = "fault: ";
@@ -63,7 +63,6 @@ pub(super) fn counts(
     }
 }
 
-/// Each fault.
 pub(super) fn faults(page: &mut String, run: &Run) {
     if run.faults.is_empty() {
         return;
@@ -76,7 +75,6 @@ pub(super) fn faults(page: &mut String, run: &Run) {
     );
     for record in &run.faults {
         let lasted = record.ended.unwrap_or(run.ended).saturating_sub(record.began);
-        let nodes: Vec<String> = record.nodes.iter().map(ToString::to_string).collect();
         let failed = if record.failed { "could not be made: " } else { "" };
         let _ = write!(
             page,
@@ -84,19 +82,18 @@ pub(super) fn faults(page: &mut String, run: &Run) {
             record.began.as_secs_f64(),
             lasted.as_secs_f64(),
             record.kind,
-            nodes.join(", "),
+            record.listed_nodes(),
             escaped(&record.note)
         );
     }
     *page += "</table></details>";
 }
 
-/// Each run of a series.
 pub(super) fn runs(page: &mut String, runs: &[FinishedRun]) {
     *page += "<h2>Runs</h2><table><tr><th>scenario<th class=n>seed<th>verdict<th class=n>faults<th \
         class=n>calls<th class=n>unknown<th class=n>median failover<th class=n>longest";
     for run in runs {
-        let count = |what: &str| run.judgement.coverage.get(what).copied().unwrap_or(0);
+        let count = |what| run.judgement.count(what);
         let verdict = run.judgement.verdict;
         let at = |percent| millis(quantile(&run.judgement.failovers, percent));
         // Beside the summary, in a directory of its own.

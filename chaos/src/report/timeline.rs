@@ -9,7 +9,7 @@ use signpost_raft::machine::NodeId;
 
 use super::escaped;
 use crate::faults::kind::Lane;
-use crate::history::{Call, Operation, Outcome};
+use crate::history::{Operation, Outcome};
 use crate::roles::GONE;
 use crate::run::Run;
 
@@ -86,7 +86,6 @@ impl Picture {
     }
 }
 
-/// Draws a run.
 pub(super) fn draw(page: &mut String, run: &Run) {
     let span = run.ended.as_secs_f64().max(0.001);
     let mut picture = Picture { svg: String::new(), span, y: 0.0 };
@@ -97,12 +96,7 @@ pub(super) fn draw(page: &mut String, run: &Run) {
     picture.y += SPACE;
     for (name, gaps) in [
         ("no write", gaps(&run.operations, run.struck, |one| one.write().is_some())),
-        (
-            "no read",
-            gaps(&run.operations, run.struck, |one| {
-                one.read().is_some_and(|read| read.linearizable)
-            }),
-        ),
+        ("no read", gaps(&run.operations, run.struck, Operation::is_linearizable_read)),
     ] {
         picture.name(name);
         for (at, (from, to)) in gaps.iter().enumerate() {
@@ -179,8 +173,7 @@ fn faults(picture: &mut Picture, run: &Run) {
         for (at, record) in records.iter().enumerate() {
             let until = record.ended.unwrap_or(run.ended);
             let failed = if record.failed { " (could not be made)" } else { "" };
-            let nodes: Vec<String> = record.nodes.iter().map(ToString::to_string).collect();
-            let nodes = nodes.join(", ");
+            let nodes = record.listed_nodes();
             let title = format!("{}{failed}: replicas {nodes} {}", record.kind, record.note);
             picture.bar(record.began, until, color, &title);
             let free = records.get(at + 1).map_or(run.ended, |next| next.began);
@@ -223,8 +216,7 @@ fn latencies(picture: &mut Picture, run: &Run) {
             y + 4.0
         );
     }
-    let calls: Vec<&Operation> =
-        run.operations.iter().filter(|one| !matches!(one.call, Call::Send(_))).collect();
+    let calls: Vec<&Operation> = run.operations.iter().filter(|one| !one.is_send()).collect();
     let every = calls.len().div_ceil(DOTS_MAX).max(1);
     let unknown = calls.iter().filter(|one| matches!(one.outcome, Outcome::Unknown(_))).count();
     let every_unknown = unknown.div_ceil(DOTS_MAX).max(1);

@@ -30,17 +30,14 @@ const BEATS_PER_TTL: u32 = 4;
 const LOOK_INTERVAL: Duration = Duration::from_millis(25);
 /// How long a broker stays silent after its lease has ended, at least: long enough to see it gone in time.
 const SILENCE: Duration = Duration::from_secs(4);
-/// The longest pause of an intruder between two calls. Most of his calls take no effect, so a few are enough.
+/// The longest pause of an intruder between two calls. Most of these calls take no effect, so a few are enough.
 const INTRUDER_PAUSE_MS: u64 = 1_000;
 
 /// What all clients of a run share.
 #[derive(Clone)]
 pub(crate) struct ClientSettings {
-    /// The replicas that they may ask.
     pub(crate) replicas: Replicas,
-    /// The history of the run.
     pub(crate) recorder: Recorder,
-    /// The names that they may use.
     pub(crate) names: Names,
     /// What they show with their calls.
     pub(super) proof: ClientProof,
@@ -116,7 +113,6 @@ impl Workers {
     }
 }
 
-/// One client.
 pub(crate) struct Client {
     settings: ClientSettings,
     session: ClientSession<Tcp>,

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use signpost_client::types::{Registration, TopicConfig};
 use signpost_client::{BrokerIdentity, Client, LeaseKeeper, LeaseOptions};
-use signpost_local::Error;
-use tokio::time::{Instant, sleep};
+use signpost_local::{Error, retry};
+use tokio::time::sleep;
 
 use super::names::Names;
 
@@ -16,7 +16,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Between two starts, so that they do not heartbeat in step.
 const SPREAD: Duration = Duration::from_millis(3);
 
-/// The crowd.
 #[derive(Debug)]
 pub(crate) struct Fleet {
     keepers: Vec<LeaseKeeper>,
@@ -50,14 +49,13 @@ impl Fleet {
             sleep(SPREAD).await;
         }
         let fleet = Fleet { keepers };
-        let begun = Instant::now();
-        while fleet.registered() < brokers {
-            if begun.elapsed() > REGISTER_TIMEOUT {
-                let done = fleet.registered();
-                return Err(Error::new(format!("{done} of {brokers} brokers registered in time")));
+        let all_registered = || async {
+            match fleet.registered() {
+                done if done == brokers => Ok(()),
+                done => Err(Error::new(format!("{done} of {brokers} brokers registered in time"))),
             }
-            sleep(Duration::from_millis(50)).await;
-        }
+        };
+        retry(REGISTER_TIMEOUT, Duration::from_millis(50), all_registered).await?;
         Ok(fleet)
     }
 

@@ -15,7 +15,6 @@ use super::client::ClientSettings;
 use super::remoting::RemotingConnection;
 use super::stock::registration;
 
-/// How long a connection may take.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The length of each topic's name, and how many bytes it takes in a registration.
 const TOPIC_CHARS: usize = 100;

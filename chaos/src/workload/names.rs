@@ -18,10 +18,8 @@ const CHAPTER: Duration = Duration::from_secs(3);
 /// What the names of a run begin with that has a cluster of its own.
 pub(crate) const OWN_PREFIX: &str = "chaos";
 
-/// The names of a run.
 #[derive(Debug, Clone)]
 pub(crate) struct Names {
-    /// What they begin with.
     pub(crate) prefix: String,
 }
 
@@ -46,12 +44,10 @@ impl Names {
         moment.as_secs() / CHAPTER.as_secs()
     }
 
-    /// The topics of a chapter.
     pub(crate) fn topics(&self, chapter: u64) -> Vec<String> {
         (0..TOPICS).map(|topic| format!("{}-topic-{chapter}-{topic}", self.prefix)).collect()
     }
 
-    /// The keys of a chapter.
     pub(crate) fn keys(&self, chapter: u64) -> Vec<String> {
         (0..KEYS).map(|key| format!("key-{chapter}-{key}")).collect()
     }

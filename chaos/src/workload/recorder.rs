@@ -3,9 +3,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use signpost_raft::machine::NodeId;
 use tokio::time::Instant;
 
-use crate::history::Operation;
+use crate::history::{Call, Operation, Outcome};
 use crate::lock;
 
 /// How many more operations are kept: those that are under way when a run ends because its history is full.
@@ -16,12 +17,12 @@ const UNDER_WAY: usize = 50_000;
 #[derive(Debug, Clone)]
 pub struct Recorder {
     begun: Instant,
-    history: Arc<Mutex<History>>,
+    history: Arc<Mutex<Recorded>>,
     operations_max: usize,
 }
 
 #[derive(Debug, Default)]
-struct History {
+struct Recorded {
     operations: Vec<Operation>,
     dropped: u64,
     /// The latest time that was given out.
@@ -42,6 +43,18 @@ impl Recorder {
         let mut history = lock(&self.history);
         history.latest = self.begun.elapsed().max(history.latest + Duration::from_nanos(1));
         history.latest
+    }
+
+    /// Adds a call that ends now.
+    pub fn record(
+        &self,
+        client: u64,
+        replica: NodeId,
+        began: Duration,
+        call: Call,
+        outcome: Outcome,
+    ) {
+        self.add(Operation { client, replica, began, ended: self.now(), call, outcome });
     }
 
     /// Adds an operation.

@@ -40,9 +40,6 @@ impl fmt::Display for Failure {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> RemotingConnection<S> {
     /// Connects to a replica, or to a load balancer before it.
-    ///
-    /// # Errors
-    /// No connection was made in time.
     pub async fn connect<C: Connect<Stream = S>>(
         connect: &C,
         address: &str,
@@ -71,9 +68,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemotingConnection<S> {
     }
 
     /// Sends a request and waits for its answer.
-    ///
-    /// # Errors
-    /// No answer came in time.
     pub async fn exchange(
         &mut self,
         mut request: RemotingCommand,

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use signpost_producer::{Message, Producer, SendError, SendStatus};
+use signpost_producer::{Message, Producer, SendError, SendStatus, Sent};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::recorder::Recorder;
-use crate::history::{self, Answer, Call, Operation, Outcome};
+use crate::history::{self, Answer, Call, Outcome};
 
 /// Clients of the name service have numbers below.
 const FIRST_PRODUCER: u64 = 1_000_000;
@@ -21,32 +21,40 @@ pub async fn send(
     recorder: &Recorder,
     stop: &CancellationToken,
 ) {
-    let mut count = 0_u64;
-    while !stop.is_cancelled() {
-        count += 1;
-        // The body identifies a message, whatever becomes of it: until it is sent it has no other id.
-        let id = format!("{number}-{count}");
-        let message = Message::new(topic, id.clone());
-        let began = recorder.now();
-        let outcome = match producer.send(&message).await {
-            Ok(sent) if sent.status != SendStatus::Ok => {
-                Outcome::Unknown(format!("{:?}", sent.status))
-            }
+    for count in (1_u64..).take_while(|_| !stop.is_cancelled()) {
+        let (id, began) = (format!("{number}-{count}"), recorder.now());
+        let outcome = match send_one(producer, topic, &id).await {
             Ok(sent) => {
                 let (attempts, body) = (sent.attempts, sent.queue.broker_name.into_bytes());
                 Outcome::Answered(Answer { found: true, body, attempts, ..Answer::default() })
             }
-            Err(error @ SendError::Unknown { .. }) => Outcome::Unknown(error.to_string()),
-            Err(error) => Outcome::Refused(error.to_string()),
+            Err(SendFailure::Refused(why)) => Outcome::Refused(why),
+            Err(SendFailure::Unknown(why)) => Outcome::Unknown(why),
         };
-        recorder.add(Operation {
-            client: FIRST_PRODUCER + number,
-            replica: 0,
-            began,
-            ended: recorder.now(),
-            call: Call::Send(history::Message { topic: topic.to_owned(), id }),
-            outcome,
-        });
+        let call = Call::Send(history::Message { topic: topic.to_owned(), id });
+        recorder.record(FIRST_PRODUCER + number, 0, began, call, outcome);
         sleep(pause).await;
+    }
+}
+
+/// Why a message does not count as acknowledged.
+pub(crate) enum SendFailure {
+    /// It surely was not stored.
+    Refused(String),
+    /// It may have been stored.
+    Unknown(String),
+}
+
+/// Sends a message whose body is `id`. Only `SEND_OK` acknowledges it.
+pub(crate) async fn send_one(
+    producer: &Producer,
+    topic: &str,
+    id: &str,
+) -> Result<Sent, SendFailure> {
+    match producer.send(&Message::new(topic, id.to_owned())).await {
+        Ok(sent) if sent.status == SendStatus::Ok => Ok(sent),
+        Ok(sent) => Err(SendFailure::Unknown(format!("{:?}", sent.status))),
+        Err(error @ SendError::Unknown { .. }) => Err(SendFailure::Unknown(error.to_string())),
+        Err(error) => Err(SendFailure::Refused(error.to_string())),
     }
 }

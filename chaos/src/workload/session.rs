@@ -174,11 +174,7 @@ impl<C: Connect> ClientSession<C> {
     }
 
     fn learn(&mut self, operation: &Operation) {
-        if let (Outcome::Answered(answer), Call::Write(_) | Call::Read(_)) =
-            (&operation.outcome, &operation.call)
-        {
-            self.seen = self.seen.max(answer.index);
-        }
+        self.seen = self.seen.max(operation.index().unwrap_or(0));
         match (&operation.call, &operation.outcome) {
             (Call::Write(RouteCommand::Register(_)), Outcome::Answered(answer)) => {
                 self.epoch = answer.epoch;

@@ -24,11 +24,10 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Replicas;
 use super::client::{Client, ClientSettings};
-use super::names::Names;
 use super::recorder::Recorder;
 use super::remoting::{Failure, RemotingConnection};
 use crate::access::proofs::ClientProof;
-use crate::history::{Answer, BrokerLifetime, Call, Operation, Outcome, Renewal};
+use crate::history::{Answer, BrokerLifetime, Call, Outcome, Renewal};
 use crate::lock;
 
 /// How long a lease of theirs lasts: longer than any grace for closed connections, so that only the rule for
@@ -44,11 +43,8 @@ const FIRST_LOOKER: u64 = 4_000_000;
 /// The protocol version of RocketMQ 4.9.8.
 const VERSION: i32 = 409;
 
-/// All of a run.
 pub(crate) struct StockBrokers {
-    names: Names,
-    recorder: Recorder,
-    proof: ClientProof,
+    clients: ClientSettings,
     brokers: Mutex<Vec<StockBroker>>,
     lifetimes: Mutex<Vec<BrokerLifetime>>,
 }
@@ -63,15 +59,8 @@ struct StockBroker {
 }
 
 impl StockBrokers {
-    /// None yet.
-    pub(crate) fn new(settings: &ClientSettings) -> StockBrokers {
-        StockBrokers {
-            names: settings.names.clone(),
-            recorder: settings.recorder.clone(),
-            proof: settings.proof,
-            brokers: Mutex::default(),
-            lifetimes: Mutex::default(),
-        }
+    pub(crate) fn new(clients: ClientSettings) -> StockBrokers {
+        StockBrokers { clients, brokers: Mutex::default(), lifetimes: Mutex::default() }
     }
 
     /// Every process that there was, in the order of their starts.
@@ -79,14 +68,12 @@ impl StockBrokers {
         lock(&self.lifetimes).clone()
     }
 
-    /// How many there are.
     pub(crate) fn count(&self) -> usize {
         lock(&self.brokers).len()
     }
 
-    /// Who a broker is.
     pub(crate) fn key(&self, number: usize) -> BrokerKey {
-        self.names.broker(format!("stock-{number}"))
+        self.clients.names.broker(format!("stock-{number}"))
     }
 
     /// Starts a further broker, which serves at this address. `may_be_dialled`: its connections come to the replicas
@@ -113,7 +100,7 @@ impl StockBrokers {
             broker => (broker.address, Arc::clone(&broker.replicas), broker.may_be_dialled),
         };
         let listener = TcpListener::bind(address).await?;
-        let (key, began) = (self.key(number), self.recorder.now());
+        let (key, began) = (self.key(number), self.clients.recorder.now());
         let life = BrokerLifetime {
             key: key.clone(),
             began,
@@ -125,7 +112,7 @@ impl StockBrokers {
         let mut process = JoinSet::new();
         process.spawn(accept(listener));
         let topics = [0, 1].map(|topic| format!("{}-topic-{topic}", key.name));
-        let (recorder, proof) = (self.recorder.clone(), self.proof);
+        let (recorder, proof) = (self.clients.recorder.clone(), self.clients.proof);
         let new_connection = move || {
             let (client, key) = (FIRST_BROKER + number as u64, key.clone());
             BrokerConnection::new(client, key, address, &topics, recorder.clone(), Tcp)
@@ -140,25 +127,20 @@ impl StockBrokers {
     pub(crate) async fn kill(&self, number: usize) {
         let process = lock(&self.brokers)[number].process.take();
         let Some(mut process) = process else { return };
-        let closing = self.recorder.now();
+        let closing = self.clients.recorder.now();
         process.shutdown().await;
-        let (key, ended) = (self.key(number), Some((closing, self.recorder.now())));
+        let (key, ended) = (self.key(number), Some((closing, self.clients.recorder.now())));
         if let Some(life) = lock(&self.lifetimes).iter_mut().rev().find(|life| life.key == key) {
             life.ended = ended;
         }
     }
 
     /// Looks at the routes until a broker is gone from them, or time is up; answers how long it took.
-    pub(crate) async fn until_gone(
-        &self,
-        number: usize,
-        clients: &ClientSettings,
-        within: Duration,
-    ) -> Option<Duration> {
-        let (began, seed) = (self.recorder.now(), number as u64);
-        let looker = Client::new(FIRST_LOOKER + seed, seed, clients.clone());
+    pub(crate) async fn until_gone(&self, number: usize, within: Duration) -> Option<Duration> {
+        let (began, seed) = (self.clients.recorder.now(), number as u64);
+        let looker = Client::new(FIRST_LOOKER + seed, seed, self.clients.clone());
         let gone = looker.until_gone(&self.key(number), began + within).await;
-        gone.then(|| self.recorder.now() - began)
+        gone.then(|| self.clients.recorder.now() - began)
     }
 }
 
@@ -250,8 +232,7 @@ impl<C: Connect> BrokerConnection<C> {
         }
         let lease_ttl_ms = LEASE_TTL.as_millis() as u64;
         let call = Call::Renewal(Renewal { key: self.key.clone(), lease_ttl_ms });
-        let (client, ended) = (self.client, self.recorder.now());
-        self.recorder.add(Operation { client, replica, began, ended, call, outcome });
+        self.recorder.record(self.client, replica, began, call, outcome);
         if let Some(open) = &mut self.open {
             tokio::select! {
                 () = open.closed() => self.open = None,

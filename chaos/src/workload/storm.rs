@@ -13,7 +13,7 @@ const FIRST_BROKER: u64 = 2_000_000;
 
 /// Registers `count` brokers at once, and unregisters them when all are done, or have given up after `within`. The
 /// `number` of the storm distinguishes its brokers from those of others. Returns what came of it, in words.
-pub(crate) async fn rage(
+pub(crate) async fn register_at_once(
     clients: &ClientSettings,
     number: u64,
     count: u64,

@@ -13,17 +13,9 @@ fn found(applied: u64, entries: usize) -> usize {
 }
 
 #[test]
-fn the_whole_sequence_is_fine() {
+fn a_replica_at_rest_holds_the_whole_sequence() {
     assert_eq!(found(3, 2), 0);
     assert_eq!(found(7, 2), 0, "entries without a command follow");
-}
-
-#[test]
-fn a_lost_end_is_caught() {
-    assert_eq!(found(2, 1), 1);
-}
-
-#[test]
-fn other_tables_are_caught() {
-    assert_eq!(found(3, 1), 1);
+    assert_eq!(found(2, 1), 1, "its end is lost");
+    assert_eq!(found(3, 1), 1, "it has other tables");
 }

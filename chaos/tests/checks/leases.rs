@@ -1,9 +1,8 @@
 use signpost_chaos::checks::leases::{ExpiryBounds, early, late};
-use signpost_chaos::checks::truth::Truth;
 use signpost_chaos::history::{Answer, Call, Heartbeat, Operation, Outcome};
-use signpost_namesrv::routes::command::{Expire, ExpiryCause, RouteCommand};
+use signpost_namesrv::routes::command::ExpiryCause;
 
-use crate::story::{self, key, ms, operation, put, register, truth, unregister, wrote};
+use crate::story::{self, expired, key, ms, operation, register, seen, unregister, wrote};
 
 /// Registered at 0 ms, index and epoch 3, with a ttl of 1 s.
 fn registered() -> Operation {
@@ -20,13 +19,8 @@ fn listed(there: bool, began: u64, ended: u64) -> Operation {
     story::listed(there.then_some(1), 4, began, ended)
 }
 
-fn expiry(epoch: u64, cause: ExpiryCause) -> Truth {
-    let expire = RouteCommand::Expire(Expire { key: key("b"), epoch, cause });
-    truth(&[(3, register("b", 1)), (4, expire), (5, put("k", "a"))])
-}
-
 fn gone(cause: ExpiryCause, history: &[Operation]) -> usize {
-    early(history, Some(&expiry(3, cause)), 0).len()
+    early(history, Some(&expired(cause)), 0).len()
 }
 
 #[test]
@@ -37,7 +31,6 @@ fn leases_that_last_are_fine() {
     let history = [registered(), wrote(unregister(2), 4, 100, 110), listed(false, 200, 210)];
     assert_eq!(early(&history, None, 0), []);
     // An expiry after the ttl; one of another epoch; one that nobody saw in time.
-    let seen = |at| wrote(put("k", "a"), 5, at, at + 10);
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(1_100)]), 0);
     assert_eq!(gone(ExpiryCause::Silent, &[registered()]), 0);
     assert_eq!(gone(ExpiryCause::Closed, &[registered(), seen(100)]), 0);
@@ -45,7 +38,7 @@ fn leases_that_last_are_fine() {
 
 #[test]
 fn a_quick_clock_may_end_a_lease_by_so_much_earlier() {
-    let history = |seen| [registered(), listed(false, seen - 10, seen)];
+    let history = |at| [registered(), listed(false, at - 10, at)];
     assert_eq!(early(&history(950), None, 10), []);
     assert_eq!(early(&history(900), None, 10).len(), 1);
 }
@@ -57,7 +50,6 @@ fn leases_that_end_early_are_caught() {
         early(&[registered(), beat(800, 810), listed(false, 1_500, 1_600)], None, 0).len(),
         1
     );
-    let seen = |at| wrote(put("k", "a"), 5, at, at + 10);
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(900)]), 1);
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), beat(500, 510), seen(1_300)]), 1);
     // Acknowledged after the expiry had been applied, even: nobody may be told so.

@@ -1,5 +1,6 @@
-use crate::story::{local, put, read, wrote};
 use signpost_chaos::checks::order::check;
+
+use crate::story::{local, put, read, wrote};
 
 #[test]
 fn indices_that_follow_time_are_fine() {
@@ -13,35 +14,18 @@ fn indices_that_follow_time_are_fine() {
 }
 
 #[test]
-fn calls_that_overlap_may_take_either_order() {
-    let history = [wrote(put("k", "a"), 5, 0, 100), read(None, 4, 99, 200)];
-    assert_eq!(check(&history), []);
-}
-
-#[test]
-fn a_stale_read_is_caught() {
-    let history = [wrote(put("k", "a"), 5, 0, 10), read(None, 4, 11, 20)];
-    assert_eq!(check(&history).len(), 1);
-}
-
-#[test]
-fn a_read_that_goes_back_is_caught() {
-    let history = [read(None, 7, 0, 10), read(None, 6, 11, 20)];
-    assert_eq!(check(&history).len(), 1);
-    let after_a_local_one = [local(read(None, 7, 0, 10), None), read(None, 6, 11, 20)];
-    assert_eq!(check(&after_a_local_one).len(), 1);
-}
-
-#[test]
-fn a_local_read_may_be_old() {
-    let history = [wrote(put("k", "a"), 5, 0, 10), local(read(None, 4, 11, 20), None)];
-    assert_eq!(check(&history), []);
-}
-
-#[test]
-fn a_write_below_what_was_seen_before_it_is_caught() {
-    let equal = [read(None, 5, 0, 10), wrote(put("k", "a"), 5, 11, 20)];
-    assert_eq!(check(&equal).len(), 1);
-    let below = [wrote(put("k", "a"), 6, 0, 10), wrote(put("k", "b"), 5, 11, 20)];
-    assert_eq!(check(&below).len(), 1);
+fn a_call_is_judged_against_those_that_ended_before_it() {
+    let write = |index, began, ended| wrote(put("k", "a"), index, began, ended);
+    let look = |index, began, ended| read(None, index, began, ended);
+    for (case, history, found) in [
+        ("calls that overlap", [write(5, 0, 100), look(4, 99, 200)], 0),
+        ("a local read that is old", [write(5, 0, 10), local(look(4, 11, 20), None)], 0),
+        ("a stale read", [write(5, 0, 10), look(4, 11, 20)], 1),
+        ("a read that goes back", [look(7, 0, 10), look(6, 11, 20)], 1),
+        ("the same after a local one", [local(look(7, 0, 10), None), look(6, 11, 20)], 1),
+        ("a write at an index that was seen", [look(5, 0, 10), write(5, 11, 20)], 1),
+        ("a write below another", [write(6, 0, 10), wrote(put("k", "b"), 5, 11, 20)], 1),
+    ] {
+        assert_eq!(check(&history).len(), found, "{case}");
+    }
 }

@@ -26,35 +26,23 @@ fn found(in_a: &[&str], in_b: &[&str]) -> usize {
 }
 
 #[test]
-fn unknown_sends_may_be_there_or_not() {
-    assert_eq!(found(&["acknowledged"], &[]), 0);
-    assert_eq!(found(&["acknowledged"], &["unknown"]), 0);
-}
-
-#[test]
-fn a_message_that_was_sent_again_may_be_at_another_broker_too() {
-    assert_eq!(found(&["acknowledged"], &["acknowledged"]), 0);
-}
-
-#[test]
-fn a_lost_message_is_caught() {
-    assert_eq!(found(&["unknown"], &[]), 1, "it is nowhere");
-    assert_eq!(found(&[], &["acknowledged"]), 1, "it is at another broker than was said");
+fn each_send_is_looked_for_in_the_logs() {
+    for (case, in_a, in_b, violations) in [
+        ("an unknown one is not there", &["acknowledged"][..], &[][..], 0),
+        ("an unknown one is there", &["acknowledged"], &["unknown"], 0),
+        ("one that was sent again is at both brokers", &["acknowledged"], &["acknowledged"], 0),
+        ("an acknowledged one is nowhere", &["unknown"], &[], 1),
+        ("it is at another broker than was said", &[], &["acknowledged"], 1),
+        ("a refused one is there", &["acknowledged", "refused"], &[], 1),
+        ("a refused one is at the other broker", &["acknowledged"], &["refused"], 1),
+        ("nobody has sent one", &["acknowledged", "foreign"], &[], 1),
+    ] {
+        assert_eq!(found(in_a, in_b), violations, "{case}");
+    }
 }
 
 #[test]
 fn an_acknowledgement_by_a_broker_that_has_no_log_is_caught() {
     let history = [sent("one", acknowledged_by("gone"))];
     assert_eq!(check(&history, &BTreeMap::new()).len(), 1);
-}
-
-#[test]
-fn a_refused_message_that_is_there_is_caught() {
-    assert_eq!(found(&["acknowledged", "refused"], &[]), 1);
-    assert_eq!(found(&["acknowledged"], &["refused"]), 1);
-}
-
-#[test]
-fn a_message_that_nobody_sent_is_caught() {
-    assert_eq!(found(&["acknowledged", "foreign"], &[]), 1);
 }

@@ -1,11 +1,10 @@
 use std::time::Duration;
 
 use signpost_chaos::checks::stock::{DepartureBounds, early, late};
-use signpost_chaos::checks::truth::Truth;
 use signpost_chaos::history::{Answer, BrokerLifetime, Call, Operation, Outcome, Renewal};
-use signpost_namesrv::routes::command::{Expire, ExpiryCause, RouteCommand};
+use signpost_namesrv::routes::command::ExpiryCause::Closed;
 
-use crate::story::{self, key, ms, operation, put, register, truth, wrote};
+use crate::story::{self, expired, key, ms, operation, seen};
 
 /// Registered, with a ttl of 1 s.
 fn renewed(began: u64) -> Operation {
@@ -20,20 +19,8 @@ fn listed(there: bool, index: u64, began: u64) -> Operation {
 }
 
 fn life(began: u64, ended: Option<u64>) -> BrokerLifetime {
-    let ended = ended.map(|ended| (ms(ended), ms(ended + 1)));
-    BrokerLifetime {
-        key: key("b"),
-        began: ms(began),
-        ended,
-        may_be_dialled: true,
-        lease_ttl: ms(1_000),
-    }
-}
-
-/// It expired at index 4.
-fn expired() -> Truth {
-    let expire = Expire { key: key("b"), epoch: 3, cause: ExpiryCause::Closed };
-    truth(&[(3, register("b", 1)), (4, RouteCommand::Expire(expire)), (5, put("k", "a"))])
+    let (began, ended) = (ms(began), ended.map(|ended| (ms(ended), ms(ended + 1))));
+    BrokerLifetime { key: key("b"), began, ended, may_be_dialled: true, lease_ttl: ms(1_000) }
 }
 
 #[test]
@@ -48,8 +35,7 @@ fn brokers_that_live_and_stay_or_die_and_go_are_fine() {
     let died = [life(0, Some(100))];
     assert_eq!(early(&[renewed(0), listed(false, 4, 500)], &died, None), []);
     // It may have been applied before the acknowledgement, or after the ttl.
-    let seen = |at| wrote(put("k", "a"), 5, at, at + 10);
-    let truth = expired();
+    let truth = expired(Closed);
     for history in [
         vec![listed(true, 3, 1), renewed(5), seen(500)],
         vec![renewed(0), listed(true, 3, 500), seen(1_200)],
@@ -66,12 +52,11 @@ fn live_brokers_that_are_taken_away_are_caught() {
     let lifetimes = [life(0, None)];
     assert_eq!(early(&[renewed(0), listed(false, 4, 500)], &lifetimes, None).len(), 1);
     // Gone and back again between two looks: the log has it.
-    let seen = wrote(put("k", "a"), 5, 600, 610);
-    let history = [renewed(0), listed(true, 3, 500), seen];
-    assert_eq!(early(&history, &lifetimes, Some(&expired())).len(), 1);
+    let history = [renewed(0), listed(true, 3, 500), seen(600)];
+    assert_eq!(early(&history, &lifetimes, Some(&expired(Closed))).len(), 1);
     // One that died later, and one that had started again.
     let later = [life(0, Some(700))];
-    assert_eq!(early(&history, &later, Some(&expired())).len(), 1);
+    assert_eq!(early(&history, &later, Some(&expired(Closed))).len(), 1);
     let again = [life(0, Some(100)), life(200, None)];
     let history = [renewed(0), renewed(210), listed(false, 4, 500)];
     assert_eq!(early(&history, &again, None).len(), 1);

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use signpost_namesrv::routes::command::{BrokerKey, Claim, RouteCommand, Unregister};
+use signpost_namesrv::routes::command::{
+    BrokerKey, Claim, Expire, ExpiryCause, RouteCommand, Unregister,
+};
 use signpost_raft::codec;
 use signpost_raft::machine::Index;
 use signpost_raft::store::journal::JournalRecord;
@@ -43,6 +45,17 @@ pub(crate) fn truth(commands: &[(Index, RouteCommand)]) -> Truth {
         truth.apply(*index, command.clone());
     }
     truth
+}
+
+/// Broker b registers at index 3 and expires at index 4. [`seen`] is the write that follows.
+pub(crate) fn expired(cause: ExpiryCause) -> Truth {
+    let expire = RouteCommand::Expire(Expire { key: key("b"), epoch: 3, cause });
+    truth(&[(3, register("b", 1)), (4, expire), (5, put("k", "a"))])
+}
+
+/// A call that shows that the expiry has been applied.
+pub(crate) fn seen(began: u64) -> Operation {
+    wrote(put("k", "a"), 5, began, began + 10)
 }
 
 pub(crate) fn journal(commands: &[(Index, RouteCommand)]) -> Vec<JournalRecord> {

@@ -33,7 +33,6 @@ pub(super) enum BrokerCall {
     Routed,
 }
 
-/// The model.
 #[derive(Debug)]
 pub(super) struct Broker;
 

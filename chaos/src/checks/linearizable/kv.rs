@@ -30,7 +30,6 @@ pub(super) enum KvCall {
     Read(Held),
 }
 
-/// The model.
 #[derive(Debug)]
 pub(super) struct Kv;
 

@@ -56,7 +56,7 @@ fn judge<M: Model>(
         Found::Order => {}
         Found::CutShort => {
             let text = format!("{name}: no order in {steps_max} steps, of {} calls", calls.len());
-            judged.unknown.push(Violation::new(CHECK, text));
+            judged.doubt(CHECK, text);
         }
         Found::NoOrder { stuck_at } => {
             let line = operations[places[stuck_at]].line();
