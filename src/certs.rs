@@ -1,8 +1,8 @@
 //! `signpost certs`: makes an authority, and certificates with it. All of it is files in directories of one's own.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fs, io};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,7 +11,7 @@ use signpost_tls::issue::Authority;
 use signpost_tls::replica_name;
 
 use crate::cli::certs::{CertsAction, Issue, Options};
-use crate::failure::{Failure, OK};
+use crate::failure::{Failure, OK, about};
 use crate::output::{self, Format};
 use crate::secrets::{Readers, SECRETS_KEY_FILE, random_bytes, write_new};
 use crate::text;
@@ -26,7 +26,6 @@ const AUTHORITY_DAYS: u32 = 3650;
 /// No certificate is larger.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// What was made.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct MadeFiles {
@@ -47,7 +46,6 @@ pub(crate) fn run(options: &Options, format: Format) -> Result<u8, Failure> {
     Ok(OK)
 }
 
-/// Makes what was asked for.
 pub(crate) fn make_files(action: &CertsAction) -> Result<MadeFiles, Failure> {
     match action {
         CertsAction::Init { dir } => init(dir),
@@ -81,7 +79,6 @@ pub(crate) fn make_files(action: &CertsAction) -> Result<MadeFiles, Failure> {
 fn init(dir: &Path) -> Result<MadeFiles, Failure> {
     let secrets_key = STANDARD.encode(random_bytes()?) + "\n";
     let (_, own) = Authority::create("Signpost", DAY * AUTHORITY_DAYS).map_err(Failure::failed)?;
-    fs::create_dir_all(dir).map_err(|error| in_dir(dir, &error))?;
     let files = [
         ("ca.key", &own.key, Readers::Owner),
         ("ca.crt", &own.certificate, Readers::Everybody),
@@ -115,12 +112,8 @@ fn make(
     }
     let read = |file: &str| {
         let path = issue.authority.join(file);
-        text::read(&path, FILE_BYTES_MAX).map_err(|why| {
-            Failure::failed(format!(
-                "{}: {why}; --authority is the directory that `signpost certs init` has made",
-                path.display()
-            ))
-        })
+        let advice = "--authority is the directory that `signpost certs init` has made";
+        text::read(&path, FILE_BYTES_MAX).map_err(|why| about(&path, format!("{why}; {advice}")))
     };
     let ca = read("ca.crt")?;
     let authority = Authority::open(&ca, &read("ca.key")?).map_err(Failure::failed)?;
@@ -129,7 +122,6 @@ fn make(
     let own = authority.issue(names, DAY * u32::from(issue.days)).map_err(Failure::failed)?;
 
     let dir = issue.out.clone().unwrap_or_else(|| issue.authority.join(directory));
-    fs::create_dir_all(&dir).map_err(|error| in_dir(&dir, &error))?;
     let mut files = vec![
         ("tls.key", &own.key, Readers::Owner),
         ("tls.crt", &own.certificate, Readers::Everybody),
@@ -149,6 +141,7 @@ fn make(
 
 /// Writes all of these files, or none if one of them is there already.
 fn write_all(dir: &Path, files: &[(&'static str, &String, Readers)]) -> Result<(), Failure> {
+    fs::create_dir_all(dir).map_err(|error| about(dir, error))?;
     let mut paths = files.iter().map(|(file, ..)| dir.join(file));
     if let Some(path) = paths.find(|path| path.exists()) {
         return Err(Failure::failed(format!(
@@ -201,10 +194,6 @@ fn advice_for_broker(name: &str, made: &MadeFiles) -> String {
 
 fn for_people(made: &MadeFiles) -> String {
     format!("{} has {}\n{}", made.dir.display(), made.files.join(", "), made.advice)
-}
-
-fn in_dir(dir: &Path, error: &io::Error) -> Failure {
-    Failure::failed(format!("{}: {error}", dir.display()))
 }
 
 #[cfg(test)]

@@ -2,6 +2,9 @@
 
 use std::fmt;
 use std::io;
+use std::path::Path;
+
+use signpost_client::CallError;
 
 /// All went well.
 pub(crate) const OK: u8 = 0;
@@ -27,20 +30,22 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// With [`FAILED`].
     pub(crate) fn failed(message: impl fmt::Display) -> Self {
         Self { code: FAILED, message: message.to_string() }
     }
 
-    /// With [`USAGE`].
     pub(crate) fn usage(message: impl fmt::Display) -> Self {
         Self { code: USAGE, message: message.to_string() }
     }
 
-    /// With [`CANNOT_GO_ON`].
     pub(crate) fn cannot_go_on(message: impl fmt::Display) -> Self {
         Self { code: CANNOT_GO_ON, message: message.to_string() }
     }
+}
+
+/// A failure that is about this file or directory.
+pub(crate) fn about(path: &Path, why: impl fmt::Display) -> Failure {
+    Failure::failed(format!("{}: {why}", path.display()))
 }
 
 impl fmt::Display for Failure {
@@ -52,5 +57,28 @@ impl fmt::Display for Failure {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         Self::failed(error)
+    }
+}
+
+impl From<signpost_local::Error> for Failure {
+    fn from(error: signpost_local::Error) -> Self {
+        Self::failed(error)
+    }
+}
+
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Self {
+        let code = if error.is_definite() { FAILED } else { UNKNOWN };
+        Failure { code, message: error.to_string() }
+    }
+}
+
+impl From<signpost_mq::Error> for Failure {
+    fn from(error: signpost_mq::Error) -> Self {
+        match error {
+            signpost_mq::Error::Invalid(problem) => Self::usage(problem),
+            signpost_mq::Error::NameCluster(error) => error.into(),
+            other => Self::failed(other),
+        }
     }
 }

@@ -24,7 +24,6 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// Counts one.
     pub(crate) fn record(&mut self, latency: Duration) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         self.counts[bucket(micros)] += 1;
@@ -48,7 +47,6 @@ impl Latencies {
         Some(upper.min(self.longest))
     }
 
-    /// The longest.
     pub(crate) fn longest(&self) -> Option<Duration> {
         (self.recorded > 0).then_some(self.longest)
     }

@@ -19,6 +19,7 @@
 //! | [`latency`] | a histogram |
 //! | [`units`] | durations, ranges, sizes, peers, lists of addresses as one writes them |
 //! | [`text`] | files as people's programs save them |
+//! | [`key_file`] | signing keys in RocketMQ's files |
 //! | [`secrets`] | makes secrets, and files that only their owner may read |
 //! | [`output`], [`logging`] | answers on stdout, logs on stderr |
 //! | [`pid_file`] | which process runs with these files |
@@ -34,6 +35,7 @@ mod consume;
 mod demo;
 mod dev;
 mod failure;
+mod key_file;
 mod latency;
 mod local;
 mod logging;

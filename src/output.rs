@@ -6,6 +6,7 @@ use std::io::{self, Write as _};
 
 use clap::ValueEnum;
 use serde::Serialize;
+use signpost_client::types::Written;
 
 /// Who reads the answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -31,6 +32,11 @@ pub(crate) fn answer<T: Serialize + ?Sized>(
             text(&line)
         }
     }
+}
+
+/// Prints that a change was made, and at which index.
+pub(crate) fn written(format: Format, written: Written, what: String) -> io::Result<()> {
+    answer(format, &written, || format!("{what}, at index {}\n", written.index))
 }
 
 /// Prints text as it is.
@@ -60,16 +66,22 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// A table with these headers.
     pub(crate) fn new<const N: usize>(headers: [&str; N]) -> Self {
         Self { rows: vec![headers.map(str::to_owned).to_vec()] }
     }
 
     /// Adds a row; an empty cell is shown as `-`.
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
-        let cells = cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell });
+    pub(crate) fn row<const N: usize>(&mut self, cells: [&dyn fmt::Display; N]) {
+        let cells = cells
+            .map(ToString::to_string)
+            .map(|cell| if cell.is_empty() { "-".to_owned() } else { cell });
         self.rows.push(cells.to_vec());
     }
+}
+
+/// A cell that may be empty.
+pub(crate) fn cell(value: Option<impl fmt::Display>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
 }
 
 impl fmt::Display for Table {
@@ -98,8 +110,8 @@ mod tests {
     #[test]
     fn columns_are_aligned_and_lines_end_with_their_last_letter() {
         let mut table = Table::new(["ID", "ROLE", "HTTP"]);
-        table.row(["1".into(), "leader".into(), "127.0.0.1:8876".into()]);
-        table.row(["12".into(), String::new(), "é".into()]);
+        table.row([&1, &"leader", &"127.0.0.1:8876"]);
+        table.row([&12, &"", &"é"]);
         let expected = "ID  ROLE    HTTP\n1   leader  127.0.0.1:8876\n12  -       é\n";
         assert_eq!(table.to_string(), expected);
     }

@@ -11,7 +11,6 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 /// certificate, where `signpost namesrv` looks for it.
 pub(crate) const SECRETS_KEY_FILE: &str = "secrets.key";
 
-/// The length of a secret.
 const SECRET_BYTES: usize = 32;
 
 /// Who may read a file.
@@ -27,11 +26,6 @@ pub(crate) fn random_bytes() -> io::Result<[u8; SECRET_BYTES]> {
     let filled = SystemRandom::new().fill(&mut bytes);
     filled.map_err(|_| io::Error::other("the system gives no random numbers"))?;
     Ok(bytes)
-}
-
-/// Bytes as hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Writes a new file. One that is there already stays as it is.
@@ -76,6 +70,5 @@ mod tests {
     fn secrets_differ() {
         let [one, other] = [(); 2].map(|()| random_bytes().expect("random bytes"));
         assert_ne!(one, other);
-        assert_eq!(hex(&[0, 0xAB, 0x10]), "00ab10");
     }
 }

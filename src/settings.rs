@@ -73,20 +73,14 @@ pub(crate) fn read_without(
         }
         _ => FileSettings::default(),
     };
+    let problems = found.problems.iter().filter_map(|why| Some(in_file(file.as_ref()?, why)));
+    let mut settings = found.settings;
+    for setting in &mut settings {
+        setting.is_refused = left_out.contains(&setting.option);
+    }
     let mut attempt = Attempt {
-        problems: found
-            .problems
-            .iter()
-            .filter_map(|why| Some(in_file(file.as_ref()?, why)))
-            .collect(),
-        settings: found
-            .settings
-            .into_iter()
-            .map(|setting| {
-                let is_left_out = left_out.contains(&setting.option);
-                (setting, is_left_out)
-            })
-            .collect(),
+        problems: problems.collect(),
+        settings,
         args: args.to_vec(),
         refused: match command_path.first() {
             Some(run) if run == CONFIG_COMMAND => LOG_OPTIONS.map(str::to_owned).into(),
@@ -111,15 +105,10 @@ pub(crate) fn read_without(
         match attempt.leave_out(&error, &command_path, file.as_deref()) {
             Some(Source::CommandLine) => of_command_line = Some(error),
             Some(_) => {}
+            None if attempt.problems.is_empty() => return Err(error.into()),
             None => {
-                return Err(match attempt.problems.is_empty() {
-                    true => error.into(),
-                    false => {
-                        let missing = missing(&error);
-                        attempt.problems.push(sentence(&error));
-                        Refused { missing, ..attempt.problems.into() }
-                    }
-                });
+                attempt.problems.push(sentence(&error));
+                return Err(Refused { missing: missing(&error), ..attempt.problems.into() });
             }
         }
     }
@@ -134,7 +123,7 @@ pub(crate) fn log_format(args: &[OsString]) -> Option<LogFormat> {
     let text = file.and_then(|path| text::read(&path, FILE_BYTES_MAX).ok()).unwrap_or_default();
     let found = file::read(&tree, run, &text).unwrap_or_default();
     let of_format = found.settings.iter().filter(|setting| setting.option == "log-format");
-    let tree = of_format.fold(tree, |tree, setting| setting.apply(tree, false));
+    let tree = of_format.fold(tree, |tree, setting| setting.apply(tree));
     let matches = forgiving(tree, "log_format").try_get_matches_from(args).ok()?;
     let format = matches.try_get_one::<LogFormat>("log_format").ok().flatten();
     Some(format.copied().unwrap_or(LogFormat::Text))
@@ -191,7 +180,7 @@ fn forgiving(command: Command, judged: &str) -> Command {
 fn values_of(
     matches: &ArgMatches,
     command_path: &[String],
-    settings: &[(Setting, bool)],
+    settings: &[Setting],
 ) -> Vec<OptionValue> {
     let tree = Cli::command();
     let (mut command, mut level) = (&tree, matches);
@@ -214,12 +203,7 @@ fn values_of(
         let from = match level.value_source(id) {
             Some(ValueSource::CommandLine) => Source::CommandLine,
             Some(ValueSource::EnvVariable) => Source::Environment,
-            _ if settings
-                .iter()
-                .any(|(set, _)| set.option == option && set.is_for(command_path)) =>
-            {
-                Source::File
-            }
+            _ if settings.iter().any(|set| set.sets(option, command_path)) => Source::File,
             _ => Source::Default,
         };
         values.push(OptionValue { option: option.to_owned(), value: raw.join(","), from });

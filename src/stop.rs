@@ -25,6 +25,15 @@ pub(crate) fn on_signals() -> io::Result<CancellationToken> {
     Ok(stop)
 }
 
+/// The same token, which the end of stdin cancels too if `on_stdin_close` is set.
+pub(crate) fn on_signals_or_stdin(on_stdin_close: bool) -> io::Result<CancellationToken> {
+    let stop = on_signals()?;
+    if on_stdin_close {
+        when_stdin_closes(stop.clone())?;
+    }
+    Ok(stop)
+}
+
 async fn either(terminate: &mut Signal, interrupt: &mut Signal) {
     tokio::select! {
         _ = terminate.recv() => {}
@@ -34,7 +43,7 @@ async fn either(terminate: &mut Signal, interrupt: &mut Signal) {
 
 /// Cancels the token when stdin ends. A parent that holds the other end of the pipe takes its
 /// children along however it dies, kill -9 included.
-pub(crate) fn when_stdin_closes(stop: CancellationToken) -> io::Result<()> {
+fn when_stdin_closes(stop: CancellationToken) -> io::Result<()> {
     // A thread of its own: tokio's stdin would keep the runtime from ending.
     let watch = move || {
         let mut sink = [0_u8; 64];

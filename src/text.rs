@@ -1,5 +1,6 @@
 //! Text as people's programs save it: UTF-8 with or without a byte-order mark, or UTF-16.
 
+use std::fmt::Write as _;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -76,6 +77,14 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
     }
 }
 
+/// Bytes as hexadecimal digits.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -106,5 +115,10 @@ mod tests {
         assert!(said.contains("line 2") && said.contains("UTF-8"), "{said}");
         assert!(decode(b"\xFF\xFEa\0b").is_err(), "half a letter");
         assert!(decode(b"\xFF\xFE\0\xD8a\0").is_err(), "half a pair");
+    }
+
+    #[test]
+    fn each_byte_has_two_digits() {
+        assert_eq!(hex(&[0, 0xAB, 0x10]), "00ab10");
     }
 }

@@ -1,7 +1,6 @@
 //! Durations and times as they are shown; ranges, addresses and peers as they are written.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::Duration;
@@ -56,9 +55,8 @@ pub(crate) fn utc_time(since_1970_ms: i64) -> String {
 /// `MIN..MAX`, such as `150ms..250ms`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DurationRange {
-    /// The lower end.
     pub(crate) min: Duration,
-    /// The upper end, above the lower one.
+    /// Above `min`.
     pub(crate) max: Duration,
 }
 
@@ -73,12 +71,6 @@ impl FromStr for DurationRange {
             return Err("expected MIN..MAX with MIN above 0 and MAX above MIN".to_owned());
         }
         Ok(DurationRange { min, max })
-    }
-}
-
-impl fmt::Display for DurationRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}..{}", exact_duration(self.min), exact_duration(self.max))
     }
 }
 
@@ -195,7 +187,6 @@ mod tests {
     fn ranges_have_two_ends_in_order() {
         let range: DurationRange = "150ms..0.25s".parse().expect("a range");
         assert_eq!((range.min.as_millis(), range.max.as_millis()), (150, 250));
-        assert_eq!(range.to_string(), "150ms..250ms");
         for text in ["150ms", "250ms..150ms", "0ms..10ms", "1s..1s", "..", "1..2", "1s...2s"] {
             assert!(text.parse::<DurationRange>().is_err(), "{text:?} must be refused");
         }

@@ -3,37 +3,33 @@
 //! | module | holds |
 //! | --- | --- |
 //! | [`proof`] | new proofs: secrets that are made here, and keys that RocketMQ's programs have already |
-//! | [`import`] | reads RocketMQ's files (pure) |
 //! | [`shown`] | answers as people read them (pure) |
 //!
 //! Secrets are made on this machine. The name cluster gets the hash of a token, and signing keys, which it encrypts.
 
-mod import;
 mod proof;
 mod shown;
 
 use signpost_client::types::{
-    AccessMode, AccessStatus, CredentialEntry, PutAccessMode, PutCredential, Written,
+    AccessMode, AccessStatus, CredentialEntry, PutAccessMode, PutCredential,
 };
 use signpost_client::{Client, ReadMode};
 
+pub(crate) use self::proof::PreparedProof;
 use self::proof::present_kind;
-pub(crate) use self::proof::{PreparedProof, read_key};
 use crate::cli::access::{
     AccessAction, Add, AllowedOptions, Options, ProofOptions, RoleName, Rotate, SecretKind,
     SetBrokerKey, SetMode,
 };
 use crate::cli::target::Freshness;
 use crate::failure::{Failure, OK};
+use crate::key_file;
 use crate::output::{self, Format};
 use crate::units::listed;
 
-/// Does what was asked for.
 pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
     let client = options.target.admin_client()?;
-    let said = |written: Written, what: String| {
-        output::answer(format, &written, || format!("{what}, at index {}\n", written.index))
-    };
+    let said = |written, what| output::written(format, written, what);
     match &options.action {
         AccessAction::Status { freshness } => {
             let status = read(&client, *freshness).await?;
@@ -82,7 +78,7 @@ pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure
             })?;
         }
         AccessAction::BrokerKey(SetBrokerKey { import: Some(file), access_key, .. }) => {
-            let key = read_key("import", file, access_key.as_deref())?;
+            let key = key_file::read("import", file, access_key.as_deref())?;
             let written = client.set_broker_key(&key).await?.value;
             said(written, format!("calls to brokers are signed as {}", key.access_key))?;
         }

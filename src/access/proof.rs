@@ -8,14 +8,11 @@ use serde::Serialize;
 use signpost_client::CallError;
 use signpost_client::types::{CredentialEntry, NewProof, ProofAdded, Secret, SigningKey};
 
-use super::import::{check_secrecy, signing_key};
 use crate::cli::access::{ProofOptions, SecretKind};
 use crate::failure::Failure;
-use crate::secrets::{Readers, hex, random_bytes, write_new};
-use crate::text;
-
-/// No file with keys is larger.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+use crate::key_file;
+use crate::secrets::{Readers, random_bytes, write_new};
+use crate::text::hex;
 
 /// A secret that was made here. Its owner gets it once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -92,9 +89,7 @@ impl PreparedProof {
     ) -> Result<Self, Failure> {
         let proof = match options {
             ProofOptions { import: Some(file), access_key, .. } => {
-                let key = read_key("import", file, access_key.as_deref())?;
-                check_secrecy(&key).map_err(|why| wrong_key("import", file, &why))?;
-                NewProof::SigningKey(key)
+                NewProof::SigningKey(key_file::read_proof(file, access_key.as_deref())?)
             }
             ProofOptions { certificate_name: Some(name), .. } => {
                 // Names in certificates are compared in lower case.
@@ -156,24 +151,6 @@ impl ShownProof<'_> {
         }
         text
     }
-}
-
-/// The key in the file that this option names, or in what stdin brings.
-pub(crate) fn read_key(
-    option: &str,
-    file: &Path,
-    access_key: Option<&str>,
-) -> Result<SigningKey, Failure> {
-    let text = match file.as_os_str() == "-" {
-        true => text::read_from(io::stdin().lock(), FILE_BYTES_MAX),
-        false => text::read(file, FILE_BYTES_MAX),
-    };
-    let key = text.and_then(|text| signing_key(&text, access_key));
-    key.map_err(|why| wrong_key(option, file, &why))
-}
-
-fn wrong_key(option: &str, file: &Path, why: &str) -> Failure {
-    Failure::failed(format!("--{option} {}: {why}", file.display()))
 }
 
 /// The kind of secret that a credential has already.

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use signpost_client::types::{
-    AccessMode, AccessStatus, CredentialEntry, MemberProblem, ProofEntry, Refusals,
+    AccessMode, AccessStatus, CredentialEntry, MemberProblem, ProofEntry, Refusals, RefusedCalls,
 };
 
-use crate::output::Table;
+use crate::output::{Table, cell};
 use crate::units::readable_duration;
 
 /// The mode, what is wrong, and what comes next.
@@ -43,14 +43,12 @@ pub(super) fn status(status: &AccessStatus) -> String {
 pub(super) fn credentials(credentials: &[CredentialEntry]) -> String {
     let mut table = Table::new(["CREDENTIAL", "ROLE", "BROKERS", "PROOF", "ADDED_AT"]);
     for CredentialEntry { name, role, brokers, proofs } in credentials {
-        let mut row = |label: String, added: String| {
-            table.row([name.clone(), role.to_string(), brokers.join(","), label, added]);
-        };
+        let brokers = brokers.join(",");
         for ProofEntry { label, added } in proofs {
-            row(label.clone(), added.to_string());
+            table.row([name, role, &brokers, label, added]);
         }
         if proofs.is_empty() {
-            row(String::new(), String::new());
+            table.row([name, role, &brokers, &"", &""]);
         }
     }
     table.to_string()
@@ -61,15 +59,10 @@ pub(super) fn refusals(refusals: &Refusals) -> String {
     let mut table = Table::new(["CALLER", "HOST", "CALL", "COUNT", "FIRST", "LAST", "WHY"]);
     let ago = |ms| format!("{} ago", readable_duration(Duration::from_millis(ms)));
     for calls in &refusals.refusals {
-        table.row([
-            calls.credential.clone().unwrap_or_else(|| "anonymous".to_owned()),
-            calls.host.clone().unwrap_or_default(),
-            calls.call.clone(),
-            calls.count.to_string(),
-            ago(calls.first_age_ms),
-            ago(calls.last_age_ms),
-            calls.why.clone(),
-        ]);
+        let RefusedCalls { credential, host, call, count, why, .. } = calls;
+        let caller = credential.as_deref().unwrap_or("anonymous");
+        let (first, last) = (ago(calls.first_age_ms), ago(calls.last_age_ms));
+        table.row([&caller, &cell(host.as_ref()), call, count, &first, &last, why]);
     }
     let told = |what: &str, members: &[MemberProblem]| -> String {
         let line = |of: &MemberProblem| format!("replica {} {what}: {}\n", of.id, of.problem);
@@ -82,7 +75,7 @@ pub(super) fn refusals(refusals: &Refusals) -> String {
 
 #[cfg(test)]
 mod tests {
-    use signpost_client::types::{AccessRole, RefusedCalls};
+    use signpost_client::types::AccessRole;
 
     use super::*;
 

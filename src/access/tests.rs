@@ -1,14 +1,15 @@
 use std::fs::File;
 use std::path::PathBuf;
 
-use clap::{CommandFactory as _, Parser as _};
+use clap::CommandFactory as _;
 use serde_json::{Value, json};
 use signpost_client::types::{AccessRole, ProofAdded, ProofEntry, headers};
 use signpost_testkit::name_cluster::{FakeCluster, Scripted, SeenRequest};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::cli::{Cli, Command};
+use crate::cli::Cli;
+use crate::cli::fixtures::parse;
 use crate::failure::{FAILED, UNKNOWN, USAGE};
 
 /// What the administrator shows.
@@ -57,19 +58,10 @@ impl Stage {
             ..Scripted::status(status)
         });
         self.replica.script(0, answers);
-        let dir = self.dir.path().display();
-        let line = format!(
-            "signpost access --namesrv {} --token-file {dir}/token {}",
-            self.namesrv,
-            line.replace("DIR", &dir.to_string())
-        );
-        match Cli::try_parse_from(line.split_whitespace()).expect("options").command {
-            Command::Access(options) => run(&options, Format::Json).await,
-            other => panic!("another command: {other:?}"),
-        }
+        let line = format!("--namesrv {} --token-file DIR/token {line}", self.namesrv);
+        run(&parse(&line.replace("DIR", &self.dir.path().to_string_lossy())), Format::Json).await
     }
 
-    /// The last request.
     fn last(&self) -> SeenRequest {
         self.replica.state().log.last().expect("a request").clone()
     }
@@ -115,7 +107,7 @@ async fn a_token_is_made_here_and_only_its_hash_is_sent() {
     assert_eq!(request.path, "/v1/access/credentials/ci%2F1/proofs");
     let sent: Value = serde_json::from_str(&request.body).expect("JSON");
     let hash = ring::digest::digest(&ring::digest::SHA256, token.trim().as_bytes());
-    assert_eq!(sent, json!({ "tokenSha256": crate::secrets::hex(hash.as_ref()) }));
+    assert_eq!(sent, json!({ "tokenSha256": crate::text::hex(hash.as_ref()) }));
     let log = stage.replica.state().log.clone();
     assert_eq!(log.len(), 3);
     assert!(log.iter().all(|seen| seen.token.as_deref() == Some(&*format!("Bearer {TOKEN}"))));
@@ -141,7 +133,7 @@ async fn a_new_signing_key_is_written_as_rocketmqs_tools_read_it() {
     let stage = Stage::new().await;
     let answers = [status(&[("ops", &["key:old"])]), added()];
     assert_eq!(stage.run("rotate ops --out DIR/tools.yml", answers).await, Ok(OK));
-    let key = read_key("import", &stage.file("tools.yml"), None).expect("a key");
+    let key = key_file::read("import", &stage.file("tools.yml"), None).expect("a key");
     assert!(key.access_key.starts_with("ops-"), "{key:?}");
     let sent: Value = serde_json::from_str(&stage.last().body).expect("JSON");
     assert_eq!(sent["signingKey"]["secretKey"], key.secret_key.reveal());

@@ -17,8 +17,8 @@ use signpost_raft::disk::sled::{DiskOpenError, SledDisk};
 use signpost_raft::recovery::{NewCluster, StoppedReplica};
 use tempfile::TempDir;
 
-use super::file::{about, parent};
-use crate::failure::Failure;
+use super::file::parent;
+use crate::failure::{Failure, about};
 use crate::serve::namesrv::RAFT_DIR;
 
 /// The file in it that a running replica has locked.

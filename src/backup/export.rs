@@ -11,10 +11,10 @@ use serde_json::json;
 use signpost_client::types::TopicSettings;
 use signpost_namesrv::routes::RouteTables;
 
-use super::file::{self, NewFile, about};
+use super::file::{self, NewFile};
 use super::kind::FileKind;
 use crate::cli::backup::Export;
-use crate::failure::Failure;
+use crate::failure::{Failure, about};
 use crate::output::{self, Format};
 
 /// The format that this release writes and reads.

@@ -1,6 +1,5 @@
 //! Reads and downloads backups, and writes files whole or not at all.
 
-use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Write};
 use std::path::Path;
@@ -11,16 +10,11 @@ use tempfile::NamedTempFile;
 use super::kind::FileKind;
 use crate::cli::backup::OutputFile;
 use crate::cli::target::{Freshness, Target};
-use crate::failure::Failure;
+use crate::failure::{Failure, about};
 use crate::output;
 
 /// No more is downloaded. Replicas accept no larger snapshot from each other.
 const DOWNLOAD_BYTES_MAX: u64 = 16 << 30;
-
-/// A failure that is about this file or directory.
-pub(super) fn about(path: &Path, why: impl Display) -> Failure {
-    Failure::failed(format!("{}: {why}", path.display()))
-}
 
 /// Reads a backup, and checks all of it.
 pub(super) fn read(path: &Path) -> Result<Backup, Failure> {

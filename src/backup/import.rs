@@ -10,10 +10,9 @@ use signpost_client::types::{MissingBroker, TopicSettings};
 use signpost_client::{CallError, Client, ReadMode};
 
 use super::export::{Document, FORMAT};
-use super::file::about;
 use super::kind::FileKind;
 use crate::cli::backup::Import;
-use crate::failure::Failure;
+use crate::failure::{Failure, about};
 use crate::output::{self, Format};
 use crate::text;
 

@@ -30,7 +30,6 @@ use crate::failure::{Failure, OK};
 use crate::output::{self, Format};
 use crate::units::utc_time;
 
-/// Does what was asked for.
 pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
     match &options.action {
         BackupAction::Save(options) => save(options, format).await?,

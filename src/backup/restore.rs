@@ -14,10 +14,10 @@ use signpost_raft::recovery::{NewCluster, PeerProblem, StoppedReplica};
 use tokio::time::{Instant, sleep};
 
 use super::directory::{self, StoppedDirectory};
-use super::file::{self, about};
+use super::file;
 use crate::cli::backup::{FirstReplica, ForceNewCluster, Restore};
 use crate::cli::{Command, namesrv};
-use crate::failure::Failure;
+use crate::failure::{Failure, about};
 use crate::output::{self, Format};
 use crate::{settings, units};
 
@@ -25,7 +25,7 @@ use crate::{settings, units};
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn restore(options: &Restore, format: Format) -> Result<(), Failure> {
-    let mut plan = Plan::of(&options.first)?;
+    let mut plan = RestorePlan::of(&options.first)?;
     directory::check_unused(&plan.replica.data_dir)?;
     let mut backup = file::read(&options.file)?;
     let restored = plan.complete(&mut backup).await?;
@@ -34,7 +34,7 @@ pub(super) async fn restore(options: &Restore, format: Format) -> Result<(), Fai
 }
 
 pub(super) async fn force(options: &ForceNewCluster, format: Format) -> Result<(), Failure> {
-    let mut plan = Plan::of(&options.first)?;
+    let mut plan = RestorePlan::of(&options.first)?;
     let dir = plan.replica.data_dir.clone();
     let stopped = StoppedDirectory::lock(&dir)?;
     let (mut backup, former) = stopped.read(&dir)?;
@@ -108,7 +108,7 @@ fn risks_of(former: &StoppedReplica) -> String {
 }
 
 /// The replica from which a cluster is to begin, and that cluster.
-struct Plan {
+struct RestorePlan {
     replica: Box<namesrv::Options>,
     peers: BTreeMap<u64, String>,
     secrets_key_file: Option<PathBuf>,
@@ -116,7 +116,7 @@ struct Plan {
     cluster: NewCluster,
 }
 
-impl Plan {
+impl RestorePlan {
     /// Reads the replica's options as its start does.
     fn of(first: &FirstReplica) -> Result<Self, Failure> {
         let wrong = |why| Failure::usage(format!("the options of the replica, after `--`: {why}"));

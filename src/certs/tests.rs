@@ -1,17 +1,12 @@
 use std::os::unix::fs::PermissionsExt as _;
 
-use clap::Parser as _;
 use signpost_tls::{TlsFiles, TlsKeys};
 
 use super::*;
-use crate::cli::{Cli, Command};
+use crate::cli::fixtures::parse;
 
 fn certs(line: &str) -> Result<u8, Failure> {
-    let line = format!("signpost certs {line}");
-    match Cli::try_parse_from(line.split_whitespace()).expect("options").command {
-        Command::Certs(options) => run(&options, Format::Json),
-        other => panic!("another command: {other:?}"),
-    }
+    run(&parse(line), Format::Json)
 }
 
 fn mode(path: &Path) -> u32 {

@@ -2,45 +2,38 @@
 //! verdict and writes the report. The run itself is the crate `signpost-chaos`'s.
 
 mod live;
-mod messages;
 mod series;
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::Serialize;
-use signpost_broker::log_id;
-use signpost_broker::store::read_all;
 use signpost_chaos::access::AccessChoice;
-use signpost_chaos::faults::kind::FaultKind;
+use signpost_chaos::faults::kind::{FaultKind, MessageRunKind};
 use signpost_chaos::judge::{Judgement, judge};
-use signpost_chaos::messages::MessageRunKind;
 use signpost_chaos::network::{self, namespaces};
 use signpost_chaos::observe::{self, observe};
-use signpost_chaos::report;
+use signpost_chaos::request::RunRequest;
 use signpost_chaos::run::Run;
-use signpost_chaos::runner::{RunRequest, run as run_scenario};
 use signpost_chaos::scenario::{BUILT_IN, Scenario};
 use signpost_chaos::summary::{departures, line, quantile};
 use signpost_chaos::verdict::Verdict;
-use signpost_remoting::message::StoredMessage;
+use signpost_chaos::{messages, report, runner};
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::chaos::Options;
 use crate::failure::{FAILED, Failure, OK, UNKNOWN};
+use crate::local::data_dir::DataDir;
 use crate::output::{self, Format};
 use crate::stop;
 use crate::units::readable_duration;
 
-/// Runs it.
-///
-/// # Errors
-/// When the options make no sense, or the run could not be made.
 pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
     if let [addresses, handled] = &options.as_consumer[..] {
-        return messages::consume(addresses, handled, options).await;
+        let stop = stop::on_signals_or_stdin(options.exit_on_stdin_close)?;
+        messages::consumer::work(addresses, handled.as_ref(), stop).await?;
+        return Ok(OK);
     }
     if options.seeds.is_some() || options.scenario.as_deref() == Some(series::ALL) {
         return series::run_all(options, format).await;
@@ -59,28 +52,16 @@ pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure
         let request = observe::ObserveRequest { urls: options.observe.clone(), scenario, seed };
         let duration = request.scenario.duration();
         let made = live::shown(duration, async |live| observe(request, live, stop).await).await;
-        return finish(options, format, &judged(options, made.map_err(Failure::failed)?)?);
+        return finish(options, format, &judged(options, made?)?);
     }
-    let (dir, mut temporary) = match &options.data_dir {
-        Some(dir) => (std::path::absolute(dir)?, None),
-        None => {
-            let dir = tempfile::Builder::new().prefix("signpost-chaos-").tempdir()?;
-            (dir.path().to_owned(), Some(dir))
-        }
-    };
-    output::complain(format!("seed {seed}; data and logs in {}", dir.display()));
-    let request = RunRequest {
-        scenario,
-        seed,
-        program: std::env::current_exe()?,
-        dir: dir.clone(),
-        inside: options.inside_namespaces,
-        read_log: bodies_in,
-    };
+    let mut dir = DataDir::new(options.data_dir.as_deref(), "chaos")?;
+    output::complain(format!("seed {seed}; data and logs in {}", dir.path.display()));
+    let (program, inside) = (std::env::current_exe()?, options.inside_namespaces);
+    let request = RunRequest { scenario, seed, program, dir: dir.path.clone(), inside };
     let finished = break_one(options, request, stop).await;
     if !finished.as_ref().is_ok_and(|finished| finished.judgement.verdict == Verdict::Pass) {
-        temporary.iter_mut().for_each(|dir| dir.disable_cleanup(true));
-        output::complain(format!("data, journals and logs are kept in {}", dir.display()));
+        dir.keep();
+        output::complain(format!("data, journals and logs are kept in {}", dir.path.display()));
     }
     finish(options, format, &finished?)
 }
@@ -92,11 +73,12 @@ async fn break_one(
     stop: CancellationToken,
 ) -> Result<Finished, Failure> {
     if let Some(kind) = MessageRunKind::of(&request.scenario.faults) {
-        return messages::run(kind, options, request, stop).await;
+        let made = messages::run(kind, request, |fault| output::complain(fault), stop).await?;
+        return judged_by_messages(options, made);
     }
     let duration = request.scenario.duration();
-    let made = live::shown(duration, async |live| run_scenario(request, live, stop).await).await;
-    judged(options, made.map_err(Failure::failed)?)
+    let made = live::shown(duration, async |live| runner::run(request, live, stop).await).await;
+    judged(options, made?)
 }
 
 /// A run that has been judged, as it is printed for programs.
@@ -124,6 +106,16 @@ fn judged(options: &Options, mut made: Run) -> Result<Finished, Failure> {
     Ok(Finished { seed, command, network, judgement, page, left_out })
 }
 
+/// Judges a run of producers and consumers.
+fn judged_by_messages(options: &Options, made: messages::MessageRun) -> Result<Finished, Failure> {
+    let judgement = messages::judge::judge(&made);
+    write_history(options, &made.history)?;
+    let command = command_of(options, made.seed, &made.scenario);
+    let page = report::messages(&made, &judgement, &command);
+    let (seed, network) = (made.seed, made.network);
+    Ok(Finished { seed, command, network, judgement, page, left_out: Vec::new() })
+}
+
 /// Writes the report, and prints the verdict.
 fn finish(options: &Options, format: Format, finished: &Finished) -> Result<u8, Failure> {
     std::fs::write(&options.report, &finished.page)?;
@@ -143,40 +135,11 @@ fn in_words(verdict: Verdict) -> String {
     format!("{}: {}", verdict.to_string().to_uppercase(), verdict.meaning())
 }
 
-/// The messages in the log of a stopped broker.
-fn messages_in(data_dir: &Path) -> Result<Vec<StoredMessage>, String> {
-    let log_id = log_id(data_dir).map_err(|error| error.to_string())?;
-    read_all(data_dir, log_id).map_err(|error| error.to_string())
-}
-
-/// The bodies of those of one topic.
-pub(crate) fn bodies_in(data_dir: &Path, topic: &str) -> Result<BTreeSet<String>, String> {
-    let of_topic = messages_in(data_dir)?.into_iter().filter(|message| message.topic == topic);
-    Ok(of_topic.map(|message| String::from_utf8_lossy(&message.body).into_owned()).collect())
-}
-
 fn scenario(options: &Options) -> Result<Scenario, Failure> {
     let mut scenario = match &options.scenario {
         None => Scenario::default(),
         Some(name) => {
-            let path = PathBuf::from(name);
-            let named =
-                |why: &dyn std::fmt::Display| Failure::usage(format!("scenario {name}: {why}"));
-            match Scenario::built_in(name) {
-                Some(read) => read.map_err(|why| named(&why))?,
-                None if path.is_file() => {
-                    let text = std::fs::read_to_string(&path).map_err(|error| named(&error))?;
-                    Scenario::read(&text).map_err(|why| named(&why))?
-                }
-                None => {
-                    let known: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
-                    let known = known.join(", ");
-                    return Err(named(&format!(
-                        "there is no such file, and no scenario of this name: there are {known}, \
-                         and all, which is each but soak in turn"
-                    )));
-                }
-            }
+            named(name).map_err(|why| Failure::usage(format!("scenario {name}: {why}")))?
         }
     };
     if let Some(duration) = options.duration {
@@ -204,6 +167,21 @@ fn scenario(options: &Options) -> Result<Scenario, Failure> {
     };
     scenario.check().map_err(Failure::usage)?;
     Ok(scenario)
+}
+
+/// The scenario that comes with the program under this name, or else the one in this file.
+fn named(name: &str) -> Result<Scenario, String> {
+    if let Some(built_in) = Scenario::built_in(name) {
+        return built_in;
+    }
+    if !Path::new(name).is_file() {
+        let known: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
+        return Err(format!(
+            "there is no such file, and no scenario of this name: there are {}, and all, which is each but soak in turn",
+            known.join(", ")
+        ));
+    }
+    Scenario::read(&std::fs::read_to_string(name).map_err(|error| error.to_string())?)
 }
 
 /// The same command again, inside namespaces; answers its exit code.

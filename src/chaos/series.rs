@@ -1,10 +1,8 @@
 //! `signpost chaos --seeds`: many runs, each in a process of its own, and one summary.
 
-use std::ffi::OsString;
-
 use signpost_chaos::report;
 use signpost_chaos::scenario;
-use signpost_chaos::series::{FinishedRun, PlannedRun, SeriesSettings, dir_beside, run};
+use signpost_chaos::series::{FinishedRun, PlannedRun, SeriesSettings, run};
 use signpost_chaos::summary::Summary;
 
 use super::{exit_code, words};
@@ -16,29 +14,25 @@ use crate::stop;
 /// The name that stands for every built-in scenario in turn.
 pub(super) const ALL: &str = "all";
 
-/// Runs them.
-///
-/// # Errors
-/// When a run makes no sense, or the summary cannot be written.
 pub(super) async fn run_all(options: &Options, format: Format) -> Result<u8, Failure> {
     let planned = plan(options)?;
     let stop = stop::on_signals()?;
     let place = SeriesSettings {
         program: std::env::current_exe()?,
-        dir: dir_beside(&options.report),
+        dir: options.report.with_extension("runs"),
         at_once: options.at_once,
     };
     let (count, mut done) = (planned.len(), 0);
     output::complain(format!("{count} runs; their reports and logs in {}", place.dir.display()));
     let told = |came: &FinishedRun| {
         done += 1;
-        let faults = came.judgement.coverage.get("faults").copied().unwrap_or(0);
+        let faults = came.judgement.count("faults");
         output::complain(format!(
             "{done} of {count}: {}, seed {}: {}, {faults} faults",
             came.name, came.seed, came.judgement.verdict
         ));
     };
-    let came = run(planned, &place, &stop, told).await.map_err(Failure::failed)?;
+    let came = run(planned, &place, &stop, told).await?;
     let summary = Summary::new(came, &[]);
     std::fs::write(&options.report, report::summary(&summary, &command()))?;
     let report = options.report.display();
@@ -71,7 +65,6 @@ fn plan(options: &Options) -> Result<Vec<PlannedRun>, Failure> {
 
 /// This command, as it was given.
 fn command() -> String {
-    let given: Vec<OsString> = std::env::args_os().skip(1).collect();
-    let given: Vec<String> = given.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    format!("signpost {}", given.join(" "))
+    let given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+    format!("signpost {}", given.collect::<Vec<_>>().join(" "))
 }

@@ -37,12 +37,12 @@ struct CheckReport {
     /// All services would start.
     ok: bool,
     file: String,
-    services: Vec<Verdict>,
+    services: Vec<ServiceVerdict>,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Verdict {
+struct ServiceVerdict {
     service: &'static str,
     ok: bool,
     /// Why it would not start.
@@ -55,7 +55,6 @@ struct Verdict {
     options: Vec<OptionValue>,
 }
 
-/// Checks a file.
 pub(crate) async fn run(
     options: &Options,
     config: Option<&Path>,
@@ -89,7 +88,7 @@ pub(crate) async fn run(
 
 /// Reads options as the service would, and again without those that were refused, until nothing more
 /// is found.
-async fn judge(service: &'static str, mut args: Vec<OsString>) -> Verdict {
+async fn judge(service: &'static str, mut args: Vec<OsString>) -> ServiceVerdict {
     let (mut problems, mut left_open) = (Vec::new(), Vec::new());
     let (mut refused, mut options) = (BTreeSet::new(), Vec::new());
     let accepted = loop {
@@ -140,7 +139,7 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> Verdict {
         }
     }
     options.retain(|value| !left_open.contains(&value.option));
-    Verdict { service, ok: problems.is_empty(), problems, warnings, left_open, options }
+    ServiceVerdict { service, ok: problems.is_empty(), problems, warnings, left_open, options }
 }
 
 /// What the service itself would have against its options.
@@ -175,7 +174,7 @@ async fn problem_of(command: &mut Command, left_open: &[String]) -> Option<Strin
 impl fmt::Display for CheckReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for verdict in &self.services {
-            let Verdict { service, ok, .. } = verdict;
+            let ServiceVerdict { service, ok, .. } = verdict;
             let not = if *ok { "" } else { "not " };
             write!(f, "{service} would {not}start with {}", self.file)?;
             let open: Vec<String> =
@@ -192,7 +191,7 @@ impl fmt::Display for CheckReport {
             }
             let mut table = Table::new(["OPTION", "VALUE", "FROM"]);
             for OptionValue { option, value, from } in &verdict.options {
-                table.row([option.clone(), value.clone(), from.to_string()]);
+                table.row([option, value, from]);
             }
             if !verdict.options.is_empty() {
                 writeln!(f, "\n{table}")?;

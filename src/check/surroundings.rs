@@ -17,7 +17,6 @@ const LOOKUP_PATIENCE: Duration = Duration::from_secs(3);
 /// Where RocketMQ's own protocol is served by default.
 const REMOTING_PORT: &str = "9876";
 
-/// What was found.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     pub(super) problems: Vec<String>,

@@ -1,12 +1,11 @@
 //! `signpost broker`: an embedded broker.
 
-use std::path::PathBuf;
-
 use clap::Args;
 use signpost_broker::BrokerConfig;
 use signpost_client::{Client, Options as ClientOptions};
 
 use super::cluster_access::ClusterAccess;
+use super::service::ServiceProcess;
 use super::tls::PortProtocol;
 use crate::units;
 
@@ -24,12 +23,8 @@ pub(crate) struct Options {
     /// What --listen serves [default: both if there is a certificate, else plain]
     #[arg(long, value_enum, value_name = "WHAT")]
     pub(crate) listen_tls: Option<PortProtocol>,
-    /// Keep the process id in this file, and the file locked, for as long as it runs
-    #[arg(long, value_name = "FILE")]
-    pub(crate) pid_file: Option<PathBuf>,
-    /// Stop when stdin ends: for a parent that wants no orphans
-    #[arg(long, hide = true)]
-    pub(crate) exit_on_stdin_close: bool,
+    #[command(flatten)]
+    pub(crate) process: ServiceProcess,
 }
 
 impl Options {

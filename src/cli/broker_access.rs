@@ -8,8 +8,8 @@ use signpost_remoting::{ClientOptions, DialTls, SigningKey};
 use signpost_tls::{ServerCheck, TlsClient, TlsFiles, TlsKeys};
 
 use super::tls::TlsOptions;
-use crate::access::read_key;
 use crate::failure::Failure;
+use crate::key_file;
 
 /// Options for that.
 #[derive(Debug, Clone, Default, Args)]
@@ -59,45 +59,29 @@ impl BrokerAccess {
 
     /// The key that requests are signed with. None: they are not signed.
     pub(crate) fn signing_key(&self) -> Result<Option<Arc<SigningKey>>, Failure> {
-        let Some(file) = &self.signing_key_file else { return Ok(None) };
-        let key = read_key("signing-key-file", file, None)?;
-        Ok(Some(Arc::new(SigningKey::new(key.access_key, key.secret_key.reveal()))))
+        key_file::read_signer(self.signing_key_file.as_deref())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
-    use crate::cli::tls::tests::certificate_dir;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        tls: TlsOptions,
-        #[command(flatten)]
-        brokers: BrokerAccess,
-    }
-
-    fn line(line: &str) -> Line {
-        Line::try_parse_from(["test"].into_iter().chain(line.split_whitespace())).expect("options")
-    }
+    use crate::cli::fixtures::{certificate_dir, parse};
 
     #[test]
     fn verifying_brokers_needs_an_authority() {
         let dir = certificate_dir();
-        let trusted = format!("--tls-dir {}", dir.path().display());
-        for (given, is_right) in [
-            ("", true),
-            ("--broker-tls any", true),
-            ("--broker-tls verified", false),
-            (&*trusted, true),
-            (&*format!("{trusted} --broker-tls verified"), true),
-            (&*format!("{trusted} --broker-tls plain"), true),
+        let trusted = &*format!("--tls-dir {}", dir.path().display());
+        for (tls, brokers, is_right) in [
+            ("", "", true),
+            ("", "--broker-tls any", true),
+            ("", "--broker-tls verified", false),
+            (trusted, "", true),
+            (trusted, "--broker-tls verified", true),
+            (trusted, "--broker-tls plain", true),
         ] {
-            let Line { tls, brokers } = line(given);
-            assert_eq!(brokers.connections(&tls).is_ok(), is_right, "{given}");
+            let made = parse::<BrokerAccess>(brokers).connections(&parse(tls));
+            assert_eq!(made.is_ok(), is_right, "{tls} {brokers}");
         }
     }
 
@@ -105,12 +89,12 @@ mod tests {
     fn the_signing_key_is_read_as_rocketmq_writes_it() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let given = format!("--signing-key-file {}", file.path().display());
-        let said = line(&given).brokers.signing_key().expect_err("empty").message;
+        let said = parse::<BrokerAccess>(&given).signing_key().expect_err("empty").message;
         assert!(said.contains("signing-key-file"), "{said}");
         std::fs::write(file.path(), "accessKey: ak\nsecretKey: not-a-real-secret\n")
             .expect("written");
-        let key = line(&given).brokers.signing_key().expect("read").expect("a key");
+        let key = parse::<BrokerAccess>(&given).signing_key().expect("read").expect("a key");
         assert_eq!(key.access_key(), "ak");
-        assert!(line("").brokers.signing_key().expect("no file").is_none());
+        assert!(parse::<BrokerAccess>("").signing_key().expect("no file").is_none());
     }
 }

@@ -1,11 +1,11 @@
 //! `signpost brokers`: the live registrations.
 
 use clap::Args;
-use signpost_client::types::BrokerList;
+use signpost_client::types::{BrokerEntry, BrokerList};
 
 use super::target::{Freshness, Target};
 use crate::failure::{Failure, OK};
-use crate::output::{self, Format, Table};
+use crate::output::{self, Format, Table, cell};
 
 /// Lists the registered brokers
 #[derive(Debug, Args)]
@@ -28,16 +28,9 @@ pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure
 fn table(list: &BrokerList) -> Table {
     let headers = ["CLUSTER", "BROKER", "ID", "ADDRESS", "EPOCH", "TTL_MS", "TOPICS"];
     let mut table = Table::new(headers);
-    for broker in &list.brokers {
-        table.row([
-            broker.cluster.clone(),
-            broker.name.clone(),
-            broker.id.to_string(),
-            broker.address.clone(),
-            broker.epoch.to_string(),
-            broker.lease_ttl_ms.to_string(),
-            broker.topics.map(|topics| topics.to_string()).unwrap_or_default(),
-        ]);
+    for BrokerEntry { cluster, name, id, address, epoch, lease_ttl_ms, topics, .. } in &list.brokers
+    {
+        table.row([cluster, name, id, address, epoch, lease_ttl_ms, &cell(*topics)]);
     }
     table
 }

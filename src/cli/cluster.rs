@@ -4,13 +4,13 @@ mod status;
 
 use clap::{Args, Subcommand};
 use signpost_client::Client;
-use signpost_client::types::{Member, UpgradeFinished, Written};
+use signpost_client::types::{Member, UpgradeFinished};
 use signpost_options::parse_host_port;
 
 pub(crate) use self::status::status;
 use super::target::Target;
 use crate::failure::{Failure, OK};
-use crate::output::{self, Format, Table};
+use crate::output::{self, Format, Table, cell};
 
 /// Shows and operates the name cluster
 #[derive(Debug, Args)]
@@ -73,19 +73,14 @@ enum ClusterAction {
     FinishUpgrade,
 }
 
-/// Does what was asked for.
 pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
     let Options { target, action } = options;
-    let said = |written: Written, what: String| {
-        let text = format!("{what}, at index {}\n", written.index);
-        output::answer(format, &written, || text).map(|()| OK).map_err(Failure::from)
-    };
+    let said = |written, what| output::written(format, written, what);
     match action {
-        ClusterAction::Status => status(target, format).await,
+        ClusterAction::Status => return status(target, format).await,
         ClusterAction::Members => {
             let members = target.client()?.cluster_status().await?.value.members;
             output::answer(format, &members, || member_table(&members).to_string())?;
-            Ok(OK)
         }
         ClusterAction::Add { id, peer } => {
             let client = target.admin_client()?;
@@ -95,7 +90,10 @@ pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure
                 )));
             }
             let written = client.add_member(*id, peer).await?.value;
-            said(written, format!("replica {id} is a learner; give it a vote with `promote {id}`"))
+            said(
+                written,
+                format!("replica {id} is a learner; give it a vote with `promote {id}`"),
+            )?;
         }
         ClusterAction::Move { id, peer } => {
             let client = target.admin_client()?;
@@ -104,41 +102,37 @@ pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure
                 return Err(Failure::failed(why));
             }
             let written = client.add_member(*id, peer).await?.value;
-            said(written, format!("replica {id} is at {peer} from now on"))
+            said(written, format!("replica {id} is at {peer} from now on"))?;
         }
         ClusterAction::Promote { id } => {
             let written = target.admin_client()?.promote_member(*id).await?.value;
-            said(written, format!("replica {id} is a voter"))
+            said(written, format!("replica {id} is a voter"))?;
         }
         ClusterAction::Remove { id } => {
             let written = target.admin_client()?.remove_member(*id).await?.value;
-            said(written, format!("replica {id} is removed"))
+            said(written, format!("replica {id} is removed"))?;
         }
         ClusterAction::Transfer { id } => {
             let answer = target.admin_client()?.transfer_leadership(*id).await?.value;
             output::answer(format, &answer, || format!("replica {id} leads\n"))?;
-            Ok(OK)
         }
         ClusterAction::Snapshot => {
             let written = target.admin_client()?.snapshot().await?.value;
-            said(written, "a snapshot is saved".to_owned())
+            said(written, "a snapshot is saved".to_owned())?;
         }
         ClusterAction::Alarms => {
             let alarms = target.client()?.alarms().await?.value;
             output::answer(format, &alarms, || {
                 let mut table = Table::new(["ALARM", "AGE_MS", "DETAIL"]);
                 for alarm in &alarms.alarms {
-                    let age = alarm.age_ms.map(|age| age.to_string()).unwrap_or_default();
-                    table.row([alarm.kind.clone(), age, alarm.detail.clone()]);
+                    table.row([&alarm.kind, &cell(alarm.age_ms), &alarm.detail]);
                 }
                 table.to_string()
             })?;
-            Ok(OK)
         }
         ClusterAction::Release { kind } => {
             let answer = target.admin_client()?.release_alarm(kind).await?.value;
             output::answer(format, &answer, || format!("{kind} is released\n"))?;
-            Ok(OK)
         }
         ClusterAction::FinishUpgrade => {
             let finished = target.admin_client()?.finish_upgrade().await?.value;
@@ -146,9 +140,9 @@ pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure
                 let UpgradeFinished { index, cluster_version } = finished;
                 format!("the cluster's version is {cluster_version}, at index {index}\n")
             })?;
-            Ok(OK)
         }
     }
+    Ok(OK)
 }
 
 async fn is_member(client: &Client, id: u64) -> Result<bool, Failure> {
@@ -159,8 +153,7 @@ async fn is_member(client: &Client, id: u64) -> Result<bool, Failure> {
 fn member_table(members: &[Member]) -> Table {
     let mut table = Table::new(["ID", "ROLE", "PEER", "HTTP", "REMOTING", "DISK"]);
     for Member { id, role, peer, http, remoting, disk_id } in members {
-        let [role, peer, http] = [role, peer, http].map(String::clone);
-        table.row([id.to_string(), role, peer, http, remoting.clone(), disk_id.clone()]);
+        table.row([id, role, peer, http, remoting, disk_id]);
     }
     table
 }

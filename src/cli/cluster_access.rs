@@ -30,7 +30,7 @@ pub(crate) struct ClusterAccess {
 }
 
 impl ClusterAccess {
-    /// Whether a caller shows who he is.
+    /// Whether a caller has a token or a certificate.
     pub(crate) fn has_proof(&self) -> bool {
         self.token_file.is_some() || self.tls.has_certificate()
     }
@@ -93,20 +93,11 @@ pub(crate) fn dialer(keys: Option<TlsKeys>, replicas: &[String]) -> Result<Arc<d
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
-    use crate::cli::tls::tests::certificate_dir;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        access: ClusterAccess,
-    }
+    use crate::cli::fixtures::{certificate_dir, parse};
 
     fn access(line: &str) -> ClusterAccess {
-        let words = ["test"].into_iter().chain(line.split_whitespace());
-        Line::try_parse_from(words).expect("options").access
+        parse(line)
     }
 
     fn client(line: &str, replica: &str) -> Result<Client, Failure> {

@@ -19,7 +19,6 @@ pub(crate) struct Options {
     shell: Shell,
 }
 
-/// Prints the script.
 pub(crate) fn run(options: &Options) -> Result<u8, Failure> {
     // The generator panics when it cannot write, for instance to a closed pipe. So it writes to memory.
     let mut script = Vec::new();

@@ -71,29 +71,21 @@ fn overview(groups: &[GroupStatus]) -> Table {
     for group in groups {
         let topics = group.queues.iter().map(|one| one.queue.topic.as_str());
         let topics: BTreeSet<_> = topics.filter(|topic| !topic.starts_with("%RETRY%")).collect();
-        table.row([
-            shown(&group.group),
-            group.members.len().to_string(),
-            group.lag().to_string(),
-            shown(&Vec::from_iter(topics).join(",")),
-        ]);
+        let topics = shown(&Vec::from_iter(topics).join(","));
+        table.row([&shown(&group.group), &group.members.len(), &group.lag(), &topics]);
     }
     table
 }
 
 fn details(group: &GroupStatus) -> String {
     let mut members = Table::new(["MEMBER", "ADDRESS"]);
-    group.members.iter().for_each(|one| members.row([shown(&one.client_id), shown(&one.address)]));
+    for one in &group.members {
+        members.row([&shown(&one.client_id), &shown(&one.address)]);
+    }
     let mut queues = Table::new(["TOPIC", "BROKER", "QUEUE", "PROGRESS", "END", "LAG"]);
     for one in &group.queues {
-        queues.row([
-            shown(&one.queue.topic),
-            shown(&one.queue.broker_name),
-            one.queue.queue_id.to_string(),
-            one.progress.to_string(),
-            one.end.to_string(),
-            one.lag().to_string(),
-        ]);
+        let (topic, broker) = (shown(&one.queue.topic), shown(&one.queue.broker_name));
+        queues.row([&topic, &broker, &one.queue.queue_id, &one.progress, &one.end, &one.lag()]);
     }
     format!("{members}\n{queues}")
 }

@@ -61,7 +61,6 @@ pub(crate) fn without_broker(mut args: Vec<OsString>) -> Vec<OsString> {
     args
 }
 
-/// Begins, ends or lists.
 pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
     let client = options.target.client()?;
     match (&options.broker, options.duration, &options.reason, options.end) {
@@ -108,8 +107,7 @@ fn table(list: &DrainList) -> Table {
     for drain in &list.drains {
         let seconds = drain.left_ms.div_ceil(1_000);
         let left = format!("{}:{:02}:{:02}", seconds / 3_600, seconds / 60 % 60, seconds % 60);
-        let (index, by) = (drain.index.to_string(), author(&drain.by));
-        table.row([drain.broker.clone(), left, index, by, drain.reason.clone()]);
+        table.row([&drain.broker, &left, &drain.index, &author(&drain.by), &drain.reason]);
     }
     table
 }

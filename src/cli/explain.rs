@@ -25,7 +25,6 @@ pub(crate) struct Options {
     freshness: Freshness,
 }
 
-/// Explains it.
 pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
     let (client, topic) = (options.target.client()?, options.topic.name());
     let answer = client.explain(topic, options.freshness.mode()).await;

@@ -8,7 +8,7 @@ use signpost_options::Switch as _;
 
 use super::target::Target;
 use crate::failure::{Failure, OK};
-use crate::output::{self, Format, Table};
+use crate::output::{self, Format, Table, cell};
 
 /// Shows and manages broker groups: brokers of one name whose master the name cluster elects
 ///
@@ -109,16 +109,11 @@ fn members(groups: &[GroupEntry]) -> String {
         for member in &group.members {
             let behind =
                 end.zip(member.max_offset).map(|(end, own)| end.saturating_sub(own).max(0));
-            table.row([
-                group.name.clone(),
-                member.id.to_string(),
-                member.address.clone(),
-                role(group, member),
-                if member.alive { "yes" } else { "no" }.to_owned(),
-                or_dash(member.log_epoch),
-                or_dash(member.max_offset),
-                or_dash(behind),
-            ]);
+            let [epoch, bytes, behind] =
+                [cell(member.log_epoch), cell(member.max_offset), cell(behind)];
+            let (role, alive) = (role(group, member), if member.alive { "yes" } else { "no" });
+            let GroupMember { id, address, .. } = member;
+            table.row([&group.name, id, address, &role, &alive, &epoch, &bytes, &behind]);
         }
     }
     let mut text = table.to_string();
@@ -143,12 +138,7 @@ fn role(group: &GroupEntry, member: &GroupMember) -> String {
 fn elections(group: &GroupEntry) -> Table {
     let mut table = Table::new(["MASTER EPOCH", "MASTER", "INDEX", "CAUSE"]);
     for election in &group.elections {
-        let (epoch, master) = (election.master_epoch.to_string(), election.master.to_string());
-        table.row([epoch, master, election.index.to_string(), election.cause.clone()]);
+        table.row([&election.master_epoch, &election.master, &election.index, &election.cause]);
     }
     table
-}
-
-fn or_dash(number: Option<impl ToString>) -> String {
-    number.map_or_else(|| "-".to_owned(), |number| number.to_string())
 }

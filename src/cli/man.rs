@@ -24,7 +24,6 @@ pub(crate) struct Options {
     out_dir: Option<PathBuf>,
 }
 
-/// Prints or writes pages.
 pub(crate) fn run(options: &Options) -> Result<u8, Failure> {
     let mut tree = Cli::command().disable_help_subcommand(true);
     // This gives each command its full name and the global options.

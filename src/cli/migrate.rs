@@ -18,13 +18,6 @@ pub(crate) struct Options {
     pub(crate) action: MigrateAction,
 }
 
-impl Options {
-    /// The name cluster that is asked.
-    pub(crate) fn target(&self) -> Option<&Target> {
-        Some(&self.target)
-    }
-}
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum MigrateAction {
     Check(Check),

@@ -8,6 +8,7 @@
 //! | `cluster_access` | whom a command trusts there, and how it shows who it is |
 //! | `broker_access` | the same for brokers |
 //! | `tls` | where certificates and keys are, and what a port serves |
+//! | `service` | how the process of a replica or broker is found and ended |
 //!
 //! `replica_security` has those of `namesrv` for its ports and keys.
 
@@ -35,6 +36,8 @@ pub(crate) mod demo;
 pub(crate) mod dev;
 pub(crate) mod drain;
 pub(crate) mod explain;
+#[cfg(test)]
+pub(crate) mod fixtures;
 pub(crate) mod groups;
 pub(crate) mod health;
 pub(crate) mod history;
@@ -44,6 +47,7 @@ pub(crate) mod namesrv;
 pub(crate) mod produce;
 pub(crate) mod replica_security;
 pub(crate) mod route;
+pub(crate) mod service;
 pub(crate) mod target;
 pub(crate) mod tls;
 pub(crate) mod topic;
@@ -147,7 +151,7 @@ impl Command {
             Command::Status(target) => Some(target),
             Command::Access(options) => Some(&options.target),
             Command::Backup(options) => options.target(),
-            Command::Migrate(options) => options.target(),
+            Command::Migrate(options) => Some(&options.target),
             _ => None,
         }
     }

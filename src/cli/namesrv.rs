@@ -8,6 +8,7 @@ use signpost_namesrv::config::{BrakeConfig, Limits, RemotingConfig, Timings};
 use signpost_options::{Switch as _, parse_bytes, parse_duration, parse_host_port};
 
 use super::replica_security::SecurityOptions;
+use super::service::ServiceProcess;
 use crate::units::{DurationRange, PeerEntry};
 
 /// Runs one replica of the name service
@@ -94,10 +95,6 @@ pub(crate) struct Options {
     /// Write every applied entry, its outcome and the tables' digest to this file, for checkers
     #[arg(long, value_name = "FILE")]
     pub(crate) journal: Option<PathBuf>,
-    /// Keep the process id in this file, and the file locked, for as long as it runs
-    #[arg(long, value_name = "FILE")]
-    pub(crate) pid_file: Option<PathBuf>,
-    /// Stop when stdin ends: for a parent that wants no orphans
-    #[arg(long, hide = true)]
-    pub(crate) exit_on_stdin_close: bool,
+    #[command(flatten)]
+    pub(crate) process: ServiceProcess,
 }

@@ -144,7 +144,6 @@ impl Options {
         })
     }
 
-    /// A message with this body.
     pub(crate) fn message(&self, body: impl Into<Bytes>) -> Message {
         Message {
             // Consumers cut off the blanks of the tags that they ask for.

@@ -44,9 +44,7 @@ pub(crate) struct ReplicaSecurity {
 
 impl SecurityOptions {
     /// Reads the files, and decides what each port serves.
-    ///
-    /// # Errors
-    /// A sentence that begins with the name of the option that is wrong.
+    /// An error begins with the name of the option that is wrong.
     pub(crate) fn load(&self) -> Result<ReplicaSecurity, String> {
         let keys = self.tls.load()?;
         let port = |option, asked| PortProtocol::choose(option, asked, keys.as_ref());
@@ -78,20 +76,11 @@ impl SecurityOptions {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
-    use crate::cli::tls::tests::{certificate_dir, served};
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        options: SecurityOptions,
-    }
+    use crate::cli::fixtures::{certificate_dir, parse, served};
 
     fn load(line: &str) -> Result<ReplicaSecurity, String> {
-        let words = ["test"].into_iter().chain(line.split_whitespace());
-        Line::try_parse_from(words).expect("options").options.load()
+        parse::<SecurityOptions>(line).load()
     }
 
     #[test]

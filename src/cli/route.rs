@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 use clap::Args;
 use serde::Serialize;
 use signpost_client::types::Route;
-use signpost_client::{Answer, Consistency, WatchOptions};
+use signpost_client::{Answer, Client, Consistency, WatchOptions};
 
 use super::target::{Freshness, Target, Topic, other_topic};
 use crate::failure::{FAILED, Failure, OK};
-use crate::output::{self, Format, Table};
+use crate::output::{self, Format, Table, cell};
 use crate::stop;
 
 /// Shows a topic's route
@@ -32,7 +32,7 @@ pub(crate) struct Options {
 }
 
 /// What programs get.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ShownRoute<'a> {
     topic: &'a str,
@@ -93,14 +93,15 @@ fn queues(route: &Route) -> Table {
     let mut table = Table::new(["BROKER", "CLUSTER", "MASTER", "READ", "WRITE", "PERM"]);
     for broker in &route.broker_datas {
         let queues = route.queue_datas.iter().find(|q| q.broker_name == broker.broker_name);
-        let number = |count: Option<u32>| count.map(|n| n.to_string()).unwrap_or_default();
+        let (read, write) = (queues.map(|q| q.read_queue_nums), queues.map(|q| q.write_queue_nums));
+        let (master, perm) = (cell(broker.master()), cell(queues.map(|q| permission(q.perm))));
         table.row([
-            broker.broker_name.clone(),
-            broker.cluster.clone(),
-            broker.master().unwrap_or_default().to_owned(),
-            number(queues.map(|q| q.read_queue_nums)),
-            number(queues.map(|q| q.write_queue_nums)),
-            queues.map(|q| permission(q.perm)).unwrap_or_default(),
+            &broker.broker_name,
+            &broker.cluster,
+            &master,
+            &cell(read),
+            &cell(write),
+            &perm,
         ]);
     }
     table
@@ -137,11 +138,7 @@ pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure
     Ok(FAILED)
 }
 
-async fn watch(
-    client: &signpost_client::Client,
-    topic: &str,
-    format: Format,
-) -> Result<u8, Failure> {
+async fn watch(client: &Client, topic: &str, format: Format) -> Result<u8, Failure> {
     let stop = stop::on_signals()?;
     let watch = client.watch([topic], WatchOptions::default()).map_err(Failure::usage)?;
     let mut changes = watch.changes();
@@ -151,15 +148,8 @@ async fn watch(
         if let Some(route) = table.routes.get(topic)
             && last.as_ref() != Some(route)
         {
-            let shown = ShownRoute {
-                topic,
-                index: table.index,
-                modified: None,
-                node: None,
-                consistency: None,
-                quorum_age_ms: None,
-                route: route.as_deref(),
-            };
+            let (index, rest) = (table.index, ShownRoute::default());
+            let shown = ShownRoute { topic, index, route: route.as_deref(), ..rest };
             output::answer(format, &shown, || shown.for_people() + "\n")?;
             last = Some(route.clone());
         }
@@ -222,15 +212,7 @@ mod tests {
 
     #[test]
     fn an_absent_topic_is_null_for_programs() {
-        let shown = ShownRoute {
-            topic: "t",
-            index: 1,
-            modified: None,
-            node: None,
-            consistency: None,
-            quorum_age_ms: None,
-            route: None,
-        };
+        let shown = ShownRoute { topic: "t", index: 1, ..ShownRoute::default() };
         assert!(shown.for_people().contains("there is no such topic"));
         let json = serde_json::to_string(&shown).expect("JSON");
         assert_eq!(json, r#"{"topic":"t","index":1,"route":null}"#);

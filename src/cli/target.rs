@@ -12,7 +12,7 @@ use signpost_options::parse_duration;
 
 use super::cluster_access::{ClusterAccess, dialer};
 use super::tls::TlsOptions;
-use crate::failure::{self, Failure};
+use crate::failure::Failure;
 use crate::probe::Prober;
 use crate::{output, units};
 
@@ -72,7 +72,7 @@ enum Consistency {
 }
 
 impl Freshness {
-    /// The same to the client.
+    /// The client's mode of reading. It is linearizable unless something else was asked for.
     pub(crate) fn mode(self) -> ReadMode {
         self.asked().unwrap_or(ReadMode::Linearizable)
     }
@@ -196,12 +196,5 @@ impl Target {
             true => chosen.iter().map(|url| url.replacen("http:", "https:", 1)).collect(),
             false => chosen,
         }
-    }
-}
-
-impl From<CallError> for Failure {
-    fn from(error: CallError) -> Self {
-        let code = if error.is_definite() { failure::FAILED } else { failure::UNKNOWN };
-        Failure { code, message: error.to_string() }
     }
 }

@@ -45,15 +45,12 @@ impl TlsOptions {
         self.files().certificate.is_some()
     }
 
-    /// The directory of the certificate.
     pub(crate) fn certificate_dir(&self) -> Option<PathBuf> {
         self.files().certificate.as_deref().and_then(Path::parent).map(Path::to_owned)
     }
 
     /// Reads the files. None: none is named.
-    ///
-    /// # Errors
-    /// A sentence that begins with the name of the option.
+    /// An error begins with the name of the option.
     pub(crate) fn load(&self) -> Result<Option<TlsKeys>, String> {
         if !self.is_given() {
             return Ok(None);
@@ -110,46 +107,12 @@ impl PortProtocol {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use std::time::Duration;
-
-    use clap::Parser;
-    use signpost_tls::issue::Authority;
-
+mod tests {
     use super::*;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        tls: TlsOptions,
-    }
+    use crate::cli::fixtures::{certificate_dir, parse, served};
 
     fn options(line: &str) -> TlsOptions {
-        let words = ["test"].into_iter().chain(line.split_whitespace());
-        Line::try_parse_from(words).expect("options").tls
-    }
-
-    /// What a port serves, to compare it.
-    pub(crate) fn served(port: &PortSecurity) -> PortProtocol {
-        match port {
-            PortSecurity::Plain => PortProtocol::Plain,
-            PortSecurity::Both(_) => PortProtocol::Both,
-            PortSecurity::TlsOnly(_) => PortProtocol::Tls,
-        }
-    }
-
-    /// A directory as `signpost certs` makes it.
-    pub(crate) fn certificate_dir() -> tempfile::TempDir {
-        let dir = tempfile::tempdir().expect("a directory");
-        let lifetime = Duration::from_secs(3600);
-        let (authority, ca) = Authority::create("test", lifetime).expect("an authority");
-        let own = authority.issue(vec!["localhost".to_owned()], lifetime).expect("a certificate");
-        for (file, text) in
-            [("ca.crt", ca.certificate), ("tls.crt", own.certificate), ("tls.key", own.key)]
-        {
-            std::fs::write(dir.path().join(file), text).expect("written");
-        }
-        dir
+        parse(line)
     }
 
     #[test]

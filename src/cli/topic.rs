@@ -71,11 +71,10 @@ struct Create {
     force: bool,
 }
 
-/// Does what was asked for.
 pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
     let client = options.target.client()?;
     match &options.action {
-        TopicAction::Create(create) => run_create(&client, create, format).await,
+        TopicAction::Create(create) => run_create(&client, create, format).await?,
         TopicAction::Delete { topic } => {
             // Deleting what is not there succeeds, and does not tell a slip of the pen from success.
             let route = client.route(topic, ReadMode::Linearizable).await;
@@ -90,22 +89,21 @@ pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure
                 };
                 text + &missing(&changed)
             })?;
-            Ok(OK)
         }
         TopicAction::List { freshness } => {
             let answer = client.topics(freshness.mode()).await;
             let answer = answer.map_err(|error| freshness.unanswered(error))?;
             output::answer(format, &answer.value, || {
                 let mut table = Table::new(["TOPIC"]);
-                answer.value.topics.iter().for_each(|topic| table.row([topic.clone()]));
+                answer.value.topics.iter().for_each(|topic| table.row([topic]));
                 table.to_string()
             })?;
-            Ok(OK)
         }
     }
+    Ok(OK)
 }
 
-async fn run_create(client: &Client, create: &Create, format: Format) -> Result<u8, Failure> {
+async fn run_create(client: &Client, create: &Create, format: Format) -> Result<(), Failure> {
     let names = match units::listed(&create.brokers) {
         _ if create.brokers.is_empty() => brokers_of(client, create.cluster.as_deref()).await?,
         // As from `--brokers "$BROKERS"` when there is no such variable: not all of them are meant.
@@ -139,7 +137,7 @@ async fn run_create(client: &Client, create: &Create, format: Format) -> Result<
     output::answer(format, &changed, || {
         format!("{} is on {on}, at index {}\n", create.topic, changed.index) + &missing(&changed)
     })?;
-    Ok(OK)
+    Ok(())
 }
 
 /// How many queues producers will write on one of these brokers, at most.

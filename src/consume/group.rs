@@ -129,13 +129,3 @@ fn write(message: &Received, format: Format) -> io::Result<()> {
     stdout.write_all(line.as_bytes())?;
     stdout.flush()
 }
-
-impl std::convert::From<signpost_mq::Error> for Failure {
-    fn from(error: signpost_mq::Error) -> Self {
-        match error {
-            signpost_mq::Error::Invalid(problem) => Self::usage(problem),
-            signpost_mq::Error::NameCluster(error) => error.into(),
-            other => Self::failed(other),
-        }
-    }
-}

@@ -38,7 +38,6 @@ const READ_AHEAD: usize = 64;
 /// election.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Shows what was asked for.
 pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
     if options.consumer_group.is_none() && (options.ordered || options.stored_within.is_some()) {
         return Err(Failure::usage("--ordered and --stored-within need --group"));

@@ -51,7 +51,6 @@ pub(super) fn readable(topic: &str, route: &Route) -> Vec<Queue> {
     queues
 }
 
-/// How queues are read.
 pub(super) struct QueueReader {
     pub(super) brokers: Client,
     pub(super) from: From,

@@ -7,6 +7,7 @@ use serde::Serialize;
 use signpost_producer::decompress;
 use signpost_remoting::message::{StoredMessage, properties};
 
+use crate::text::hex;
 use crate::units::utc_time;
 
 /// No body inflates to more here; brokers take up to 4 MiB unless told otherwise.
@@ -85,13 +86,6 @@ impl ShownMessage {
         shown.push('\n');
         shown
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 #[cfg(test)]

@@ -32,9 +32,6 @@ impl Routes {
 }
 
 /// The topic's route at each replica, by linearizable reads, once all answer at one index.
-///
-/// # Errors
-/// When one does not answer, or they do not come to the same index.
 pub(super) async fn routes(plan: &Plan, topic: &str) -> Result<Routes, Failure> {
     let deadline = Instant::now() + SETTLE_TIMEOUT;
     let path = format!("/v1/routes/{topic}?consistency=linearizable");

@@ -4,15 +4,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_chaos::history::{Call, Operation};
+use signpost_chaos::history::Operation;
 use signpost_client::RouteTable;
 use signpost_client::types::Route;
 use signpost_local::http;
 use signpost_producer::Producer;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::story::{LOOK_INTERVAL, PATIENCE, Story, TOPIC};
-use super::traffic::{Tally, Traffic, lost_writes};
+use super::story::{Story, TOPIC};
+use super::traffic::{Counts, Traffic, lost_writes};
+use super::{LOOK_INTERVAL, PATIENCE};
 use crate::failure::Failure;
 use crate::local::plan::{BROKERS, REPLICAS};
 use crate::units::{exact_duration, readable_duration};
@@ -28,37 +29,27 @@ impl Story<'_> {
         let (_, leader) = self.leader().await?;
         let plan = &self.cluster.plan;
         self.act(&format!("The leader, replica {leader}, is killed (-9) while all go on."));
-        let mut traffic = Traffic::send(producer, 2);
+        let mut traffic = Traffic::send(TOPIC, producer, 2);
         traffic.write(self.cluster.client.clone());
         let survivors: Vec<u64> = REPLICAS.into_iter().filter(|id| *id != leader).collect();
         for id in &survivors {
-            traffic.read(*id, plan.http(*id));
+            traffic.read(TOPIC, *id, plan.http(*id));
         }
         sleep(BEFORE_KILL).await;
 
         let killed_at = traffic.now();
         self.cluster.local.kill(leader).await;
-        let first = loop {
-            if let Some(first) =
-                traffic.first_after(killed_at, |call| matches!(call, Call::Write(_)))
-            {
-                break first;
-            }
-            if traffic.now() > killed_at + PATIENCE {
-                return Err(Failure::failed("no write was acknowledged after the leader's death"));
-            }
-            sleep(LOOK_INTERVAL).await;
-        };
+        let first = traffic.first_after(killed_at, |call| call.write().is_some()).await;
+        let first = first
+            .ok_or_else(|| Failure::failed("no write was acknowledged after the leader's death"))?;
+        let took = readable_duration(first - killed_at);
         let (term, successor) = self.leader().await?;
         self.say(format_args!("Replica {successor} leads, in term {term}."));
-        self.say(format_args!(
-            "The first write after the kill was acknowledged {} after it.",
-            readable_duration(first - killed_at)
-        ));
+        self.say(format_args!("The first write after the kill was acknowledged {took} after it."));
         sleep(AFTER_KILL).await;
 
         let calls = traffic.stop().await?;
-        let tally = Tally::of_sends(&calls);
+        let tally = Counts::of_sends(&calls);
         let slowest = readable_duration(tally.slowest);
         self.say(format_args!(
             "Messages meanwhile: {} sent; the slowest took {slowest}.",
@@ -67,15 +58,12 @@ impl Story<'_> {
         self.verdict.find(
             "sends go on while the leader dies",
             tally.is_clean(),
-            format!(
-                "{} sent, {} failed, {} unknown; slowest {slowest}",
-                tally.done, tally.failed, tally.unknown
-            ),
+            format!("{}; slowest {slowest}", tally.figures()),
         );
         let (mut answered, mut failures) = (0, Vec::new());
         for id in survivors {
             let is_read = |call: &Operation| call.read().is_some() && call.replica == id;
-            let reads = Tally::of(&calls, is_read);
+            let reads = Counts::of(&calls, is_read);
             answered += reads.done;
             let failed = reads.failed + reads.unknown;
             if failed > 0 {
@@ -88,7 +76,7 @@ impl Story<'_> {
             failures.is_empty() && answered > 0,
             format!("{answered} answered, {failed} failed"),
         );
-        let writes = Tally::of(&calls, |call| call.write().is_some());
+        let writes = Counts::of(&calls, |call| call.write().is_some());
         let lost = lost_writes(&self.cluster.client, &calls).await?;
         self.say(format_args!(
             "Writes to the name service: {} acknowledged, {} refused, {} of unknown outcome.",
@@ -98,9 +86,8 @@ impl Story<'_> {
             "no acknowledged write is lost",
             lost == 0 && writes.done > 0,
             format!(
-                "{} acknowledged, {lost} lost; writes went on {} after the kill",
-                writes.done,
-                readable_duration(first - killed_at)
+                "{} acknowledged, {lost} lost; writes went on {took} after the kill",
+                writes.done
             ),
         );
         self.sends.extend(calls);
@@ -111,17 +98,14 @@ impl Story<'_> {
         self.act(&format!("Replica {id} is started again, on the disk that it left."));
         let begun = Instant::now();
         self.cluster.local.start_replica(id)?;
-        self.cluster.local.until_ready(id, PATIENCE).await.map_err(Failure::failed)?;
+        self.cluster.local.until_ready(id, PATIENCE).await?;
         let statuses = loop {
             let statuses = self.cluster.local.statuses().await;
             let mut known = statuses.values().flatten().map(|s| (s.applied, s.digest.clone()));
             let first = known.next();
             let all = statuses.values().flatten().count() == REPLICAS.len();
-            if all && known.all(|other| Some(other) == first) {
-                break statuses;
-            }
-            if begun.elapsed() > PATIENCE {
-                // The replicas may have different digests at the same index, so their statuses are shown.
+            // Replicas may have different digests at the same index, so in the end their statuses are shown.
+            if (all && known.all(|other| Some(other) == first)) || begun.elapsed() > PATIENCE {
                 break statuses;
             }
             sleep(LOOK_INTERVAL).await;
@@ -147,7 +131,7 @@ impl Story<'_> {
         let victim = BROKERS[1];
         let (ttl, scan) = (self.cluster.plan.lease_ttl, self.cluster.plan.scan_interval);
         self.act(&format!("{victim} is killed (-9). Its lease of {} ends.", exact_duration(ttl)));
-        let traffic = Traffic::send(producer, 3);
+        let traffic = Traffic::send(TOPIC, producer, 3);
         let watches = REPLICAS.map(|id| {
             let address = self.cluster.plan.http(id);
             (id, tokio::spawn(async move { gone_from(address, victim).await }))
@@ -187,7 +171,7 @@ impl Story<'_> {
         }
         sleep(BEFORE_KILL / 2).await;
         let calls = traffic.stop().await?;
-        let tally = Tally::of_sends(&calls);
+        let tally = Counts::of_sends(&calls);
         self.sends.extend(calls);
         self.say(format_args!(
             "Messages meanwhile: {} sent, {} of them at the second attempt.",
@@ -204,11 +188,7 @@ impl Story<'_> {
                 exact_duration(scan)
             ),
         );
-        self.verdict.find(
-            "sends go on while a broker dies",
-            tally.is_clean(),
-            format!("{} sent, {} failed, {} unknown", tally.done, tally.failed, tally.unknown),
-        );
+        self.verdict.find("sends go on while a broker dies", tally.is_clean(), tally.figures());
         self.compare_routes("the changed route is the same everywhere").await
     }
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use signpost_chaos::history::Call;
+use signpost_chaos::history::Operation;
+use signpost_chaos::stored;
 use signpost_producer::{Producer, ProducerConfig};
 use tokio::time::sleep;
 
-use super::story::{LOOK_INTERVAL, PATIENCE, Story};
-use super::traffic::{Tally, Traffic, acknowledged};
-use crate::chaos::bodies_in;
+use super::story::Story;
+use super::traffic::{Counts, Traffic, acknowledged};
 use crate::failure::Failure;
 use crate::local::plan::DEMO_PAIR;
 use crate::units::readable_duration;
@@ -36,7 +36,7 @@ impl Story<'_> {
         self.act(&format!("The master, {master}, is killed (-9) while a producer sends to it."));
         let producer = Producer::start(&cluster.client, ProducerConfig::default());
         let producer = producer.map_err(Failure::failed)?;
-        let traffic = Traffic::send_to(TOPIC, &producer, 4);
+        let traffic = Traffic::send(TOPIC, &producer, 4);
         first_send_after(&traffic, Duration::ZERO).await?;
         sleep(FLOW).await;
         let killed_at = traffic.now();
@@ -49,16 +49,14 @@ impl Story<'_> {
         sleep(FLOW).await;
         let calls = traffic.stop().await?;
         producer.close().await;
-        let tally = Tally::of_sends(&calls);
+        let tally = Counts::of_sends(&calls);
         self.say(format_args!(
             "Messages: {} acknowledged; meanwhile {} refused, {} of unknown outcome.",
             tally.done, tally.failed, tally.unknown
         ));
 
         cluster.local.stop(slave).await;
-        let dir = cluster.local.data_dir(slave);
-        let stored = tokio::task::spawn_blocking(move || bodies_in(&dir, TOPIC)).await;
-        let stored = stored.map_err(Failure::failed)?.map_err(Failure::failed)?;
+        let stored = stored::ids(&cluster.local, slave, TOPIC).await?;
         let ids = acknowledged(&calls).remove(name).unwrap_or_default();
         let lost = ids.difference(&stored).count();
         self.verdict.find(
@@ -75,13 +73,6 @@ impl Story<'_> {
 
 /// Waits until a send is acknowledged that began after `moment`, and returns when that was.
 async fn first_send_after(traffic: &Traffic, moment: Duration) -> Result<Duration, Failure> {
-    loop {
-        if let Some(first) = traffic.first_after(moment, |call| matches!(call, Call::Send(_))) {
-            return Ok(first);
-        }
-        if traffic.now() > moment + PATIENCE {
-            return Err(Failure::failed("no master of the pair acknowledges a message"));
-        }
-        sleep(LOOK_INTERVAL).await;
-    }
+    let first = traffic.first_after(moment, Operation::is_send).await;
+    first.ok_or_else(|| Failure::failed("no master of the pair acknowledges a message"))
 }

@@ -17,39 +17,39 @@ mod story;
 mod traffic;
 mod verdict;
 
-use signpost_chaos::history::Operation;
+use std::time::Duration;
+
 use tokio::time::Instant;
 
 use self::story::Story;
-use self::verdict::Verdict;
-use crate::chaos::bodies_in;
 use crate::cli::demo::Options;
 use crate::failure::{FAILED, Failure, OK};
 use crate::local::cluster::DevCluster;
+use crate::local::data_dir::DataDir;
 use crate::local::plan::{DEMO_PAIR, Plan, SINGLES};
 use crate::output;
 use crate::stop;
 use crate::units::readable_duration;
 
+/// How long anything that should happen soon may take.
+const PATIENCE: Duration = Duration::from_secs(15);
+/// Between two looks at something that is awaited.
+const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+
 /// Offsets that are tried, spread over the ports below those that systems hand out themselves.
 const OFFSETS_TRIED: u16 = 100;
 const OFFSET_STEP: u16 = 191;
 
-/// Plays it.
-///
-/// # Errors
-/// When the cluster does not come up, or something happens that the story cannot go on with.
 pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
     let begun = Instant::now();
     let stop = stop::on_signals()?;
-    let directory = tempfile::Builder::new().prefix("signpost-demo-").tempdir()?;
-    let plan = plan(options, directory.path())?;
+    let mut dir = DataDir::new(None, "demo")?;
+    let plan = plan(options, &dir.path)?;
     output::line(
         "A name cluster of three replicas, and two brokers, as processes on this machine.",
     );
     let cluster = DevCluster::prepare(plan)?;
-    let mut verdict = Verdict::default();
-    let mut story = Story::new(&cluster, begun, &mut verdict);
+    let mut story = Story::new(&cluster, begun);
     let played = tokio::select! {
         played = story.play() => played,
         () = stop.cancelled() => Err(Failure::failed("stopped before its end")),
@@ -57,44 +57,19 @@ pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
     // Before anything else: what runs keeps writing to the directory.
     cluster.stop().await;
     let audited = match played {
-        Ok(calls) => audit(&cluster, &calls, &mut verdict).await,
+        Ok(()) => story.audit().await,
         Err(failure) => Err(failure),
     };
     let elapsed = readable_duration(begun.elapsed());
-    let kept = audited.is_ok() && verdict.is_kept();
+    let kept = audited.is_ok() && story.verdict.is_kept();
     if !kept && !stop.is_cancelled() {
-        let logs = directory.keep().join("logs");
+        dir.keep();
+        let logs = dir.path.join("logs");
         output::complain(format!("what each process said is in {}", logs.display()));
     }
     audited?;
-    output::line(format!("\nThe end, after {elapsed}:\n{verdict}"));
+    output::line(format!("\nThe end, after {elapsed}:\n{}", story.verdict));
     Ok(if kept { OK } else { FAILED })
-}
-
-/// Looks for every acknowledged message in the files of the broker that acknowledged it, after all processes have
-/// ended.
-async fn audit(
-    cluster: &DevCluster,
-    calls: &[Operation],
-    verdict: &mut Verdict,
-) -> Result<(), Failure> {
-    let (mut total, mut lost) = (0, 0);
-    for (broker, ids) in traffic::acknowledged(calls) {
-        let dir = cluster.local.data_dir(broker.as_str());
-        let stored = tokio::task::spawn_blocking(move || bodies_in(&dir, story::TOPIC)).await;
-        let stored = stored.map_err(Failure::failed)?.map_err(Failure::failed)?;
-        let missing = ids.difference(&stored).count();
-        output::line(format!(
-            "   {broker}'s log holds {} messages; {missing} of the {} that it acknowledged are missing.",
-            stored.len(),
-            ids.len()
-        ));
-        total += ids.len();
-        lost += missing;
-    }
-    let figures = format!("{total} acknowledged, {lost} missing from the brokers' logs");
-    verdict.find("no acknowledged message is lost", lost == 0 && total > 0, figures);
-    Ok(())
 }
 
 /// A plan on ports that are free now.

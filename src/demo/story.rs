@@ -5,14 +5,16 @@ use std::fmt;
 use std::time::Duration;
 
 use signpost_chaos::history::Operation;
+use signpost_chaos::stored;
 use signpost_client::types::{BrokerEntry, TopicConfig};
 use signpost_local::cluster::leader_of;
+use signpost_local::retry;
 use signpost_producer::{Producer, ProducerConfig};
 use tokio::time::{Instant, sleep};
 
-use super::compare;
-use super::traffic::{Tally, Traffic, acknowledged};
+use super::traffic::{Counts, Traffic, acknowledged};
 use super::verdict::Verdict;
+use super::{LOOK_INTERVAL, PATIENCE, compare};
 use crate::failure::Failure;
 use crate::local::cluster::DevCluster;
 use crate::local::plan::{BROKERS, REPLICAS, SINGLES};
@@ -23,10 +25,6 @@ use crate::units::{exact_duration, readable_duration};
 pub(super) const TOPIC: &str = "orders";
 /// Its queues on each broker.
 const QUEUES: u32 = 4;
-/// How long anything that should happen soon may take.
-pub(super) const PATIENCE: Duration = Duration::from_secs(15);
-/// Between two looks at something that is awaited.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 /// How long messages flow before anything happens.
 const GOOD_TIMES: Duration = Duration::from_millis(1000);
 
@@ -37,30 +35,43 @@ const QUIET_ATTEMPTS: u32 = 3;
 pub(super) struct Story<'a> {
     pub(super) cluster: &'a DevCluster,
     begun: Instant,
-    pub(super) verdict: &'a mut Verdict,
+    pub(super) verdict: Verdict,
     /// All sends so far.
     pub(super) sends: Vec<Operation>,
 }
 
 impl<'a> Story<'a> {
-    /// Before its beginning.
-    pub(super) fn new(cluster: &'a DevCluster, begun: Instant, verdict: &'a mut Verdict) -> Self {
-        Self { cluster, begun, verdict, sends: Vec::new() }
+    pub(super) fn new(cluster: &'a DevCluster, begun: Instant) -> Self {
+        Self { cluster, begun, verdict: Verdict::default(), sends: Vec::new() }
     }
 
-    /// Plays it to its end; answers all sends.
-    ///
-    /// # Errors
-    /// When something happens that it cannot go on with.
-    pub(super) async fn play(&mut self) -> Result<Vec<Operation>, Failure> {
+    /// Plays it to its end, unless something happens that it cannot go on with.
+    pub(super) async fn play(&mut self) -> Result<(), Failure> {
         self.brokers_register_once().await?;
         let producer = self.a_producer_sends().await?;
         let killed = self.the_leader_dies(&producer).await?;
         self.the_dead_returns(killed).await?;
         self.a_broker_dies(&producer).await?;
         producer.close().await;
-        self.a_master_dies().await?;
-        Ok(std::mem::take(&mut self.sends))
+        self.a_master_dies().await
+    }
+
+    /// Looks for every acknowledged message in the files of the broker that acknowledged it, after all processes have
+    /// ended.
+    pub(super) async fn audit(&mut self) -> Result<(), Failure> {
+        let (mut total, mut lost) = (0, 0);
+        for (broker, ids) in acknowledged(&self.sends) {
+            let stored = stored::ids(&self.cluster.local, &broker, TOPIC).await?;
+            let (held, sent, missing) = (stored.len(), ids.len(), ids.difference(&stored).count());
+            self.say(format_args!(
+                "{broker}'s log holds {held} messages; {missing} of the {sent} that it acknowledged are missing."
+            ));
+            total += sent;
+            lost += missing;
+        }
+        let figures = format!("{total} acknowledged, {lost} missing from the brokers' logs");
+        self.verdict.find("no acknowledged message is lost", lost == 0 && total > 0, figures);
+        Ok(())
     }
 
     pub(super) fn act(&self, title: &str) {
@@ -73,13 +84,10 @@ impl<'a> Story<'a> {
 
     async fn brokers_register_once(&mut self) -> Result<(), Failure> {
         let ttl = self.cluster.plan.lease_ttl;
-        self.cluster.local.start_replicas().await.map_err(Failure::failed)?;
+        self.cluster.local.start_replicas().await?;
         for id in REPLICAS {
-            let pid = self.cluster.local.pid(id).unwrap_or(0);
-            self.say(format_args!(
-                "replica {id}: process {pid}, http://{}",
-                self.cluster.plan.http(id)
-            ));
+            let (pid, http) = (self.cluster.local.pid(id).unwrap_or(0), self.cluster.plan.http(id));
+            self.say(format_args!("replica {id}: process {pid}, http://{http}"));
         }
         let (_, leader) = self.leader().await?;
         self.say(format_args!("They have founded their cluster; replica {leader} leads."));
@@ -132,16 +140,16 @@ impl<'a> Story<'a> {
         self.create_topic(TOPIC, &BROKERS).await?;
         let config = ProducerConfig { group: "signpost-demo".into(), ..ProducerConfig::default() };
         let producer = Producer::start(&self.cluster.client, config).map_err(Failure::failed)?;
-        let traffic = Traffic::send(&producer, 1);
+        let traffic = Traffic::send(TOPIC, &producer, 1);
         sleep(GOOD_TIMES).await;
         let calls = traffic.stop().await?;
-        let (tally, brokers) = (Tally::of_sends(&calls), acknowledged(&calls).len());
+        let (tally, brokers) = (Counts::of_sends(&calls), acknowledged(&calls).len());
         self.sends.extend(calls);
         self.say(format_args!("{} messages are sent, to {brokers} brokers.", tally.done));
         self.verdict.find(
             "no send fails while all is well",
             tally.is_clean() && brokers == BROKERS.len(),
-            format!("{} sent, {} failed, {} unknown", tally.done, tally.failed, tally.unknown),
+            tally.figures(),
         );
         self.compare_routes("all replicas answer the route with the same bytes").await?;
         Ok(producer)
@@ -173,16 +181,9 @@ impl<'a> Story<'a> {
 
     /// Term and number of the leader, as soon as there is one.
     pub(super) async fn leader(&self) -> Result<(u64, u64), Failure> {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            if let Some(found) = leader_of(&self.cluster.local.statuses().await) {
-                return Ok(found);
-            }
-            if Instant::now() > deadline {
-                return Err(Failure::failed("no replica leads"));
-            }
-            sleep(LOOK_INTERVAL).await;
-        }
+        let look =
+            || async { leader_of(&self.cluster.local.statuses().await).ok_or("no replica leads") };
+        retry(PATIENCE, LOOK_INTERVAL, look).await.map_err(Failure::failed)
     }
 
     /// Term and applied index at the leader.

@@ -10,20 +10,18 @@ use signpost_chaos::workload::recorder::Recorder;
 use signpost_chaos::workload::{requests, sends};
 use signpost_client::{Client, ReadMode};
 use signpost_local::http::{Caller, Tcp};
+use signpost_local::retry;
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_producer::Producer;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::story::TOPIC;
+use super::{LOOK_INTERVAL, PATIENCE};
 use crate::failure::Failure;
 
-/// Between two sends.
 const SEND_INTERVAL: Duration = Duration::from_millis(5);
-/// Between two writes.
 const WRITE_INTERVAL: Duration = Duration::from_millis(2);
-/// Between two reads of one replica.
 const READ_INTERVAL: Duration = Duration::from_millis(5);
 /// A local read that takes longer counts as failed.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,12 +39,7 @@ pub(super) struct Traffic {
 
 impl Traffic {
     /// Sends one message after the other. The `act` distinguishes them from those of other acts.
-    pub(super) fn send(producer: &Producer, act: u64) -> Self {
-        Self::send_to(TOPIC, producer, act)
-    }
-
-    /// The same, to another topic.
-    pub(super) fn send_to(topic: &str, producer: &Producer, act: u64) -> Self {
+    pub(super) fn send(topic: &str, producer: &Producer, act: u64) -> Self {
         let (recorder, stop) = (Recorder::new(usize::MAX), CancellationToken::new());
         let (producer, topic) = (producer.clone(), topic.to_owned());
         let (to, end) = (recorder.clone(), stop.clone());
@@ -61,10 +54,7 @@ impl Traffic {
     pub(super) fn write(&mut self, client: Client) {
         let (recorder, stop) = (self.recorder.clone(), self.stop.clone());
         self.tasks.spawn(async move {
-            for n in 0_u64.. {
-                if stop.is_cancelled() {
-                    return;
-                }
+            for n in (0_u64..).take_while(|_| !stop.is_cancelled()) {
                 let (key, value) = (format!("key-{n}"), n.to_string());
                 let began = recorder.now();
                 let outcome = match client.put_kv(NAMESPACE, &key, &value, None).await {
@@ -75,26 +65,23 @@ impl Traffic {
                 let namespace = NAMESPACE.to_owned();
                 let call =
                     Call::Write(RouteCommand::PutKv { namespace, key, value, if_index: None });
-                let ended = recorder.now();
-                recorder.add(Operation { client: 0, replica: 0, began, ended, call, outcome });
+                recorder.record(0, 0, began, call, outcome);
                 sleep(WRITE_INTERVAL).await;
             }
         });
     }
 
-    /// Reads the topic's route at one replica, locally, again and again, too.
-    pub(super) fn read(&mut self, replica: u64, address: SocketAddr) {
+    /// Reads a topic's route at one replica, locally, again and again, too.
+    pub(super) fn read(&mut self, topic: &str, replica: u64, address: SocketAddr) {
+        let what = ReadTarget::Route(topic.to_owned());
         let (recorder, stop) = (self.recorder.clone(), self.stop.clone());
         self.tasks.spawn(async move {
             let mut caller = Caller::new(Tcp);
-            let what = ReadTarget::Route(TOPIC.to_owned());
             let call = Call::Read(Read { linearizable: false, ..Read::linearizable(what) });
             while let (false, Some(request)) = (stop.is_cancelled(), requests::of(&call)) {
                 let began = recorder.now();
                 let reply = caller.ask(address, &request, READ_TIMEOUT).await;
-                let (outcome, ended) = (requests::outcome(&call, reply), recorder.now());
-                let call = call.clone();
-                recorder.add(Operation { client: 0, replica, began, ended, call, outcome });
+                recorder.record(0, replica, began, call.clone(), requests::outcome(&call, reply));
                 sleep(READ_INTERVAL).await;
             }
         });
@@ -105,16 +92,15 @@ impl Traffic {
         self.recorder.now()
     }
 
-    /// When the first of the wanted calls was acknowledged that began after `moment`.
-    pub(super) fn first_after(
+    /// Waits until one of the wanted calls is acknowledged that began after `moment`, and returns when that was.
+    pub(super) async fn first_after(
         &self,
         moment: Duration,
-        wanted: fn(&Call) -> bool,
+        wanted: fn(&Operation) -> bool,
     ) -> Option<Duration> {
-        self.recorder.find(|operation| {
-            let is_new = wanted(&operation.call) && operation.began > moment;
-            (is_new && operation.answer().is_some()).then_some(operation.ended)
-        })
+        let is_it = |one: &Operation| wanted(one) && one.began > moment && one.answer().is_some();
+        let look = || async { self.recorder.find(|one| is_it(one).then_some(one.ended)).ok_or(()) };
+        retry(PATIENCE, LOOK_INTERVAL, look).await.ok()
     }
 
     /// Lets all tasks finish their last call. Returns all calls.
@@ -128,7 +114,7 @@ impl Traffic {
 
 /// What became of some calls.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct Counts {
     pub(super) done: u64,
     /// Done, but not at the first attempt.
     pub(super) retried: u64,
@@ -139,7 +125,7 @@ pub(super) struct Tally {
     pub(super) last_failure: String,
 }
 
-impl Tally {
+impl Counts {
     /// Counts the calls that `wanted` chooses.
     pub(super) fn of(operations: &[Operation], wanted: impl Fn(&Operation) -> bool) -> Self {
         let mut tally = Self::default();
@@ -165,7 +151,12 @@ impl Tally {
 
     /// The messages among these calls.
     pub(super) fn of_sends(operations: &[Operation]) -> Self {
-        Self::of(operations, |operation| matches!(operation.call, Call::Send(_)))
+        Self::of(operations, Operation::is_send)
+    }
+
+    /// The figures of sends, for the verdict.
+    pub(super) fn figures(&self) -> String {
+        format!("{} sent, {} failed, {} unknown", self.done, self.failed, self.unknown)
     }
 
     /// Whether there were calls, and all were done.
@@ -175,9 +166,6 @@ impl Tally {
 }
 
 /// How many acknowledged writes a linearizable read does not show.
-///
-/// # Errors
-/// When the read fails.
 pub(super) async fn lost_writes(
     client: &Client,
     operations: &[Operation],

@@ -12,43 +12,34 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use signpost_local::cluster::leader_of;
-use signpost_local::plan::{ProcessName, replica_name};
+use signpost_local::plan::replica_name;
 use signpost_local::process::describe_exit;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use self::picture::{Broker, Picture, Replica, differences};
+use self::picture::{Picture, differences};
 use crate::cli::dev::Options;
 use crate::failure::{Failure, OK};
 use crate::local::cluster::DevCluster;
+use crate::local::data_dir::DataDir;
 use crate::local::plan::{BROKERS, BrokerPlan, PAIRS, Plan, REPLICAS, SINGLES};
 use crate::local::security::SecurityFiles;
 use crate::output;
 use crate::stop;
 use crate::units::{exact_duration, readable_duration};
 
-/// Between two looks at the cluster.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long one look waits for the groups.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the cluster until Ctrl-C.
-///
-/// # Errors
-/// When it does not come up.
 pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
     let stop = stop::on_signals()?;
-    let (data_dir, mut temporary) = match &options.data_dir {
-        Some(dir) => (std::path::absolute(dir)?, None),
-        None => {
-            let dir = tempfile::Builder::new().prefix("signpost-dev-").tempdir()?;
-            (dir.path().to_owned(), Some(dir))
-        }
-    };
-    let security = SecurityFiles::in_dir(&data_dir);
+    let mut dir = DataDir::new(options.data_dir.as_deref(), "dev")?;
+    let security = SecurityFiles::in_dir(&dir.path);
     let plan = Plan {
         security: (options.secure || security.exist()).then_some(security),
-        brokers: brokers(options.replicated, &data_dir)?.to_vec(),
-        data_dir,
+        brokers: brokers(options.replicated, &dir.path)?.to_vec(),
+        data_dir: dir.path.clone(),
         port_offset: options.port_offset,
         lease_ttl: options.lease_ttl,
         scan_interval: options.scan_interval,
@@ -61,20 +52,17 @@ pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
         ended = start_and_watch(&cluster, begun) => ended,
         () = stop.cancelled() => Ok(()),
     };
-    if let (Err(_), Some(dir)) = (&ended, &mut temporary) {
+    if ended.is_err() && options.data_dir.is_none() {
         // The failure contains the end of one log; the rest is in the files.
-        dir.disable_cleanup(true);
-        output::complain(format!("the logs are in {}", dir.path().join("logs").display()));
+        dir.keep();
+        output::complain(format!("the logs are in {}", dir.path.join("logs").display()));
     }
     output::line("\nstopping …");
     cluster.stop().await;
     ended?;
-    match &temporary {
-        Some(_) => output::line("stopped; the temporary data is removed"),
-        None => {
-            let dir = cluster.plan.data_dir.display();
-            output::line(format!("stopped; data and logs are in {dir}"));
-        }
+    match options.data_dir {
+        None => output::line("stopped; the temporary data is removed"),
+        Some(_) => output::line(format!("stopped; data and logs are in {}", dir.path.display())),
     }
     Ok(OK)
 }
@@ -95,7 +83,7 @@ fn brokers(replicated: bool, data_dir: &Path) -> Result<&'static [BrokerPlan], F
 /// Starts everything, then observes it and reports what has changed. Ends only with
 /// a failure.
 async fn start_and_watch(cluster: &DevCluster, begun: Instant) -> Result<(), Failure> {
-    cluster.local.start_replicas().await.map_err(Failure::failed)?;
+    cluster.local.start_replicas().await?;
     cluster.set_up().await?;
     cluster.start_brokers(&cluster.plan.brokers).await?;
     output::line(format!("… all up after {}\n", readable_duration(begun.elapsed())));
@@ -125,13 +113,12 @@ async fn start_and_watch(cluster: &DevCluster, begun: Instant) -> Result<(), Fai
 /// Observes the status of every replica, the processes, the brokers' registrations, and their groups.
 async fn look(cluster: &DevCluster, before: &Picture) -> Picture {
     let mut picture = Picture::default();
-    for id in REPLICAS {
-        let (end, restart) = end_of(cluster, id);
-        picture.replicas.insert(id, Replica { end, answers: false, restart });
-    }
-    for name in cluster.plan.brokers.iter().map(|broker| broker.process) {
-        let (end, restart) = end_of(cluster, name);
-        picture.brokers.insert(name.to_owned(), Broker { end, epoch: None, restart });
+    let brokers = cluster.plan.brokers.iter().map(|broker| broker.process.to_owned());
+    for name in REPLICAS.map(replica_name).into_iter().chain(brokers) {
+        let end = cluster.local.process(name.as_str(), |process| {
+            Some((describe_exit(process.exit_status()?), process.command_line().to_owned()))
+        });
+        picture.ends.extend(end.flatten().map(|end| (name, end)));
     }
     let groups = async {
         // Without a quorum the name cluster does not tell them, and the other news must not wait for that.
@@ -142,27 +129,14 @@ async fn look(cluster: &DevCluster, before: &Picture) -> Picture {
         tokio::join!(cluster.local.statuses(), cluster.registered(), groups);
     picture.groups = groups.unwrap_or_else(|| before.groups.clone());
     picture.leader = leader_of(&statuses);
-    for (id, status) in &statuses {
-        if let Some(replica) = picture.replicas.get_mut(id) {
-            replica.answers = status.is_some();
-        }
-    }
+    picture.answers = statuses.iter().map(|(id, status)| (*id, status.is_some())).collect();
+    picture.epochs = cluster.plan.brokers.iter().map(|broker| (broker.process, None)).collect();
     picture.registered_is_known = registered.is_some();
     for entry in registered.into_iter().flatten() {
         let process = cluster.plan.process_at(&entry.address);
-        if let Some(broker) = process.and_then(|process| picture.brokers.get_mut(process)) {
-            broker.epoch = Some(entry.epoch);
-        }
+        picture.epochs.extend(process.map(|process| (process, Some(entry.epoch))));
     }
     picture
-}
-
-/// How a process ended, if it has, and the line that starts it again.
-fn end_of(cluster: &DevCluster, process: impl Into<ProcessName>) -> (Option<String>, String) {
-    let end = cluster.local.process(process, |process| {
-        (process.exit_status().map(describe_exit), process.command_line().to_owned())
-    });
-    end.unwrap_or_default()
 }
 
 /// Where everything is, and what to try.
@@ -171,28 +145,17 @@ fn introduction(cluster: &DevCluster, now: &Picture) -> String {
     let mut text = String::new();
     let scheme = if plan.security.is_some() { "https" } else { "http" };
     let mut table = output::Table::new(["PROCESS", "PID", "LISTENS ON", "LOG"]);
+    let mut row = |name: &str, listens: String| {
+        let (pid, log) = (cluster.local.pid(name), cluster.local.log_path(name));
+        table.row([&name, &output::cell(pid), &listens, &log.display()]);
+    };
     for id in REPLICAS {
-        let name = replica_name(id);
-        table.row([
-            name.clone(),
-            cluster.local.pid(id).map(|pid| pid.to_string()).unwrap_or_default(),
-            format!(
-                "{} (RocketMQ's protocol), {scheme}://{}, peers {}",
-                plan.remoting(id),
-                plan.http(id),
-                plan.peer(id)
-            ),
-            cluster.local.log_path(id).display().to_string(),
-        ]);
+        let (remoting, http, peer) = (plan.remoting(id), plan.http(id), plan.peer(id));
+        let listens = format!("{remoting} (RocketMQ's protocol), {scheme}://{http}, peers {peer}");
+        row(&replica_name(id), listens);
     }
     for broker in &plan.brokers {
-        let name = broker.process;
-        table.row([
-            name.to_owned(),
-            cluster.local.pid(name).map(|pid| pid.to_string()).unwrap_or_default(),
-            format!("{} (RocketMQ's protocol)", plan.broker(broker)),
-            cluster.local.log_path(name).display().to_string(),
-        ]);
+        row(broker.process, format!("{} (RocketMQ's protocol)", plan.broker(broker)));
     }
     let leader = now.leader.map(|(_, id)| id);
     let leads = leader.map_or("nobody leads yet".to_owned(), |id| format!("replica {id} leads"));

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use signpost_local::plan::replica_name;
+
 use crate::local::cluster::Group;
 use crate::units::readable_duration;
 
@@ -11,36 +13,16 @@ use crate::units::readable_duration;
 pub(super) struct Picture {
     /// Term and number of the leader, by its own status.
     pub(super) leader: Option<(u64, u64)>,
-    /// By number.
-    pub(super) replicas: BTreeMap<u64, Replica>,
-    /// By process.
-    pub(super) brokers: BTreeMap<String, Broker>,
+    /// By process that `dev` has started and that has ended: how it ended, and the line that starts it again.
+    pub(super) ends: BTreeMap<String, (String, String)>,
+    /// By replica: whether a process answers at its address.
+    pub(super) answers: BTreeMap<u64, bool>,
+    /// By process of a broker: its registration, if it has one.
+    pub(super) epochs: BTreeMap<&'static str, Option<u64>>,
     /// By name, as they were told last.
     pub(super) groups: BTreeMap<String, Group>,
     /// Whether a replica told which brokers are registered.
     pub(super) registered_is_known: bool,
-}
-
-/// A replica at one look.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Replica {
-    /// How the process that `dev` started has ended, if it has.
-    pub(super) end: Option<String>,
-    /// Whether a process answers at its address.
-    pub(super) answers: bool,
-    /// The line that starts it again.
-    pub(super) restart: String,
-}
-
-/// A broker at one look.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Broker {
-    /// How the process that `dev` started has ended, if it has.
-    pub(super) end: Option<String>,
-    /// Its registration.
-    pub(super) epoch: Option<u64>,
-    /// The line that starts it again.
-    pub(super) restart: String,
 }
 
 /// What has happened between two looks. `without_leader`: for how long nobody had been seen to
@@ -51,13 +33,14 @@ pub(super) fn differences(
     without_leader: Option<Duration>,
 ) -> Vec<String> {
     let mut events = Vec::new();
-    for (id, replica) in &now.replicas {
-        let was = before.replicas.get(id).cloned().unwrap_or_default();
-        if let (None, Some(end)) = (&was.end, &replica.end) {
-            let line = &replica.restart;
-            events.push(format!("replica {id} has ended: {end}. Start it again with:\n  {line}"));
-        }
-        match (was.answers, replica.answers) {
+    let new_end = |name: &str| {
+        let (how, line) = now.ends.get(name).filter(|_| !before.ends.contains_key(name))?;
+        Some(format!("{how}. Start it again with:\n  {line}"))
+    };
+    for (id, answers) in &now.answers {
+        let end = new_end(&replica_name(*id));
+        events.extend(end.map(|end| format!("replica {id} has ended: {end}")));
+        match (before.answers.get(id) == Some(&true), *answers) {
             (true, false) => events.push(format!("replica {id} does not answer")),
             (false, true) => events.push(format!("replica {id} answers again")),
             _ => {}
@@ -75,16 +58,12 @@ pub(super) fn differences(
         }
         _ => {}
     }
-    for (name, broker) in &now.brokers {
-        let was = before.brokers.get(name).cloned().unwrap_or_default();
-        if let (None, Some(end)) = (&was.end, &broker.end) {
-            let line = &broker.restart;
-            events.push(format!("{name} has ended: {end}. Start it again with:\n  {line}"));
-        }
+    for (name, epoch) in &now.epochs {
+        events.extend(new_end(name).map(|end| format!("{name} has ended: {end}")));
         if !(before.registered_is_known && now.registered_is_known) {
             continue;
         }
-        match (was.epoch, broker.epoch) {
+        match (before.epochs.get(name).copied().flatten(), *epoch) {
             (Some(epoch), None) => events.push(format!(
                 "{name} is no longer registered (epoch {epoch}): every replica's routes are \
                  without it"
@@ -115,8 +94,8 @@ pub(super) fn differences(
 
 /// What can still be done without a leader.
 fn what_works(now: &Picture) -> &'static str {
-    let answering = now.replicas.values().filter(|replica| replica.answers).count();
-    match (answering * 2 > now.replicas.len(), answering) {
+    let answering = now.answers.values().filter(|answers| **answers).count();
+    match (answering * 2 > now.answers.len(), answering) {
         (true, _) => "an election is due; local reads go on, writes wait for it",
         (false, 0) => "no replica answers",
         (false, _) => "there is no quorum; local reads go on, writes are refused until it is back",
@@ -128,19 +107,12 @@ mod tests {
     use super::*;
 
     fn picture(leader: Option<(u64, u64)>, answering: &[u64], epochs: [Option<u64>; 2]) -> Picture {
-        let replica = |id| Replica {
-            end: None,
-            answers: answering.contains(&id),
-            restart: format!("signpost namesrv --node-id {id}"),
-        };
-        let broker = |epoch| Broker { end: None, epoch, restart: "signpost broker".to_owned() };
         Picture {
             leader,
-            replicas: [1, 2, 3].map(|id| (id, replica(id))).into(),
-            brokers: [("a".to_owned(), broker(epochs[0])), ("b".to_owned(), broker(epochs[1]))]
-                .into(),
-            groups: BTreeMap::new(),
+            answers: [1, 2, 3].map(|id| (id, answering.contains(&id))).into(),
+            epochs: [("a", epochs[0]), ("b", epochs[1])].into(),
             registered_is_known: true,
+            ..Picture::default()
         }
     }
 
@@ -154,7 +126,8 @@ mod tests {
     fn a_killed_leader_and_its_successor_are_told_with_what_to_do() {
         let before = picture(Some((2, 1)), &[1, 2, 3], [Some(5), Some(6)]);
         let mut dead = picture(None, &[2, 3], [Some(5), Some(6)]);
-        dead.replicas.get_mut(&1).expect("there").end = Some("killed by signal 9".to_owned());
+        let end = ("killed by signal 9".to_owned(), "signpost namesrv --node-id 1".to_owned());
+        dead.ends.insert(replica_name(1), end);
         let told = differences(&before, &dead, None).join("\n");
         assert!(told.contains("replica 1 has ended: killed by signal 9"), "{told}");
         assert!(told.contains("signpost namesrv --node-id 1"), "{told}");
@@ -164,7 +137,7 @@ mod tests {
         let told = differences(&dead, &healed, Some(Duration::from_millis(310)));
         assert_eq!(told, ["replica 2 leads, in term 3, 310 ms after the former was missed"]);
         let mut back = healed.clone();
-        back.replicas.get_mut(&1).expect("there").answers = true;
+        back.answers.insert(1, true);
         assert_eq!(differences(&healed, &back, None), ["replica 1 answers again"]);
     }
 

@@ -29,9 +29,7 @@ pub(crate) struct Group {
 
 /// Three replicas and some brokers on well-known ports. Its processes end with this one.
 pub(crate) struct DevCluster {
-    /// Who listens where.
     pub(crate) plan: Plan,
-    /// The processes.
     pub(crate) local: LocalCluster,
     /// A client of all replicas.
     pub(crate) client: Client,
@@ -42,9 +40,6 @@ pub(crate) struct DevCluster {
 impl DevCluster {
     /// Prepares the directories; nothing runs yet. All replicas get the same admin token, so that
     /// it does not matter which one is asked.
-    ///
-    /// # Errors
-    /// When a port is taken, or a directory cannot be written.
     pub(crate) fn prepare(plan: Plan) -> Result<Self, Failure> {
         plan.check_ports().map_err(Failure::failed)?;
         let in_dir =
@@ -57,7 +52,7 @@ impl DevCluster {
         let is_new = REPLICAS.iter().all(|id| !local.data_dir(*id).exists());
         let token = share_token(&local).map_err(in_dir)?;
         let client = match &plan.security {
-            None => local.client(ClientOptions::default()).map_err(Failure::failed)?,
+            None => local.client(ClientOptions::default())?,
             Some(files) => {
                 let replicas = plan.encrypted_replicas();
                 files.make(&replicas.join(","))?;
@@ -70,9 +65,6 @@ impl DevCluster {
 
     /// Lets a new cluster use all that this release has; kept data may be that of an earlier one. Enforces access
     /// control, if this cluster is to have it. That comes before the brokers, which show that they are let in.
-    ///
-    /// # Errors
-    /// When the replicas refuse it.
     pub(crate) async fn set_up(&self) -> Result<(), Failure> {
         match &self.plan.security {
             None if self.is_new => patiently(|| self.client.finish_upgrade()).await.map(drop),
@@ -82,9 +74,6 @@ impl DevCluster {
     }
 
     /// Starts these brokers, and waits until all are registered, and the members of groups are in sync.
-    ///
-    /// # Errors
-    /// When one cannot be started, ends, or is not ready in time.
     pub(crate) async fn start_brokers(&self, brokers: &[BrokerPlan]) -> Result<(), Failure> {
         for broker in brokers {
             let options = self.plan.broker_options(broker);
@@ -93,8 +82,7 @@ impl DevCluster {
         for broker in brokers {
             let deadline = Instant::now() + START_TIMEOUT;
             while let Some(missing) = self.missing_of(broker).await {
-                let waited = self.local.keep_waiting(broker.process.into(), deadline, &missing);
-                waited.await.map_err(Failure::failed)?;
+                self.local.keep_waiting(broker.process.into(), deadline, &missing).await?;
             }
         }
         Ok(())

@@ -5,8 +5,10 @@
 //! | --- | --- |
 //! | [`plan`] | who listens where, and with which options each is started |
 //! | [`cluster`] | the processes together |
+//! | [`data_dir`] | their directory, and that of a chaos run |
 //! | [`security`] | their certificates and credentials, if the cluster is to have access control |
 
 pub(crate) mod cluster;
+pub(crate) mod data_dir;
 pub(crate) mod plan;
 pub(crate) mod security;

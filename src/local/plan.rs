@@ -5,14 +5,12 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use signpost_local::plan::{CommandOptions, ReplicaPlan, replica_name};
+use signpost_local::plan::{CommandOptions, ReplicaPlan, on_any_disk, options, replica_name};
 
 use super::security::SecurityFiles;
 use crate::units::exact_duration;
 
-/// Numbers of the replicas.
 pub(crate) const REPLICAS: [u64; 3] = [1, 2, 3];
-/// Names of the brokers.
 pub(crate) const BROKERS: [&str; 2] = ["broker-a", "broker-b"];
 
 /// Ports of replica 1; those of the next one are 10 higher.
@@ -20,7 +18,6 @@ const REMOTING_PORT: u16 = 9876;
 const HTTP_PORT: u16 = 8876;
 const PEER_PORT: u16 = 7876;
 const REPLICA_STEP: u16 = 10;
-/// Ports of the brokers.
 const BROKER_PORTS: [u16; 2] = [10911, 10921];
 
 /// One process of a broker.
@@ -75,7 +72,6 @@ pub(crate) struct Plan {
     pub(crate) brokers: Vec<BrokerPlan>,
     /// Added to every port.
     pub(crate) port_offset: u16,
-    /// The brokers' leases.
     pub(crate) lease_ttl: Duration,
     /// How often the leader looks for silent brokers.
     pub(crate) scan_interval: Duration,
@@ -159,17 +155,12 @@ impl Plan {
         ReplicaPlan { options: own, ..plan }
     }
 
-    /// The options of a broker.
     pub(super) fn broker_options(&self, broker: &BrokerPlan) -> CommandOptions {
-        let mut own = options([
-            ("name", broker.name.to_owned()),
-            // Whoever tries it out may have a disk that is full of other things.
-            ("disk-clean-above", "1".to_owned()),
-            ("disk-refuse-above", "1".to_owned()),
-            ("pid-file", self.pid_file_of(broker.process).display().to_string()),
-        ]);
+        let pid_file = self.pid_file_of(broker.process).display().to_string();
+        let mut own = on_any_disk();
+        own.extend(options([("name", broker.name), ("pid-file", &*pid_file)]));
         if broker.is_member() {
-            own.extend(options([("replicate", "sync".to_owned())]));
+            own.extend(options([("replicate", "sync")]));
         }
         if let Some(files) = &self.security {
             own.extend(options([
@@ -196,10 +187,7 @@ impl Plan {
         replicas.chain(brokers).chain(for_slaves).collect()
     }
 
-    /// Looks whether every port is free.
-    ///
-    /// # Errors
-    /// A sentence that names each port that is not, and a way out.
+    /// Checks that every port is free. The error names each port that is not, and a way out.
     pub(crate) fn check_ports(&self) -> Result<(), String> {
         let taken: Vec<String> = self
             .listeners()
@@ -254,10 +242,6 @@ fn first_port_handed_out() -> u16 {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");
     let first = range.ok().and_then(|range| range.split_whitespace().next()?.parse().ok());
     first.unwrap_or(DEFAULT)
-}
-
-fn options<const N: usize>(options: [(&str, String); N]) -> CommandOptions {
-    options.map(|(name, value)| (name.to_owned(), value)).into()
 }
 
 #[cfg(test)]

@@ -10,9 +10,10 @@ use std::time::Duration;
 use serde_json::Value;
 use signpost_client::types::{AccessMode, AccessRole, NewProof, PutAccessMode, PutCredential};
 use signpost_client::{CallResult, Client, Options as ClientOptions, TlsDialer};
+use signpost_local::cluster::BROKER_CLUSTER;
+use signpost_local::retry;
 use signpost_options::defaults;
 use signpost_tls::{ServerCheck, TlsClient, TlsFiles, TlsKeys};
-use tokio::time::{Instant, sleep};
 
 use super::plan::{BROKERS, REPLICAS};
 use crate::access::PreparedProof;
@@ -25,8 +26,6 @@ use crate::failure::Failure;
 const HOSTS: [&str; 2] = ["127.0.0.1", "localhost"];
 /// The credential of whoever operates the cluster.
 const OPERATOR: &str = "operator";
-/// The RocketMQ cluster of the brokers.
-const BROKER_CLUSTER: &str = "DefaultCluster";
 
 /// Commands that ask the name cluster.
 const COMMANDS: [&str; 13] = [
@@ -171,14 +170,7 @@ pub(super) async fn patiently<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = CallResult<T>>,
 {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match call().await {
-            Ok(answer) => return Ok(answer.value),
-            Err(error) if Instant::now() > deadline => return Err(error.into()),
-            Err(_) => sleep(PAUSE).await,
-        }
-    }
+    Ok(retry(PATIENCE, PAUSE, call).await?.value)
 }
 
 fn config_text(namesrv: &str, tls_dir: &Path) -> String {

@@ -66,14 +66,7 @@ impl LogQueue {
 
     /// Puts a line in that says why something has ended: there is as much room again for those.
     pub(super) fn put_urgent(&self, line: Vec<u8>) {
-        let mut state = self.state();
-        if state.waiting_bytes + line.len() > 2 * WAITING_BYTES_MAX && !state.lines.is_empty() {
-            state.overflowed += 1;
-            return;
-        }
-        self.tell_overflow(&mut state);
-        state.push(line, 1);
-        self.changed.notify_all();
+        self.put_within(self.state(), line, 2 * WAITING_BYTES_MAX);
     }
 
     /// Waits until all that was put in has been written or given up, at most for so long.
@@ -89,11 +82,13 @@ impl LogQueue {
 
     fn put(&self, line: &[u8]) {
         let line = line.to_vec();
-        let mut state = self.state();
-        let room = match state.overflowed {
-            0 => WAITING_BYTES_MAX,
-            _ => WAITING_BYTES_MAX / 2,
-        };
+        let state = self.state();
+        let room = if state.overflowed == 0 { WAITING_BYTES_MAX } else { WAITING_BYTES_MAX / 2 };
+        self.put_within(state, line, room);
+    }
+
+    /// Puts a line in, or counts it as lost if more than `room` bytes would wait then.
+    fn put_within(&self, mut state: MutexGuard<'_, State>, line: Vec<u8>, room: usize) {
         if !state.lines.is_empty() && state.waiting_bytes + line.len() > room {
             state.overflowed += 1;
             return;
@@ -112,7 +107,7 @@ impl LogQueue {
         }
     }
 
-    /// The thread's whole life.
+    /// Writes lines as they come, for as long as the process lives.
     fn write_to(&self, mut log: impl Write) {
         let mut lost = Lost { count: 0, why: String::new() };
         let mut cut = false;

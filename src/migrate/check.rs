@@ -3,13 +3,12 @@
 //! The replicas are asked over RocketMQ's protocol, too, because that is what clients will be answered by.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use signpost_client::ReadMode;
-use signpost_remoting::SigningKey;
 use signpost_tls::{ServerCheck, TlsClient, TlsKeys};
 
 use super::compare::{Answer, Difference, Kind, Side, compare, compare_route};
@@ -17,10 +16,10 @@ use super::facts::{self, Facts};
 use super::kv_file;
 use super::report::{Report, ServerState};
 use super::server::{self, NameServer};
-use crate::access::read_key;
 use crate::cli::migrate::Check;
 use crate::cli::target::Target;
 use crate::failure::{FAILED, Failure, OK};
+use crate::key_file;
 use crate::output::{self, Format};
 
 /// Routes that are being asked for at once, at each server. Stock name servers have clients to serve meanwhile.
@@ -93,9 +92,7 @@ pub(super) async fn run(options: &Check, target: &Target, format: Format) -> Res
 
 /// The replicas, at the addresses that they announce for stock programs.
 async fn replicas(options: &Check, target: &Target) -> Result<Vec<NameServer>, Failure> {
-    let key = options.signing_key_file.as_ref();
-    let key = key.map(|file| read_key("signing-key-file", file, None)).transpose()?;
-    let key = key.map(|key| Arc::new(SigningKey::new(key.access_key, key.secret_key.reveal())));
+    let key = key_file::read_signer(options.signing_key_file.as_deref())?;
     let keys = target.tls().load().map_err(Failure::usage)?.filter(TlsKeys::can_verify);
     let tls = keys.map(|keys| TlsClient::new(keys, ServerCheck::Host));
     let client = server::client(tls).signing_with(key);

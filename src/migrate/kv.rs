@@ -11,7 +11,7 @@ use super::kv_file::{self, KvConfig};
 use super::{excerpt, printable, server, shortened};
 use crate::cli::migrate::{ExportKv, ImportKv, Writing};
 use crate::cli::target::Target;
-use crate::failure::{FAILED, Failure, OK};
+use crate::failure::{FAILED, Failure, OK, about};
 use crate::output::{self, Format, Table};
 use crate::secrets::{self, Readers};
 
@@ -27,7 +27,7 @@ type Entry<'a> = (&'a str, &'a str, &'a str);
 /// What one destination needs, to have the wanted values.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Plan<'a> {
+struct CopyPlan<'a> {
     destination: String,
     /// How many keys it does not have.
     new: usize,
@@ -50,7 +50,7 @@ struct Conflict {
     wanted: String,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> CopyPlan<'a> {
     fn new(destination: &str, wanted: &'a KvConfig, existing: &KvConfig, how: Writing) -> Self {
         let mut plan = Self { destination: destination.to_owned(), ..Self::default() };
         for (namespace, values) in wanted {
@@ -88,11 +88,11 @@ struct Outcome<'a> {
     written: usize,
     /// How many values are copied from each namespace.
     namespaces: BTreeMap<&'a str, usize>,
-    destinations: Vec<Plan<'a>>,
+    destinations: Vec<CopyPlan<'a>>,
 }
 
 impl<'a> Outcome<'a> {
-    fn new(wanted: &'a KvConfig, destinations: Vec<Plan<'a>>, how: Writing) -> Self {
+    fn new(wanted: &'a KvConfig, destinations: Vec<CopyPlan<'a>>, how: Writing) -> Self {
         let has_conflicts = destinations.iter().any(|plan| plan.different > 0);
         let refused = has_conflicts && !how.overwrite && !how.keep_existing;
         let namespaces = wanted.iter().map(|(name, values)| (&**name, values.len())).collect();
@@ -100,7 +100,7 @@ impl<'a> Outcome<'a> {
     }
 
     /// The plans that are to be carried out.
-    fn to_write(&self) -> &[Plan<'a>] {
+    fn to_write(&self) -> &[CopyPlan<'a>] {
         if self.dry_run || self.refused { &[] } else { &self.destinations }
     }
 
@@ -114,14 +114,12 @@ impl fmt::Display for Outcome<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut namespaces = Table::new(["NAMESPACE", "VALUES"]);
         for (name, values) in &self.namespaces {
-            namespaces.row([excerpt(name), values.to_string()]);
+            namespaces.row([&excerpt(name), values]);
         }
         let mut table = Table::new(["DESTINATION", "NEW", "EQUAL", "DIFFERENT"]);
         let mut conflicts = String::new();
         for plan in &self.destinations {
-            let [new, equal, different] =
-                [plan.new, plan.equal, plan.different].map(|n| n.to_string());
-            table.row([plan.destination.clone(), new, equal, different]);
+            table.row([&plan.destination, &plan.new, &plan.equal, &plan.different]);
             for Conflict { namespace, key, existing, wanted } in &plan.conflicts {
                 let at = &plan.destination;
                 let line =
@@ -156,11 +154,11 @@ pub(super) async fn import(
     let (file, how) = (&options.file, options.writing);
     let mut wanted = kv_file::read(file)?;
     wanted.retain(|_, values| !values.is_empty());
-    kv_file::check(&wanted).map_err(|why| Failure::failed(format!("{}: {why}", file.display())))?;
+    kv_file::check(&wanted).map_err(|why| about(file, why))?;
     let client = target.client()?;
     let existing = read_ours(&client, wanted.keys()).await?;
     let mut outcome =
-        Outcome::new(&wanted, vec![Plan::new("Signpost", &wanted, &existing, how)], how);
+        Outcome::new(&wanted, vec![CopyPlan::new("Signpost", &wanted, &existing, how)], how);
 
     // Without --overwrite a key must not exist: somebody may have set it since it was read.
     let if_index = (!how.overwrite).then_some(0);
@@ -204,7 +202,7 @@ pub(super) async fn export(
     let wanted = read_ours(&target.client()?, &namespaces).await?;
 
     if let Some(file) = &options.out {
-        let plan = Plan::new(&file.display().to_string(), &wanted, &KvConfig::new(), how);
+        let plan = CopyPlan::new(&file.display().to_string(), &wanted, &KvConfig::new(), how);
         let mut outcome = Outcome::new(&wanted, vec![plan], how);
         if let [plan] = outcome.to_write() {
             // With an empty ORDER_TOPIC_CONFIG, brokers of 4.9 would mark all their topics as not ordered.
@@ -225,7 +223,7 @@ pub(super) async fn export(
             })?;
             existing.insert(namespace.clone(), values);
         }
-        plans.push(Plan::new(&server.address, &wanted, &existing, how));
+        plans.push(CopyPlan::new(&server.address, &wanted, &existing, how));
     }
     let mut outcome = Outcome::new(&wanted, plans, how);
     let mut written = 0;

@@ -12,7 +12,7 @@ use signpost_namesrv::routes::ORDER_TOPIC_CONFIG;
 use super::excerpt;
 use crate::backup::FileKind;
 use crate::cli::migrate::Namespaces;
-use crate::failure::Failure;
+use crate::failure::{Failure, about};
 use crate::text;
 
 /// No such file is larger. A stock name server writes all of it at each change.
@@ -33,7 +33,6 @@ struct Content {
     config_table: BTreeMap<String, Option<BTreeMap<String, Option<String>>>>,
 }
 
-/// Reads a file.
 pub(super) fn read(path: &Path) -> Result<KvConfig, Failure> {
     let config = text::read(path, FILE_BYTES_MAX).and_then(|text| parse(&text));
     let config = config.map_err(|why| FileKind::KvConfig.explain(path, why));
@@ -41,7 +40,7 @@ pub(super) fn read(path: &Path) -> Result<KvConfig, Failure> {
         true => "",
         false => "; a name server that never had a KV value has no such file",
     };
-    config.map_err(|why| Failure::failed(format!("{}: {why}{never_had}", path.display())))
+    config.map_err(|why| about(path, why + never_had))
 }
 
 /// The namespaces that the options name, and the only one that RocketMQ itself uses.

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::compare::{Difference, Finding, Kind, Side};
 use super::facts::SWITCHES;
 use super::{excerpt, printable};
-use crate::output::Table;
+use crate::output::{Table, cell};
 
 /// The most namespaces that the text names.
 const NAMESPACES_SHOWN: usize = 10;
@@ -31,7 +31,7 @@ pub(super) struct ServerState {
 /// How many differences of one kind there are.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Counts {
+struct KindCounts {
     blocking: usize,
     harmless: usize,
     /// Those of both on which the stock name servers disagree among themselves.
@@ -48,7 +48,7 @@ pub(super) struct Report {
     servers: Vec<ServerState>,
     /// The KV namespaces that were compared.
     namespaces: Vec<String>,
-    counts: BTreeMap<Kind, Counts>,
+    counts: BTreeMap<Kind, KindCounts>,
     /// The worst of each kind.
     differences: Vec<Difference>,
     notes: Vec<String>,
@@ -76,7 +76,7 @@ impl Report {
             false => "Run this check again.".to_owned(),
         });
         let kinds = [Kind::Setting, Kind::Kv, Kind::Broker, Kind::Route];
-        let mut counts = BTreeMap::from(kinds.map(|kind| (kind, Counts::default())));
+        let mut counts = BTreeMap::from(kinds.map(|kind| (kind, KindCounts::default())));
         differences.retain(|one| {
             let counts = counts.entry(one.kind).or_default();
             counts.blocking += usize::from(one.finding.blocks());
@@ -243,11 +243,8 @@ impl fmt::Display for Difference {
                 1 => side_name(seen.side).to_owned(),
                 _ => printable(&seen.servers.join(", ")),
             };
-            writeln!(
-                f,
-                "    {who}: {}",
-                seen.value.as_deref().map_or("(none)".to_owned(), printable)
-            )?;
+            let value = seen.value.as_deref().map_or("(none)".to_owned(), printable);
+            writeln!(f, "    {who}: {value}")?;
         }
         Ok(())
     }
@@ -257,12 +254,12 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut servers = Table::new(["NAME SERVER", "SIDE", "BROKERS", "TOPICS", "KV", "PROBLEM"]);
         for server in &self.servers {
-            let known = |count: usize| server.problem.is_none().then(|| count.to_string());
-            let [brokers, topics, kv] = [server.brokers, server.topics, server.kv_values]
-                .map(|count| known(count).unwrap_or_default());
-            let (address, side) = (printable(&server.address), side_name(server.side).to_owned());
-            let problem = printable(server.problem.as_deref().unwrap_or_default());
-            servers.row([address, side, brokers, topics, kv, problem]);
+            let known = |count: usize| cell(server.problem.is_none().then_some(count));
+            let [brokers, topics, kv] =
+                [server.brokers, server.topics, server.kv_values].map(known);
+            let (address, side) = (printable(&server.address), side_name(server.side));
+            let problem = cell(server.problem.as_deref().map(printable));
+            servers.row([&address, &side, &brokers, &topics, &kv, &problem]);
         }
         writeln!(f, "{servers}")?;
         self.differences.iter().try_for_each(|difference| difference.fmt(f))?;
@@ -272,10 +269,8 @@ impl fmt::Display for Report {
         }
         if all > 0 {
             let mut table = Table::new(["DIFFERENCES", "BLOCKING", "HARMLESS", "AMONG STOCK"]);
-            for (kind, counts) in &self.counts {
-                let [blocking, harmless, among] =
-                    [counts.blocking, counts.harmless, counts.among_stock].map(|n| n.to_string());
-                table.row([kind_name(*kind).to_owned(), blocking, harmless, among]);
+            for (kind, KindCounts { blocking, harmless, among_stock }) in &self.counts {
+                table.row([&kind_name(*kind), blocking, harmless, among_stock]);
             }
             writeln!(f, "\n{table}")?;
         }

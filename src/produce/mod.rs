@@ -8,7 +8,7 @@
 
 mod in_order;
 mod source;
-pub(crate) mod tally;
+mod tally;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,7 +29,6 @@ use crate::failure::{FAILED, Failure};
 use crate::output::{self, Format};
 use crate::stop;
 
-/// How messages are sent.
 #[derive(Debug, Clone, Copy)]
 enum How {
     Sync,
@@ -56,7 +55,6 @@ struct Job {
     stop: CancellationToken,
 }
 
-/// Sends what was asked for.
 pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
     let stop = stop::on_signals()?;
     if let Some(doubt) = options.doubt_of_tag() {
@@ -80,7 +78,7 @@ pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure
         spacing: options.rate.map(|rate| Duration::from_secs(1) / rate),
         begun: Instant::now(),
         source: tokio::sync::Mutex::new((source, 0)),
-        tally: Mutex::new(Tally::default()),
+        tally: Mutex::new(Tally::new(options.topic.name())),
         pending: TaskTracker::new(),
         progress: progress(count)?,
         stop,
@@ -103,8 +101,7 @@ pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure
     producer.close().await;
     let elapsed = job.begun.elapsed();
     job.progress.finish_and_clear();
-    let tally = job.tally().clone();
-    let report = tally.report(options.topic.name(), count, elapsed);
+    let report = job.tally().report(count, elapsed);
     output::answer(format, &report, || report.to_string())?;
     // That the input was bad does not make known what became of the messages before.
     input.map_err(|error| Failure {
@@ -213,7 +210,7 @@ async fn work_in_order(job: Arc<Job>, mut lane: Lane) -> io::Result<()> {
                 Err(error) => {
                     let mut tally = job.tally();
                     tally.failed(&error, request.len() as u64);
-                    tally.broke_off = true;
+                    tally.break_off();
                     return Ok(());
                 }
             }

@@ -19,7 +19,6 @@ const READ_BYTES: usize = 256 << 10;
 /// Longest line: what RocketMQ's brokers take as a body.
 const LINE_BYTES_MAX: u64 = 4 << 20;
 
-/// Where messages come from.
 pub(super) enum MessageSource {
     /// This one, so many times more.
     Same { message: Box<Message>, left: u64 },

@@ -14,32 +14,23 @@ use crate::units::readable_duration;
 /// Different error messages that are kept.
 const ERRORS_MAX: usize = 5;
 
-/// Counts of sends.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Tally {
-    /// Acknowledged.
-    pub(crate) sent: u64,
-    /// Surely not stored.
-    pub(crate) failed: u64,
-    /// May have been stored.
-    pub(crate) unknown: u64,
-    /// Acknowledged, but not at the first attempt.
-    pub(crate) retried: u64,
-    /// Acknowledged, but not synced or not on the slave in time.
-    pub(crate) less_safe: u64,
-    /// No answers were asked for: sent means handed over.
-    pub(crate) unacknowledged: bool,
-    /// What came after a failure was not sent, to keep the order.
-    pub(crate) broke_off: bool,
+/// Counts sends into a report.
+#[derive(Debug)]
+pub(super) struct Tally {
+    counted: SendReport,
     /// Of the acknowledged.
-    pub(crate) latencies: Latencies,
-    /// How often each error message came.
-    errors: BTreeMap<String, u64>,
+    latencies: Latencies,
 }
 
 impl Tally {
+    pub(super) fn new(topic: &str) -> Self {
+        let topic = topic.to_owned();
+        let counted = SendReport { topic, acknowledged: true, ..SendReport::default() };
+        Self { counted, latencies: Latencies::default() }
+    }
+
     /// Counts one send.
-    pub(crate) fn count(&mut self, outcome: &Result<Sent, SendError>, latency: Duration) {
+    pub(super) fn count(&mut self, outcome: &Result<Sent, SendError>, latency: Duration) {
         match outcome {
             Ok(sent) => self.sent(std::slice::from_ref(sent), latency),
             Err(error) => self.failed(error, 1),
@@ -47,68 +38,70 @@ impl Tally {
     }
 
     /// Counts messages that were sent together, or one.
-    pub(crate) fn sent(&mut self, all: &[Sent], latency: Duration) {
+    pub(super) fn sent(&mut self, all: &[Sent], latency: Duration) {
         for sent in all {
-            self.sent += 1;
-            self.retried += u64::from(sent.attempts > 1);
-            self.less_safe += u64::from(sent.status != SendStatus::Ok);
+            self.counted.sent += 1;
+            self.counted.retried += u64::from(sent.attempts > 1);
+            self.counted.less_safe += u64::from(sent.status != SendStatus::Ok);
             self.latencies.record(latency);
         }
     }
 
     /// Counts a message that nobody answers for.
-    pub(crate) fn handed_over(&mut self) {
-        self.sent += 1;
-        self.unacknowledged = true;
+    pub(super) fn handed_over(&mut self) {
+        self.counted.sent += 1;
+        self.counted.acknowledged = false;
     }
 
     /// Counts a send of so many messages that had no success.
-    pub(crate) fn failed(&mut self, error: &SendError, messages: u64) {
-        let count = if error.is_definite() { &mut self.failed } else { &mut self.unknown };
+    pub(super) fn failed(&mut self, error: &SendError, messages: u64) {
+        let SendReport { failed, unknown, errors, .. } = &mut self.counted;
+        let count = if error.is_definite() { failed } else { unknown };
         *count += messages;
         let words = error.to_string();
-        if self.errors.len() < ERRORS_MAX || self.errors.contains_key(&words) {
-            *self.errors.entry(words).or_default() += messages;
+        if errors.len() < ERRORS_MAX || errors.contains_key(&words) {
+            *errors.entry(words).or_default() += messages;
         }
     }
 
+    /// Notes that what came after a failure was not sent, to keep the order.
+    pub(super) fn break_off(&mut self) {
+        self.counted.broke_off = true;
+    }
+
     /// The report at the end. `asked`: how many were to be sent, if that is known.
-    pub(crate) fn report(&self, topic: &str, asked: Option<u64>, elapsed: Duration) -> SendReport {
+    pub(super) fn report(&self, asked: Option<u64>, elapsed: Duration) -> SendReport {
         let millis = |latency: Option<Duration>| latency.map(|l| l.as_secs_f64() * 1e3);
-        let tried = self.sent + self.failed + self.unknown;
+        let SendReport { sent, failed, unknown, .. } = self.counted;
         let seconds = elapsed.as_secs_f64();
         SendReport {
-            topic: topic.to_owned(),
-            sent: self.sent,
-            failed: self.failed,
-            unknown: self.unknown,
-            not_tried: asked.map_or(0, |asked| asked.saturating_sub(tried)),
-            retried: self.retried,
-            less_safe: self.less_safe,
-            acknowledged: !self.unacknowledged,
-            broke_off: self.broke_off,
+            not_tried: asked.map_or(0, |asked| asked.saturating_sub(sent + failed + unknown)),
             elapsed_ms: seconds * 1e3,
-            sent_per_second: if seconds > 0.0 { self.sent as f64 / seconds } else { 0.0 },
+            sent_per_second: if seconds > 0.0 { sent as f64 / seconds } else { 0.0 },
             latency_ms: LatencyMs {
                 p50: millis(self.latencies.percentile(0.5)),
                 p99: millis(self.latencies.percentile(0.99)),
                 max: millis(self.latencies.longest()),
             },
-            errors: self.errors.clone(),
+            ..self.counted.clone()
         }
     }
 }
 
 /// The report at the end.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct SendReport {
+pub(super) struct SendReport {
     topic: String,
     sent: u64,
+    /// Surely not stored.
     failed: u64,
+    /// May have been stored.
     unknown: u64,
     not_tried: u64,
+    /// Acknowledged, but not at the first attempt.
     retried: u64,
+    /// Acknowledged, but not synced or not on the slave in time.
     less_safe: u64,
     /// false: sent means handed over to a connection, no more.
     acknowledged: bool,
@@ -121,7 +114,7 @@ pub(crate) struct SendReport {
     errors: BTreeMap<String, u64>,
 }
 
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 struct LatencyMs {
     p50: Option<f64>,
     p99: Option<f64>,
@@ -130,7 +123,7 @@ struct LatencyMs {
 
 impl SendReport {
     /// An unknown outcome weighs most: the others may simply be sent again.
-    pub(crate) fn exit_code(&self) -> u8 {
+    pub(super) fn exit_code(&self) -> u8 {
         match (self.unknown, self.failed + self.not_tried) {
             (0, 0) => OK,
             (0, _) => FAILED,
@@ -197,9 +190,9 @@ mod tests {
     }
 
     fn report(asked: u64, outcomes: &[Result<Sent, SendError>]) -> SendReport {
-        let mut tally = Tally::default();
+        let mut tally = Tally::new("t");
         outcomes.iter().for_each(|outcome| tally.count(outcome, Duration::from_millis(2)));
-        tally.report("t", Some(asked), Duration::from_secs(2))
+        tally.report(Some(asked), Duration::from_secs(2))
     }
 
     #[test]
@@ -234,14 +227,14 @@ mod tests {
 
     #[test]
     fn batches_count_each_message_and_one_way_sends_are_not_called_sent() {
-        let mut tally = Tally::default();
+        let mut tally = Tally::new("t");
         let batch = [1, 2].map(|attempts| sent(attempts).expect("sent"));
         tally.sent(&batch, Duration::from_millis(1));
         tally.failed(&unknown().expect_err("unknown"), 3);
-        assert_eq!((tally.sent, tally.retried, tally.unknown), (2, 1, 3));
-        let mut tally = Tally::default();
+        assert_eq!((tally.counted.sent, tally.counted.retried, tally.counted.unknown), (2, 1, 3));
+        let mut tally = Tally::new("t");
         tally.handed_over();
-        let shown = tally.report("t", None, Duration::from_secs(1)).to_string();
+        let shown = tally.report(None, Duration::from_secs(1)).to_string();
         assert!(shown.starts_with("t: 1 handed over unacknowledged, 0 failed"), "{shown}");
     }
 

@@ -8,9 +8,8 @@ use signpost_broker::{Broker, BrokerConfig, Exit, StartError};
 use signpost_client::{Client, Dial, Options as ClientOptions};
 use signpost_tls::{PortSecurity, TlsKeys};
 
-use super::certificates::{self, Certificates};
 use super::own_host::own_host;
-use super::{open_files, systemd};
+use super::{certificates, open_files, systemd};
 use crate::cli::broker::Options;
 use crate::cli::cluster_access::dialer;
 use crate::cli::tls::PortProtocol;
@@ -29,15 +28,11 @@ struct Connections {
     security: PortSecurity,
 }
 
-/// Runs a broker.
 pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
     let config = config(options).await?;
     let Connections { names, dialer, security } = connect(options)?;
-    let stop = stop::on_signals()?;
-    if options.exit_on_stdin_close {
-        stop::when_stdin_closes(stop.clone())?;
-    }
-    let _pid_file = options.pid_file.as_deref().map(PidFile::take).transpose()?;
+    let stop = stop::on_signals_or_stdin(options.process.exit_on_stdin_close)?;
+    let _pid_file = options.process.pid_file.as_deref().map(PidFile::take).transpose()?;
     let [connections_max] =
         open_files::provide_for([("--connections-max", config.connections_max)]);
     let config = BrokerConfig { connections_max, ..config };
@@ -79,7 +74,7 @@ fn connect(options: &Options) -> Result<Connections, Failure> {
         tokio::spawn(keys.clone().keep_fresh());
         // The log says it. A broker has no alarms.
         let tell = |_problem| ();
-        tokio::spawn(certificates::tell_before_the_end(keys, Certificates::OfBroker, tell));
+        tokio::spawn(certificates::tell_before_the_end(keys, "this broker".to_owned(), tell));
     }
     let dialer = dialer(keys, &replicas).map_err(Failure::usage)?;
     let names = Client::with_dialer(&replicas, ClientOptions::default(), Arc::clone(&dialer));
@@ -126,17 +121,11 @@ pub(crate) async fn config(options: &Options) -> Result<BrokerConfig, Failure> {
 mod tests {
     use std::net::UdpSocket;
 
-    use clap::Parser as _;
-
     use super::*;
-    use crate::cli::{Cli, Command};
+    use crate::cli::fixtures::parse;
 
     fn options(more: &str) -> Options {
-        let line = format!("signpost broker --name a --data-dir d {more}");
-        match Cli::try_parse_from(line.split_whitespace()).expect("options").command {
-            Command::Broker(options) => *options,
-            other => panic!("another command: {other:?}"),
-        }
+        parse(&format!("--name a --data-dir d {more}"))
     }
 
     #[tokio::test]

@@ -1,6 +1,5 @@
 //! Says in good time that certificates end. Nobody can connect with one that has ended.
 
-use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use signpost_tls::TlsKeys;
@@ -16,32 +15,16 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// The length of a date as RFC 3339 has it.
 const DATE_LENGTH: usize = 10;
 
-/// Whose certificates these are.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Certificates {
-    OfReplica(u64),
-    OfBroker,
-}
-
-impl fmt::Display for Certificates {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OfReplica(id) => write!(f, "replica {id}"),
-            Self::OfBroker => f.write_str("this broker"),
-        }
-    }
-}
-
-/// Says in the log, and to `tell`, that a certificate will end, for as long as the future is polled. When new ones have
+/// Says in the log, and to `tell`, that a certificate of `owner` will end, for as long as the future is polled. When new ones have
 /// been read, `tell` gets None.
 pub(super) async fn tell_before_the_end(
     keys: TlsKeys,
-    owner: Certificates,
+    owner: String,
     tell: impl Fn(Option<String>),
 ) {
     let mut told = None;
     loop {
-        let problem = problem(owner, keys.ends(), SystemTime::now());
+        let problem = problem(&owner, keys.ends(), SystemTime::now());
         if problem != told {
             if let Some(problem) = &problem {
                 tracing::warn!("{problem}");
@@ -54,15 +37,13 @@ pub(super) async fn tell_before_the_end(
 }
 
 /// What is wrong with certificates of which the first one ends at this time.
-fn problem(owner: Certificates, ends: Option<SystemTime>, now: SystemTime) -> Option<String> {
+fn problem(owner: &str, ends: Option<SystemTime>, now: SystemTime) -> Option<String> {
     let ends = ends.filter(|ends| *ends <= now + NOTICE)?;
     let since_1970 = ends.duration_since(UNIX_EPOCH).unwrap_or_default();
     let time = utc_time(i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX));
     let day = time.get(..DATE_LENGTH).unwrap_or(&time);
-    let what = match ends <= now {
-        true => format!("a certificate of {owner} or of its authority has ended on {day}"),
-        false => format!("a certificate of {owner} or of its authority ends on {day}"),
-    };
+    let verb = if ends <= now { "has ended" } else { "ends" };
+    let what = format!("a certificate of {owner} or of its authority {verb} on {day}");
     Some(format!(
         "{what}: replace the files by new ones (`signpost certs`), which are read without a restart"
     ))
@@ -80,7 +61,7 @@ mod tests {
     #[test]
     fn the_end_is_told_thirty_days_before() {
         let end = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
-        let owner = Certificates::OfReplica(2);
+        let owner = "replica 2";
         let told = |before: Duration| problem(owner, Some(end), end - before);
         assert_eq!(told(NOTICE + Duration::from_secs(1)), None);
         let soon = told(NOTICE).expect("a notice");
@@ -104,7 +85,7 @@ mod tests {
         let tell = |problem: Option<String>| {
             told.lock().expect("no panic").push(problem.is_some());
         };
-        let telling = tell_before_the_end(keys.clone(), Certificates::OfBroker, tell);
+        let telling = tell_before_the_end(keys.clone(), "this broker".to_owned(), tell);
         let looks = async {
             tokio::time::sleep(3 * LOOK_INTERVAL).await;
             write(2 * NOTICE);

@@ -16,10 +16,9 @@ use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 
-use super::certificates::{self, Certificates};
-use super::open_files;
 use super::readiness::tell_when_ready;
 use super::replica_config::{node_config, raft_config};
+use super::{certificates, open_files};
 use crate::cli::namesrv::Options;
 use crate::failure::{Failure, OK};
 use crate::pid_file::PidFile;
@@ -44,11 +43,8 @@ pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
     ]);
     node_config.remoting.connections = remoting_connections;
     node_config.limits.connections = http_connections;
-    let stop = stop::on_signals()?;
-    if options.exit_on_stdin_close {
-        stop::when_stdin_closes(stop.clone())?;
-    }
-    let _pid_file = options.pid_file.as_deref().map(PidFile::take).transpose()?;
+    let stop = stop::on_signals_or_stdin(options.process.exit_on_stdin_close)?;
+    let _pid_file = options.process.pid_file.as_deref().map(PidFile::take).transpose()?;
 
     std::fs::create_dir_all(&options.data_dir).map_err(|error| in_dir(&options.data_dir, error))?;
     let token =
@@ -73,7 +69,7 @@ pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
     let mut background = JoinSet::new();
     if let Some(keys) = security.keys {
         background.spawn(keys.clone().keep_fresh());
-        let owner = Certificates::OfReplica(options.node_id);
+        let owner = format!("replica {}", options.node_id);
         let told = Arc::clone(&service);
         let tell = move |problem| told.set_certificate_alarm(problem);
         background.spawn(certificates::tell_before_the_end(keys, owner, tell));

@@ -93,17 +93,12 @@ mod tests {
 
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
-    use clap::Parser as _;
 
     use super::*;
-    use crate::cli::{Cli, Command};
+    use crate::cli::fixtures::parse;
 
     fn options(more: &str) -> Options {
-        let line = format!("signpost namesrv --node-id 2 --cluster-id c --data-dir d {more}");
-        match Cli::try_parse_from(line.split_whitespace()).expect("options").command {
-            Command::Namesrv(options) => *options,
-            other => panic!("another command: {other:?}"),
-        }
+        parse(&format!("--node-id 2 --cluster-id c --data-dir d {more}"))
     }
 
     fn service_config(options: &Options, advertise: &str) -> NodeConfig {

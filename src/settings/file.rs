@@ -43,6 +43,8 @@ pub(super) struct Setting {
     /// Where it stands, such as `namesrv.lease-ttl`.
     pub(super) key: String,
     values: Vec<String>,
+    /// Its value is left out, and the option is not missed.
+    pub(super) is_refused: bool,
 }
 
 /// Says which file an error is about.
@@ -184,6 +186,7 @@ impl<'a> KeyReader<'a> {
             option: arg.get_long().unwrap_or_default().to_owned(),
             key: path.to_owned(),
             values,
+            is_refused: false,
         })
     }
 
@@ -201,26 +204,25 @@ impl<'a> KeyReader<'a> {
 }
 
 impl Setting {
-    /// Does it set an option of the command that this path leads to?
-    pub(super) fn is_for(&self, command_path: &[String]) -> bool {
-        command_path.starts_with(&self.commands)
+    /// Whether it sets this option of the command that this path leads to.
+    pub(super) fn sets(&self, option: &str, command_path: &[String]) -> bool {
+        self.option == option && command_path.starts_with(&self.commands)
     }
 
-    /// Makes its values the defaults of its option. A value that is `refused` is left out, and the
-    /// option is not missed.
-    pub(super) fn apply(&self, tree: Command, refused: bool) -> Command {
-        self.apply_below(tree, &self.commands, refused)
+    /// Makes its values the defaults of its option.
+    pub(super) fn apply(&self, tree: Command) -> Command {
+        self.apply_below(tree, &self.commands)
     }
 
-    fn apply_below(&self, command: Command, path: &[String], refused: bool) -> Command {
+    fn apply_below(&self, command: Command, path: &[String]) -> Command {
         match path.split_first() {
             Some((next, path)) => {
-                command.mut_subcommand(next, |command| self.apply_below(command, path, refused))
+                command.mut_subcommand(next, |command| self.apply_below(command, path))
             }
             None => {
                 let command = command.mut_arg(&self.id, |arg| {
                     let arg = arg.required(false);
-                    if refused { arg } else { arg.default_values(self.values.clone()) }
+                    if self.is_refused { arg } else { arg.default_values(self.values.clone()) }
                 });
                 // A topic may also be given by its place, and clap misses it there: to it a default is
                 // nothing that was given.

@@ -63,8 +63,8 @@ pub(super) fn with_place(mut error: clap::Error) -> clap::Error {
 
 /// The options as far as they have not been refused yet.
 pub(super) struct Attempt {
-    /// Those of the file, and whether clap has refused their values.
-    pub(super) settings: Vec<(Setting, bool)>,
+    /// Those of the file.
+    pub(super) settings: Vec<Setting>,
     pub(super) args: Vec<OsString>,
     /// Options of which the environment does not count: clap has refused a value of theirs.
     pub(super) refused: BTreeSet<String>,
@@ -74,8 +74,8 @@ pub(super) struct Attempt {
 impl Attempt {
     pub(super) fn matches(&self) -> Result<ArgMatches, clap::Error> {
         let tree = with_environment(Cli::command(), &self.refused);
-        let layer = |tree, (setting, refused): &(Setting, bool)| setting.apply(tree, *refused);
-        self.settings.iter().fold(tree, layer).try_get_matches_from(&self.args)
+        let tree = self.settings.iter().fold(tree, |tree, setting| setting.apply(tree));
+        tree.try_get_matches_from(&self.args)
     }
 
     /// Notes a refused value and leaves it out next time, with what it hides. Returns where it stands;
@@ -99,12 +99,11 @@ impl Attempt {
         let variable = variable_of(option);
         let in_environment = variable_is_set(&variable) && !self.refused.contains(option);
         let mut key = None;
-        let is_it = |setting: &Setting| setting.option == option && setting.is_for(command_path);
-        for (setting, refused) in self.settings.iter_mut().filter(|(setting, _)| is_it(setting)) {
-            if !*refused {
+        for setting in self.settings.iter_mut().filter(|one| one.sets(option, command_path)) {
+            if !setting.is_refused {
                 key = Some(setting.key.clone());
             }
-            *refused = true;
+            setting.is_refused = true;
         }
         let why = sentence(error);
         let (source, problem) = match (key, file) {

@@ -4,6 +4,8 @@ use std::time::Duration;
 use super::*;
 use crate::cli::Command as Run;
 
+mod deploy;
+
 const REPLICA: &str = "node-id = 2\ncluster-id = \"c\"\ndata-dir = \"/d\"\n";
 
 fn words(line: &str) -> Vec<OsString> {
@@ -20,12 +22,12 @@ fn file(text: impl AsRef<[u8]>) -> tempfile::NamedTempFile {
     file
 }
 
+fn words_with(line: &str, config: &tempfile::NamedTempFile) -> Vec<OsString> {
+    [words(line), vec!["--config".into(), config.path().into()]].concat()
+}
+
 fn with_file(text: &str, line: &str) -> Result<Cli, clap::Error> {
-    let file = file(text);
-    let mut args = words(line);
-    args.push("--config".into());
-    args.push(file.path().into());
-    parse(&args)
+    parse(&words_with(line, &file(text)))
 }
 
 fn namesrv(cli: Cli) -> crate::cli::namesrv::Options {
@@ -179,10 +181,7 @@ fn a_file_is_read_however_it_was_saved() {
     let utf16: Vec<u8> =
         format!("\u{FEFF}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [text.clone().into_bytes(), format!("\u{FEFF}{text}").into_bytes(), utf16] {
-        let file = file(bytes);
-        let mut args = words("namesrv --config");
-        args.push(file.path().into());
-        assert_eq!(namesrv(parse(&args).expect("read")).node_id, 2);
+        assert_eq!(namesrv(parse(&words_with("namesrv", &file(bytes))).expect("read")).node_id, 2);
     }
 }
 
@@ -198,9 +197,7 @@ fn a_commands_table_wins_over_what_stands_above_it() {
 #[test]
 fn what_holds_is_known_with_its_source() {
     let file = file(format!("{REPLICA}[broker]\nlease-ttl = \"1s\"\n"));
-    let mut args = words("namesrv --node-id 3 --config");
-    args.push(file.path().into());
-    let values = read(&args).expect("read").values;
+    let values = read(&words_with("namesrv --node-id 3", &file)).expect("read").values;
     let of = |name: &str| {
         let value = values.iter().find(|value| value.option == name).expect(name);
         (&*value.value, value.from)
@@ -250,9 +247,7 @@ fn the_services_of_a_file_are_those_that_it_speaks_of() {
 #[test]
 fn a_refused_service_keeps_its_log_format() {
     let file = file("log-format = \"json\"\nnode-id = -1\n");
-    let mut args = words("namesrv --config");
-    args.push(file.path().into());
-    assert_eq!(log_format(&args), Some(LogFormat::Json));
+    assert_eq!(log_format(&words_with("namesrv", &file)), Some(LogFormat::Json));
     assert_eq!(log_format(&words("broker --lease-ttl 1")), Some(LogFormat::Text));
     assert_eq!(log_format(&words("route orders --nonsense")), None);
 }
@@ -294,70 +289,6 @@ fn a_health_check_finds_the_address_in_the_replicas_file() {
         let cli = with_file(text, "health").expect(text);
         let Run::Health(options) = cli.command else { panic!("another command") };
         assert_eq!(options.http_addr, address, "{text}");
-    }
-}
-
-/// The samples and units in `deploy/`, read as the services would read them.
-mod deploy {
-    use super::*;
-
-    fn exec_start(unit: &str, instance: &str, config: &tempfile::NamedTempFile) -> Vec<OsString> {
-        let line = unit.lines().find_map(|line| line.strip_prefix("ExecStart="));
-        let line = line.expect("an ExecStart").replace("%i", instance).replace("%S", "/var/lib");
-        let mut words = line.split_whitespace().map(OsString::from).collect::<Vec<_>>();
-        let at = words.iter().position(|word| word == "--config").expect("a --config");
-        words[at + 1] = config.path().into();
-        words
-    }
-
-    #[test]
-    fn the_sample_cluster_and_its_unit_are_understood() {
-        let sample = file(include_str!("../../deploy/signpost.toml"));
-        let unit = include_str!("../../deploy/systemd/signpost-namesrv@.service");
-        for (instance, id) in [("1", 1), ("3", 3)] {
-            let cli = parse(&exec_start(unit, instance, &sample)).expect("understood");
-            assert_eq!(cli.global.log_format, crate::logging::LogFormat::Json);
-            let options = namesrv(cli);
-            assert_eq!((options.node_id, options.peers.len()), (id, 3));
-            assert_eq!(options.data_dir.as_os_str(), &*format!("/var/lib/signpost-namesrv-{id}"));
-            assert!(unit.contains("StateDirectory=signpost-namesrv-%i"));
-        }
-    }
-
-    #[test]
-    fn the_sample_broker_and_its_unit_are_understood() {
-        let sample = file(include_str!("../../deploy/broker.toml"));
-        let unit = include_str!("../../deploy/systemd/signpost-broker@.service");
-        let cli = parse(&exec_start(unit, "broker-a", &sample)).expect("understood");
-        let Run::Broker(options) = cli.command else { panic!("another command") };
-        let config = options.config;
-        assert_eq!((&*config.name, config.namesrv.len()), ("broker-a", 3));
-        assert_eq!(config.data_dir.as_os_str(), "/var/lib/signpost-broker-broker-a");
-        assert!(unit.contains("StateDirectory=signpost-broker-%i"));
-    }
-
-    #[test]
-    fn values_that_are_commented_out_are_the_defaults() {
-        for (text, command) in [
-            (include_str!("../../deploy/signpost.toml"), "namesrv"),
-            (include_str!("../../deploy/broker.toml"), "broker"),
-        ] {
-            let tree = Cli::command();
-            let command = tree.find_subcommand(command).expect("a command");
-            for line in text.lines() {
-                let Some((key, value)) = line.strip_prefix("# ").and_then(|l| l.split_once(" = "))
-                else {
-                    continue;
-                };
-                let arg = command.get_opts().chain(tree.get_opts());
-                let arg = arg.into_iter().find(|arg| arg.get_long() == Some(key));
-                let arg = arg.unwrap_or_else(|| panic!("{key} is no option"));
-                let default = arg.get_default_values().first().and_then(|value| value.to_str());
-                if let Some(default) = default {
-                    assert_eq!(default, value.trim_matches('"'), "{key}");
-                }
-            }
-        }
     }
 }
 

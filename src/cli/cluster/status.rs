@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use crate::cli::target::Target;
 use crate::failure::{FAILED, Failure, OK};
-use crate::output::{self, Format, Table};
+use crate::output::{self, Format, Table, cell};
 
 /// What each replica of the cluster says, and whether all is well.
 #[derive(Debug, Serialize)]
@@ -36,14 +36,13 @@ struct ReplicaReport {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 enum ReplicaAnswer {
-    #[serde(rename = "status")]
     Status(ClusterStatus),
     Error(String),
 }
 
 /// Asks the replicas given, and those that they name as members, each by itself, and shows what they answer.
 pub(crate) async fn status(target: &Target, format: Format) -> Result<u8, Failure> {
-    let mut answers: BTreeMap<String, (ReplicaAnswer, Vec<String>)> = BTreeMap::new();
+    let mut replicas = Vec::new();
     let mut asking = JoinSet::new();
     let mut asked = Vec::new();
     let within = target.timeout;
@@ -54,12 +53,13 @@ pub(crate) async fn status(target: &Target, format: Format) -> Result<u8, Failur
             asked.push(address.clone());
             let prober = prober.clone();
             asking.spawn(async move {
-                let answer = prober.status(&address, within).await;
-                let reasons = match &answer {
-                    Ok(_) => prober.reasons(&address, within).await,
-                    Err(_) => Vec::new(),
+                let (answer, reasons) = match prober.status(&address, within).await {
+                    Ok(status) => {
+                        (ReplicaAnswer::Status(status), prober.reasons(&address, within).await)
+                    }
+                    Err(error) => (ReplicaAnswer::Error(error), Vec::new()),
                 };
-                (answer, reasons, address)
+                ReplicaReport { http: address, answer, reasons }
             });
         }
     };
@@ -68,18 +68,13 @@ pub(crate) async fn status(target: &Target, format: Format) -> Result<u8, Failur
         ask(&mut asking, &address);
     }
     while let Some(joined) = asking.join_next().await {
-        let (answer, reasons, address) = joined.map_err(Failure::failed)?;
-        let answer = match answer {
-            Ok(status) => {
-                status.members.iter().for_each(|member| ask(&mut asking, &member.http));
-                ReplicaAnswer::Status(status)
-            }
-            Err(error) => ReplicaAnswer::Error(error),
-        };
-        answers.insert(address, (answer, reasons));
+        let replica: ReplicaReport = joined.map_err(Failure::failed)?;
+        for member in replica.status().into_iter().flat_map(|status| &status.members) {
+            ask(&mut asking, &member.http);
+        }
+        replicas.push(replica);
     }
-    let replica = |(http, (answer, reasons))| ReplicaReport { http, answer, reasons };
-    let replicas = answers.into_iter().map(replica).collect();
+    replicas.sort_by(|one, other| one.http.cmp(&other.http));
     let mut report = judge(replicas);
     for leader in report.leaders() {
         report.alarms.extend(prober.alarms(&leader, within).await);
@@ -88,13 +83,19 @@ pub(crate) async fn status(target: &Target, format: Format) -> Result<u8, Failur
     Ok(if report.ok { OK } else { FAILED })
 }
 
+impl ReplicaReport {
+    fn status(&self) -> Option<&ClusterStatus> {
+        match &self.answer {
+            ReplicaAnswer::Status(status) => Some(status),
+            ReplicaAnswer::Error(_) => None,
+        }
+    }
+}
+
 impl ClusterReport {
     /// Where those that lead serve HTTP.
     fn leaders(&self) -> Vec<String> {
-        let leads = |replica: &&ReplicaReport| match &replica.answer {
-            ReplicaAnswer::Status(status) => status.role == "leader",
-            ReplicaAnswer::Error(_) => false,
-        };
+        let leads = |one: &&ReplicaReport| one.status().is_some_and(|said| said.role == "leader");
         self.replicas.iter().filter(leads).map(|replica| replica.http.clone()).collect()
     }
 }
@@ -103,26 +104,15 @@ fn judge(mut replicas: Vec<ReplicaReport>) -> ClusterReport {
     // One replica may be known under two addresses: its number in its cluster counts. Two that belong to none
     // yet may have been given one number by mistake.
     let mut seen = Vec::new();
-    replicas.retain(|replica| match &replica.answer {
-        ReplicaAnswer::Error(_) => true,
-        ReplicaAnswer::Status(status) => {
-            let who = (status.cluster.clone(), status.node_id);
-            let new = !seen.contains(&who) || status.role == "waiting";
-            seen.push(who);
-            new
-        }
+    replicas.retain(|replica| {
+        let Some(status) = replica.status() else { return true };
+        let who = (status.cluster.clone(), status.node_id);
+        let new = !seen.contains(&who) || status.role == "waiting";
+        seen.push(who);
+        new
     });
-    replicas.sort_by_key(|replica| match &replica.answer {
-        ReplicaAnswer::Status(status) => status.node_id,
-        ReplicaAnswer::Error(_) => u64::MAX,
-    });
-    let statuses: Vec<&ClusterStatus> = replicas
-        .iter()
-        .filter_map(|replica| match &replica.answer {
-            ReplicaAnswer::Status(status) => Some(status),
-            ReplicaAnswer::Error(_) => None,
-        })
-        .collect();
+    replicas.sort_by_key(|replica| replica.status().map_or(u64::MAX, |status| status.node_id));
+    let statuses: Vec<&ClusterStatus> = replicas.iter().filter_map(ReplicaReport::status).collect();
     let leader = statuses.iter().find(|status| status.role == "leader").map(|s| s.node_id);
     let members = statuses.iter().max_by_key(|status| status.applied).map(|s| &s.members);
     let voters_answer = members.into_iter().flatten().filter(|m| m.role == "voter").all(|voter| {
@@ -144,26 +134,18 @@ fn judge(mut replicas: Vec<ReplicaReport>) -> ClusterReport {
 fn report_table(report: &ClusterReport) -> String {
     let mut table = Table::new(["ID", "ROLE", "TERM", "LEADER", "APPLIED", "DIGEST", "HTTP"]);
     let mut notes = String::new();
-    for replica in &report.replicas {
-        for reason in &replica.reasons {
-            notes.push_str(&format!("{}: {reason}\n", replica.http));
+    for ReplicaReport { http, answer, reasons } in &report.replicas {
+        for reason in reasons {
+            notes.push_str(&format!("{http}: {reason}\n"));
         }
-        match &replica.answer {
-            ReplicaAnswer::Status(status) => table.row([
-                status.node_id.to_string(),
-                status.role.clone(),
-                status.term.to_string(),
-                status.leader.map(|leader| leader.to_string()).unwrap_or_default(),
-                status.applied.to_string(),
-                status.digest.clone(),
-                replica.http.clone(),
-            ]),
+        match answer {
+            ReplicaAnswer::Status(status) => {
+                let ClusterStatus { node_id, role, term, leader, applied, digest, .. } = status;
+                table.row([node_id, role, term, &cell(*leader), applied, digest, http]);
+            }
             ReplicaAnswer::Error(error) => {
-                let nothing = String::new;
-                let role = "unreachable".to_owned();
-                let http = replica.http.clone();
-                table.row([nothing(), role, nothing(), nothing(), nothing(), nothing(), http]);
-                notes.push_str(&format!("{}: {error}\n", replica.http));
+                table.row([&"", &"unreachable", &"", &"", &"", &"", http]);
+                notes.push_str(&format!("{http}: {error}\n"));
             }
         }
     }
@@ -209,9 +191,12 @@ mod tests {
     fn up(node_id: u64, role: &str, leader: Option<u64>) -> ReplicaReport {
         let members = vec![member(1, "voter"), member(2, "voter"), member(3, "learner")];
         let role = role.to_owned();
-        let status = ClusterStatus { node_id, role, leader, members, ..ClusterStatus::default() };
-        let answer = ReplicaAnswer::Status(status);
-        ReplicaReport { http: format!("h:{node_id}"), answer, reasons: Vec::new() }
+        answered(ClusterStatus { node_id, role, leader, members, ..ClusterStatus::default() })
+    }
+
+    fn answered(status: ClusterStatus) -> ReplicaReport {
+        let http = format!("h:{}", status.node_id);
+        ReplicaReport { http, answer: ReplicaAnswer::Status(status), reasons: Vec::new() }
     }
 
     fn down(http: &str) -> ReplicaReport {
@@ -236,17 +221,8 @@ mod tests {
         let alone = |node_id, cluster: &str| {
             let members = vec![member(node_id, "voter")];
             let (cluster, leader) = (Some(cluster.to_owned()), Some(node_id));
-            let role = "leader".to_owned();
-            let status = ClusterStatus {
-                cluster,
-                node_id,
-                role,
-                leader,
-                members,
-                ..ClusterStatus::default()
-            };
-            let answer = ReplicaAnswer::Status(status);
-            ReplicaReport { http: format!("{node_id}:1"), answer, reasons: Vec::new() }
+            let (role, rest) = ("leader".to_owned(), ClusterStatus::default());
+            answered(ClusterStatus { cluster, node_id, role, leader, members, ..rest })
         };
         assert!(judge(vec![alone(1, "a")]).ok);
         for other in [alone(2, "b"), alone(1, "b")] {

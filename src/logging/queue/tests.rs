@@ -7,7 +7,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// What the log's file or reader does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mood {
+enum Behaviour {
     Takes,
     /// Holds up whoever writes.
     Blocks,
@@ -18,18 +18,18 @@ enum Mood {
 }
 
 /// What the log does, and what has been written to it.
-type Contents = (Mood, Vec<u8>);
+type Contents = (Behaviour, Vec<u8>);
 
 #[derive(Debug, Clone)]
 struct Log(Arc<(Mutex<Contents>, Condvar)>);
 
 impl Log {
-    fn new(mood: Mood) -> Self {
-        Self(Arc::new((Mutex::new((mood, Vec::new())), Condvar::new())))
+    fn new(behaviour: Behaviour) -> Self {
+        Self(Arc::new((Mutex::new((behaviour, Vec::new())), Condvar::new())))
     }
 
-    fn set(&self, mood: Mood) {
-        self.0.0.lock().expect("sound").0 = mood;
+    fn set(&self, behaviour: Behaviour) {
+        self.0.0.lock().expect("sound").0 = behaviour;
         self.0.1.notify_all();
     }
 
@@ -50,11 +50,12 @@ impl Log {
 impl Write for Log {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let state = self.0.0.lock().expect("sound");
-        let mut state = self.0.1.wait_while(state, |state| state.0 == Mood::Blocks).expect("sound");
+        let mut state =
+            self.0.1.wait_while(state, |state| state.0 == Behaviour::Blocks).expect("sound");
         let taken = match &mut state.0 {
-            Mood::NotNow => return Err(io::ErrorKind::WouldBlock.into()),
-            Mood::Full(0) => return Err(io::ErrorKind::StorageFull.into()),
-            Mood::Full(room) => {
+            Behaviour::NotNow => return Err(io::ErrorKind::WouldBlock.into()),
+            Behaviour::Full(0) => return Err(io::ErrorKind::StorageFull.into()),
+            Behaviour::Full(room) => {
                 let taken = bytes.len().min(*room);
                 *room -= taken;
                 taken
@@ -81,7 +82,7 @@ fn say(queue: &LogQueue, line: &str) {
 
 #[test]
 fn lines_arrive_in_their_order_and_a_flush_waits_for_them() {
-    let log = Log::new(Mood::Takes);
+    let log = Log::new(Behaviour::Takes);
     let queue = start(&log);
     let lines: String = (0..1000).map(|n| format!("line {n}\n")).collect();
     lines.split_inclusive('\n').for_each(|line| say(&queue, line));
@@ -91,7 +92,7 @@ fn lines_arrive_in_their_order_and_a_flush_waits_for_them() {
 
 #[test]
 fn who_logs_never_waits_for_a_reader_and_what_is_lost_is_counted_in_its_place() {
-    let log = Log::new(Mood::Blocks);
+    let log = Log::new(Behaviour::Blocks);
     let queue = start(&log);
     let long = "x".repeat(1023);
     let all = 3 * WAITING_BYTES_MAX / (long.len() + 1);
@@ -100,7 +101,7 @@ fn who_logs_never_waits_for_a_reader_and_what_is_lost_is_counted_in_its_place() 
     let begun = Instant::now();
     queue.flush(Duration::from_millis(20));
     assert!(begun.elapsed() < PATIENCE, "a flush ends although nobody reads");
-    log.set(Mood::Takes);
+    log.set(Behaviour::Takes);
     let text = log.once(|text| text.ends_with("the last words\n"));
     let arrived = text.lines().filter(|line| *line == long).count();
     assert!(arrived * (long.len() + 1) <= WAITING_BYTES_MAX + long.len() + 1, "{arrived} waited");
@@ -113,7 +114,7 @@ fn who_logs_never_waits_for_a_reader_and_what_is_lost_is_counted_in_its_place() 
 
 #[test]
 fn urgent_lines_are_bounded_too() {
-    let log = Log::new(Mood::Blocks);
+    let log = Log::new(Behaviour::Blocks);
     let queue = start(&log);
     let line = format!("{}\n", "x".repeat(1023));
     // Each request that ends in a panic brings one.
@@ -123,30 +124,30 @@ fn urgent_lines_are_bounded_too() {
     let waiting = queue.state().waiting_bytes;
     assert!(waiting <= 2 * WAITING_BYTES_MAX, "{waiting} bytes wait");
     queue.flush(Duration::ZERO);
-    log.set(Mood::Takes);
+    log.set(Behaviour::Takes);
     log.once(|text| text.ends_with(" lost: they were not read in time\n"));
 }
 
 #[test]
 fn a_full_disk_fails_nobody_and_is_told_when_there_is_room_again() {
-    let log = Log::new(Mood::Full(7));
+    let log = Log::new(Behaviour::Full(7));
     let queue = start(&log);
     say(&queue, "one\n");
     say(&queue, "two is cut off\n");
     say(&queue, "three\n");
     queue.flush(PATIENCE);
     assert_eq!(log.once(|_| true), "one\ntwo");
-    log.set(Mood::Takes);
+    log.set(Behaviour::Takes);
     // By itself, for it may be long until there is something to log again.
     let told = log.once(|text| text.contains("lost"));
     assert_eq!(
         told,
         format!("one\ntwo\n2 lost: {}\n", io::Error::from(io::ErrorKind::StorageFull))
     );
-    log.set(Mood::Full(0));
+    log.set(Behaviour::Full(0));
     say(&queue, "four\n");
     queue.flush(PATIENCE);
-    log.set(Mood::Takes);
+    log.set(Behaviour::Takes);
     say(&queue, "five\n");
     queue.flush(PATIENCE);
     assert!(log.once(|_| true).ends_with("\nfive\n"), "{told}");
@@ -154,11 +155,11 @@ fn a_full_disk_fails_nobody_and_is_told_when_there_is_room_again() {
 
 #[test]
 fn a_file_that_does_not_block_gets_its_lines_when_it_has_room() {
-    let log = Log::new(Mood::NotNow);
+    let log = Log::new(Behaviour::NotNow);
     let queue = start(&log);
     say(&queue, "one\n");
     queue.flush(Duration::from_millis(20));
-    log.set(Mood::Takes);
+    log.set(Behaviour::Takes);
     queue.flush(PATIENCE);
     assert_eq!(log.once(|_| true), "one\n");
 }

@@ -80,7 +80,7 @@ fn all_differences_are_counted_and_the_worst_are_shown_as_text() {
         harmless.iter().map(|topic| (Kind::Route, &**topic, ["b=1", "", "b=1", "b=1"])).collect();
     found.push((Kind::Route, "z\x1b[2J\n", ["b=\x07", "b=\x07", "", ""]));
     let report = report(Side::Stock, &found);
-    let expected = Counts { blocking: 1, harmless: 5000, among_stock: 5000 };
+    let expected = KindCounts { blocking: 1, harmless: 5000, among_stock: 5000 };
     assert_eq!(report.counts[&Kind::Route], expected);
     let text = report.to_string();
     let worst = "route z\\u{1b}[2J\\n, b: missing\n    stock: \\u{7}\n    Signpost: (none)\n";

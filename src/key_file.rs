@@ -1,10 +1,20 @@
 //! Reads signing keys from RocketMQ's files: `tools.yml` and `plain_acl.yml`, whose lines are YAML, and `broker.conf` of
-//! 5.x, which has a key as JSON. Pure.
+//! 5.x, which has a key as JSON.
 //!
 //! An error tells the line, never what stands there: it may be a secret.
 
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
 use serde_json::Value;
 use signpost_client::types::SigningKey;
+
+use crate::failure::Failure;
+use crate::text;
+
+/// No file with keys is larger.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The secret of every key that RocketMQ ships in these files. Everybody knows it.
 const SHIPPED_SECRET: &str = "12345678";
@@ -15,8 +25,42 @@ const BROKERS_OWN_KEY: &str = "innerClientAuthenticationCredentials";
 /// What a file has said of one key so far: AccessKey and SecretKey.
 type Pair = [Option<String>; 2];
 
-/// The key in a file; if it has several, the one with the wanted AccessKey.
-pub(super) fn signing_key(text: &str, wanted: Option<&str>) -> Result<SigningKey, String> {
+/// The key in the file that this option names, or in what stdin brings.
+pub(crate) fn read(
+    option: &str,
+    file: &Path,
+    access_key: Option<&str>,
+) -> Result<SigningKey, Failure> {
+    let text = match file.as_os_str() == "-" {
+        true => text::read_from(io::stdin().lock(), FILE_BYTES_MAX),
+        false => text::read(file, FILE_BYTES_MAX),
+    };
+    let key = text.and_then(|text| signing_key(&text, access_key));
+    key.map_err(|why| wrong_key(option, file, &why))
+}
+
+/// The key of `--import` that is to prove who calls the name cluster.
+pub(crate) fn read_proof(file: &Path, access_key: Option<&str>) -> Result<SigningKey, Failure> {
+    let key = read("import", file, access_key)?;
+    check_secrecy(&key).map_err(|why| wrong_key("import", file, &why))?;
+    Ok(key)
+}
+
+/// The key of `--signing-key-file`, with which requests are signed. None: they are not signed.
+pub(crate) fn read_signer(
+    file: Option<&Path>,
+) -> Result<Option<Arc<signpost_remoting::SigningKey>>, Failure> {
+    let Some(file) = file else { return Ok(None) };
+    let SigningKey { access_key, secret_key } = read("signing-key-file", file, None)?;
+    Ok(Some(Arc::new(signpost_remoting::SigningKey::new(access_key, secret_key.reveal()))))
+}
+
+fn wrong_key(option: &str, file: &Path, why: &str) -> Failure {
+    Failure::failed(format!("--{option} {}: {why}", file.display()))
+}
+
+/// The key in a text; if it has several, the one with the wanted AccessKey.
+fn signing_key(text: &str, wanted: Option<&str>) -> Result<SigningKey, String> {
     let mut keys = signing_keys(text)?;
     if let Some(wanted) = wanted {
         keys.retain(|key| key.access_key == wanted);
@@ -34,7 +78,7 @@ pub(super) fn signing_key(text: &str, wanted: Option<&str>) -> Result<SigningKey
 }
 
 /// Refuses a key that proves nothing, because everybody has it. Brokers decide themselves which keys they take.
-pub(super) fn check_secrecy(key: &SigningKey) -> Result<(), String> {
+fn check_secrecy(key: &SigningKey) -> Result<(), String> {
     match key.secret_key.reveal() == SHIPPED_SECRET {
         true => Err(format!(
             "{} has the secret that RocketMQ is shipped with, and everybody knows it: set another one",

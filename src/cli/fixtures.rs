@@ -1,0 +1,39 @@
+//! What the tests of options share.
+
+use std::time::Duration;
+
+use clap::{Args, Command};
+use signpost_tls::PortSecurity;
+use signpost_tls::issue::Authority;
+
+use super::tls::PortProtocol;
+
+/// The options of a command, or a group of them, as they are read from this line.
+pub(crate) fn parse<T: Args>(line: &str) -> T {
+    let command = T::augment_args(Command::new("test").no_binary_name(true));
+    let matches = command.try_get_matches_from(line.split_whitespace()).expect(line);
+    T::from_arg_matches(&matches).expect(line)
+}
+
+/// What a port serves, to compare it.
+pub(crate) fn served(port: &PortSecurity) -> PortProtocol {
+    match port {
+        PortSecurity::Plain => PortProtocol::Plain,
+        PortSecurity::Both(_) => PortProtocol::Both,
+        PortSecurity::TlsOnly(_) => PortProtocol::Tls,
+    }
+}
+
+/// A directory as `signpost certs` makes it.
+pub(crate) fn certificate_dir() -> tempfile::TempDir {
+    let dir = tempfile::tempdir().expect("a directory");
+    let lifetime = Duration::from_secs(3600);
+    let (authority, ca) = Authority::create("test", lifetime).expect("an authority");
+    let own = authority.issue(vec!["localhost".to_owned()], lifetime).expect("a certificate");
+    for (file, text) in
+        [("ca.crt", ca.certificate), ("tls.crt", own.certificate), ("tls.key", own.key)]
+    {
+        std::fs::write(dir.path().join(file), text).expect("written");
+    }
+    dir
+}
