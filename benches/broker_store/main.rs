@@ -22,9 +22,6 @@
 mod pulls;
 mod raw;
 mod replicated;
-#[allow(dead_code, reason = "shared with name_service, which needs more of it")]
-#[path = "../name_service/report.rs"]
-mod report;
 mod sends;
 mod stage;
 
@@ -32,7 +29,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use bytes::Bytes;
 use clap::{Args, Parser, Subcommand};
+use signpost_testkit::report;
 
 /// As the program's.
 #[global_allocator]
@@ -89,6 +88,10 @@ impl Options {
         Duration::from_millis(self.lane_ms)
     }
 
+    fn body(&self) -> Bytes {
+        Bytes::from(vec![7; self.body])
+    }
+
     fn directory(&self) -> Result<tempfile::TempDir> {
         Ok(tempfile::tempdir_in(&self.dir)?)
     }
@@ -101,12 +104,11 @@ impl Default for Options {
     }
 }
 
-fn main() -> ExitCode {
+#[tokio::main]
+async fn main() -> ExitCode {
     let scenario = Cli::parse().scenario.unwrap_or_else(|| Scenario::All(Options::default()));
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     report::machine();
-    let outcome = runtime.map_err(Into::into).and_then(|runtime| runtime.block_on(run(&scenario)));
-    match outcome {
+    match run(&scenario).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             println!("failed: {error}");

@@ -5,12 +5,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use signpost_broker::FlushMode;
-use signpost_broker::store::flush::Flush;
 use signpost_broker::store::read::{Limits, Reader};
-use signpost_broker::store::{Store, StoreOptions};
+use signpost_testkit::report;
 
 use crate::stage::{self, Peer, TOPIC, message};
-use crate::{Options, Result, raw, report};
+use crate::{Options, Result, raw};
 
 /// Messages that are read.
 const MESSAGES: u64 = 200_000;
@@ -20,20 +19,18 @@ const LIMITS: Limits = Limits { messages: 32, bytes: 256 * 1024 };
 /// Messages read from the store and pulled over TCP beside reading the log's files.
 pub(crate) async fn throughput(options: &Options) -> Result<()> {
     let directory = options.directory()?;
-    let body = Bytes::from(vec![7; options.body]);
+    let body = options.body();
     report::title(&format!(
         "pulls: {MESSAGES} messages of {} bytes in four queues, 32 a pull, from the page cache",
         options.body
     ));
-    let flush = Flush::Async { interval: Duration::from_millis(500) };
-    let store_options = StoreOptions { flush, ..stage::store_options() };
     let store_dir = directory.path().join("store");
-    let (store, _) = Store::open(&store_dir, store_options, vec![], None)?;
+    let store = stage::store(&store_dir)?;
     for first in (0..MESSAGES).step_by(100) {
         store.append((first..first + 100).map(|n| message(n, &body)).collect())?.await?;
     }
     let broker = stage::broker(directory.path(), FlushMode::Async).await?;
-    let peer = Peer::of(&broker);
+    let peer = Peer::at(broker.addr());
     for number in 0..2000 {
         peer.send(number, 0, &body).await?;
     }
@@ -54,10 +51,8 @@ pub(crate) async fn throughput(options: &Options) -> Result<()> {
     }
     rounds.show_medians();
     report::figure("read ÷ files read", format!("{:.2}", rounds.ratio(0, 2)));
-    report::figure(
-        "pulled over TCP, one client ÷ files read",
-        format!("{:.2}", rounds.ratio(1, 2)),
-    );
+    let pulled = rounds.ratio(1, 2);
+    report::figure("pulled over TCP, one client ÷ files read", format!("{pulled:.2}"));
     broker.shutdown().await;
     tokio::task::spawn_blocking(move || store.close()).await?;
     Ok(())
@@ -97,11 +92,11 @@ async fn pulls(peer: &Peer, span: Duration) -> Result<f64> {
 
 /// From the start of a send until a consumer that waits has the message, flushed before or not.
 pub(crate) async fn latency(options: &Options) -> Result<()> {
-    let body = Bytes::from(vec![7; options.body]);
+    let body = options.body();
     for (flush, name) in [(FlushMode::Sync, "synchronous"), (FlushMode::Async, "asynchronous")] {
         let directory = options.directory()?;
         let broker = stage::broker(directory.path(), flush).await?;
-        let (producer, consumer) = (Peer::of(&broker), Arc::new(Peer::of(&broker)));
+        let (producer, consumer) = (Peer::at(broker.addr()), Arc::new(Peer::at(broker.addr())));
         report::title(&format!("latency: one message at a time, {name} flush"));
         producer.send(0, 0, &body).await?;
         let (mut next, mut arrived_us, mut answered_us) = (1, Vec::new(), Vec::new());

@@ -2,19 +2,19 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use signpost_client::{Client, Options as ClientOptions};
-use signpost_local::cluster::{LocalCluster, START_TIMEOUT};
+use signpost_local::cluster::LocalCluster;
 use signpost_local::plan::{CommandOptions, ReplicaPlan};
 use signpost_local::ports::Ports;
 use signpost_local::usage;
+use signpost_testkit::report;
+use signpost_testkit::wait::until;
 
 use crate::sends::sends;
 use crate::stage::Peer;
-use crate::{Options, Result, report};
+use crate::{Options, Result};
 
 const CLIENTS: usize = 16;
 
@@ -27,10 +27,9 @@ pub(crate) async fn with_copies(options: &Options) -> Result<()> {
     cluster.plan_replica(1, ReplicaPlan::on_loopback(&mut ports)?);
     cluster.start_replicas().await?;
     let names = cluster.client(ClientOptions::default())?;
-    names.set_token(Some(
-        std::fs::read_to_string(cluster.data_dir(1).join("admin-token"))?.trim().into(),
-    ));
-    patiently(async || Ok(names.finish_upgrade().await.map(drop)?)).await?;
+    let token = std::fs::read_to_string(cluster.data_dir(1).join("admin-token"))?;
+    names.set_token(Some(token.trim().into()));
+    until("the upgrade is finished", || names.finish_upgrade()).await;
 
     let mut start = |process: &str, is_member: bool| -> Result<SocketAddr> {
         // However full the disk of this machine is.
@@ -44,22 +43,20 @@ pub(crate) async fn with_copies(options: &Options) -> Result<()> {
                 ("ha-listen", "127.0.0.1:0"),
             ]);
         }
-        let (address, more) = (
-            ports.take()?,
-            more.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())),
-        );
+        let address = ports.take()?;
+        let more = more.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
         cluster.start_broker(process, address, more.collect())?;
         Ok(address)
     };
     let (single, master) = (start("single", false)?, start("master", true)?);
-    patiently(async || has_master(&names).await).await?;
+    until("the pair has a master", || has_master(&names)).await;
     start("slave", true)?;
 
-    let body = Bytes::from(vec![7; options.body]);
+    let body = options.body();
     let mut lanes = Vec::new();
     for (address, processes) in [(master, &["master", "slave"][..]), (single, &["single"])] {
-        let peers: Vec<_> = (0..CLIENTS).map(|_| Arc::new(Peer::at(address))).collect();
-        patiently(async || peers[0].send(0, 0, &body).await).await?;
+        let peers = Peer::several(CLIENTS, address);
+        until("a send is accepted", || peers[0].send(0, 0, &body)).await;
         let pids: Option<Vec<u32>> = processes.iter().map(|name| cluster.pid(*name)).collect();
         lanes.push((peers, pids.ok_or("a broker has ended")?));
     }
@@ -94,17 +91,4 @@ fn cpu_time(pids: &[u32]) -> Result<Duration> {
 async fn has_master(names: &Client) -> Result<()> {
     let groups = names.groups().await?.value.groups;
     Ok(groups.first().and_then(|group| group.master).map(drop).ok_or("the pair has no master")?)
-}
-
-/// Tries until it succeeds, for as long as a start may take.
-async fn patiently(attempt: impl AsyncFn() -> Result<()>) -> Result<()> {
-    let began = Instant::now();
-    loop {
-        match attempt().await {
-            Err(_) if began.elapsed() < START_TIMEOUT => {
-                tokio::time::sleep(Duration::from_millis(20)).await
-            }
-            outcome => return outcome,
-        }
-    }
 }

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use signpost_broker::FlushMode;
-use signpost_broker::store::flush::Flush;
-use signpost_broker::store::{Store, StoreOptions};
+use signpost_broker::store::Store;
+use signpost_testkit::report;
 use tokio::task::JoinSet;
 
 use crate::stage::{self, Peer, message};
-use crate::{Options, Result, raw, report};
+use crate::{Options, Result, raw};
 
 /// Appends that wait at once where nothing else is to be the limit.
 const IN_FLIGHT: u64 = 256;
@@ -20,15 +20,15 @@ const IN_FLIGHT: u64 = 256;
 pub(crate) async fn with_sync(options: &Options) -> Result<()> {
     let directory = options.directory()?;
     let broker = stage::broker(directory.path(), FlushMode::Sync).await?;
-    let body = Bytes::from(vec![7; options.body]);
+    let body = options.body();
     let record = message(0, &body).encoded_bytes();
-    Peer::of(&broker).send(0, 0, &body).await?;
+    Peer::at(broker.addr()).send(0, 0, &body).await?;
     for clients in [1, 16, 64] {
         report::title(&format!(
             "sync-sends: {clients} clients, bodies of {} bytes, beside fdatasync of {record} bytes",
             options.body
         ));
-        let peers: Vec<_> = (0..clients).map(|_| Arc::new(Peer::of(&broker))).collect();
+        let peers = Peer::several(clients, broker.addr());
         let mut rounds = report::Rounds::new(&["sends/s", "fdatasync/s"]);
         for _ in 0..options.rounds {
             let sends = sends(&peers, &body, options.lane()).await?;
@@ -45,7 +45,7 @@ pub(crate) async fn with_sync(options: &Options) -> Result<()> {
 /// What clients send in a closed loop, messages a second.
 pub(crate) async fn sends(peers: &[Arc<Peer>], body: &Bytes, span: Duration) -> Result<f64> {
     let start = Instant::now();
-    let mut clients = JoinSet::new();
+    let mut clients: JoinSet<Result<u64>> = JoinSet::new();
     for peer in peers {
         let (peer, body) = (peer.clone(), body.clone());
         clients.spawn(async move {
@@ -57,27 +57,20 @@ pub(crate) async fn sends(peers: &[Arc<Peer>], body: &Bytes, span: Duration) -> 
             Ok(sent)
         });
     }
-    let mut sent = 0;
-    while let Some(one) = clients.join_next().await {
-        let one: Result<u64> = one?;
-        sent += one?;
-    }
+    let sent = clients.join_all().await.into_iter().sum::<Result<u64>>()?;
     Ok(sent as f64 / start.elapsed().as_secs_f64())
 }
 
 /// Appends with asynchronous flush beside raw writes of the same bytes.
 pub(crate) async fn without_sync(options: &Options) -> Result<()> {
     let directory = options.directory()?;
-    let body = Bytes::from(vec![7; options.body]);
+    let body = options.body();
     let record = message(0, &body).encoded_bytes();
     report::title(&format!(
         "async-sends: bodies of {} bytes, {IN_FLIGHT} in flight, beside writes of {record} bytes",
         options.body
     ));
-    let flush = Flush::Async { interval: Duration::from_millis(500) };
-    let store_options = StoreOptions { flush, ..stage::store_options() };
-    let (store, _) = Store::open(&directory.path().join("store"), store_options, vec![], None)?;
-    let store = Arc::new(store);
+    let store = Arc::new(stage::store(&directory.path().join("store"))?);
     let lanes = ["appends/s", "raw writes/s", "µs of CPU an append", "µs of CPU a raw write"];
     let mut rounds = report::Rounds::new(&lanes);
     for _ in 0..options.rounds {
@@ -95,8 +88,8 @@ pub(crate) async fn without_sync(options: &Options) -> Result<()> {
 
     let broker = stage::broker(directory.path(), FlushMode::Async).await?;
     report::title("the same over TCP: 64 clients in a closed loop");
-    Peer::of(&broker).send(0, 0, &body).await?;
-    let peers: Vec<_> = (0..64).map(|_| Arc::new(Peer::of(&broker))).collect();
+    Peer::at(broker.addr()).send(0, 0, &body).await?;
+    let peers = Peer::several(64, broker.addr());
     let mut rounds = report::Rounds::new(&["sends/s", "raw writes/s"]);
     for _ in 0..options.rounds {
         let sends = sends(&peers, &body, options.lane()).await?;
@@ -122,7 +115,7 @@ fn making(body: &Bytes) -> Result<String> {
 async fn appends(store: &Arc<Store>, body: &Bytes, span: Duration) -> Result<(f64, f64)> {
     let next = Arc::new(AtomicU64::new(0));
     let (start, cpu) = (Instant::now(), raw::cpu_time()?);
-    let mut appenders = JoinSet::new();
+    let mut appenders: JoinSet<Result<()>> = JoinSet::new();
     for _ in 0..2 {
         let (store, body, next) = (store.clone(), body.clone(), next.clone());
         appenders.spawn(async move {
@@ -145,10 +138,7 @@ async fn appends(store: &Arc<Store>, body: &Bytes, span: Duration) -> Result<(f6
             Ok(())
         });
     }
-    while let Some(one) = appenders.join_next().await {
-        let one: Result<()> = one?;
-        one?;
-    }
+    appenders.join_all().await.into_iter().collect::<Result<()>>()?;
     let count = next.load(Ordering::Relaxed) as f64;
     let rate = count / start.elapsed().as_secs_f64();
     Ok((rate, (raw::cpu_time()? - cpu).as_secs_f64() * 1e6 / count))

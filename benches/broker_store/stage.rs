@@ -2,16 +2,19 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Parser as _;
-use signpost_broker::store::StoreOptions;
+use signpost_broker::store::flush::Flush;
+use signpost_broker::store::{Store, StoreOptions};
 use signpost_broker::{Broker, BrokerConfig, FlushMode};
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{Client, ClientOptions, RemotingCommand, request, response};
+use signpost_testkit::requests::{self, send_header};
 
 use crate::Result;
 
@@ -40,9 +43,11 @@ pub(crate) async fn broker(directory: &Path, flush: FlushMode) -> Result<Broker>
     Ok(Broker::start(config).await?)
 }
 
-/// How a store behaves that is measured without a broker.
-pub(crate) fn store_options() -> StoreOptions {
-    StoreOptions { max_pending_bytes: 256 << 20, ..StoreOptions::of(1) }
+/// A store with asynchronous flush, without a broker.
+pub(crate) fn store(directory: &Path) -> Result<Store> {
+    let flush = Flush::Async { interval: Duration::from_millis(500) };
+    let options = StoreOptions { flush, max_pending_bytes: 256 << 20, ..StoreOptions::of(1) };
+    Ok(Store::open(directory, options, vec![], None)?.0)
 }
 
 /// A message as a producer's looks when it comes to the store.
@@ -81,8 +86,8 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    pub(crate) fn of(broker: &Broker) -> Self {
-        Self::at(broker.addr())
+    pub(crate) fn several(count: usize, address: SocketAddr) -> Vec<Arc<Self>> {
+        (0..count).map(|_| Arc::new(Self::at(address))).collect()
     }
 
     pub(crate) fn at(address: SocketAddr) -> Self {
@@ -91,27 +96,10 @@ impl Peer {
 
     /// Sends a message to a queue.
     pub(crate) async fn send(&self, number: u64, queue_id: i32, body: &Bytes) -> Result<()> {
-        let message = message(number, body);
-        let header = SendHeader {
-            producer_group: "PG".to_owned(),
-            topic: TOPIC.to_owned(),
-            default_topic: "TBW102".to_owned(),
-            default_topic_queue_nums: 4,
-            queue_id,
-            sys_flag: 0,
-            born_timestamp_ms: message.born_timestamp_ms,
-            flag: 0,
-            properties: message.properties,
-            reconsume_times: 0,
-            unit_mode: false,
-            max_reconsume_times: None,
-            batch: false,
-            broker_name: None,
-        };
-        let code = request::SEND_MESSAGE_V2;
-        let asked = RemotingCommand::request(code).with_ext(header.encode(code));
-        let answer =
-            self.client.invoke(&self.address, asked.with_body(body.clone()), TIMEOUT).await?;
+        let properties = message(number, body).properties;
+        let header = SendHeader { properties, ..send_header(TOPIC, queue_id) };
+        let asked = requests::send(&header, body.clone());
+        let answer = self.client.invoke(&self.address, asked, TIMEOUT).await?;
         match answer.code {
             response::SUCCESS => Ok(()),
             code => Err(format!("a send was answered {code}: {:?}", answer.remark).into()),

@@ -9,9 +9,6 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to whoever runs it")]
 
-#[path = "../name_service/report.rs"]
-#[expect(dead_code, reason = "shared with the benchmark that needs all of it")]
-mod report;
 #[path = "../../tests/support/mod.rs"]
 #[expect(dead_code, reason = "shared with suites that need all of it")]
 mod support;
@@ -21,9 +18,9 @@ use std::time::{Duration, Instant};
 use signpost_mq::{Client, Error, Message, Options, ProducerConfig};
 use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::random::number_from;
+use signpost_testkit::report::{self, Rounds};
 use signpost_testkit::wait::{PATIENCE, until};
 
-use crate::report::Rounds;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::broker::Broker;
 use crate::support::stock::java::{Memory, java};
@@ -104,10 +101,6 @@ async fn drain(mq: &Client, group: &str, count: u64) -> Result<(Duration, Durati
     Ok(took.borrow().expect("all have come"))
 }
 
-/// User and system time of this process. Linux counts them in hundredths of a second.
 fn cpu_time() -> Duration {
-    let stat = std::fs::read_to_string("/proc/self/stat").expect("Linux");
-    let fields = stat.rsplit_once(") ").expect("a name in brackets").1.split(' ');
-    let ticks = fields.skip(11).take(2).map(|field| field.parse::<u64>().expect("a number"));
-    Duration::from_millis(ticks.sum::<u64>() * 10)
+    signpost_local::usage::cpu_time(std::process::id()).expect("Linux")
 }

@@ -17,14 +17,8 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to whoever runs it")]
 
-#[path = "../../tests/cluster/replication/members.rs"]
-#[expect(dead_code, reason = "shared with suites that need all of it")]
-mod members;
 mod pair;
 mod probe;
-#[path = "../name_service/report.rs"]
-#[expect(dead_code, reason = "shared with the benchmark that needs all of it")]
-mod report;
 #[path = "../../tests/support/mod.rs"]
 #[expect(dead_code, reason = "shared with suites that need all of it")]
 mod support;
@@ -37,6 +31,7 @@ use std::time::Duration;
 use clap::{Parser, ValueEnum};
 use futures_util::FutureExt as _;
 use signpost_testkit::needs::{Need, skipped};
+use signpost_testkit::report;
 use tokio::time::{Instant, sleep};
 
 use crate::pair::Pair;

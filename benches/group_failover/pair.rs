@@ -11,12 +11,11 @@ use signpost_local::plan::{CommandOptions, ReplicaPlan};
 use signpost_testkit::wait::until;
 use tokio::time::{Instant, sleep_until};
 
-use crate::members::NAME;
-use crate::probe::{Probe, Roles};
+use crate::probe::{NAME, Probe, Roles};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
 use crate::support::stock::broker::Broker;
-use crate::support::stock::{Version, controller, list, name_server};
+use crate::support::stock::{Version, controller, controller_mode, list, name_server};
 use crate::{Case, System};
 
 /// The processes of our brokers.
@@ -69,11 +68,7 @@ impl Pair {
                 return place.port();
             }
             // `minInSyncReplicas` stays 1, as ours does: with 2 the new master would refuse until the former is back.
-            let mut settings = vec![
-                ("enableControllerMode", "true".to_owned()),
-                ("controllerAddr", list(&controllers)),
-                ("allAckInSyncStateSet", "true".to_owned()),
-            ];
+            let mut settings = controller_mode(&controllers);
             settings.extend(is_short.then(|| ("controllerHeartBeatTimeoutMills", "3000".into())));
             let broker = Broker::prepare(&mut place, Version::Five, NAME, number)
                 .with_name_servers(list(&name_servers))

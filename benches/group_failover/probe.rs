@@ -2,14 +2,22 @@
 
 use std::cell::Cell;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use signpost_remoting::body::{TopicRouteData, json};
 use signpost_remoting::controller::{ControllerInfoHeader, GroupReports};
-use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request};
+use signpost_remoting::send::SendHeader;
+use signpost_remoting::{Client, ClientOptions, RemotingCommand, request};
+use signpost_testkit::requests::{self, send_header};
 use signpost_testkit::wait::until_within;
 
-use crate::members::{NAME, STEP_WITHIN, TOPIC, done, insist, send};
-use crate::support::calls::update_topic;
+use crate::support::calls::{done, update_topic};
+
+/// The name of both brokers.
+pub(crate) const NAME: &str = "broker-a";
+const TOPIC: &str = "orders";
+/// Stock brokers pause for 5 s at several steps of a change of roles.
+const STEP_WITHIN: Duration = Duration::from_secs(120);
 
 /// Who leads.
 #[derive(Debug, Clone, Copy)]
@@ -41,7 +49,8 @@ impl Probe {
     }
 
     pub(crate) async fn create_topic(&self, broker: usize) {
-        insist(&self.client, self.brokers[broker], update_topic(TOPIC, 1, 1, 6)).await;
+        let create = || done(&self.client, self.brokers[broker], update_topic(TOPIC, 1, 1, 6));
+        until_within(STEP_WITHIN, "the topic is created", create).await;
     }
 
     /// Waits until the controllers' leader says that both brokers are alive and in sync.
@@ -50,7 +59,7 @@ impl Probe {
             let roles = self.roles().await;
             if roles.is_err() {
                 // This wait is long and not measured, so it need not keep the JVMs busy.
-                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+                tokio::time::sleep(Duration::from_millis(100)).await;
             }
             roles
         })
@@ -83,8 +92,7 @@ impl Probe {
     pub(crate) async fn accepted_by(&self, broker: usize) {
         let broker = self.brokers[broker];
         until_within(STEP_WITHIN, &format!("{broker} accepts a send"), || async {
-            let asked = RemotingCommand::request(request::GET_ROUTEINFO_BY_TOPIC)
-                .with_ext(ExtFields::new().with("topic", TOPIC));
+            let asked = requests::route(TOPIC);
             let answer = done(&self.client, self.next_of(&self.name_servers), asked).await?;
             let route =
                 TopicRouteData::from_json(&answer.body).map_err(|error| error.to_string())?;
@@ -92,7 +100,8 @@ impl Probe {
             if master != Some(&broker.to_string()) {
                 return Err(format!("the route's master is {master:?}"));
             }
-            done(&self.client, broker, send(TOPIC, "", "probe")).await
+            let header = SendHeader { default_topic_queue_nums: 1, ..send_header(TOPIC, 0) };
+            done(&self.client, broker, requests::send(&header, "probe")).await
         })
         .await;
     }

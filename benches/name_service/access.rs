@@ -9,12 +9,15 @@ use signpost_client::Client;
 use signpost_client::types::{AccessRole, NewProof, PutCredential, SigningKey as NewKey};
 use signpost_local::usage::cpu_time;
 use signpost_remoting::SigningKey;
+use signpost_testkit::report;
 use signpost_tls::{ServerCheck, TlsClient, TlsFiles, TlsKeys};
 
 use crate::cluster::{Cluster, SIGNPOST};
 use crate::compare::{Lane, compare};
-use crate::lookups::{BROKERS, TOPICS, lookup};
-use crate::{Result, credentials, fixture, frames, report};
+use crate::fixture::{BROKERS, TOPICS};
+use crate::load::connect;
+use crate::lookups::lookup;
+use crate::{Result, fixture, frames};
 
 /// The key with which lookups are signed.
 const ACCESS_KEY: &str = "signpost-example";
@@ -45,7 +48,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let cluster = Cluster::start(&[("remoting-reads", "local"), ("tls-dir", &dir)]).await?;
     let (leader, _) = cluster.leader().await?;
     fixture::register(cluster.http(leader), BROKERS, TOPICS).await?;
-    add_reader(&credentials::enforce(&cluster).await?).await?;
+    add_reader(&cluster.enforce_access().await?).await?;
 
     let (address, pid) = (cluster.remoting(leader), cluster.pid(leader)?);
     let unsigned = frames::bytes_of(&lookup())?;
@@ -54,7 +57,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let signed = frames::bytes_of(&signed)?;
     let tls = TlsClient::new(keys, ServerCheck::Host);
     let encrypted = || async {
-        let stream = frames::connect(address).await?;
+        let stream = connect(address).await?;
         tls.connect(stream, &address.to_string()).await
     };
     let cpu = || Ok(cpu_time(pid)?);

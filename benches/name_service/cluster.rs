@@ -56,7 +56,7 @@ impl Cluster {
         local.start_replicas().await?;
         let cluster = Self { local, ports, dir };
         if TOKEN.is_some() {
-            credentials::enforce(&cluster).await?;
+            cluster.enforce_access().await?;
         }
         Ok(cluster)
     }
@@ -80,6 +80,28 @@ impl Cluster {
         let client = self.local.client(Options::default())?;
         client.set_token(TOKEN.map(Into::into));
         Ok(client)
+    }
+
+    /// Finishes the upgrade, and returns a client of an administrator.
+    pub(crate) async fn finish_upgrade(&self) -> Result<Client> {
+        let (leader, _) = self.leader().await?;
+        let admin_token = Some(self.token(leader)?.as_str().into());
+        let options = Options { admin_token, ..Options::default() };
+        let admin = Client::new([self.http(leader).to_string()], options)?;
+        admin.finish_upgrade().await?;
+        Ok(admin)
+    }
+
+    /// The same, and access control is enforced on all replicas.
+    pub(crate) async fn enforce_access(&self) -> Result<Client> {
+        let admin = self.finish_upgrade().await?;
+        credentials::enforce(&admin).await?;
+        self.settled().await?;
+        Ok(admin)
+    }
+
+    fn token(&self, id: u64) -> Result<String> {
+        Ok(fs::read_to_string(self.local.data_dir(id).join("admin-token"))?.trim().to_owned())
     }
 
     /// Kills a process with SIGKILL. The caller's thread waits for its end, so that what is measured from
@@ -140,6 +162,14 @@ impl Cluster {
         Ok(metrics.metric(name).ok_or_else(|| format!("no {name} in /metrics"))?)
     }
 
+    pub(crate) async fn log_counters(&self, id: u64) -> Result<LogCounters> {
+        Ok(LogCounters {
+            entries: self.metric(id, "signpost_log_appended_entries_total").await?,
+            bytes: self.metric(id, "signpost_log_appended_bytes_total").await?,
+            syncs: self.metric(id, "signpost_log_syncs_total").await?,
+        })
+    }
+
     /// CPU time that all replicas have used.
     pub(crate) fn cpu(&self) -> Result<Duration> {
         let pids = IDS.into_iter().filter_map(|id| self.local.pid(id));
@@ -153,17 +183,21 @@ impl Cluster {
 
     /// Has a replica save a snapshot.
     pub(crate) async fn snapshot(&self, id: u64) -> Result<()> {
-        let token = fs::read_to_string(self.local.data_dir(id).join("admin-token"))?;
-        let request = Request {
-            token: Some(token.trim().to_owned()),
-            ..Request::new(Method::POST, "/v1/cluster/snapshot", None)
-        };
+        let request = Request::new(Method::POST, "/v1/cluster/snapshot", None);
+        let request = Request { token: Some(self.token(id)?), ..request };
         let answer = http::send(self.http(id), &request, PATIENCE).await?;
         match answer.status {
             200..=299 => Ok(()),
             status => Err(format!("status {status}: {}", answer.text()).into()),
         }
     }
+}
+
+/// What a replica's log has done since the replica was started.
+pub(crate) struct LogCounters {
+    pub(crate) entries: f64,
+    pub(crate) bytes: f64,
+    pub(crate) syncs: f64,
 }
 
 /// The two replicas that do not lead.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
+use signpost_testkit::report::{self, Rounds};
 
 use crate::Result;
 use crate::load::{Callers, ClientConnection, Load};
-use crate::report::{self, Rounds};
 
 /// The lanes warm up for this long: a JVM compiles in it what is hot.
 const WARM_UP: Duration = Duration::from_secs(2);

@@ -1,15 +1,13 @@
 //! Access control in the cluster that is measured. With `SIGNPOST_ACCESS=enforced` every scenario runs under it: writes
 //! over HTTP show a token, brokers on port 9876 are known by their network, and everybody may read.
 
-use std::fs;
 use std::sync::LazyLock;
 
 use ring::digest::{SHA256, digest};
+use signpost_client::Client;
 use signpost_client::types::{AccessMode, AccessRole, NewProof, PutAccessMode, PutCredential};
-use signpost_client::{Client, Options};
 
 use crate::Result;
-use crate::cluster::Cluster;
 
 /// The token of those who write. None: access is open.
 pub(crate) static TOKEN: LazyLock<Option<&str>> = LazyLock::new(|| {
@@ -17,13 +15,8 @@ pub(crate) static TOKEN: LazyLock<Option<&str>> = LazyLock::new(|| {
     is_enforced.then_some("a-token-for-benchmarks-and-nothing-else")
 });
 
-/// Enforces access control, and returns a client of an administrator.
-pub(crate) async fn enforce(cluster: &Cluster) -> Result<Client> {
-    let (leader, _) = cluster.leader().await?;
-    let token = fs::read_to_string(cluster.local.data_dir(leader).join("admin-token"))?;
-    let options = Options { admin_token: Some(token.trim().into()), ..Options::default() };
-    let admin = Client::new([cluster.http(leader).to_string()], options)?;
-    admin.finish_upgrade().await?;
+/// Adds the credentials that the scenarios need, and enforces access control.
+pub(crate) async fn enforce(admin: &Client) -> Result<()> {
     if let Some(token) = *TOKEN {
         let hash = digest(&SHA256, token.as_bytes());
         let hash = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
@@ -36,6 +29,5 @@ pub(crate) async fn enforce(cluster: &Cluster) -> Result<Client> {
     }
     let mode = PutAccessMode { mode: AccessMode::Enforced, ..PutAccessMode::default() };
     admin.set_access_mode(&mode).await?;
-    cluster.settled().await?;
-    Ok(admin)
+    Ok(())
 }

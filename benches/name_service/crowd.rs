@@ -71,7 +71,6 @@ async fn wait_for(at: SocketAddr, topic: String) -> Result<()> {
     loop {
         let path = format!("/v1/routes/{topic}?consistency=local&index={seen}&wait={WAIT}");
         let answer = connection.ask(&request("GET", &path, &[])).await?;
-        answer.expect_success()?;
         seen = header(answer.head, "signpost-index").ok_or("an answer without an index")?;
     }
 }

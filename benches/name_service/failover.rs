@@ -9,13 +9,14 @@ use std::time::Duration;
 use clap::Args;
 use signpost_client::{Client, ReadMode};
 use signpost_local::http::{Caller, Request, Tcp};
+use signpost_testkit::report;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::Result;
 use crate::cluster::{Cluster, followers};
-use crate::{fixture, report};
+use crate::fixture;
 
 /// The goals for half of all and for 99 of 100, in ms.
 const GOALS_MS: (f64, f64) = (60.0, 150.0);
@@ -106,9 +107,7 @@ async fn kill_one_leader(cluster: &Cluster, round: usize) -> Result<Shown> {
     let outage = killed.elapsed();
     stop.cancel();
     let mut acknowledged = BTreeSet::from([first]);
-    for keys in writers.join_all().await {
-        acknowledged.extend(keys);
-    }
+    acknowledged.extend(writers.join_all().await.into_iter().flatten());
     let mut reads = (0, 0);
     for (all, failed) in readers.join_all().await {
         reads = (reads.0 + all, reads.1 + failed);
@@ -126,18 +125,15 @@ fn namespace(round: usize) -> String {
 /// Writes until one is acknowledged; its key.
 async fn first_write(client: &Client, round: usize) -> Result<String> {
     let deadline = Instant::now() + Duration::from_secs(30);
-    let mut last = None;
-    for turn in 0.. {
+    let mut turn = 0;
+    loop {
         let key = format!("first-{turn}");
         match client.put_kv(&namespace(round), &key, "1", None).await {
             Ok(_) => return Ok(key),
-            Err(error) => last = Some(error),
-        }
-        if Instant::now() > deadline {
-            break;
+            Err(_) if Instant::now() <= deadline => turn += 1,
+            Err(error) => return Err(format!("no write for 30 s: {error:?}").into()),
         }
     }
-    Err(format!("no write for 30 s: {last:?}").into())
 }
 
 /// Writes until told to stop; the keys that were acknowledged.
@@ -148,10 +144,7 @@ async fn write_until(
     stop: CancellationToken,
 ) -> BTreeSet<String> {
     let mut acknowledged = BTreeSet::new();
-    for turn in 0.. {
-        if stop.is_cancelled() {
-            break;
-        }
+    for turn in (0..).take_while(|_| !stop.is_cancelled()) {
         let key = format!("w{writer}-{turn}");
         // Failed and unknown ones promise nothing.
         if client.put_kv(&namespace(round), &key, "1", None).await.is_ok() {
@@ -164,7 +157,7 @@ async fn write_until(
 
 /// Reads a route locally until told to stop; how often, and how often in vain.
 async fn read_until(address: SocketAddr, stop: CancellationToken) -> (u64, u64) {
-    let read = Request::get(format!("/v1/routes/{}?consistency=local", fixture::topic(0)));
+    let read = Request::get(fixture::route_path(0, "local"));
     let (mut caller, mut reads, mut failed) = (Caller::new(Tcp), 0, 0);
     while !stop.is_cancelled() {
         reads += 1;

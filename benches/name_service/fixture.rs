@@ -13,6 +13,9 @@ use crate::http;
 
 /// The RocketMQ cluster of all brokers here.
 const CLUSTER: &str = "BenchCluster";
+/// Brokers of the route that is read, and topics of each.
+pub(crate) const BROKERS: usize = 4;
+pub(crate) const TOPICS: usize = 1000;
 /// Queues of each topic, to read and to write.
 pub(crate) const QUEUES: u32 = 8;
 
@@ -24,6 +27,11 @@ pub(crate) fn broker(n: usize) -> String {
 /// The name of the `n`th topic.
 pub(crate) fn topic(n: usize) -> String {
     format!("BenchTopic-{n:05}")
+}
+
+/// Where the route of the `n`th topic is read.
+pub(crate) fn route_path(n: usize, consistency: &str) -> String {
+    format!("/v1/routes/{}?consistency={consistency}", topic(n))
 }
 
 /// Where a broker's registration is.
@@ -96,7 +104,7 @@ pub(crate) fn remoting_request(n: usize, topics: usize, counter: u32) -> Result<
 pub(crate) async fn register(at: SocketAddr, brokers: usize, topics: usize) -> Result<()> {
     let mut connection = http::Connection::open(at).await?;
     for n in 0..brokers {
-        connection.ask(&http_request(n, topics)?).await?.expect_success()?;
+        connection.ask(&http_request(n, topics)?).await?;
     }
     Ok(())
 }

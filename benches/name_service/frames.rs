@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio_util::codec::Decoder as _;
 
 use crate::Result;
-use crate::load::{Callers, ClientConnection};
+use crate::load::{Callers, ClientConnection, connect};
 
 /// What is read from the socket at once.
 const READ_BYTES: usize = 64 * 1024;
@@ -71,13 +71,6 @@ pub(crate) fn bytes_of(request: &RemotingCommand) -> Result<Vec<u8>> {
     let mut bytes = BytesMut::new();
     FrameCodec::new(FrameLimits::default()).encode_into(request, &mut bytes)?;
     Ok(bytes.to_vec())
-}
-
-/// Connects in plain text.
-pub(crate) async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> FrameConnection<S> {

@@ -5,13 +5,13 @@
 use std::time::Duration;
 
 use clap::Args;
-use signpost_client::{Client, Options as ClientOptions};
 use signpost_local::usage;
 use signpost_testkit::group_broker::GroupBroker;
+use signpost_testkit::report;
 use tokio::time::{Instant, sleep};
 
+use crate::Result;
 use crate::cluster::{Cluster, IDS};
-use crate::{Result, report};
 
 /// RocketMQ's defaults.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,11 +35,7 @@ pub(crate) struct Options {
 pub(crate) async fn run(options: &Options) -> Result<()> {
     report::title(&format!("groups: {} pairs of brokers in controller mode", options.groups));
     let cluster = Cluster::start(&[]).await?;
-    let (leader, _) = cluster.leader().await?;
-    let token = std::fs::read_to_string(cluster.local.data_dir(leader).join("admin-token"))?;
-    let admin =
-        ClientOptions { admin_token: Some(token.trim().into()), ..ClientOptions::default() };
-    Client::new([cluster.http(leader).to_string()], admin)?.finish_upgrade().await?;
+    cluster.finish_upgrade().await?;
 
     let mut pairs = Vec::new();
     for number in 0..options.groups {
@@ -72,10 +68,8 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
             }
         }
         let [median, max] = [0.5, 1.0].map(|share| report::percentile(times_ms.clone(), share));
-        report::figure(
-            &format!("{what} → the slave is told"),
-            format!("p50 {median:.0} ms, max {max:.0} ms"),
-        );
+        let figures = format!("p50 {median:.0} ms, max {max:.0} ms");
+        report::figure(&format!("{what} → the slave is told"), figures);
     }
     let groups = cluster.client()?.groups().await?.value.groups;
     match groups.iter().filter(|group| group.master_epoch > 1).count() - 2 * options.rounds {

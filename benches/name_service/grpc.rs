@@ -6,10 +6,9 @@ use std::net::SocketAddr;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use h2::client::SendRequest;
 use hyper::{HeaderMap, Request, StatusCode};
-use tokio::net::TcpStream;
 
 use crate::Result;
-use crate::load::ClientConnection;
+use crate::load::{ClientConnection, connect};
 
 /// One connection, for one kind of call.
 pub(crate) struct EtcdConnection {
@@ -20,9 +19,7 @@ pub(crate) struct EtcdConnection {
 impl EtcdConnection {
     /// Connects. The method is `Put` or `Range`, which reads linearizably.
     pub(crate) async fn open(address: SocketAddr, method: &str) -> Result<Self> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        let (requests, connection) = h2::client::handshake(stream).await?;
+        let (requests, connection) = h2::client::handshake(connect(address).await?).await?;
         // Ends with its last request handle; a broken connection fails the next call.
         tokio::spawn(connection);
         Ok(Self { requests, uri: format!("http://{address}/etcdserverpb.KV/{method}") })

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 
 use crate::Result;
 use crate::credentials::TOKEN;
-use crate::load::ClientConnection;
+use crate::load::{ClientConnection, connect};
 
 /// What is read from the socket at once.
 const READ_BYTES: usize = 16 * 1024;
@@ -27,36 +27,18 @@ pub(crate) struct Connection {
 /// One answer, valid until the next request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Answer<'c> {
-    pub(crate) status: u16,
     /// Status line and headers, without the empty line.
     pub(crate) head: &'c [u8],
     pub(crate) body: &'c [u8],
 }
 
-impl Answer<'_> {
-    /// The body as text.
-    pub(crate) fn text(&self) -> String {
-        String::from_utf8_lossy(self.body).into_owned()
-    }
-
-    /// An error with the answer's text unless it is a success.
-    pub(crate) fn expect_success(&self) -> io::Result<()> {
-        match self.status {
-            200..=299 => Ok(()),
-            status => Err(io::Error::other(format!("status {status}: {}", self.text()))),
-        }
-    }
-}
-
 impl Connection {
     /// Connects.
     pub(crate) async fn open(address: SocketAddr) -> io::Result<Self> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        Ok(Self { stream, buffer: Vec::with_capacity(READ_BYTES) })
+        Ok(Self { stream: connect(address).await?, buffer: Vec::with_capacity(READ_BYTES) })
     }
 
-    /// Sends the bytes of one request and reads its answer, which must have a content length.
+    /// Sends the bytes of one request and reads its answer, which must be a success with a content length.
     pub(crate) async fn ask(&mut self, request: &[u8]) -> io::Result<Answer<'_>> {
         self.stream.write_all(request).await?;
         self.buffer.clear();
@@ -71,7 +53,12 @@ impl Connection {
             self.read_more().await?;
         }
         let (head, body) = (&self.buffer[..head_end], &self.buffer[head_end + 4..whole]);
-        Ok(Answer { status: status(head)?, head, body })
+        match status(head)? {
+            200..=299 => Ok(Answer { head, body }),
+            status => {
+                Err(io::Error::other(format!("status {status}: {}", String::from_utf8_lossy(body))))
+            }
+        }
     }
 
     async fn read_more(&mut self) -> io::Result<()> {
@@ -88,7 +75,7 @@ impl Connection {
 
 impl ClientConnection for Connection {
     async fn call(&mut self, request: Bytes) -> Result<()> {
-        Ok(self.ask(&request).await?.expect_success()?)
+        Ok(self.ask(&request).await.map(drop)?)
     }
 }
 

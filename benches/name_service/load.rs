@@ -1,13 +1,22 @@
 //! Callers in a closed loop: each sends its next request when it has its answer.
 
+use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use signpost_testkit::report::percentile;
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::Result;
-use crate::report::percentile;
+
+pub(crate) async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
 
 /// One caller's connection.
 pub(crate) trait ClientConnection: Send + 'static {

@@ -6,18 +6,17 @@ use std::path::PathBuf;
 use clap::Args;
 use signpost_local::usage::cpu_time;
 use signpost_remoting::{ExtFields, RemotingCommand, request};
+use signpost_testkit::report;
 
 use crate::cluster::{Cluster, followers};
 use crate::compare::{Lane, compare};
 use crate::etcd::Etcd;
+use crate::fixture::{BROKERS, TOPICS};
 use crate::grpc::{EtcdConnection, message};
 use crate::load::{Callers, ClientConnection as _};
 use crate::registrations::{Broker, all_at_once};
-use crate::{Result, echo, fixture, frames, report, stock};
+use crate::{Result, echo, fixture, frames, stock};
 
-/// Brokers of the route that is read, and topics of each.
-pub(crate) const BROKERS: usize = 4;
-pub(crate) const TOPICS: usize = 1000;
 /// The version of a 5.x client.
 const CLIENT_VERSION: i32 = 513;
 

@@ -28,7 +28,6 @@
 //! | [`compare`] | several kinds of callers, measured in turn |
 //! | [`load`], [`http`], [`frames`], [`grpc`] | callers in a closed loop, cheap enough not to be the limit |
 //! | [`fixture`] | registrations as JSON and as RocketMQ writes them |
-//! | [`report`] | medians, ratios, goals |
 //!
 //! A missed goal is reported and does not fail the run, since figures belong to a machine; a broken
 //! promise (an acknowledged write lost, a failed local read, an election under load) does.
@@ -56,7 +55,6 @@ mod neighbours;
 mod reads;
 mod registrations;
 mod repeats;
-mod report;
 mod server;
 mod steady;
 mod stock;
@@ -66,6 +64,7 @@ mod writes;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
+use signpost_testkit::report;
 
 /// As the program's, so that what is measured beside it has the same.
 #[global_allocator]
@@ -125,19 +124,18 @@ enum Scenario {
     Crowd(crowd::Options),
 }
 
-fn main() -> ExitCode {
+#[tokio::main]
+async fn main() -> ExitCode {
     // Cargo appends its own flag for benchmark harnesses.
     let cli = Cli::parse_from(std::env::args_os().filter(|arg| arg != "--bench"));
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let run = runtime.map_err(Into::into).and_then(|runtime| {
-        runtime.block_on(async {
-            match cli.scenario.unwrap_or(Scenario::All) {
-                Scenario::All => all().await,
-                one => run(one).await,
-            }
-        })
-    });
-    match run {
+    let outcome = match cli.scenario.unwrap_or(Scenario::All) {
+        Scenario::All => all().await,
+        Scenario::Bare(options) => bare::serve(options).await,
+        Scenario::Echo(options) => echo::serve(options).await,
+        Scenario::Crowd(options) => crowd::wait(options).await,
+        one => measure(one).await,
+    };
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             println!("FAILED: {error}");
@@ -154,7 +152,7 @@ async fn all() -> Result<()> {
     for name in shown.map(|scenario| scenario.get_name()).filter(|name| *name != "all") {
         let Cli { scenario } = Cli::try_parse_from(["name_service", name])?;
         if let Some(scenario) = scenario
-            && let Err(error) = run(scenario).await
+            && let Err(error) = measure(scenario).await
         {
             println!("FAILED: {error}");
             failed.push(name);
@@ -163,13 +161,7 @@ async fn all() -> Result<()> {
     if failed.is_empty() { Ok(()) } else { Err(format!("failed: {}", failed.join(", ")).into()) }
 }
 
-async fn run(scenario: Scenario) -> Result<()> {
-    match scenario {
-        Scenario::Bare(options) => return bare::serve(options).await,
-        Scenario::Echo(options) => return echo::serve(options).await,
-        Scenario::Crowd(options) => return crowd::wait(options).await,
-        _ => {}
-    }
+async fn measure(scenario: Scenario) -> Result<()> {
     report::machine();
     match scenario {
         Scenario::ReadsLocal(options) => reads::local(&options).await,

@@ -2,12 +2,12 @@
 
 use clap::Args;
 use signpost_local::usage::resident_memory;
+use signpost_testkit::report;
 
 use crate::Result;
 use crate::cluster::{Cluster, IDS};
 use crate::fixture;
 use crate::http::{Connection, request};
-use crate::report;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -65,8 +65,7 @@ async fn read_all(cluster: &Cluster, topics: usize) -> Result<()> {
     for id in IDS {
         let mut connection = Connection::open(cluster.http(id)).await?;
         for n in 0..topics {
-            let path = format!("/v1/routes/{}?consistency=local", fixture::topic(n));
-            connection.ask(&request("GET", &path, &[])).await?.expect_success()?;
+            connection.ask(&request("GET", &fixture::route_path(n, "local"), &[])).await?;
         }
     }
     Ok(())

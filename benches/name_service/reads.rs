@@ -5,19 +5,15 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use clap::Args;
 use signpost_local::usage::cpu_time;
+use signpost_testkit::report;
 
 use crate::Result;
 use crate::bare::{self, Headers};
 use crate::cluster::{Cluster, followers};
 use crate::compare::{Lane, compare};
-use crate::fixture;
+use crate::fixture::{self, BROKERS, TOPICS};
 use crate::http::{Connection, request};
 use crate::load::Callers;
-use crate::report;
-
-/// Brokers of the route that is read, and topics of each.
-const BROKERS: usize = 4;
-const TOPICS: usize = 1000;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -44,11 +40,8 @@ pub(crate) async fn local(options: &Options) -> Result<()> {
     fixture::register(address, BROKERS, TOPICS).await?;
     let mut connection = Connection::open(address).await?;
     let answer = connection.ask(&read("local")).await?;
-    answer.expect_success()?;
-    report::figure(
-        "answer",
-        format!("{} bytes of headers, {} of body", answer.head.len(), answer.body.len()),
-    );
+    let (head, body) = (answer.head.len(), answer.body.len());
+    report::figure("answer", format!("{head} bytes of headers, {body} of body"));
     let same_body = bare::start(&answer, Headers::ContentType).await?;
     let same_bytes = bare::start(&answer, Headers::All).await?;
     let lanes = vec![
@@ -84,8 +77,7 @@ pub(crate) async fn linearizable(options: &Options) -> Result<()> {
 }
 
 fn read(consistency: &str) -> Vec<u8> {
-    let path = format!("/v1/routes/{}?consistency={consistency}", fixture::topic(0));
-    request("GET", &path, &[])
+    request("GET", &fixture::route_path(0, consistency), &[])
 }
 
 /// Reads from the server with this process id.

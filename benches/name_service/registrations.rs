@@ -8,12 +8,12 @@ use std::time::Duration;
 use clap::Args;
 use signpost_local::usage::cpu_time;
 use signpost_remoting::{Client, ClientOptions, RemotingCommand, response};
+use signpost_testkit::report::{self, Rounds};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::Result;
 use crate::cluster::{Cluster, IDS};
-use crate::report::{self, Rounds};
 use crate::{fixture, stock};
 
 /// One registration's deadline.

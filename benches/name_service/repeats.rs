@@ -4,12 +4,13 @@
 use std::time::Duration;
 
 use clap::Args;
+use signpost_testkit::report;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep_until};
 
 use crate::cluster::{Cluster, IDS};
 use crate::registrations::{Broker, all_at_once};
-use crate::{Result, fixture, report};
+use crate::{Result, fixture};
 
 /// An entry of the log for one changed topic is smaller.
 const CHANGE_BYTES_MAX: f64 = 1024.0;
@@ -28,13 +29,6 @@ pub(crate) struct Options {
     /// After so many seconds each broker repeats itself to each replica, as RocketMQ's do after 30
     #[arg(long, default_value = "30")]
     every_seconds: u64,
-}
-
-/// What the leader's log has been given, since it was started.
-#[derive(Debug, Clone, Copy)]
-struct Log {
-    entries: f64,
-    bytes: f64,
 }
 
 pub(crate) async fn run(options: &Options) -> Result<()> {
@@ -58,10 +52,10 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     cluster.settled().await?;
 
     let (leader, term) = cluster.leader().await?;
-    let (before, cpu) = (log_of(&cluster, leader).await?, cluster.cpu()?);
+    let (before, cpu) = (cluster.log_counters(leader).await?, cluster.cpu()?);
     let answered = repeat(&wires, options).await?;
     let cpu = cluster.cpu()? - cpu;
-    let after = log_of(&cluster, leader).await?;
+    let after = cluster.log_counters(leader).await?;
     let grown = after.entries - before.entries;
     report::figure("repeats answered", answered);
     report::figure("log entries written by them", grown);
@@ -72,7 +66,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let of_one: Vec<Broker> =
         wires[..addresses.len()].iter().map(|of| of.saying(&changed)).collect();
     all_at_once(&of_one).await?;
-    let last = log_of(&cluster, leader).await?;
+    let last = cluster.log_counters(leader).await?;
     let (entries, bytes) = (last.entries - after.entries, last.bytes - after.bytes);
     report::figure("log entries for one changed topic, told to all replicas", entries);
     report::at_most("bytes of that entry", bytes, CHANGE_BYTES_MAX);
@@ -84,13 +78,6 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         return Err(format!("repeats wrote {grown} entries, one change {entries}").into());
     }
     Ok(())
-}
-
-async fn log_of(cluster: &Cluster, id: u64) -> Result<Log> {
-    Ok(Log {
-        entries: cluster.metric(id, "signpost_log_appended_entries_total").await?,
-        bytes: cluster.metric(id, "signpost_log_appended_bytes_total").await?,
-    })
 }
 
 /// All repeat themselves, spread evenly over the time between two repeats; answers how often.
@@ -115,6 +102,5 @@ async fn repeat(wires: &[Broker], options: &Options) -> Result<usize> {
             }
         });
     }
-    let answered: Result<Vec<usize>> = running.join_all().await.into_iter().collect();
-    Ok(answered?.into_iter().sum())
+    running.join_all().await.into_iter().sum()
 }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use signpost_testkit::report;
 use tokio::time::Instant;
 
 use crate::Result;
 use crate::cluster::Cluster;
 use crate::http::{Connection, request};
 use crate::load::Callers;
-use crate::report;
 
 /// Keys of each client.
 const KEYS: u64 = 1000;
@@ -51,9 +51,8 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         // A term never goes back, so one look at the end would do; this one tells when.
         let (leader_now, term_now) = cluster.leader().await?;
         if (leader_now, term_now) != (leader, term) {
-            let after = writes;
             return Err(format!(
-                "an election after {after} writes: replica {leader} in term {term}, then replica \
+                "an election after {writes} writes: replica {leader} in term {term}, then replica \
                  {leader_now} in term {term_now}"
             )
             .into());

@@ -8,12 +8,12 @@ use clap::Args;
 use signpost_client::types::TopicConfig;
 use signpost_client::{Client, RouteWatch, WatchOptions};
 use signpost_local::log::tail;
+use signpost_testkit::report;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Result;
 use crate::cluster::{Cluster, until};
 use crate::credentials::TOKEN;
-use crate::report;
 
 /// The topic that the producer sends to.
 const TOPIC: &str = "wake";

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
+use signpost_testkit::report;
 
 use crate::cluster::{Cluster, IDS};
 use crate::compare::{Lane, compare};
@@ -13,7 +14,7 @@ use crate::etcd::Etcd;
 use crate::grpc::{EtcdConnection, message};
 use crate::http::{Connection, request};
 use crate::load::Callers;
-use crate::{Result, fixture, report};
+use crate::{Result, fixture};
 
 /// Keys of each caller.
 const KEYS: u64 = 1000;
@@ -84,9 +85,9 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         report::figure("etcd", "SKIPPED, no such program: apt-get install etcd-server");
     }
 
-    let before = Synced::of(&cluster, leader).await?;
+    let before = cluster.log_counters(leader).await?;
     let shown = compare(options.rounds, options.seconds, lanes).await?;
-    let synced = Synced::of(&cluster, leader).await?;
+    let synced = cluster.log_counters(leader).await?;
     let group = (synced.entries - before.entries) / (synced.syncs - before.syncs);
     report::figure("entries per sync at the leader", format!("{group:.1}"));
     if etcd.is_some() {
@@ -101,21 +102,6 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         return Err(format!("there was an election: term {term}, then {term_after}").into());
     }
     Ok(())
-}
-
-/// What a leader's log has done so far.
-struct Synced {
-    entries: f64,
-    syncs: f64,
-}
-
-impl Synced {
-    async fn of(cluster: &Cluster, leader: u64) -> Result<Self> {
-        Ok(Self {
-            entries: cluster.metric(leader, "signpost_log_appended_entries_total").await?,
-            syncs: cluster.metric(leader, "signpost_log_syncs_total").await?,
-        })
-    }
 }
 
 fn key(client: usize, turn: u64) -> String {

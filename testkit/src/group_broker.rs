@@ -72,8 +72,9 @@ impl GroupBroker {
 
     /// A request about this broker, with these further fields.
     pub fn request(&self, code: i32, fields: &[(&str, &str)]) -> RemotingCommand {
-        let mut ext = ExtFields::new().with("clusterName", CLUSTER).with("brokerName", &self.name);
-        ext = ext
+        let mut ext = ExtFields::new()
+            .with("clusterName", CLUSTER)
+            .with("brokerName", &self.name)
             .with("brokerId", self.id)
             .with("brokerAddr", &self.address)
             .with("brokerAddress", &self.address);
@@ -145,9 +146,8 @@ impl GroupBroker {
             if set.members == members.iter().copied().collect::<BTreeSet<_>>() {
                 return Ok(());
             }
-            Err(self
-                .ask(self.alter(master.master_epoch.expect("an epoch"), set.epoch, members))
-                .await)
+            let alter = self.alter(master.master_epoch.expect("an epoch"), set.epoch, members);
+            Err(self.ask(alter).await)
         })
         .await;
     }
@@ -196,22 +196,16 @@ impl GroupBroker {
             DataVersion { state_version: master_epoch.into(), counter: 1, timestamp_ms: 1 };
         let body =
             RegisterBody { topics, data_version, ..RegisterBody::default() }.encode_json(VERSION_5);
-        self.ask(
-            RemotingCommand::request(request::REGISTER_BROKER)
-                .with_ext(header.to_ext())
-                .with_body(body),
-        )
-        .await
+        let asked = RemotingCommand::request(request::REGISTER_BROKER).with_ext(header.to_ext());
+        self.ask(asked.with_body(body)).await
     }
 
     /// Waits until it was told that this member is the master, and returns the master epoch.
     pub async fn told_of(&self, master: u64) -> i32 {
         until("a broker is told its role", || async {
             let told = lock(&self.notices.0).clone();
-            told.last()
-                .filter(|last| last.id == Some(master))
-                .and_then(|last| last.master_epoch)
-                .ok_or(told.clone())
+            let last = told.last().filter(|last| last.id == Some(master));
+            last.and_then(|last| last.master_epoch).ok_or(told.clone())
         })
         .await
     }

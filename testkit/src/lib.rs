@@ -1,4 +1,4 @@
-//! What the tests of several packages share. No released package depends on it, except for its tests.
+//! What tests and benchmarks share. No released package depends on it, except for its tests.
 //!
 //! | module | holds |
 //! | --- | --- |
@@ -12,6 +12,8 @@
 //! | [`nonsense`] | requests that make no sense |
 //! | [`power_cut`] | what a disk holds after a power cut, replayed from a record of the system calls |
 //! | [`random`] | random numbers that are the same for the same seed |
+//! | [`report`] | what benchmarks print: rounds, medians, ratios, goals |
+//! | [`requests`] | requests of RocketMQ's protocol, as clients make them |
 //! | [`small_disk`] | a full disk for one program |
 //! | [`wait`] | conditions with deadlines |
 
@@ -28,6 +30,8 @@ pub mod needs;
 pub mod nonsense;
 pub mod power_cut;
 pub mod random;
+pub mod report;
+pub mod requests;
 pub mod small_disk;
 pub mod wait;
 

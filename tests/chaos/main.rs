@@ -79,7 +79,7 @@ fn program() -> PathBuf {
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn observed() -> Result<(), String> {
-    observed::nothing_is_left_behind(program()).await
+    observed::nothing_is_left_behind(program()).await.map_err(|error| error.to_string())
 }
 
 /// What `cargo test` has time for, on a machine without any tools too.
@@ -98,10 +98,8 @@ async fn scenarios() -> Result<(), String> {
     for run in &summary.runs {
         let operations = run.judgement.coverage.get("operations").copied().unwrap_or(0);
         if operations < OPERATIONS_MIN {
-            short.push(format!(
-                "{}: {operations} operations of at least {OPERATIONS_MIN}",
-                run.name
-            ));
+            let name = &run.name;
+            short.push(format!("{name}: {operations} operations of at least {OPERATIONS_MIN}"));
         }
     }
     if summary.runs.len() != SCENARIOS {

@@ -1,5 +1,6 @@
 //! `--observe`: a cluster that was there already is worked on and judged, and keeps nothing of it.
 
+use std::error::Error;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -20,19 +21,17 @@ const DURATION_S: u64 = 5;
 const OPERATIONS_MIN: usize = 50;
 
 /// Observes a cluster of its own; answers what is wrong.
-pub(crate) async fn nothing_is_left_behind(program: PathBuf) -> Result<(), String> {
-    let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let (mut ports, options) = (Ports::default(), [("cluster-id".to_owned(), "test".to_owned())]);
-    let cluster = LocalCluster::new(&program, dir.path(), options.into());
-    let cluster = cluster.map_err(|error| error.to_string())?;
+pub(crate) async fn nothing_is_left_behind(program: PathBuf) -> Result<(), Box<dyn Error>> {
+    let (dir, mut ports) = (tempfile::tempdir()?, Ports::default());
+    let options = [("cluster-id".to_owned(), "test".to_owned())];
+    let cluster = LocalCluster::new(&program, dir.path(), options.into())?;
     for id in 1..=3 {
-        let plan = ReplicaPlan::on_loopback(&mut ports).map_err(|error| error.to_string())?;
-        cluster.plan_replica(id, plan);
+        cluster.plan_replica(id, ReplicaPlan::on_loopback(&mut ports)?);
     }
-    cluster.start_replicas().await.map_err(|error| error.to_string())?;
+    cluster.start_replicas().await?;
     let judged = work_and_look(&cluster).await;
     cluster.stop_all().await;
-    judged
+    Ok(judged?)
 }
 
 async fn work_and_look(cluster: &LocalCluster) -> Result<(), String> {

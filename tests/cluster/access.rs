@@ -16,26 +16,25 @@ mod to_tls;
 use signpost_client::Client;
 use signpost_client::types::{AccessMode, PutAccessMode};
 
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, Settings};
 use crate::support::security::Certificates;
 
 /// The owner of the administrator's certificate.
 const OPS: &str = "client ops";
 
-/// Makes an administrator who shows a certificate, and returns his client.
-async fn administrator(cluster: &Cluster, certificates: &Certificates) -> Client {
+/// A cluster with certificates, and the client of an administrator who shows one.
+async fn administered(settings: Settings) -> (Certificates, Cluster, Client) {
+    let certificates = Certificates::create().await;
+    let cluster = Cluster::start(settings.certified(&certificates)).await;
     cluster.command(1, "finish-upgrade").await.unwrap();
     certificates.issue(OPS).await;
-    let added = cluster.access("add ops --role admin --certificate-name ops.client.signpost").await;
-    added.ok();
-    cluster.encrypted_client(&certificates.dir(OPS), Default::default())
+    cluster.access("add ops --role admin --certificate-name ops.client.signpost").await.ok();
+    let ops = cluster.encrypted_client(&certificates.dir(OPS), Default::default());
+    (certificates, cluster, ops)
 }
 
 /// Sets the mode, and returns the index from which on it holds.
 async fn set_mode(by: &Client, mode: AccessMode, force: bool) -> Result<u64, String> {
     let set = PutAccessMode { mode, force, ..PutAccessMode::default() };
-    match by.set_access_mode(&set).await {
-        Ok(written) => Ok(written.value.index),
-        Err(error) => Err(error.to_string()),
-    }
+    Ok(by.set_access_mode(&set).await.map_err(|error| error.to_string())?.value.index)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use signpost_testkit::wait::until;
 
-use crate::support::brokers::register;
+use crate::support::brokers::{listed, register};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
 
@@ -57,7 +57,6 @@ async fn routes_outlive_kill_9_of_all_replicas() {
             let seen = cluster.same_everywhere(path, |seen| seen.status != 503).await;
             assert_eq!(seen.content(), *expected, "{path}");
         }
-        let listed = client.brokers(signpost_client::ReadMode::Linearizable).await.expect("a list");
-        assert_eq!(listed.value.brokers.len(), 5);
+        assert_eq!(listed(&client).await.len(), 5);
     }
 }

@@ -29,8 +29,7 @@ async fn a_lone_replica_is_ready_after_a_while_without_a_leader() {
     let cluster = Cluster::start(Settings::default()).await;
     cluster.note_committed().await;
     // One that remembers another as its leader: the worse case.
-    let (leader, _) = cluster.leader().await;
-    let id = cluster.others(leader)[0];
+    let id = cluster.follower().await;
     cluster.kill_all();
     cluster.launch(id);
     cluster.ready(id).await;

@@ -29,15 +29,10 @@ fn busy(settings: Settings) -> Settings {
         .allow("no leader could be told where this replica is now")
 }
 
-/// `signpost backup …` by whoever can read the admin token of this replica.
-async fn as_admin(cluster: &Cluster, id: u64, words: &str) -> Ended {
-    let token = cluster.data_dir(id).join("admin-token");
-    cluster.signpost(&format!("backup {words} --token-file {}", token.display())).await
-}
-
 /// Saves a backup at this replica. Returns what the command says about it.
 async fn save(cluster: &Cluster, id: u64, file: &Path) -> Value {
-    json_of(as_admin(cluster, id, &format!("save {} {PATIENT} -o json", file.display())).await)
+    let line = format!("backup save {} {PATIENT} -o json", file.display());
+    cluster.as_admin(id, &line).await.json()
 }
 
 /// `signpost backup … -- <the options of this replica>`.
@@ -75,10 +70,6 @@ async fn values(cluster: &Cluster) -> BTreeMap<String, String> {
     let client = cluster.client();
     let read = until("a read", || client.kv_namespace("test", ReadMode::Linearizable)).await;
     read.value.unwrap_or_default().values
-}
-
-fn json_of(ended: Ended) -> Value {
-    serde_json::from_str(&ended.ok()).expect("JSON")
 }
 
 /// All files below a directory, with their content.

@@ -4,11 +4,10 @@
 use std::time::Duration;
 
 use hyper::Method;
-use signpost_client::ReadMode;
 use signpost_testkit::wait::{throughout, until};
 use tokio::time::Instant;
 
-use crate::support::brokers::{keep, renewed};
+use crate::support::brokers::{keep, listed, renewed};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http::request;
 
@@ -36,7 +35,7 @@ async fn of_20_brokers_12_cut_off_lose_none_until_the_brake_is_released() {
         if alarms.contains("mass-expiry") { Ok(()) } else { Err(alarms) }
     })
     .await;
-    throughout(2 * TTL, async || assert_eq!(listed(&cluster).await, ALL)).await;
+    throughout(2 * TTL, async || assert_eq!(listed(&cluster.client()).await.len(), ALL)).await;
     assert!(cut_off_at.elapsed() > 2 * TTL);
     for id in cluster.ids() {
         let alarms = cluster.get(id, "/v1/alarms").await.ok().json();
@@ -50,11 +49,11 @@ async fn of_20_brokers_12_cut_off_lose_none_until_the_brake_is_released() {
         let refused = refused.expect("an answer");
         assert!(matches!(refused.status, 401 | 403), "{refused:?}");
     }
-    assert_eq!(listed(&cluster).await, ALL);
+    assert_eq!(listed(&cluster.client()).await.len(), ALL);
     until("the twelve are gone", || async {
         // A new leader has not heard of the release; it is told again while the brake holds.
         let _ = request(cluster.http(2), Method::POST, path, Some(&token)).await?;
-        match listed(&cluster).await {
+        match listed(&cluster.client()).await.len() {
             8 => Ok(()),
             more => Err(format!("{more} are listed")),
         }
@@ -67,9 +66,4 @@ async fn of_20_brokers_12_cut_off_lose_none_until_the_brake_is_released() {
     }
     let alarms = cluster.get(1, "/v1/alarms").await.json();
     assert_eq!(alarms["alarms"].as_array().map(Vec::len), Some(0), "{alarms}");
-}
-
-async fn listed(cluster: &Cluster) -> usize {
-    let listed = cluster.client().brokers(ReadMode::Linearizable).await.expect("a list");
-    listed.value.brokers.len()
 }

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use signpost_broker::store::read_all;
-use signpost_client::ReadMode;
 
+use crate::support::brokers::listed;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::logs;
 
@@ -13,8 +13,7 @@ const TTL: Duration = Duration::from_secs(5);
 
 #[tokio::test]
 async fn no_message_is_lost_when_the_name_leader_dies() {
-    let mut cluster = Cluster::start(Settings::ttl(TTL)).await;
-    let broker = cluster.registered_broker("broker-a").await;
+    let (cluster, broker) = Cluster::with_broker(Settings::ttl(TTL)).await;
     let epoch = epoch(&cluster).await;
 
     let line = "produce orders --count 1500 --rate 500 --send-timeout 10s -o json";
@@ -24,7 +23,7 @@ async fn no_message_is_lost_when_the_name_leader_dies() {
         cluster.same_everywhere("/v1/routes/orders", |seen| seen.status == 200).await;
         cluster.kill(leader);
     });
-    let report: serde_json::Value = serde_json::from_str(&ended.ok()).expect("JSON");
+    let report = ended.json();
     assert_eq!(report["sent"], 1500, "{report}");
     assert_eq!((&report["failed"], &report["unknown"]), (&0.into(), &0.into()), "{report}");
 
@@ -42,6 +41,5 @@ async fn no_message_is_lost_when_the_name_leader_dies() {
 }
 
 async fn epoch(cluster: &Cluster) -> u64 {
-    let listed = cluster.client().brokers(ReadMode::Linearizable).await.expect("a list").value;
-    listed.brokers.first().expect("it is registered").epoch
+    listed(&cluster.client()).await.first().expect("it is registered").epoch
 }

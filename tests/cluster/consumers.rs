@@ -5,8 +5,6 @@ mod commands;
 #[expect(dead_code, reason = "its `main` has a fixed address")]
 mod example;
 mod failures;
-mod members;
-mod program;
 mod replaced;
 mod secured;
 
@@ -15,7 +13,7 @@ use signpost_testkit::wait::{PATIENCE, until};
 use tokio_util::sync::CancellationToken;
 
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::stock::list;
+use crate::support::consumers::program;
 
 /// A busy machine costs no broker its lease.
 fn settings() -> Settings {
@@ -39,13 +37,12 @@ async fn the_program_works_with_the_http_api() {
 
 #[tokio::test]
 async fn the_program_works_with_a_namesrv_addr() {
-    run_program(|cluster| list(&cluster.name_servers())).await;
+    run_program(Cluster::namesrv_addr).await;
 }
 
 #[tokio::test]
 async fn the_example_of_the_manual_works() {
-    let mut cluster = Cluster::start(settings()).await;
-    let _broker = cluster.registered_broker("broker-a").await;
+    let (cluster, _broker) = Cluster::with_broker(settings()).await;
     let addresses = cluster.namesrv();
     // It has the default deadlines, which a busy machine may miss.
     let order = until("the example succeeds", || example::send_and_receive(&addresses)).await;
@@ -54,8 +51,7 @@ async fn the_example_of_the_manual_works() {
 
 #[tokio::test]
 async fn a_handler_that_panics_before_its_future_gets_the_message_again() {
-    let mut cluster = Cluster::start(settings()).await;
-    let _broker = cluster.registered_broker("broker-a").await;
+    let (cluster, _broker) = Cluster::with_broker(settings()).await;
     cluster.signpost("produce orders --count 1").await.ok();
     let mq = program::connect(&cluster.namesrv()).await;
     let consumer =
@@ -75,8 +71,7 @@ async fn a_handler_that_panics_before_its_future_gets_the_message_again() {
 
 #[tokio::test]
 async fn handlers_run_side_by_side_up_to_the_limit_and_a_stop_waits_for_them() {
-    let mut cluster = Cluster::start(settings()).await;
-    let _broker = cluster.registered_broker("broker-a").await;
+    let (cluster, _broker) = Cluster::with_broker(settings()).await;
     let mq = program::connect(&cluster.namesrv()).await;
     program::topic_with(&mq, "orders", &["order"; 9]).await;
     let member = || mq.consumer("g").subscribe("orders", "*").handover_timeout(PATIENCE).start();

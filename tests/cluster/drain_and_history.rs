@@ -10,7 +10,7 @@ use crate::support::process::Process;
 
 async fn upgraded() -> Cluster {
     let cluster = Cluster::start(Settings::ttl(Duration::from_secs(120))).await;
-    until("the upgrade is finished", || cluster.command(1, "finish-upgrade")).await;
+    cluster.finish_upgrade().await;
     cluster.settled().await;
     cluster
 }
@@ -32,14 +32,13 @@ async fn a_drained_broker_gets_no_messages_whoever_restarts_and_then_gets_them_a
 
     cluster.signpost("broker drain broker-a --for 2h --reason new-disk").await.ok();
     let last = cluster.signpost("drain broker-b --for 2h --reason too").await;
-    assert_eq!(last.code, 1, "{last:?}");
-    last.says(&["last writable queues of orders"]);
+    last.exits(1, &["last writable queues of orders"]);
 
     a.kill();
     cluster.kill_all();
     cluster.start_all().await;
     let _a = cluster.registered_broker("broker-a").await;
-    cluster.kill(cluster.leader().await.0);
+    cluster.kill_leader().await;
     cluster.leader().await;
     cluster.signpost("produce orders --count 8 --concurrency 1").await.ok();
     assert_eq!(stored(&cluster, "broker-a").await, 4, "they can be read, and there are no more");
@@ -60,16 +59,14 @@ async fn a_drained_broker_gets_no_messages_whoever_restarts_and_then_gets_them_a
 #[tokio::test]
 async fn every_replica_tells_the_same_history_after_snapshots_and_restarts() {
     let mut cluster = upgraded().await;
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_signpost"));
-    command.args(["history", "--follow", "--namesrv", &cluster.namesrv()]);
-    let mut following = Process::start("history", command, &cluster.path("followed"));
+    let line = format!("history --follow --namesrv {}", cluster.namesrv());
+    let mut following = Process::command("history", &line, &cluster.path("followed"));
     following.says("upgrade-finished").await;
     let _a = cluster.registered_broker("broker-a").await;
     cluster.signpost("topic create orders").await.ok();
     cluster.signpost("topic delete orders").await.ok();
     let explained = cluster.signpost("explain orders").await;
-    assert_eq!(explained.code, 1, "{explained:?}");
-    explained.says(&["has no route", "it was deleted", "anonymous caller from 127.0.0.1"]);
+    explained.exits(1, &["has no route", "it was deleted", "anonymous caller from 127.0.0.1"]);
 
     cluster.settled().await;
     cluster.admin(1).snapshot().await.expect("saved");
@@ -88,7 +85,6 @@ async fn every_replica_tells_the_same_history_after_snapshots_and_restarts() {
 
     cluster.add(1, 4).await;
     following.says("members-changed: voters 1, 2, 3; learners 4").await;
-    following.terminate();
-    assert_eq!(following.ended().await.code(), Some(0));
+    following.stop().await;
     assert_eq!(following.log().matches("topic orders deleted").count(), 1, "{}", following.log());
 }

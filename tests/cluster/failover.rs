@@ -6,11 +6,11 @@ mod stalls;
 
 use std::time::Duration;
 
-use signpost_client::{Options, ReadMode};
+use signpost_client::Options;
 use tokio::time::{Instant, sleep};
 
 use self::stalls::Stalls;
-use crate::support::brokers::register;
+use crate::support::brokers::{listed, register};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
 use crate::support::load::Load;
@@ -32,8 +32,7 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
     for round in 0..ROUNDS {
         let (leader, _) = cluster.leader().await;
         let before = format!("before-{round}");
-        let written = register(&cluster.client(), &before, &["topic"], (1, 1)).await;
-        written.expect("a write while all is well");
+        register(&cluster.client(), &before, &["topic"], (1, 1)).await.expect("a write before");
         acknowledged.push(before);
         cluster.settled().await;
         let survivors: Vec<_> =
@@ -55,8 +54,7 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
         let killed = Instant::now();
         cluster.kill(leader);
         let after = format!("after-{round}");
-        let written = register(&client, &after, &["topic"], (1, 1)).await;
-        written.expect("a write after the failover");
+        register(&client, &after, &["topic"], (1, 1)).await.expect("a write after the failover");
         let done = Instant::now();
         if done - killed > USUAL_MAX {
             eprintln!("round {round} took {:?}; what the survivors said:", done - killed);
@@ -73,10 +71,10 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
         let lost = stalls.between(killed.into_std(), done.into_std());
         own_times.push((done - killed).saturating_sub(lost));
     }
-    let listed = cluster.client().brokers(ReadMode::Linearizable).await.expect("a list").value;
+    let listed = listed(&cluster.client()).await;
     let lost: Vec<&String> = acknowledged
         .iter()
-        .filter(|name| !listed.brokers.iter().any(|entry| entry.name == **name))
+        .filter(|name| !listed.iter().any(|entry| entry.name == **name))
         .collect();
     assert!(lost.is_empty(), "acknowledged and lost: {lost:?}");
 

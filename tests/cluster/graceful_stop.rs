@@ -39,19 +39,16 @@ async fn a_graceful_stop_of_the_leader_costs_no_election() {
             }
         });
         writer.until_more(10).await;
-        let mut process = cluster.terminate(leader);
-        let end = process.ended().await;
-        assert_eq!(end.code(), Some(0), "{}", process.log());
+        let mut process = cluster.take(leader);
+        process.stop().await;
         assert!(process.log().contains("handed leadership over"), "{}", process.log());
         let (successor, newer) = cluster.leader().await;
         assert!(successor != leader && newer == term + 1, "one handover, no election");
         writer.until_more(2).await;
         let waits = writer.stop().await;
         let longest = *waits.iter().max().expect("there were some");
-        eprintln!(
-            "round {round}: {} writes, none failed, the longest took {longest:?}",
-            waits.len()
-        );
+        let writes = waits.len();
+        eprintln!("round {round}: {writes} writes, none failed, the longest took {longest:?}");
         longest_waits.push(longest);
         cluster.start_replica(leader).await;
     }

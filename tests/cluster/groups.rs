@@ -8,7 +8,7 @@ use signpost_client::types::GroupEntry;
 use signpost_remoting::controller::{MasterHeader, response as code};
 use signpost_remoting::request;
 use signpost_testkit::group_broker::GroupBroker;
-use signpost_testkit::wait::{throughout, until};
+use signpost_testkit::wait::{PATIENCE, throughout, until};
 
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::proxy::Proxy;
@@ -23,7 +23,7 @@ async fn upgraded() -> Cluster {
         Settings::ttl(LONG).allow("a later master holds this identity").allow("broker group");
     let cluster =
         Cluster::start(Settings { scan_interval: Duration::from_secs(1), ..settings }).await;
-    until("the upgrade is finished", || cluster.command(1, "finish-upgrade")).await;
+    cluster.finish_upgrade().await;
     cluster.settled().await;
     cluster
 }
@@ -42,17 +42,8 @@ async fn pair(controllers: &[SocketAddr]) -> [GroupBroker; 2] {
     pair
 }
 
-async fn group(
-    cluster: &Cluster,
-    what: &str,
-    is_wanted: impl Fn(&GroupEntry) -> bool,
-) -> GroupEntry {
-    until(what, || async {
-        let groups =
-            cluster.client().groups().await.map_err(|error| error.to_string())?.value.groups;
-        groups.first().filter(|group| is_wanted(group)).cloned().ok_or(format!("{groups:?}"))
-    })
-    .await
+async fn group(cluster: &Cluster, what: &str, wanted: impl Fn(&GroupEntry) -> bool) -> GroupEntry {
+    cluster.group(PATIENCE, what, wanted).await
 }
 
 /// Waits for this master, and returns why each election took place.
@@ -85,7 +76,7 @@ async fn the_slave_with_the_longest_log_replaces_a_master_that_dies_with_the_lea
     })
     .await;
 
-    cluster.kill(cluster.leader().await.0);
+    cluster.kill_leader().await;
     drop(first);
     assert_eq!(elected(&cluster, 3).await, ["first", "gone"]);
     assert_eq!(routed_master(&cluster).await, None);
@@ -98,10 +89,8 @@ async fn the_slave_with_the_longest_log_replaces_a_master_that_dies_with_the_lea
     assert_eq!(routed_master(&cluster).await, Some(third.address.clone()));
     assert_eq!(third.group().await.1.members, [3].into());
     cluster.signpost("groups show broker-a").await.says(&["master", "slave, not in sync", "gone"]);
-    cluster
-        .signpost("history --broker broker-a")
-        .await
-        .says(&["master-elected", "member 3 (cause: gone)"]);
+    let history = cluster.signpost("history --broker broker-a").await;
+    history.says(&["master-elected", "member 3 (cause: gone)"]);
 }
 
 #[tokio::test]
@@ -165,18 +154,13 @@ async fn a_slave_that_is_not_in_sync_is_elected_only_by_force() {
     until("an alarm", || async {
         let alarms =
             cluster.client().alarms().await.map_err(|error| error.to_string())?.value.alarms;
-        alarms
-            .iter()
-            .find(|alarm| alarm.kind == "group-without-master")
-            .map(drop)
-            .ok_or(format!("{alarms:?}"))
+        let is_raised = alarms.iter().any(|alarm| alarm.kind == "group-without-master");
+        if is_raised { Ok(()) } else { Err(format!("{alarms:?}")) }
     })
     .await;
     cluster.signpost("explain broker-a").await.says(&["`signpost groups show broker-a`"]);
-    cluster
-        .signpost("groups")
-        .await
-        .says(&["broker-a has no master that serves", "Start member 1,"]);
+    let listed = cluster.signpost("groups").await;
+    listed.says(&["broker-a has no master that serves", "Start member 1,"]);
     for (line, why) in [
         ("elect broker-a --member 2", "force the election"),
         ("elect broker-a --member 1 --force", "sends no heartbeats"),
@@ -185,9 +169,7 @@ async fn a_slave_that_is_not_in_sync_is_elected_only_by_force() {
         ("clean broker-a --member 1", "is the master"),
         ("clean broker-a", "member 2 is alive"),
     ] {
-        let ended = cluster.signpost(&format!("groups {line}")).await;
-        assert_eq!(ended.code, 1, "{ended:?}");
-        ended.says(&[why]);
+        cluster.signpost(&format!("groups {line}")).await.exits(1, &[why]);
     }
     cluster.signpost("groups elect broker-a --member 2 --force").await.ok();
     assert_eq!(elected(&cluster, 2).await, ["first", "forced"]);

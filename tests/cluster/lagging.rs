@@ -15,8 +15,7 @@ const BROKERS: u64 = 16;
 async fn a_follower_that_missed_more_than_the_log_holds_catches_up_under_load() {
     let settings = Settings::default().option("snapshot-every", 200).option("log-keep", LOG_KEEP);
     let cluster = Cluster::start(settings).await;
-    let (leader, _) = cluster.leader().await;
-    let lagging = cluster.others(leader)[0];
+    let lagging = cluster.follower().await;
     let client = cluster.client();
     let writers = Load::start(BROKERS, move |broker, turn| {
         let client = client.clone();

@@ -72,8 +72,7 @@ impl Trouble {
         match self {
             Trouble::None => {}
             Trouble::Failover => {
-                let (leader, _) = cluster.leader().await;
-                cluster.kill(leader);
+                let leader = cluster.kill_leader().await;
                 cluster.leader().await;
                 cluster.start_replica(leader).await;
             }

@@ -24,8 +24,7 @@ async fn a_new_leader_keeps_who_renewed_under_the_old_one() {
         renewed = Instant::now();
         heartbeat(&client, "kept", epoch).await.expect("renewed");
     }
-    let (leader, _) = cluster.leader().await;
-    cluster.kill(leader);
+    let leader = cluster.kill_leader().await;
     cluster.leader().await;
     listed_until(&client, "kept", epoch, renewed + TTL, "an acknowledged heartbeat").await;
     cluster.start_replica(leader).await;

@@ -82,14 +82,14 @@ impl Group {
         match step {
             "crash" | "leave" => {
                 let (running, id) = process.take().expect("it runs");
-                self.model.leave(running.address());
+                self.model.leave(&running.address);
                 if step == "leave" {
                     running.unregister(id).await;
                 }
                 running.kill();
             }
             _ => {
-                self.model.register(*id, running.address());
+                self.model.register(*id, &running.address);
                 running.register(*id).await;
             }
         }

@@ -17,8 +17,7 @@ const TTL: Duration = Duration::from_secs(120);
 
 #[tokio::test]
 async fn after_a_deletion_only_new_messages_are_there_and_all_of_them() {
-    let mut cluster = Cluster::start(Settings::ttl(TTL)).await;
-    let mut broker = cluster.registered_broker("broker-a").await;
+    let (mut cluster, mut broker) = Cluster::with_broker(Settings::ttl(TTL)).await;
     cluster.signpost("produce --topic payments --count 10").await.ok();
     assert_eq!(consumed(&cluster, "payments").await, 10);
     let said = cluster.signpost("topic delete payments").await.ok();
@@ -36,8 +35,7 @@ async fn after_a_deletion_only_new_messages_are_there_and_all_of_them() {
 
 #[tokio::test]
 async fn a_broker_that_is_down_is_named_and_deletes_the_topic_when_it_is_back() {
-    let mut cluster = Cluster::start(Settings::ttl(TTL)).await;
-    let _a = cluster.registered_broker("broker-a").await;
+    let (mut cluster, _a) = Cluster::with_broker(Settings::ttl(TTL)).await;
     let mut b = cluster.registered_broker("broker-b").await;
     let both = ["broker-a", "broker-b"];
     let on_both = both.map(|name| (name.to_owned(), TopicSettings::default())).into();
@@ -51,10 +49,8 @@ async fn a_broker_that_is_down_is_named_and_deletes_the_topic_when_it_is_back() 
         let client = cluster.client();
         let pending = client.kv_namespace("SIGNPOST_PENDING_TOPICS", ReadMode::Linearizable);
         let pending = pending.await.map_err(|error| error.to_string())?.value;
-        match pending.is_none_or(|pending| pending.values.is_empty()) {
-            true => Ok(()),
-            false => Err("it has not".to_owned()),
-        }
+        let is_empty = pending.is_none_or(|pending| pending.values.is_empty());
+        if is_empty { Ok(()) } else { Err("it has not".to_owned()) }
     })
     .await;
     let route = cluster.client().route("orders", ReadMode::Linearizable).await.expect("read").value;
@@ -77,10 +73,8 @@ async fn a_broker_that_was_away_does_not_bring_a_deleted_topic_into_the_routes_f
     // Under a host name, so that the leader has no reason yet to call it.
     let elsewhere = claimed("away", &["orders"], 1, 1);
     follower.register(&identity("away"), &elsewhere, false).await.expect("registered");
-    http::request(cluster.http(leader), Method::DELETE, &path("away"), None)
-        .await
-        .expect("done")
-        .ok();
+    let removed = http::request(cluster.http(leader), Method::DELETE, &path("away"), None).await;
+    removed.expect("done").ok();
     cluster.client().remove_topic("orders").await.expect("deleted");
     follower.register(&identity("away"), &away(2), false).await.expect("registered");
     let route = follower.route("orders", ReadMode::Linearizable).await.expect("read").value;
@@ -89,8 +83,7 @@ async fn a_broker_that_was_away_does_not_bring_a_deleted_topic_into_the_routes_f
 
 #[tokio::test]
 async fn more_queues_are_written_and_read_at_once() {
-    let mut cluster = Cluster::start(Settings::ttl(TTL)).await;
-    let _broker = cluster.registered_broker("broker-a").await;
+    let (cluster, _broker) = Cluster::with_broker(Settings::ttl(TTL)).await;
     cluster.signpost("topic create t --read-queues 4 --write-queues 4").await.ok();
     cluster.signpost("produce --topic t --count 8").await.ok();
     cluster.signpost("topic create t --write-queues 32").await.ok();

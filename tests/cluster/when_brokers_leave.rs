@@ -38,9 +38,7 @@ async fn row_by_row(one_dies: bool) {
     let names: Vec<&str> = direct.names.iter().chain(&proxied.names).map(String::as_str).collect();
     cluster.stay_routed(QUIET, &names).await;
     if one_dies {
-        let (leader, _) = cluster.leader().await;
-        let follower = cluster.others(leader)[0];
-        cluster.kill(follower);
+        cluster.kill(cluster.follower().await);
     }
     tokio::join!(direct.leave(&cluster), proxied.leave(&cluster));
 }

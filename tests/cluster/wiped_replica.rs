@@ -18,10 +18,7 @@ const CANNOT_GO_ON: i32 = 3;
 #[tokio::test]
 async fn a_wiped_replica_cannot_vote_away_what_was_acknowledged() {
     // The third may ask the wiped one for its vote before that has ended.
-    let settings = Settings::default()
-        .allow("a peer refuses this replica")
-        .allow("refused a replica's connection");
-    let cluster = Cluster::start(settings).await;
+    let cluster = Cluster::start(Settings::default().allow_refusals()).await;
     let (leader, _) = cluster.leader().await;
     let followers = cluster.others(leader);
     let (wiped, behind) = (followers[0], followers[1]);

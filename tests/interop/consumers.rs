@@ -1,10 +1,6 @@
 //! The consumers of `signpost-mq` with stock brokers, a stock name server and stock consumers.
 
 mod journal;
-#[path = "../cluster/consumers/members.rs"]
-mod members;
-#[path = "../cluster/consumers/program.rs"]
-mod program;
 mod six;
 
 use std::collections::BTreeSet;
@@ -13,31 +9,38 @@ use std::time::Instant;
 use signpost_mq::{Client, Message};
 use signpost_testkit::wait::until_within;
 
-use self::members::Members;
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::consumers::members::Members;
+use crate::support::consumers::program;
+use crate::support::process::Process;
 use crate::support::stock::broker::Broker;
 use crate::support::stock::clients::{Clients, RECEIVED_WITHIN};
 use crate::support::stock::{self, Version, name_server};
 
 /// One replica leaves the machine to the JVMs. The cluster suite has consumers on three.
 async fn start_cluster() -> Option<Cluster> {
-    stock::start_cluster(Settings { replicas: 1, ..Settings::default() }).await
+    stock::start_cluster(Settings::single()).await
+}
+
+/// A stock name server with its address, and a stock broker that registers there.
+async fn all_stock(cluster: &mut Cluster, version: Version) -> (String, Process, Broker) {
+    let (address, home) = (cluster.port(), cluster.directory("namesrv"));
+    let name_server = name_server::start(version, address, &home, &[]).await;
+    let broker = Broker::prepare(cluster, version, "broker-a", 0);
+    let mut broker = broker.with_name_servers(address.to_string());
+    broker.run().await;
+    (address.to_string(), name_server, broker)
 }
 
 #[tokio::test]
 async fn a_stock_name_server_and_broker_5_serve_the_program_and_a_group_with_stock_members() {
     let Some(mut cluster) = start_cluster().await else { return };
-    let (address, home) = (cluster.port(), cluster.directory("namesrv"));
-    let _name_server = name_server::start(Version::Five, address, &home, &[]).await;
-    let (names, home) = (address.to_string(), cluster.directory("clients"));
-    let broker = Broker::prepare(&mut cluster, Version::Five, "broker-a", 0);
-    let mut broker = broker.with_name_servers(names.clone());
-    broker.run().await;
+    let (names, _name_server, broker) = all_stock(&mut cluster, Version::Five).await;
     let mq = program::connect(&names).await;
     program::run(&mq, true).await;
     program::follows_a_reset(&mq, &broker.address().to_string()).await;
 
-    let mut stock = Clients::start(Version::Five, &names, &home).await;
+    let mut stock = Clients::start(Version::Five, &names, &cluster.directory("clients")).await;
     mixed_group(&mq, &mut stock, "mixed", false).await;
     mixed_group(&mq, &mut stock, "mixed-in-order", true).await;
 }
@@ -55,12 +58,8 @@ async fn a_stock_broker_4_on_the_name_cluster_serves_the_program() {
 #[tokio::test]
 async fn a_stock_name_server_and_broker_4_serve_the_program() {
     let Some(mut cluster) = start_cluster().await else { return };
-    let (address, home) = (cluster.port(), cluster.directory("namesrv"));
-    let _name_server = name_server::start(Version::Four, address, &home, &[]).await;
-    let broker = Broker::prepare(&mut cluster, Version::Four, "broker-a", 0);
-    let mut broker = broker.with_name_servers(address.to_string());
-    broker.run().await;
-    program::run(&program::connect(&address.to_string()).await, false).await;
+    let (names, _name_server, _broker) = all_stock(&mut cluster, Version::Four).await;
+    program::run(&program::connect(&names).await, false).await;
 }
 
 /// Two of our members and a stock one share six queues, and each message comes once. Then the stock one stops.
@@ -69,16 +68,8 @@ async fn mixed_group(mq: &Client, stock: &mut Clients, name: &'static str, is_or
     let mut ours = Members::new(mq, name, name, is_ordered);
     ours.add().await;
     ours.add().await;
-    stock
-        .order(&[
-            "listen",
-            name,
-            name,
-            "*",
-            "16",
-            ["concurrently", "orderly"][usize::from(is_ordered)],
-        ])
-        .await;
+    let mode = if is_ordered { "orderly" } else { "concurrently" };
+    stock.order(&["listen", name, name, "*", "16", mode]).await;
     ours.share(4).await;
 
     let producer = program::producer(mq);

@@ -8,16 +8,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use signpost_client::types::GroupEntry;
-use signpost_remoting::{Client, ClientOptions, response};
-use signpost_testkit::wait::{until, until_within};
+use signpost_remoting::{Client, ClientOptions};
+use signpost_testkit::wait::until_within;
 use tokio::time::{Instant, sleep};
 
-use crate::support::calls::{ask, messages, update_topic};
+use crate::support::calls::messages;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::broker::Broker;
 use crate::support::stock::clients::{Clients, Heard};
 use crate::support::stock::mqadmin::Mqadmin;
-use crate::support::stock::{CLUSTER, Version, list, start_cluster};
+use crate::support::stock::{CLUSTER, Version, controller_mode, start_cluster};
 
 const NAME: &str = "broker-a";
 const TOPIC: &str = "orders";
@@ -31,7 +31,7 @@ async fn upgraded() -> Option<Cluster> {
     let settings =
         Settings::default().allow("a later master holds this identity").allow("broker group");
     let cluster = start_cluster(settings).await?;
-    until("the upgrade is finished", || cluster.command(1, "finish-upgrade")).await;
+    cluster.finish_upgrade().await;
     cluster.settled().await;
     Some(cluster)
 }
@@ -39,14 +39,10 @@ async fn upgraded() -> Option<Cluster> {
 #[tokio::test]
 async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
     let Some(mut cluster) = upgraded().await else { return };
-    let servers = list(&cluster.name_servers());
+    let servers = cluster.namesrv_addr();
     // The settings of docs/GROUPS.md.
-    let settings = vec![
-        ("enableControllerMode", "true".to_owned()),
-        ("controllerAddr", servers.clone()),
-        ("allAckInSyncStateSet", "true".to_owned()),
-        ("minInSyncReplicas", "2".to_owned()),
-    ];
+    let mut settings = controller_mode(&cluster.name_servers());
+    settings.push(("minInSyncReplicas", "2".to_owned()));
     let [mut a, mut b] = [1, 2].map(|number| {
         Broker::prepare(&mut cluster, Version::Five, NAME, number)
             .with_settings(settings.clone(), Vec::new())
@@ -57,10 +53,8 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
     let first = in_sync(&cluster).await;
     let (mut master, mut slave) = if is_master(&first, &a) { (a, b) } else { (b, a) };
     // A slave copies its master's topics only every ten seconds.
-    let client = Client::new(ClientOptions::default());
     for broker in [&master, &slave] {
-        let create = || ask(&client, broker.address(), update_topic(TOPIC, 1, 1, 6));
-        assert_eq!(until("an answer", create).await.code, response::SUCCESS);
+        broker.create_topic(TOPIC, 1).await;
     }
     let mut clients =
         Clients::start_pair(Version::Five, &servers, TOPIC, "app", &cluster.directory("clients"))
@@ -72,14 +66,13 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
     if std::env::var_os("SIGNPOST_INTEROP_LONG").is_some() {
         causes.extend(["silent", "stopped"]);
     }
-    let mut lost = BTreeSet::new();
+    let (client, mut lost) = (Client::new(ClientOptions::default()), BTreeSet::new());
     for cause in causes {
         let before = in_sync(&cluster).await;
         let began = Instant::now();
         let elected = async {
-            let group =
-                group(&cluster, "the slave is elected", |group| is_master(group, &slave)).await;
-            (group, began.elapsed())
+            let is_elected = |group: &GroupEntry| is_master(group, &slave);
+            (cluster.group(STEP_WITHIN, "the slave is elected", is_elected).await, began.elapsed())
         };
         let ended = async {
             match cause {
@@ -87,35 +80,16 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
                 "silent" => master.pause().await,
                 "stopped" => master.stop().await,
                 _ => {
-                    let id = before
-                        .members
-                        .iter()
-                        .find(|member| Some(member.id) != before.master)
-                        .expect("two")
-                        .id;
-                    let (at, id) = (cluster.remoting(1).to_string(), id.to_string());
-                    mqadmin
-                        .try_call(&[
-                            "electMaster",
-                            "-a",
-                            &at,
-                            "-b",
-                            &id,
-                            "-bn",
-                            NAME,
-                            "-c",
-                            CLUSTER,
-                        ])
-                        .await;
+                    let other = before.members.iter().find(|one| Some(one.id) != before.master);
+                    let (at, id) = (cluster.remoting(1), other.expect("two").id);
+                    let line = format!("electMaster -a {at} -b {id} -bn {NAME} -c {CLUSTER}");
+                    mqadmin.try_call(&line.split(' ').collect::<Vec<_>>()).await;
                 }
             }
         };
         let ((), (after, took)) = tokio::join!(ended, elected);
-        assert_eq!(
-            after.elections.last().map(|election| &*election.cause),
-            Some(cause),
-            "{after:?}"
-        );
+        let last = after.elections.last();
+        assert_eq!(last.map(|election| &*election.cause), Some(cause), "{after:?}");
         assert_eq!(after.master_epoch, before.master_epoch + 1);
         match cause {
             "gone" | "stopped" => master.run().await,
@@ -125,30 +99,23 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
         std::mem::swap(&mut master, &mut slave);
         in_sync(&cluster).await;
         flowing(&clients).await;
-        eprintln!(
-            "{cause}: elected after {took:.2?}, two copies again after {:.1?}",
-            began.elapsed()
-        );
+        let again = began.elapsed();
+        eprintln!("{cause}: elected after {took:.2?}, two copies again after {again:.1?}");
 
         // A stock master that lives acknowledges the sends under way when its slave disconnects (docs/GROUPS.md).
         let may_be_lost = if cause == "gone" { 0 } else { SENDERS };
         let expected = &acknowledged(&clients.heard()) - &lost;
+        let has_them = || async {
+            flowing(&clients).await;
+            let stored = messages(&client, master.address(), TOPIC, 0).await?;
+            let bodies = stored.iter().map(|one| String::from_utf8_lossy(&one.body).into_owned());
+            let missing = &expected - &bodies.collect();
+            if missing.len() <= may_be_lost { Ok(missing) } else { Err(format!("{missing:?}")) }
+        };
         let missing =
-            until_within(STEP_WITHIN, "the master has the acknowledged messages", || async {
-                flowing(&clients).await;
-                let stored = messages(&client, master.address(), TOPIC, 0).await?;
-                let stored = stored
-                    .iter()
-                    .map(|message| String::from_utf8_lossy(&message.body).into_owned());
-                let missing = &expected - &stored.collect();
-                if missing.len() <= may_be_lost { Ok(missing) } else { Err(format!("{missing:?}")) }
-            });
-        let missing = missing.await;
-        eprintln!(
-            "{cause}: {} of {} acknowledged messages are missing",
-            missing.len(),
-            expected.len()
-        );
+            until_within(STEP_WITHIN, "the master has the acknowledged messages", has_them).await;
+        let (count, all) = (missing.len(), expected.len());
+        eprintln!("{cause}: {count} of {all} acknowledged messages are missing");
         lost.extend(missing);
     }
 }
@@ -158,34 +125,17 @@ fn is_master(group: &GroupEntry, broker: &Broker) -> bool {
     group.members.iter().any(|member| Some(member.id) == group.master && member.address == address)
 }
 
-async fn group(
-    cluster: &Cluster,
-    what: &str,
-    is_wanted: impl Fn(&GroupEntry) -> bool,
-) -> GroupEntry {
-    let client = cluster.client();
-    until_within(STEP_WITHIN, what, || async {
-        let groups = client.groups().await.map_err(|error| error.to_string())?.value.groups;
-        groups.first().filter(|group| is_wanted(group)).cloned().ok_or(format!("{groups:?}"))
-    })
-    .await
-}
-
 async fn in_sync(cluster: &Cluster) -> GroupEntry {
     let are_both = |group: &GroupEntry| {
         group.members.iter().filter(|member| member.in_sync && member.alive).count() == 2
     };
-    group(cluster, "both are in sync", are_both).await
+    cluster.group(STEP_WITHIN, "both are in sync", are_both).await
 }
 
 /// A send that no slave has confirmed in time is no error to the client, but has another status.
 fn acknowledged(heard: &Heard) -> BTreeSet<String> {
-    heard
-        .sent
-        .iter()
-        .filter(|(_, sent)| sent["status"] == "SEND_OK")
-        .map(|(body, _)| body.clone())
-        .collect()
+    let sent = heard.sent.iter().filter(|(_, sent)| sent["status"] == "SEND_OK");
+    sent.map(|(body, _)| body.clone()).collect()
 }
 
 /// Waits until further messages are acknowledged.
@@ -194,11 +144,8 @@ async fn flowing(clients: &Clients) {
     until_within(STEP_WITHIN, "messages are acknowledged", || async {
         sleep(Duration::from_millis(200)).await;
         let heard = clients.heard();
-        if acknowledged(&heard).len() >= before + 50 {
-            Ok(())
-        } else {
-            Err(heard.failed.last().cloned())
-        }
+        let is_more = acknowledged(&heard).len() >= before + 50;
+        if is_more { Ok(()) } else { Err(heard.failed.last().cloned()) }
     })
     .await;
 }

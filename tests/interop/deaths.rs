@@ -39,8 +39,7 @@ async fn dead_brokers_leave_and_live_ones_stay() {
     let steady_stays = Watch::start(&servers, "steady", &of([&steady]));
 
     // A replica is down, as it may be.
-    let (leader, _) = cluster.leader().await;
-    let down = cluster.others(leader)[0];
+    let down = cluster.follower().await;
     cluster.kill(down);
     let up: Vec<_> = cluster.up().into_iter().map(|id| cluster.remoting(id)).collect();
     let at = Instant::now();
@@ -84,8 +83,6 @@ async fn followers_come_and_go(cluster: &Cluster) {
 
 /// Stops a replica and starts it again.
 pub(crate) async fn restart(cluster: &Cluster, id: u64) {
-    let status = cluster.terminate(id).ended().await;
-    assert!(status.success(), "replica {id}: {status}");
-    cluster.start_replica(id).await;
+    cluster.restart(id).await;
     cluster.settled().await;
 }

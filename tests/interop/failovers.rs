@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
-use signpost_remoting::{Client, ClientOptions, RemotingCommand, request, response};
+use signpost_remoting::{Client, ClientOptions, RemotingCommand, request};
 use signpost_testkit::wait::{PATIENCE, until};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::deaths::restart;
-use crate::routes::{Watch, of, shown};
-use crate::support::calls::{ask, refusal, update_topic};
+use crate::routes::{Seen, Watch, of, shown};
+use crate::support::calls::{done, update_topic};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::broker::Broker;
 use crate::support::stock::clients::Clients;
@@ -45,8 +45,7 @@ async fn no_send_fails_and_no_live_broker_leaves() {
 
     let client = Client::new(ClientOptions::default());
     for broker in [&five, &four] {
-        let created = ask(&client, broker.address(), update_topic(TOPIC, 4, 4, 6)).await;
-        assert_eq!(created.expect("an answer").code, response::SUCCESS);
+        done(&client, broker.address(), update_topic(TOPIC, 4, 4, 6)).await.expect("created");
     }
     topic_changes_reach(&cluster, &client, [&five, &four]).await;
     let homes = [cluster.directory("clients-5"), cluster.directory("clients-4")];
@@ -78,11 +77,8 @@ async fn no_send_fails_and_no_live_broker_leaves() {
     cluster.settled().await;
     tokio::join!(new.order(&["halt"]), old.order(&["halt"]));
 
-    let seen = watch.stop().await;
-    eprintln!(
-        "routes that showed all live brokers: {:?}; no answer: {:?}",
-        seen.good, seen.without
-    );
+    let Seen { good, without, .. } = watch.stop().await;
+    eprintln!("routes that showed all live brokers: {good:?}; no answer: {without:?}");
     for (version, clients) in [("5.5.0", &new), ("4.9.7", &old)] {
         let heard = clients.heard();
         eprintln!("{version}: {} sent", heard.sent.len());
@@ -109,13 +105,9 @@ async fn topic_changes_reach(cluster: &Cluster, client: &Client, brokers: [&Brok
         for broker in brokers {
             until(&format!("{} has done `topic {line}`", broker.name), || async {
                 let all = RemotingCommand::request(request::GET_ALL_TOPIC_CONFIG);
-                let table = ask(client, broker.address(), all).await?;
+                let table = done(client, broker.address(), all).await?;
                 let has_it = String::from_utf8_lossy(&table.body).contains("by-signpost");
-                if table.code == response::SUCCESS && has_it == is_there {
-                    Ok(())
-                } else {
-                    Err(refusal(&table))
-                }
+                if has_it == is_there { Ok(()) } else { Err("not yet".to_owned()) }
             })
             .await;
         }
@@ -127,8 +119,7 @@ async fn leaders_die(cluster: &Cluster) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for _ in 0..kills() {
         ticks.tick().await;
-        let (leader, _) = cluster.leader().await;
-        cluster.kill(leader);
+        let leader = cluster.kill_leader().await;
         // Two go on for a while before the third returns.
         let (next, _) = cluster.leader().await;
         assert_ne!(next, leader);

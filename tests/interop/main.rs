@@ -56,7 +56,7 @@ async fn stock_parts_are_fetched_and_our_classes_compile() {
         return;
     }
     for version in [Version::Four, Version::Five] {
-        let class_path = version.artifacts().await.class_path();
+        let class_path = version.class_path().await;
         assert!(class_path.contains(version.number()), "{class_path}");
     }
 }

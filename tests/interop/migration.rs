@@ -11,12 +11,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use signpost_client::ReadMode;
-use signpost_remoting::{Client, ClientOptions, response};
 use signpost_testkit::wait::{PATIENCE, until, until_within};
 use tokio::time::{Instant, sleep};
 
 use crate::routes::{of, shown};
-use crate::support::calls::{ask, update_topic};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
 use crate::support::program::Ended;
@@ -43,7 +41,7 @@ async fn an_installation_under_load_moves_in_and_back_and_loses_nothing() {
     let began = Instant::now();
     let step = |what: &str| eprintln!("{:5.1} s  {what}", began.elapsed().as_secs_f64());
     let addresses = [cluster.port(), cluster.port()];
-    let (old, new) = (list(&addresses), list(&cluster.name_servers()));
+    let (old, new) = (list(&addresses), cluster.namesrv_addr());
     let both = format!("{old};{new}");
 
     let homes = ["old-5", "old-4"].map(|name| cluster.directory(name));
@@ -63,7 +61,7 @@ async fn an_installation_under_load_moves_in_and_back_and_loses_nothing() {
         }
     });
     for (broker, topic) in [(&five, TOPIC), (&four, TOPIC), (&five, "ledger")] {
-        create(broker, topic).await;
+        broker.create_topic(topic, 4).await;
     }
     // Each by itself, because the two releases answer in other bytes.
     for address in addresses {
@@ -76,8 +74,7 @@ async fn an_installation_under_load_moves_in_and_back_and_loses_nothing() {
     let files = homes.each_ref().map(|home| kv_file(home).display().to_string());
     let check = format!("check --from {old} --namespaces-of {}", files[0]);
     let early = migrate(&cluster, &check).await;
-    early.says(&["KV own, key odd: missing", "broker broker-4, id 0: missing", "may NOT"]);
-    assert_eq!(early.code, 1);
+    early.exits(1, &["KV own, key odd: missing", "broker broker-4, id 0: missing", "may NOT"]);
     for (file, written) in files.iter().zip(["Values written: 2.", "Values written: 0."]) {
         migrate(&cluster, &format!("kv {file}")).await.says(&[written]);
     }
@@ -102,7 +99,7 @@ async fn an_installation_under_load_moves_in_and_back_and_loses_nothing() {
     step("the clients are moved, and the stock name servers are gone");
 
     // The way back must bring along what has changed since.
-    create(&five, "later").await;
+    five.create_topic("later", 4).await;
     until("it is written", || ours.put_kv("own", "later", "größe 订单 𝄞", None)).await;
     let homes = ["back-5", "back-4"].map(|name| cluster.directory(name));
     let (namespaces, file) = (format!("--namespaces-of {}", files[0]), kv_file(&homes[1]));
@@ -134,12 +131,6 @@ async fn start_name_servers(addresses: [SocketAddr; 2], homes: &[PathBuf; 2]) ->
 /// Where a name server keeps its KV configuration.
 fn kv_file(home: &Path) -> PathBuf {
     home.join("namesrv/kvConfig.json")
-}
-
-async fn create(broker: &Broker, topic: &str) {
-    let (client, address) = (Client::new(ClientOptions::default()), broker.address());
-    let create = || ask(&client, address, update_topic(topic, 4, 4, 6));
-    assert_eq!(until("an answer", create).await.code, response::SUCCESS);
 }
 
 /// Gives a broker that runs other name servers.
@@ -263,13 +254,9 @@ impl Applications {
         let all = || self.former.iter().flatten().chain(&last);
         let failed: Vec<&String> = all().flat_map(|heard| &heard.failed).collect();
         assert!(failed.is_empty(), "{failed:#?}");
-        let sent: BTreeSet<&str> =
-            all().flat_map(|heard| heard.sent.keys()).map(|s| &**s).collect();
-        assert_eq!(
-            sent.len(),
-            all().map(|heard| heard.sent.len()).sum::<usize>(),
-            "bodies are unique"
-        );
+        let bodies = || all().flat_map(|heard| heard.sent.keys()).map(String::as_str);
+        let sent: BTreeSet<&str> = bodies().collect();
+        assert_eq!(sent.len(), bodies().count(), "bodies are unique");
         for (clients, former) in self.running.iter().zip(&self.former) {
             until_within(RECEIVED_WITHIN, "a group has received every message", || async {
                 let now = clients.heard();

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use serde_json::Value;
 use signpost_testkit::lock;
@@ -103,7 +102,8 @@ impl History {
 }
 
 async fn read(replica: SocketAddr, states: Arc<Mutex<States>>) {
-    let (mut path, wait) = (format!("/v1/routes/{NAME}?consistency=local"), Duration::from_secs(5));
+    let local = format!("/v1/routes/{NAME}?consistency=local");
+    let mut path = local.clone();
     loop {
         let seen = http::get(replica, &path).await.expect("a replica that nobody harms");
         let (modified, index) =
@@ -114,10 +114,6 @@ async fn read(replica: SocketAddr, states: Arc<Mutex<States>>) {
         };
         let known = lock(&states).entry(modified).or_insert_with(|| shown.clone()).clone();
         assert_eq!(known, shown, "{replica} at index {modified}");
-        path = format!(
-            "/v1/routes/{NAME}?consistency=local&index={}&wait={}s",
-            index.max(modified),
-            wait.as_secs()
-        );
+        path = format!("{local}&index={}&wait=5s", index.max(modified));
     }
 }

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use signpost_remoting::body::TopicRouteData;
-use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request, response};
-use signpost_testkit::lock;
+use signpost_remoting::{Client, ClientOptions, response};
 use signpost_testkit::wait::until_within;
+use signpost_testkit::{lock, requests};
 use tokio::time::sleep;
 
 use crate::support::calls::{ask, refusal};
@@ -38,8 +38,7 @@ async fn route(
     server: SocketAddr,
     topic: &str,
 ) -> Result<(Brokers, Vec<u8>), String> {
-    let asked = RemotingCommand::request(request::GET_ROUTEINFO_BY_TOPIC);
-    let answer = ask(client, server, asked.with_ext(ExtFields::new().with("topic", topic))).await?;
+    let answer = ask(client, server, requests::route(topic)).await?;
     match answer.code {
         response::SUCCESS => {}
         response::TOPIC_NOT_EXIST => return Ok((Brokers::new(), Vec::new())),

@@ -9,14 +9,12 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use signpost_local::process::PLANTED;
 
 /// Longer than any of them takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(240);
 /// Between two looks whether one has ended.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Names the bugs and faults that are planted in a process.
-const PLANTED: &str = "SIGNPOST_PLANTED";
 
 /// A built test program, and the directory that cargo would run it in.
 #[derive(Debug, Clone)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use signpost_client::types::{Heartbeat, Registered, Registration, TopicConfig};
+use signpost_client::types::{BrokerEntry, Heartbeat, Registered, Registration, TopicConfig};
 use signpost_client::{
     BrokerIdentity, CallError, Client, LeaseKeeper, LeaseOptions, LeaseStatus, ReadMode,
 };
@@ -78,8 +78,13 @@ pub(crate) async fn renewed_or_gone(
 
 /// A broker that keeps its registration alive, and is registered.
 pub(crate) async fn keep(client: Client, name: &str, topics: &[&str]) -> LeaseKeeper {
+    keep_as(client, name, registration(name, topics)).await
+}
+
+/// The same with any registration.
+pub(crate) async fn keep_as(client: Client, name: &str, registration: Registration) -> LeaseKeeper {
     let options = LeaseOptions { incarnation: 1, takeover: false, seed: Some(1) };
-    let keeper = LeaseKeeper::start(client, identity(name), registration(name, topics), options);
+    let keeper = LeaseKeeper::start(client, identity(name), registration, options);
     status(&keeper, "it is registered", |status| status.epoch.is_some()).await;
     keeper
 }
@@ -103,10 +108,12 @@ pub(crate) async fn renewed(keeper: &LeaseKeeper, more: u64) -> LeaseStatus {
     status(keeper, "it has renewed", |status| status.renewals >= goal).await
 }
 
-/// Until then every linearizable list of brokers shows this registration.
-///
-/// # Panics
-/// When one does not: `after` says what kept the lease.
+/// All brokers, by a linearizable read.
+pub(crate) async fn listed(client: &Client) -> Vec<BrokerEntry> {
+    client.brokers(ReadMode::Linearizable).await.expect("a list").value.brokers
+}
+
+/// Until then every linearizable list of brokers must show this registration. `after` says what kept the lease.
 pub(crate) async fn listed_until(
     client: &Client,
     name: &str,
@@ -117,12 +124,12 @@ pub(crate) async fn listed_until(
     let interval = until.saturating_duration_since(Instant::now()) / 8;
     loop {
         let asked = Instant::now();
-        let listed = client.brokers(ReadMode::Linearizable).await.expect("a list").value;
+        let listed = listed(client).await;
         if Instant::now() >= until {
             // Too late to say; but the first read is soon enough, unless nothing runs.
             return;
         }
-        let mine = listed.brokers.iter().find(|entry| entry.name == name);
+        let mine = listed.iter().find(|entry| entry.name == name);
         let held = mine.map(|entry| entry.epoch);
         let early = until - asked;
         assert_eq!(

@@ -4,7 +4,9 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use signpost_remoting::body::heartbeat::SUBSCRIBE_ALL;
+use signpost_remoting::body::{RegisterBody, TopicConfig};
 use signpost_remoting::message::StoredMessage;
+use signpost_remoting::namesrv::RegisterBrokerHeader;
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::{Client, ExtFields, RemotingCommand, request, response};
 
@@ -21,9 +23,26 @@ pub(crate) async fn ask(
     answer.map_err(|error| format!("{to}: {error}"))
 }
 
+/// Asks once. Any other answer than success is an error.
+pub(crate) async fn done(
+    client: &Client,
+    to: impl Display,
+    asked: RemotingCommand,
+) -> Result<RemotingCommand, String> {
+    let answer = ask(client, to, asked).await?;
+    if answer.code == response::SUCCESS { Ok(answer) } else { Err(refusal(&answer)) }
+}
+
 /// What a refusal says.
 pub(crate) fn refusal(answer: &RemotingCommand) -> String {
     format!("code {}: {}", answer.code, answer.remark.as_deref().unwrap_or_default())
+}
+
+/// The registration of a 4.9 broker that has these topics.
+pub(crate) fn register_broker(header: &RegisterBrokerHeader, topics: &[&str]) -> RemotingCommand {
+    let topics = topics.iter().map(|topic| ((*topic).to_owned(), TopicConfig::default())).collect();
+    let body = RegisterBody { topics, ..RegisterBody::default() }.encode_json(409);
+    RemotingCommand::request(request::REGISTER_BROKER).with_ext(header.to_ext()).with_body(body)
 }
 
 /// Creates or changes a topic at one broker, as `mqadmin updateTopic -b` does.

@@ -78,6 +78,13 @@ impl Cluster {
         cluster
     }
 
+    /// Replicas that run, and a broker `broker-a` that is registered.
+    pub(crate) async fn with_broker(settings: Settings) -> (Self, Process) {
+        let mut cluster = Self::start(settings).await;
+        let broker = cluster.registered_broker("broker-a").await;
+        (cluster, broker)
+    }
+
     /// Replicas that have never run.
     pub(crate) async fn prepare(settings: Settings) -> Self {
         Self::plan(settings, shared_turn().await)
@@ -173,6 +180,17 @@ impl Cluster {
         self.ports.take().expect("a port")
     }
 
+    /// A broker's ports for clients and for slaves: the third and the fourth of four in a row. Some stock clients dial two
+    /// below the port for clients, and stock 4.x serves its slaves one above it, whatever its settings say.
+    pub(crate) fn broker_ports(&mut self) -> [SocketAddr; 2] {
+        let mut row = [(); 4].map(|()| self.port());
+        while row[3].port().wrapping_sub(row[0].port()) != 3 {
+            row.rotate_left(1);
+            row[3] = self.port();
+        }
+        [row[2], row[3]]
+    }
+
     /// All replicas, as `--namesrv` takes them.
     pub(crate) fn namesrv(&self) -> String {
         self.local.namesrv()
@@ -197,8 +215,11 @@ impl Cluster {
 
     /// The admin token of this replica.
     pub(crate) fn token(&self, id: u64) -> String {
-        let path = self.data_dir(id).join("admin-token");
-        fs::read_to_string(path).expect("a token").trim().to_owned()
+        fs::read_to_string(self.token_file(id)).expect("a token").trim().to_owned()
+    }
+
+    pub(crate) fn token_file(&self, id: u64) -> PathBuf {
+        self.data_dir(id).join("admin-token")
     }
 
     /// A `GET` at this replica, which must answer something.
@@ -211,16 +232,17 @@ impl Cluster {
         signpost(line, &[("SIGNPOST_NAMESRV", &self.namesrv())]).await
     }
 
+    /// The same by whoever can read the admin token of this replica.
+    pub(crate) async fn as_admin(&self, id: u64, line: &str) -> Ended {
+        self.signpost(&format!("{line} --token-file {}", self.token_file(id).display())).await
+    }
+
     /// `signpost cluster …` at this replica, with its token; what it says when it is refused.
     pub(crate) async fn command(&self, id: u64, words: &str) -> Result<(), String> {
-        let token = self.data_dir(id).join("admin-token");
-        let line = format!(
-            "cluster --namesrv http://{} {words} --token-file {}",
-            self.http(id),
-            token.display()
-        );
-        let ended = signpost(&line, &[]).await;
-        if ended.code == 0 { Ok(()) } else { Err(ended.stderr) }
+        let (at, token) = (self.http(id), self.token_file(id));
+        let line =
+            format!("cluster --namesrv http://{at} {words} --token-file {}", token.display());
+        signpost(&line, &[]).await.result().map(drop).map_err(|ended| ended.stderr)
     }
 
     /// All that this replica has said.

@@ -40,17 +40,11 @@ impl Answered {
 }
 
 /// A `GET`.
-///
-/// # Errors
-/// When there was no answer.
 pub(crate) async fn get(replica: SocketAddr, path: &str) -> Result<Answered, String> {
     request(replica, Method::GET, path, None).await
 }
 
 /// Any request without a body, with the admin token if given.
-///
-/// # Errors
-/// When there was no answer.
 pub(crate) async fn request(
     replica: SocketAddr,
     method: Method,

@@ -6,6 +6,7 @@
 //! | [`cluster`] | replicas of the name service for one test, and what they must not do; [`waits`] for what they come to |
 //! | [`brokers`] | registrations, made by hand and kept alive |
 //! | [`scripted`] | brokers that speak as stock ones do |
+//! | [`consumers`] | users of `signpost-mq` |
 //! | [`load`] | what is done again and again beside a test |
 //! | [`proxy`] | passes connections on, and can hold them up or close them |
 //! | [`process`] | one process, with deadlines |
@@ -19,6 +20,7 @@
 pub(crate) mod brokers;
 pub(crate) mod calls;
 pub(crate) mod cluster;
+pub(crate) mod consumers;
 pub(crate) mod http;
 pub(crate) mod load;
 pub(crate) mod logs;

@@ -35,6 +35,13 @@ impl Process {
         Self::start(name, process::signpost(program, &launcher, &words), log)
     }
 
+    /// Starts a command of `signpost` that is no service, such as `consume --follow`.
+    pub(crate) fn command(name: &str, line: &str, log: &Path) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
+        command.args(line.split_whitespace());
+        Self::start(name, command, log)
+    }
+
     /// SIGKILL; returns when it is gone.
     pub(crate) fn kill(&mut self) {
         self.0.kill_blocking();
@@ -54,6 +61,13 @@ impl Process {
     /// SIGTERM: a graceful stop begins.
     pub(crate) fn terminate(&self) {
         self.0.terminate().expect("our own child");
+    }
+
+    /// SIGTERM, and its end, which must be a success.
+    pub(crate) async fn stop(&mut self) {
+        self.terminate();
+        let end = self.ended().await;
+        assert!(end.success(), "{}: {end}", self.0.name());
     }
 
     /// Waits until it has ended.

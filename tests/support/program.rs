@@ -3,9 +3,13 @@
 use std::ffi::OsStr;
 use std::process::{Command, Stdio};
 
+use serde_json::Value;
+
 /// How a command ended.
 #[derive(Debug)]
 pub(crate) struct Ended {
+    /// The command line, so that a failure names it.
+    command: String,
     pub(crate) code: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
@@ -14,11 +18,27 @@ pub(crate) struct Ended {
 impl Ended {
     /// What it printed; it must have succeeded.
     pub(crate) fn ok(self) -> String {
-        assert_eq!(self.code, 0, "{self:?}");
+        assert_eq!(self.code, 0, "{}: {}{}", self.command, self.stdout, self.stderr);
         self.stdout
     }
 
-    /// All of it that should be there, in either stream.
+    /// The same as JSON.
+    pub(crate) fn json(self) -> Value {
+        serde_json::from_str(&self.ok()).expect("JSON")
+    }
+
+    /// What it printed, if it has succeeded.
+    pub(crate) fn result(self) -> Result<String, Self> {
+        if self.code == 0 { Ok(self.stdout) } else { Err(self) }
+    }
+
+    /// It must have ended with this code, and have said all this.
+    pub(crate) fn exits(&self, code: i32, fragments: &[&str]) {
+        self.says(fragments);
+        assert_eq!(self.code, code, "{self:#?}");
+    }
+
+    /// It must have said all this, in either stream.
     pub(crate) fn says(&self, fragments: &[&str]) {
         for fragment in fragments {
             let said = self.stdout.contains(fragment) || self.stderr.contains(fragment);
@@ -39,10 +59,12 @@ pub(crate) async fn run<W: AsRef<OsStr>>(
 ) -> Ended {
     let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
     command.args(words).env_clear().envs(environment.iter().copied()).stdin(Stdio::null());
+    let line = format!("{:?}", command.get_args());
     let output = tokio::task::spawn_blocking(move || command.output());
     let output = output.await.expect("no panic").expect("the binary starts");
     let text = |bytes| String::from_utf8(bytes).expect("text");
     Ended {
+        command: line,
         code: output.status.code().expect("no signal"),
         stdout: text(output.stdout),
         stderr: text(output.stderr),

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use signpost_remoting::body::{RegisterBody, TopicConfig};
 use signpost_remoting::client::{Cause, InvokeError};
 use signpost_remoting::namesrv::{BrokerIdentityHeader, RegisterBrokerHeader};
 use signpost_remoting::{Client, ClientOptions, RemotingCommand, request, response};
@@ -12,6 +11,7 @@ use tokio::net::TcpListener;
 use tokio::time::Instant;
 
 use super::brokers::CLUSTER;
+use super::calls::register_broker;
 use super::cluster::Cluster;
 
 /// From the end of a process to its absence from every replica that is up. The goal is 1.5 s; this is a
@@ -22,7 +22,8 @@ pub(crate) const GONE_WITHIN: Duration = Duration::from_secs(5);
 /// two topics: one of its own name, and `shared`.
 pub(crate) struct ScriptedBroker {
     name: String,
-    address: String,
+    /// As it registers it.
+    pub(crate) address: String,
     name_servers: Vec<SocketAddr>,
     /// How long it lives after it was heard last, if not as long as usual.
     lease: Option<Duration>,
@@ -79,11 +80,6 @@ impl ScriptedBroker {
         Self { lease: Some(lease), ..self }
     }
 
-    /// Its address, as it registers it.
-    pub(crate) fn address(&self) -> &str {
-        &self.address
-    }
-
     /// Registers under this id with all of its name servers.
     pub(crate) async fn register(&self, id: u64) {
         self.tell(self.registration(id)).await;
@@ -100,12 +96,7 @@ impl ScriptedBroker {
             ..RegisterBrokerHeader::default()
         };
         // Two topics: a first registration of one alone is refused.
-        let topics = [self.name.clone(), "shared".to_owned()];
-        let topics = topics.map(|topic| (topic, TopicConfig::default())).into();
-        let body = RegisterBody { topics, ..RegisterBody::default() };
-        RemotingCommand::request(request::REGISTER_BROKER)
-            .with_ext(header.to_ext())
-            .with_body(body.encode_json(409))
+        register_broker(&header, &[&self.name, "shared"])
     }
 
     /// Takes itself away at all of its name servers.

@@ -98,7 +98,6 @@ impl Cluster {
 
     /// `signpost access …` by whoever can read the admin token of a replica that is up.
     pub(crate) async fn access(&self, words: &str) -> Ended {
-        let token = self.data_dir(self.up()[0]).join("admin-token");
-        self.signpost(&format!("access {words} --token-file {}", token.display())).await
+        self.as_admin(self.up()[0], &format!("access {words}")).await
     }
 }

@@ -44,6 +44,11 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// One replica.
+    pub(crate) fn single() -> Self {
+        Self { replicas: 1, ..Self::default() }
+    }
+
     /// Leases this short, scanned for ten times in each.
     pub(crate) fn ttl(lease_ttl: Duration) -> Self {
         Self { lease_ttl, scan_interval: lease_ttl / 10, ..Self::default() }
@@ -66,11 +71,14 @@ impl Settings {
         self
     }
 
+    /// With the warnings of replicas that refuse each other.
+    pub(crate) fn allow_refusals(self) -> Self {
+        self.allow("a peer refuses this replica").allow("refused a replica's connection")
+    }
+
     /// With the warnings that belong to the removal of a replica.
     pub(crate) fn allow_removals(self) -> Self {
-        self.allow("this replica was removed from the cluster")
-            .allow("a peer refuses this replica")
-            .allow("refused a replica's connection")
+        self.allow("this replica was removed from the cluster").allow_refusals()
     }
 
     /// All options that each replica is given.

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use signpost_client::ReadMode;
-use signpost_testkit::wait::{throughout, until};
+use signpost_client::types::GroupEntry;
+use signpost_testkit::wait::{throughout, until, until_within};
 use tokio::time::Instant;
 
 use super::cluster::Cluster;
@@ -48,10 +49,7 @@ impl Cluster {
                 for topic in topics {
                     let path = format!("/v1/routes/{topic}?consistency=local");
                     let status = self.get(id, &path).await.status;
-                    assert_eq!(
-                        status, 200,
-                        "{topic} was taken away from replica {id}, and it lives"
-                    );
+                    assert_eq!(status, 200, "{topic} lives, and was taken away from replica {id}");
                 }
             }
         })
@@ -88,6 +86,31 @@ impl Cluster {
                 }
                 _ => Err(format!("{seen:?}")),
             }
+        })
+        .await
+    }
+
+    /// Waits for a leader, and returns the first of the others.
+    pub(crate) async fn follower(&self) -> u64 {
+        self.others(self.leader().await.0)[0]
+    }
+
+    /// Finishes the upgrade, which broker groups, drains and credentials need.
+    pub(crate) async fn finish_upgrade(&self) {
+        until("the upgrade is finished", || self.command(1, "finish-upgrade")).await;
+    }
+
+    /// Waits until the first broker group is as wished.
+    pub(crate) async fn group(
+        &self,
+        within: Duration,
+        what: &str,
+        is_wanted: impl Fn(&GroupEntry) -> bool,
+    ) -> GroupEntry {
+        let client = self.client();
+        until_within(within, what, || async {
+            let groups = client.groups().await.map_err(|error| error.to_string())?.value.groups;
+            groups.first().filter(|group| is_wanted(group)).cloned().ok_or(format!("{groups:?}"))
         })
         .await
     }

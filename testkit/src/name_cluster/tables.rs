@@ -76,7 +76,7 @@ impl Tables {
         if claim == self.highest {
             return match &self.live {
                 None => expired(),
-                Some((live, _)) if *live != registration => self.stale(),
+                Some((live, _)) if *live != registration => self.behind("stale"),
                 Some((_, epoch)) => registered(*epoch, self.index, &registration),
             };
         }
@@ -96,7 +96,7 @@ impl Tables {
 
     pub fn heartbeat(&mut self, beat: Heartbeat) -> (u16, String) {
         if beat.incarnation.unwrap_or(0) < self.highest.0 {
-            return self.superseded();
+            return self.behind("superseded");
         }
         match &self.live {
             Some((live, _)) if live.incarnation != beat.incarnation => expired(),
@@ -104,7 +104,7 @@ impl Tables {
                 let ttl_ms = live.lease_ttl_ms.unwrap_or(120_000);
                 (200, format!(r#"{{"epoch":{epoch},"leaseTtlMs":{ttl_ms}}}"#))
             }
-            Some(_) => (409, r#"{"status":409,"reason":"moved"}"#.into()),
+            Some(_) => moved(),
             None => expired(),
         }
     }
@@ -115,7 +115,7 @@ impl Tables {
         }
         let Some((live, epoch)) = &mut self.live else { return expired() };
         if *epoch != patch.epoch {
-            return (409, r#"{"status":409,"reason":"moved"}"#.into());
+            return moved();
         }
         for (topic, config) in &patch.topics {
             match config {
@@ -139,7 +139,7 @@ impl Tables {
             return refusal;
         }
         if epoch.is_some() && self.live.as_ref().is_some_and(|(_, live)| Some(*live) != epoch) {
-            return (409, r#"{"status":409,"reason":"moved"}"#.into());
+            return moved();
         }
         self.highest = claim;
         self.live = None;
@@ -149,20 +149,12 @@ impl Tables {
 
     fn refuses(&self, claim: (u64, u64)) -> Option<(u16, String)> {
         if claim.0 < self.highest.0 {
-            Some(self.superseded())
+            Some(self.behind("superseded"))
         } else if claim < self.highest {
-            Some(self.stale())
+            Some(self.behind("stale"))
         } else {
             None
         }
-    }
-
-    fn stale(&self) -> (u16, String) {
-        self.behind("stale")
-    }
-
-    fn superseded(&self) -> (u16, String) {
-        self.behind("superseded")
     }
 
     fn behind(&self, reason: &str) -> (u16, String) {
@@ -179,4 +171,8 @@ fn registered(epoch: u64, index: u64, registration: &Registration) -> (u16, Stri
 
 fn expired() -> (u16, String) {
     (410, r#"{"status":410,"reason":"expired"}"#.into())
+}
+
+fn moved() -> (u16, String) {
+    (409, r#"{"status":409,"reason":"moved"}"#.into())
 }

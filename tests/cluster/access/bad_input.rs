@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::{OPS, administrator, set_mode};
+use super::{OPS, administered, set_mode};
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::program::signpost;
@@ -107,11 +107,8 @@ async fn begin(server: SocketAddr, message: Vec<u8>, is_whole: bool) -> TcpStrea
 
 #[tokio::test]
 async fn a_certificate_that_has_ended_proves_nothing_and_is_named() {
-    let certificates = Certificates::create().await;
-    let settings =
-        Settings::default().certified(&certificates).allow("or of its authority has ended");
-    let cluster = Cluster::start(Settings { replicas: 1, ..settings }).await;
-    let ops = administrator(&cluster, &certificates).await;
+    let settings = Settings::single().allow("or of its authority has ended");
+    let (certificates, cluster, ops) = administered(settings).await;
     set_mode(&ops, AccessMode::Enforced, false).await.expect("nothing speaks against it");
     register(&ops, "broker", &[], (1, 1)).await.expect("an administrator may");
 
@@ -168,23 +165,22 @@ async fn a_start_with_files_that_cannot_be_used_names_the_file_and_no_secret() {
     let key = fs::read_to_string(dir.join("tls.key")).expect("read");
     let secret = key.lines().nth(1).expect("a line of the key itself").to_owned();
     let another = fs::read(certificates.dir("replica 2").join("tls.key")).expect("read");
-    refused_at_start(&dir, "tls.key", &another, &secret).await;
-    refused_at_start(&dir, "tls.key", secret.as_bytes(), &secret).await;
-    refused_at_start(&dir, "tls.crt", b"", &secret).await;
-    refused_at_start(&dir, "secrets.key", secret.as_bytes(), &secret).await;
+    for (file, content) in [
+        ("tls.key", &another[..]),
+        ("tls.key", secret.as_bytes()),
+        ("tls.crt", &[]),
+        ("secrets.key", secret.as_bytes()),
+    ] {
+        let path = dir.join(file);
+        let former = fs::read(&path).expect("read");
+        fs::write(&path, content).expect("written");
+        started(&dir, file, &secret).await;
+        fs::write(&path, former).expect("written");
+    }
     // Nobody can read a directory, not even the superuser.
     fs::remove_file(dir.join("tls.key")).expect("removed");
     fs::create_dir(dir.join("tls.key")).expect("made");
     started(&dir, "tls.key", &secret).await;
-}
-
-/// Starts a replica while a file holds something else, and puts the file back.
-async fn refused_at_start(dir: &Path, file: &str, content: &[u8], secret: &str) {
-    let path = dir.join(file);
-    let former = fs::read(&path).expect("read");
-    fs::write(&path, content).expect("written");
-    started(dir, file, secret).await;
-    fs::write(&path, former).expect("written");
 }
 
 /// Starts a replica, which must end at once and name this file.
@@ -198,8 +194,7 @@ async fn started(dir: &Path, file: &str, secret: &str) {
         dir.display()
     );
     let ended = signpost(&line, &[]).await;
-    assert_eq!(ended.code, 64, "{file}: {ended:?}");
-    ended.says(&[&dir.join(file).display().to_string()]);
+    ended.exits(64, &[&dir.join(file).display().to_string()]);
     let said = format!("{}{}", ended.stdout, ended.stderr);
     assert!(!said.contains(secret), "{file}: {said}");
 }

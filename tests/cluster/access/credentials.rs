@@ -13,13 +13,13 @@ use signpost_remoting::{Client as RemotingClient, RemotingCommand, response};
 use signpost_testkit::wait::PATIENCE;
 use tokio::time::sleep;
 
-use super::{administrator, set_mode};
+use super::{administered, set_mode};
 use crate::support::brokers::{CLUSTER, register};
 use crate::support::calls::{ask, refusal};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::load::Load;
 use crate::support::scripted::ScriptedBroker;
-use crate::support::security::{Certificates, signing_key};
+use crate::support::security::signing_key;
 
 /// Without a token, and with that of a credential of each role.
 const CALLERS: [&str; 4] = ["nobody", "reader", "broker", "admin"];
@@ -29,9 +29,7 @@ type Outcome = (&'static str, &'static str, bool);
 
 #[tokio::test]
 async fn what_is_listed_while_observing_is_refused_when_enforced_and_nothing_else() {
-    let certificates = Certificates::create().await;
-    let cluster = Cluster::start(Settings::default().certified(&certificates)).await;
-    let ops = administrator(&cluster, &certificates).await;
+    let (_certificates, cluster, ops) = administered(Settings::default()).await;
     for (name, more) in [("reader", ""), ("broker", "--brokers C/own"), ("admin", "")] {
         let token = cluster.path(name).display().to_string();
         cluster.access(&format!("add {name} --role {name} {more} --out {token}")).await.ok();
@@ -91,8 +89,7 @@ fn requests(cluster: &Cluster, value: &str) -> Vec<(&'static str, &'static str, 
 /// The status of an answer to this request. Another replica is asked for each path.
 async fn answer(cluster: &Cluster, request: &Request) -> u16 {
     let replica = cluster.http(1 + request.path.len() as u64 % 3);
-    let answer = http::send(replica, request, PATIENCE).await.expect("an answer");
-    answer.status
+    http::send(replica, request, PATIENCE).await.expect("an answer").status
 }
 
 fn count(refusals: &Refusals) -> u64 {
@@ -108,9 +105,7 @@ async fn digest(cluster: &Cluster) -> String {
 
 #[tokio::test]
 async fn a_revoked_proof_proves_nothing_from_its_index_on() {
-    let certificates = Certificates::create().await;
-    let cluster = Cluster::start(Settings::default().certified(&certificates)).await;
-    let ops = administrator(&cluster, &certificates).await;
+    let (certificates, cluster, ops) = administered(Settings::default()).await;
     let token = cluster.path("token");
     cluster.access(&format!("add writer --role admin --out {}", token.display())).await.ok();
     let [old, new] = ["old", "new"].map(|name| cluster.path(name));
@@ -199,11 +194,8 @@ async fn registered(
 
 #[tokio::test]
 async fn nobody_can_lock_himself_out() {
-    let certificates = Certificates::create().await;
-    let cluster = Cluster::start(Settings::default().certified(&certificates)).await;
-    let ops = administrator(&cluster, &certificates).await;
-    let (leader, _) = cluster.leader().await;
-    let down = cluster.others(leader)[0];
+    let (_certificates, cluster, ops) = administered(Settings::default()).await;
+    let down = cluster.follower().await;
     register(&cluster.client(), "early", &[], (1, 1)).await.expect("everybody may");
     let unobserved = cluster.access("mode enforced").await;
     assert_ne!(unobserved.code, 0, "{unobserved:?}");

@@ -6,15 +6,15 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use signpost_client::types::{AccessMode, Registration};
-use signpost_client::{Client, LeaseKeeper, LeaseOptions, Options, ReadMode};
+use signpost_client::{Client, LeaseKeeper, Options, ReadMode};
 use signpost_remoting::{Client as RemotingClient, response};
 use signpost_testkit::wait::{PATIENCE, until};
 use signpost_tls::TlsClient;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
-use super::{administrator, set_mode};
-use crate::support::brokers::{CLUSTER, identity, register, registration, status};
+use super::{administered, set_mode};
+use crate::support::brokers::{CLUSTER, keep_as, listed, register, registration, status};
 use crate::support::calls::ask;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::load::Load;
@@ -30,9 +30,7 @@ const CALLS: u64 = 20;
 
 #[tokio::test]
 async fn modes_change_under_load_and_only_strangers_notice() {
-    let certificates = Certificates::create().await;
-    let cluster = Cluster::start(Settings::default().certified(&certificates)).await;
-    let ops = administrator(&cluster, &certificates).await;
+    let (certificates, cluster, ops) = administered(Settings::default()).await;
     let (keeper, signing) = brokers(&cluster, &certificates).await;
     let signed = ScriptedBroker::start("signed", &cluster.name_servers()).await;
     let registrations = registering(&cluster, &signing, &signed);
@@ -56,10 +54,10 @@ async fn modes_change_under_load_and_only_strangers_notice() {
     strangers.until_more(CALLS).await;
     set_mode(&ops, AccessMode::Observe, false).await.expect("nothing speaks against it");
     strangers.until_more(CALLS).await;
-    let listed = ops.refusals().await.expect("a list").value.refusals;
-    let callers = listed.iter().map(|calls| (calls.credential.as_deref(), &*calls.call));
+    let refusals = ops.refusals().await.expect("a list").value.refusals;
+    let callers = refusals.iter().map(|calls| (calls.credential.as_deref(), &*calls.call));
     let callers: Vec<_> = callers.collect();
-    assert_eq!(callers, [(None, "PUT /v1/brokers/{cluster}/{name}/{id}")], "{listed:?}");
+    assert_eq!(callers, [(None, "PUT /v1/brokers/{cluster}/{name}/{id}")], "{refusals:?}");
     let why = set_mode(&ops, AccessMode::Enforced, false).await.expect_err("some calls would fail");
     assert!(why.contains("signpost access refusals"), "{why}");
 
@@ -94,8 +92,8 @@ async fn modes_change_under_load_and_only_strangers_notice() {
     let answers = strangers.stop().await;
     let denied = answers.iter().filter(|status| **status == Some(401)).count() as u64;
     assert!(denied >= CALLS, "strangers were refused {denied} times: {answers:?}");
-    let brokers = cluster.client().brokers(ReadMode::Linearizable).await.expect("a list").value;
-    let of_strangers = brokers.brokers.iter().filter(|broker| broker.name.starts_with("stranger"));
+    let brokers = listed(&cluster.client()).await;
+    let of_strangers = brokers.iter().filter(|broker| broker.name.starts_with("stranger"));
     let epochs: Vec<u64> = of_strangers.map(|broker| broker.epoch).collect();
     let applied = epochs.iter().filter(|epoch| (enforced..opened).contains(epoch));
     assert_eq!(applied.count(), 0, "from {enforced} to {opened}: {epochs:?}");
@@ -109,24 +107,15 @@ async fn brokers(cluster: &Cluster, certificates: &Certificates) -> (LeaseKeeper
     certificates.issue("broker leased").await;
     let dir = certificates.dir("broker leased");
     let file = cluster.path("signing-key");
-    for words in [
-        format!(
-            "add brokers --role broker --brokers {CLUSTER}/* --mint signing-key --out {}",
-            file.display()
-        ),
-        "rotate brokers --certificate-name leased.broker.signpost".to_owned(),
-    ] {
-        cluster.access(&words).await.ok();
-    }
-    let options = LeaseOptions { incarnation: 1, takeover: false, seed: Some(1) };
+    let add = format!("add brokers --role broker --brokers {CLUSTER}/* --mint signing-key");
+    cluster.access(&format!("{add} --out {}", file.display())).await.ok();
+    cluster.access("rotate brokers --certificate-name leased.broker.signpost").await.ok();
     let registration = Registration {
         lease_ttl_ms: Some(LEASE.as_millis() as u64),
         ..registration("leased", &["leased"])
     };
     let client = cluster.encrypted_client(&dir, Options::default());
-    let keeper = LeaseKeeper::start(client, identity("leased"), registration, options);
-    status(&keeper, "it is registered", |status| status.epoch.is_some()).await;
-    (keeper, certificates.signing_client(&file))
+    (keep_as(client, "leased", registration).await, certificates.signing_client(&file))
 }
 
 /// Registers a broker with all name servers, again and again. Returns the refusals.

@@ -8,7 +8,7 @@ use signpost_remoting::{Client as RemotingClient, ClientOptions};
 use signpost_testkit::wait::PATIENCE;
 use tokio::time::sleep;
 
-use crate::support::brokers::register;
+use crate::support::brokers::{listed, register};
 use crate::support::calls::{ask, refusal};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
@@ -36,7 +36,7 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
         give_certificate(&cluster, &certificates, id).await;
     }
     // One that speaks plain text alone joins two that prefer TLS.
-    restart(&cluster, last).await;
+    cluster.restart(last).await;
     give_certificate(&cluster, &certificates, last).await;
     load.until_more(10).await;
     load.stop().await;
@@ -47,7 +47,7 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
         for port in PORTS {
             cluster.give_option(id, port, "tls");
         }
-        restart(&cluster, id).await;
+        cluster.restart(id).await;
     }
     load.until_more(10).await;
     load.stop().await;
@@ -67,7 +67,7 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
             http::get(cluster.http(id), path).await.expect("an answer").ok();
         }
     }
-    let brokers = encrypted.brokers(ReadMode::Linearizable).await.expect("a list").value.brokers;
+    let brokers = listed(&encrypted).await;
     assert!(brokers.iter().all(|broker| broker.name != "plain"), "{brokers:?}");
     let replicas = cluster.namesrv().replace("http:", "https:");
     let line = format!("cluster status --namesrv {replicas} --tls-dir {}", dir.display());
@@ -77,14 +77,7 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
 /// From now on it serves TLS and plain text.
 async fn give_certificate(cluster: &Cluster, certificates: &Certificates, id: u64) {
     cluster.give_option(id, "tls-dir", certificates.dir(&format!("replica {id}")).display());
-    restart(cluster, id).await;
-}
-
-async fn restart(cluster: &Cluster, id: u64) {
-    let mut process = cluster.terminate(id);
-    let end = process.ended().await;
-    assert!(end.success(), "replica {id}: {end}");
-    cluster.start_replica(id).await;
+    cluster.restart(id).await;
 }
 
 /// Registers a broker again and again, each time with another topic, and reads its route.

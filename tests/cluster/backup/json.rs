@@ -4,19 +4,19 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{PATIENT, as_admin, busy, put};
+use super::{PATIENT, busy, put};
 use crate::support::cluster::{Cluster, Settings};
 
 async fn export(cluster: &Cluster) -> Value {
     let file = cluster.path("export.json");
-    as_admin(cluster, 1, &format!("export {} --overwrite {PATIENT}", file.display())).await.ok();
+    let line = format!("backup export {} --overwrite {PATIENT}", file.display());
+    cluster.as_admin(1, &line).await.ok();
     serde_json::from_slice(&fs::read(file).expect("written")).expect("JSON")
 }
 
 #[tokio::test]
 async fn an_edited_export_is_imported_into_another_cluster_with_one_replica_down() {
-    let mut cluster = Cluster::start(Settings { replicas: 1, ..Settings::default() }).await;
-    let broker = cluster.registered_broker("broker-a").await;
+    let (cluster, broker) = Cluster::with_broker(Settings::single()).await;
     cluster.signpost("topic create orders --read-queues 4 --write-queues 3 --order").await.ok();
     put(&cluster, "größe/1 %", "two\nlines").await;
     let mut document = export(&cluster).await;
@@ -36,17 +36,13 @@ async fn an_edited_export_is_imported_into_another_cluster_with_one_replica_down
         fs::write(&file, document.to_string()).expect("written");
         cluster.signpost(&format!("backup import {} {PATIENT}", file.display())).await
     };
-    let refused = import(&document).await;
-    assert_eq!(refused.code, 1);
-    refused.says(&["not registered: [\"broker-a\"]"]);
+    import(&document).await.exits(1, &["not registered: [\"broker-a\"]"]);
     assert_eq!(export(&cluster).await, json!({ "format": 1, "kv": {}, "topics": {} }));
 
     document["topics"]["orders"] = json!({ "broker-b": queues });
     let mut wrong = document.clone();
     wrong["topics"]["a blank"] = json!({ "broker-b": {} });
-    let in_part = import(&wrong).await;
-    assert_eq!(in_part.code, 1);
-    in_part.says(&["topic \"a blank\"", "1 of 3"]);
+    import(&wrong).await.exits(1, &["topic \"a blank\"", "1 of 3"]);
     import(&document).await.ok();
     assert_eq!(export(&cluster).await, document);
 }

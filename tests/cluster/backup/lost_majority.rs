@@ -6,7 +6,7 @@ use std::time::Duration;
 use signpost_testkit::wait::until;
 use tokio::time::Instant;
 
-use super::{busy, files_in, json_of, lose_disk, on_replica, put, values};
+use super::{busy, files_in, lose_disk, on_replica, put, values};
 use crate::support::cluster::{Cluster, Settings};
 
 async fn uuid(cluster: &Cluster, id: u64) -> String {
@@ -16,9 +16,7 @@ async fn uuid(cluster: &Cluster, id: u64) -> String {
 
 #[tokio::test]
 async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
-    let settings = busy(Settings::default())
-        .allow("a peer refuses this replica")
-        .allow("refused a replica's connection");
+    let settings = busy(Settings::default()).allow_refusals();
     let cluster = Cluster::start(settings).await;
     let former = uuid(&cluster, 1).await;
     let (leader, _) = cluster.leader().await;
@@ -36,11 +34,10 @@ async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
     cluster.launch(leader);
     cluster.launch(other);
     let asked = on_replica(&cluster, left, "force-new-cluster").await;
-    assert_eq!(asked.code, 1);
-    asked.says(&["ends in term", "are lost, even if", &format!("--confirm {former}")]);
+    asked.exits(1, &["ends in term", "are lost, even if", &format!("--confirm {former}")]);
     let data = files_in(&cluster.data_dir(left).join("raft"));
     let words = format!("force-new-cluster --confirm {former} --wait-for-peers 30s -o json");
-    let forced = json_of(on_replica(&cluster, left, &words).await);
+    let forced = on_replica(&cluster, left, &words).await.json();
     cluster.start_all().await;
     put(&cluster, "after", "v").await;
     cluster.settled().await;
@@ -63,11 +60,8 @@ async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
     cluster.give_option(leader, "journal", cluster.path("former journal").display());
     cluster.launch(leader);
     until("the handshake refuses it", || async {
-        cluster
-            .log(leader)
-            .contains("refused a replica's connection")
-            .then_some(())
-            .ok_or("not yet")
+        let is_refused = cluster.log(leader).contains("refused a replica's connection");
+        is_refused.then_some(()).ok_or("not yet")
     })
     .await;
     assert_eq!(uuid(&cluster, leader).await, former);
@@ -83,9 +77,7 @@ async fn nothing_is_changed_unless_everything_is_ready() {
     cluster.settled().await;
     let force = format!("force-new-cluster --confirm {}", uuid(&cluster, 1).await);
     let refused = async |words: &str, why: &str| {
-        let ended = on_replica(&cluster, 1, words).await;
-        assert_eq!(ended.code, 1, "{ended:?}");
-        ended.says(&[why]);
+        on_replica(&cluster, 1, words).await.exits(1, &[why]);
     };
     let file = cluster.path("backup");
     super::save(&cluster, 1, &file).await;

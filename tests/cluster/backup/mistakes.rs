@@ -5,32 +5,29 @@ use std::fs;
 use signpost_client::ReadMode;
 use signpost_testkit::wait::until;
 
-use super::{PATIENT, as_admin, files_in, json_of, lose_disk, put, save};
+use super::{PATIENT, files_in, lose_disk, put, save};
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::program::{self, signpost};
-
-async fn alone() -> Cluster {
-    Cluster::start(Settings { replicas: 1, ..Settings::default() }).await
-}
+use crate::support::program;
 
 #[tokio::test]
 async fn the_last_good_backup_outlives_a_scheduled_job_and_is_restored_by_a_pasted_command() {
-    let cluster = alone().await;
+    let cluster = Cluster::start(Settings::single()).await;
     let dir = cluster.directory("backups");
-    let nightly = format!("save {} --overwrite {PATIENT} -o json", dir.join("nightly").display());
-    as_admin(&cluster, 1, &nightly).await.ok();
+    let file = dir.join("nightly");
+    let nightly = format!("backup save {} --overwrite {PATIENT} -o json", file.display());
+    cluster.as_admin(1, &nightly).await.ok();
     put(&cluster, "key", "value").await;
-    let good = json_of(as_admin(&cluster, 1, &nightly).await);
+    let good = cluster.as_admin(1, &nightly).await.json();
     assert_eq!(files_in(&dir).len(), 1, "one of the same cluster is replaced");
 
     cluster.kill(1);
     lose_disk(&cluster, 1);
     cluster.start_all().await;
-    let empty = as_admin(&cluster, 1, &nightly).await;
+    let empty = cluster.as_admin(1, &nightly).await;
     let uuid = good["cluster"].as_str().expect("a uuid");
     let kept = dir.join(format!("nightly.{uuid}-{}", good["index"])).display().to_string();
     empty.says(&["another cluster", &kept]);
-    assert_eq!(json_of(empty)["kvValues"], 0);
+    assert_eq!(empty.json()["kvValues"], 0);
 
     cluster.kill(1);
     fs::remove_dir_all(cluster.path("lost-1")).expect("removed");
@@ -43,14 +40,14 @@ async fn the_last_good_backup_outlives_a_scheduled_job_and_is_restored_by_a_past
 
 #[tokio::test]
 async fn files_that_are_mixed_up_are_named_and_stay_as_they_are() {
-    let cluster = alone().await;
+    let cluster = Cluster::start(Settings::single()).await;
     let dir = cluster.directory("files");
     save(&cluster, 1, &dir.join("backup")).await;
     cluster.kill(1);
     let run = async |line: &str| {
         let line = line.replace("$FILES", &dir.display().to_string());
         let line = line.replace("$DATA", &cluster.data_dir(1).display().to_string());
-        signpost(&line, &[("SIGNPOST_NAMESRV", &cluster.namesrv())]).await
+        cluster.signpost(&line).await
     };
     run("backup export $FILES/export --from-backup $FILES/backup").await.ok();
     fs::write(dir.join("kv"), "\u{feff}{\r\n\t\"configTable\": {}}").expect("written");
@@ -78,21 +75,16 @@ async fn files_that_are_mixed_up_are_named_and_stay_as_they_are() {
         ),
         ("backup save $FILES/new --from-dir $DATA/raft", 1, "name the directory that holds it"),
     ] {
-        let refused = run(line).await;
-        refused.says(&[said]);
-        assert_eq!(refused.code, code, "{line}");
+        run(line).await.exits(code, &[said]);
     }
     assert!((files_in(&dir), files_in(&cluster.data_dir(1))) == before);
 }
 
 #[tokio::test]
 async fn an_export_from_before_a_topic_grew_takes_its_queues_only_by_force() {
-    let mut cluster = alone().await;
-    let _broker = cluster.registered_broker("broker-a").await;
-    cluster
-        .signpost(&format!("topic create orders --read-queues 8 --write-queues 8 {PATIENT}"))
-        .await
-        .ok();
+    let (cluster, _broker) = Cluster::with_broker(Settings::single()).await;
+    let create = format!("topic create orders --read-queues 8 --write-queues 8 {PATIENT}");
+    cluster.signpost(&create).await.ok();
     let (file, client) = (cluster.path("old.json"), cluster.client());
     let queues = r#"{"broker-a":{"readQueueNums":4,"writeQueueNums":4}}"#;
     let old = format!(

@@ -66,8 +66,8 @@ async fn a_backup_under_load_gives_a_fresh_cluster_equal_tables() {
 
 #[tokio::test]
 async fn brokers_and_clients_of_the_former_cluster_bring_back_what_the_backup_lacks() {
-    let mut cluster = Cluster::start(busy(Settings::ttl(Duration::from_secs(12)))).await;
-    let _broker = cluster.registered_broker("broker-a").await;
+    let (cluster, _broker) =
+        Cluster::with_broker(busy(Settings::ttl(Duration::from_secs(12)))).await;
     // This one sends no heartbeat during the test, so another call of its client meets the new cluster first.
     let shared = cluster.client();
     let content = Registration { lease_ttl_ms: Some(3_600_000), ..registration("quiet", &["old"]) };
@@ -112,8 +112,7 @@ async fn brokers_and_clients_of_the_former_cluster_bring_back_what_the_backup_la
 #[tokio::test]
 async fn a_deletion_that_was_pending_in_the_backup_destroys_no_later_messages() {
     let one = Settings { replicas: 1, ..Settings::ttl(Duration::from_secs(120)) };
-    let mut cluster = Cluster::start(one).await;
-    let mut broker = cluster.registered_broker("broker-a").await;
+    let (mut cluster, mut broker) = Cluster::with_broker(one).await;
     cluster.signpost("topic create orders").await.ok();
     broker.kill();
     cluster.signpost("topic delete orders").await.says(&["not yet on broker-a"]);
@@ -143,7 +142,7 @@ async fn access_control_comes_back_and_keys_that_cannot_be_decrypted_are_named()
     };
     let certificates = Certificates::create().await;
     let cluster = Cluster::start(secured(&certificates)).await;
-    until("the upgrade is finished", || cluster.command(1, "finish-upgrade")).await;
+    cluster.finish_upgrade().await;
     let key = dir.path().join("key");
     let add =
         format!("add tools --role admin --mint signing-key --out {} {PATIENT}", key.display());

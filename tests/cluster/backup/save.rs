@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use super::{PATIENT, as_admin, busy, files_in, json_of, on_replica, put, save};
+use super::{PATIENT, busy, files_in, on_replica, put, save};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::program::signpost;
 
@@ -27,10 +27,12 @@ async fn with_one_replica_down_then_with_two_and_then_from_a_directory() {
 
     cluster.kill(3);
     let before = files_in(&dir);
-    let words = format!("save {} --overwrite --timeout 1s", file("whole"));
-    assert_eq!(as_admin(&cluster, 2, &words).await.code, 1, "there is no quorum");
+    let save_as = async |name: &str, options: &str| {
+        cluster.as_admin(2, &format!("backup save {} {options}", file(name))).await
+    };
+    assert_eq!(save_as("whole", "--overwrite --timeout 1s").await.code, 1, "there is no quorum");
     let local = format!("--consistency local {PATIENT} -o json");
-    as_admin(&cluster, 2, &format!("save {} {local}", file("whole"))).await.says(&["--overwrite"]);
+    save_as("whole", &local).await.says(&["--overwrite"]);
     let from_dir =
         format!("backup save {} --from-dir {}", file("dir"), cluster.data_dir(2).display());
     signpost(&from_dir, &[]).await.says(&["is running"]);
@@ -38,21 +40,21 @@ async fn with_one_replica_down_then_with_two_and_then_from_a_directory() {
         files_in(&dir) == before,
         "what has failed leaves nothing, and harms no earlier backup"
     );
-    let alone = json_of(as_admin(&cluster, 2, &format!("save {} {local}", file("alone"))).await);
+    let alone = save_as("alone", &local).await.json();
     assert_eq!((&alone["source"], &alone["digest"]), (&"local".into(), &whole["digest"]));
 
     cluster.kill(2);
     let data = files_in(&cluster.data_dir(2));
     signpost(&from_dir, &[]).await.ok();
     assert!(files_in(&cluster.data_dir(2)) == data, "the directory is only read");
-    let read = json_of(signpost(&format!("backup inspect {} -o json", file("dir")), &[]).await);
+    let read = signpost(&format!("backup inspect {} -o json", file("dir")), &[]).await.json();
     assert_eq!((&read["source"], &read["digest"]), (&"directory".into(), &whole["digest"]));
     assert_eq!(read["cluster"], whole["cluster"]);
 }
 
 #[tokio::test]
 async fn a_flipped_byte_and_a_used_directory_are_refused_and_nothing_is_changed() {
-    let cluster = Cluster::start(Settings { replicas: 1, ..Settings::default() }).await;
+    let cluster = Cluster::start(Settings::single()).await;
     put(&cluster, "key", "value").await;
     let (good, bad) = (cluster.path("good"), cluster.path("bad"));
     save(&cluster, 1, &good).await;
@@ -61,8 +63,7 @@ async fn a_flipped_byte_and_a_used_directory_are_refused_and_nothing_is_changed(
 
     let data = files_in(&cluster.data_dir(1));
     let refused = on_replica(&cluster, 1, &format!("restore {}", good.display())).await;
-    assert_eq!(refused.code, 1);
-    refused.says(&["into an empty one only"]);
+    refused.exits(1, &["into an empty one only"]);
     assert!(files_in(&cluster.data_dir(1)) == data);
 
     super::lose_disk(&cluster, 1);

@@ -27,9 +27,7 @@ async fn the_samples_are_accepted_and_shown() {
     ] {
         let path = sample(file, &dir);
         let words = ["config", "check", "-o", "json", path.to_str().expect("a path")];
-        let ended = run(words, &[]).await;
-        assert_eq!(ended.code, 0, "{ended:?}");
-        let json: serde_json::Value = serde_json::from_str(&ended.stdout).expect("JSON");
+        let json = run(words, &[]).await.json();
         let verdict = &json["services"][0];
         assert_eq!((&verdict["service"], &verdict["ok"]), (&service.into(), &true.into()));
         let left_open = verdict["leftOpen"].as_array().expect("a list");
@@ -55,8 +53,7 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
     fs::write(&file, text).expect("written");
     let file = file.to_str().expect("a path");
     let checked = run(["config", "check", file], &[]).await;
-    assert_eq!(checked.code, 64);
-    checked.says(&["namesrv would not start", "lease-ttl: ", "\"namesrv.scan_interval\""]);
+    checked.exits(64, &["namesrv would not start", "lease-ttl: ", "\"namesrv.scan_interval\""]);
     let started = run(["namesrv", "--config", file], &[]).await;
     assert_eq!(started.code, 64);
     for problem in started.stderr.trim_start_matches("error: ").lines() {
@@ -68,8 +65,7 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
     let text = text.replace("lease-ttl = 120\n", "").replace("scan_interval = \"1s\"\n", "");
     fs::write(file, text).expect("written");
     let checked = run(["config", "check", file], &[]).await;
-    assert_eq!(checked.code, 64);
-    checked.says(&["election-timeout: ", "brake-share", "remoting-addr: "]);
+    checked.exits(64, &["election-timeout: ", "brake-share", "remoting-addr: "]);
     assert!(!data.exists(), "a check makes nothing");
 
     let at_port = format!("--remoting-addr={remoting}");
@@ -80,9 +76,7 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
     assert_eq!(checked.code, 64, "two listeners on one port");
     checked.says(&[&format!("remoting-addr: {http} is taken by http-addr")]);
     let elsewhere = [timeout[0], &at_port];
-    let checked = run(words.chain(elsewhere), &[]).await;
-    assert_eq!(checked.code, 0, "{checked:?}");
-    checked.says(&["namesrv would start", "command line"]);
+    run(words.chain(elsewhere), &[]).await.exits(0, &["namesrv would start", "command line"]);
 }
 
 #[tokio::test]
@@ -90,15 +84,14 @@ async fn what_is_left_open_hides_no_mistake_and_makes_none() {
     let dir = TempDir::new().expect("a directory");
     let file = dir.path().join("one.toml");
     let broker = "[broker]\nnamesrv = \"127.0.0.1:8876\"\n";
-    for (text, code, said) in [
-        ("[namesrv]\ncluster-id = \"c\"\nheartbeat-interval = \"200ms\"\n", 64, "heartbeat"),
-        (&format!("{broker}retention = \"1h\"\n"), 64, "retention"),
-        (&format!("{broker}name = \"my broker\"\n"), 64, "`name`"),
+    for (text, said) in [
+        ("[namesrv]\ncluster-id = \"c\"\nheartbeat-interval = \"200ms\"\n", "heartbeat"),
+        (&format!("{broker}retention = \"1h\"\n"), "retention"),
+        (&format!("{broker}name = \"my broker\"\n"), "`name`"),
     ] {
         fs::write(&file, text).expect("written");
         let ended = run(["config", "check", file.to_str().expect("a path")], &[]).await;
-        assert_eq!(ended.code, code, "{text}: {ended:?}");
-        ended.says(&[said]);
+        ended.exits(64, &[said]);
         assert!(!ended.stdout.contains("required argument"), "{ended:?}");
     }
 }
@@ -117,9 +110,8 @@ async fn variables_count_when_they_are_filled_in_and_are_named_when_they_are_wro
     assert_eq!(line("lease-ttl"), ["lease-ttl", "120s", "default"]);
     assert_eq!(line("scan-interval"), ["scan-interval", "7s", "environment"]);
     let wrong = [("SIGNPOST_LEASE_TTL", "soon"), ("SIGNPOST_LOG", "inof")];
-    let ended = run(check, &wrong).await;
-    assert_eq!(ended.code, 64);
-    ended.says(&["variable SIGNPOST_LEASE_TTL: ", "'soon'", "variable SIGNPOST_LOG: ", "info"]);
+    let said = ["variable SIGNPOST_LEASE_TTL: ", "'soon'", "variable SIGNPOST_LOG: ", "info"];
+    run(check, &wrong).await.exits(64, &said);
     let slip = [("SIGNPOST_LEASE_TLL", "5s")];
     let (_ports, [peer, http, remoting]) = addresses();
     let line = format!(

@@ -68,8 +68,7 @@ async fn what_was_started_again_as_told_stops_with_it() {
     dev.says("replica 2 answers again").await;
     dev.says("broker-a is registered anew").await;
 
-    dev.terminate();
-    assert_eq!(dev.ended().await.code(), Some(0), "{}", dev.log());
+    dev.stop().await;
     for process in &mut restarted {
         let ended = process.end();
         assert_eq!(ended.and_then(|status| status.code()), Some(0), "{}", process.log());
@@ -98,8 +97,7 @@ async fn kept_data_opens_again_at_other_ports() {
         lines.sort();
         assert_eq!(lines.len(), 20, "{consumed:?}");
         shown.push(lines);
-        dev.terminate();
-        assert_eq!(dev.ended().await.code(), Some(0), "{}", dev.log());
+        dev.stop().await;
     }
     assert_eq!(shown[0], shown[1]);
 }
@@ -112,10 +110,7 @@ async fn a_master_that_is_killed_as_told_is_replaced_and_no_message_is_lost() {
     let mut dev = dev(dir.path(), offset, &["--replicated"]).await;
     let namesrv = format!("127.0.0.1:{}", 8876 + offset);
     let variables = [("SIGNPOST_NAMESRV", &*namesrv)];
-    let succeeds = async |command: &str| {
-        let ended = signpost(command, &variables).await;
-        if ended.code == 0 { Ok(ended.stdout) } else { Err(format!("{ended:?}")) }
-    };
+    let succeeds = async |command: &str| signpost(command, &variables).await.result();
     until("messages are sent", || succeeds("produce orders --count 20")).await;
     // A busy machine may have made the producer send some twice.
     let before = until("they are read", || succeeds("consume orders")).await;
@@ -132,12 +127,11 @@ async fn a_master_that_is_killed_as_told_is_replaced_and_no_message_is_lost() {
     kill_process(pid, Signal::KILL).expect("it runs");
     dev.says(&format!("{slave} is the master of broker-a")).await;
     until("all messages are there", || async {
-        let after = succeeds("consume orders").await?;
+        let after = succeeds("consume orders").await.map_err(|ended| format!("{ended:?}"))?;
         before.lines().all(|line| after.contains(line)).then_some(()).ok_or(after)
     })
     .await;
-    dev.terminate();
-    assert_eq!(dev.ended().await.code(), Some(0), "{}", dev.log());
+    dev.stop().await;
 }
 
 #[tokio::test]
@@ -163,8 +157,7 @@ async fn a_secure_cluster_is_changed_by_its_operator_alone() {
         assert!(dev.log().contains(operator[0].1), "it names the file: {}", dev.log());
         signpost("produce orders --count 5", &operator).await.ok();
         signpost("topic create mine", &operator).await.ok();
-        let listed = signpost("access status", &operator).await;
-        listed.says(&["mode: enforced"]);
+        signpost("access status", &operator).await.says(&["mode: enforced"]);
 
         let replica = format!("127.0.0.1:{}", 8876 + offset);
         let nobody = [("SIGNPOST_NAMESRV", &*replica)];
@@ -173,7 +166,6 @@ async fn a_secure_cluster_is_changed_by_its_operator_alone() {
         assert_eq!(refused.code, 1, "{refused:?}");
         signpost("route mine", &nobody).await.ok();
 
-        dev.terminate();
-        assert_eq!(dev.ended().await.code(), Some(0), "{}", dev.log());
+        dev.stop().await;
     }
 }

@@ -18,8 +18,7 @@ async fn services_go_on_whatever_becomes_of_their_logs() {
         cluster.log_to(id, output);
     }
     cluster.start_all().await;
-    let (leader, _) = cluster.leader().await;
-    cluster.kill(leader);
+    let leader = cluster.kill_leader().await;
     let client = cluster.client();
     until("the others elect and serve", || client.put_kv("n", "elected", "", None)).await;
     cluster.start_replica(leader).await;
@@ -34,8 +33,7 @@ async fn services_go_on_whatever_becomes_of_their_logs() {
     let to_full_device = ["sh", "-c", "exec \"$@\" 2>/dev/full", "sh"];
     let mut broker = Process::signpost("broker", &to_full_device, &line, &cluster.path("out"));
     cluster.registered_at("a", listen).await;
-    broker.terminate();
-    assert_eq!(broker.ended().await.code(), Some(0), "the broker");
+    broker.stop().await;
     for (id, output) in (1..).zip(outputs) {
         let end = cluster.terminate(id).ended().await;
         assert_eq!(end.code(), Some(0), "replica {id} with its log in {output:?}");

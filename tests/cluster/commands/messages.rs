@@ -10,8 +10,7 @@ use crate::support::process::Process;
 
 #[tokio::test]
 async fn a_file_with_an_order_key_keeps_its_order_however_it_is_sent() {
-    let mut cluster = Cluster::start(Settings::default()).await;
-    let mut broker = cluster.registered_broker("broker-a").await;
+    let (cluster, mut broker) = Cluster::with_broker(Settings::default()).await;
     let lines: Vec<String> = (1..=3000).map(|number| number.to_string()).collect();
     let input = cluster.path("input.txt");
     fs::write(&input, lines.join("\n")).expect("written");
@@ -32,21 +31,17 @@ async fn a_file_with_an_order_key_keeps_its_order_however_it_is_sent() {
     broker.kill();
     let line = "produce plain --order-key customer-7 --batch 2 --count 5 --send-timeout 300ms";
     let ended = cluster.signpost(line).await;
-    assert_eq!(ended.code, 1, "{ended:?}");
-    ended.says(&["0 sent, 2 failed", "3 not tried", "it would have overtaken"]);
+    ended.exits(1, &["0 sent, 2 failed", "3 not tried", "it would have overtaken"]);
 }
 
 #[tokio::test]
 async fn following_goes_on_over_restarts_of_everybody_until_it_is_told_to_stop() {
-    let mut cluster = Cluster::start(Settings::default()).await;
-    let mut broker = cluster.registered_broker("broker-a").await;
+    let (mut cluster, mut broker) = Cluster::with_broker(Settings::default()).await;
     cluster.signpost("produce orders --count 1 --body one").await.ok();
 
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_signpost"));
-    command.args(["consume", "orders", "--follow", "-o", "json"]);
-    command.args(["--namesrv", &cluster.namesrv()]);
+    let line = format!("consume orders --follow -o json --namesrv {}", cluster.namesrv());
     let shown = cluster.path("shown");
-    let mut following = Process::start("consume", command, &shown);
+    let mut following = Process::command("consume", &line, &shown);
     let bodies_shown = || {
         let text = fs::read_to_string(&shown).expect("what it says");
         let lines: Vec<&str> = text.lines().filter(|line| line.starts_with('{')).collect();
@@ -69,22 +64,19 @@ async fn following_goes_on_over_restarts_of_everybody_until_it_is_told_to_stop()
 
     cluster.kill_all();
     cluster.start_all().await;
-    broker.terminate();
-    assert_eq!(broker.ended().await.code(), Some(0));
+    broker.stop().await;
     broker = cluster.registered_broker("broker-a").await;
     cluster.signpost("produce orders --count 1 --body three").await.ok();
     until_shown(&["one", "two", "three"]).await;
 
-    following.terminate();
-    assert_eq!(following.ended().await.code(), Some(0));
+    following.stop().await;
     assert!(following.log().contains("answers again"), "{}", following.log());
     drop(broker);
 }
 
 #[tokio::test]
 async fn without_a_quorum_messages_are_shown_and_other_answers_say_how_to_read_all_the_same() {
-    let mut cluster = Cluster::start(Settings::default()).await;
-    let _broker = cluster.registered_broker("broker-a").await;
+    let (cluster, _broker) = Cluster::with_broker(Settings::default()).await;
     cluster.signpost("produce orders --count 1 --body hello").await.ok();
     let shown = cluster.signpost("consume orders").await;
     assert_eq!((shown.code, &*shown.stderr), (0, ""), "{shown:?}");

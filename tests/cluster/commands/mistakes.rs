@@ -8,8 +8,7 @@ use crate::support::program::{run, signpost};
 
 #[tokio::test]
 async fn what_people_type_works_or_is_answered_with_what_is_right() {
-    let mut cluster = Cluster::start(Settings::default()).await;
-    let mut broker = cluster.registered_broker("broker-a").await;
+    let (cluster, mut broker) = Cluster::with_broker(Settings::default()).await;
 
     // The list as RocketMQ has it, the topic by its place, a file as Windows saves it.
     let list = cluster.namesrv().replace("http://", "HTTP://").replace(',', "/; ");
@@ -26,13 +25,10 @@ async fn what_people_type_works_or_is_answered_with_what_is_right() {
     assert_eq!(bodies, ["größer", "zwei"]);
 
     for line in ["route Orders", "consume --topic ordres"] {
-        let ended = signpost(line, &variables).await;
-        assert_eq!(ended.code, 1, "{line}: {ended:?}");
-        ended.says(&["did you mean orders?"]);
+        signpost(line, &variables).await.exits(1, &["did you mean orders?"]);
     }
     let deleted = signpost("topic delete order", &variables).await;
-    assert_eq!(deleted.code, 0, "{deleted:?}");
-    deleted.says(&["there was no topic order,", "did you mean orders?"]);
+    deleted.exits(0, &["there was no topic order,", "did you mean orders?"]);
     let status = signpost("status", &variables).await;
     assert_eq!((status.code, status.stdout.lines().count()), (0, 4), "{status:?}");
 
@@ -46,11 +42,10 @@ async fn what_people_type_works_or_is_answered_with_what_is_right() {
         assert_ne!(ended.code, 0, "{line}: {ended:?}");
         let said = format!("{}{}", ended.stdout, ended.stderr);
         assert_eq!(said.matches("RocketMQ's").count(), 1, "{line}: {said}");
-        ended
-            .says(&[&remoting, &format!("The HTTP API of this replica is at {}", cluster.http(1))]);
+        let advice = format!("The HTTP API of this replica is at {}", cluster.http(1));
+        ended.says(&[&remoting, &advice]);
     }
-    broker.terminate();
-    assert_eq!(broker.ended().await.code(), Some(0));
+    broker.stop().await;
 }
 
 #[tokio::test]

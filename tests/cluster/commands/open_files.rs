@@ -18,8 +18,8 @@ async fn metric(cluster: &Cluster, name: &str) -> Result<u64, String> {
 #[tokio::test]
 async fn health_checks_are_answered_while_clients_hold_all_connections_that_there_are_files_for() {
     for (ulimit, has_room) in [("-Sn 256", true), ("-n 256", false)] {
-        let settings = Settings::default().allow("--remoting-connections-max allows");
-        let cluster = Cluster::prepare(Settings { replicas: 1, ..settings }).await;
+        let settings = Settings::single().allow("--remoting-connections-max allows");
+        let cluster = Cluster::prepare(settings).await;
         let script = format!("ulimit {ulimit} && exec \"$0\" \"$@\"");
         cluster.launch_by(1, ["sh", "-c", &script].map(str::to_owned));
         cluster.ready(1).await;

@@ -58,6 +58,5 @@ async fn a_program_for_the_released_libraries_works() {
     let mut dev = dev(dir.path(), offset, &[]).await;
     let replicas = [8876, 8886, 8896].map(|port| format!("127.0.0.1:{}", port + offset));
     program(&replicas).await.expect("everything works");
-    dev.terminate();
-    assert_eq!(dev.ended().await.code(), Some(0), "{}", dev.log());
+    dev.stop().await;
 }

@@ -87,8 +87,7 @@ impl Browser {
 
     async fn send(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, String> {
         let request = Request::new(method, format!("/session{}{path}", self.session), body);
-        let answer =
-            http::send(&self.address, &request, TIMEOUT).await.map_err(|it| it.to_string())?;
+        let answer = http::send(&self.address, &request, TIMEOUT).await?;
         if answer.status == 200 { Ok(answer.json()["value"].take()) } else { Err(answer.text()) }
     }
 
@@ -144,11 +143,8 @@ impl Browser {
         let stroke =
             |key: char| ["keyDown", "keyUp"].map(|kind| json!({"type": kind, "value": key}));
         let strokes: Vec<Value> = keys.chars().flat_map(stroke).collect();
-        self.must(
-            "/actions",
-            json!({"actions": [{"type": "key", "id": "keys", "actions": strokes}]}),
-        )
-        .await;
+        let keyboard = json!({"type": "key", "id": "keys", "actions": strokes});
+        self.must("/actions", json!({"actions": [keyboard]})).await;
     }
 
     /// The text or the label of what has the focus.

@@ -9,15 +9,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::json;
-use signpost_remoting::body::{RegisterBody, TopicConfig};
 use signpost_remoting::broker::UpdateConsumerOffsetHeader;
 use signpost_remoting::namesrv::RegisterBrokerHeader;
-use signpost_remoting::{Client, ClientOptions, RemotingCommand, request, response};
+use signpost_remoting::{Client, ClientOptions, RemotingCommand, request};
 use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::wait::{throughout, until};
 
 use self::browser::{Browser, ENTER};
-use crate::support::calls::{ask, messages, refusal};
+use crate::support::calls::{done, messages, register_broker};
 use crate::support::cluster::{Cluster, Settings};
 
 const ODD_BROKER: &str = r#""><xss>'&amp;"#;
@@ -44,12 +43,12 @@ async fn an_operator_sees_and_changes_everything_in_a_browser() {
     let settings = settings.option("election-timeout", "3s..4s").allow(" WARN ");
     let mut cluster = Cluster::start_alone(settings).await;
     let browser = Browser::start(&cluster.directory("browser")).await;
-    until("the upgrade is finished", || cluster.command(1, "finish-upgrade")).await;
+    cluster.finish_upgrade().await;
     let broker_a = cluster.port();
     let _a = cluster.start_broker("broker-a", broker_a, &[]);
     let _b = cluster.registered_broker("broker-b").await;
     cluster.registered_at("broker-a", broker_a).await;
-    let at = cluster.others(cluster.leader().await.0)[0];
+    let at = cluster.follower().await;
     let scene =
         Scene { browser, cluster, at, broker_a, client: Client::new(ClientOptions::default()) };
 
@@ -71,11 +70,7 @@ impl Scene {
 
     /// Sends a request of RocketMQ's protocol until it succeeds.
     async fn tell(&self, to: SocketAddr, command: RemotingCommand) {
-        until("the request succeeds", || async {
-            let answer = ask(&self.client, to, command.clone()).await?;
-            if answer.code == response::SUCCESS { Ok(()) } else { Err(refusal(&answer)) }
-        })
-        .await;
+        until("the request succeeds", || done(&self.client, to, command.clone())).await;
     }
 
     /// Registers the broker with the odd name. Replicas do not call it, because its address is no IP address.
@@ -88,11 +83,8 @@ impl Scene {
             ..RegisterBrokerHeader::default()
         };
         // A first registration of one topic is refused, and a deleted one does not count.
-        let topics =
-            [ODD_TOPIC, "one", "two"].map(|topic| (topic.to_owned(), TopicConfig::default()));
-        let body = RegisterBody { topics: topics.into(), ..RegisterBody::default() };
-        let command = RemotingCommand::request(request::REGISTER_BROKER).with_ext(header.to_ext());
-        self.tell(self.cluster.remoting(self.at), command.with_body(body.encode_json(409))).await;
+        let registration = register_broker(&header, &[ODD_TOPIC, "one", "two"]);
+        self.tell(self.cluster.remoting(self.at), registration).await;
     }
 
     async fn route(&self, topic: &str) -> serde_json::Value {
@@ -155,12 +147,8 @@ impl Scene {
         let command = RemotingCommand::request(request::UPDATE_CONSUMER_OFFSET);
         self.tell(self.broker_a, command.with_ext(header.to_ext())).await;
         browser.click("Consumers").await;
-        browser
-            .inspect(
-                "consumers",
-                &[&format!("{ODD_GROUP} {behind} orders broker-a"), "has a host name"],
-            )
-            .await;
+        let row = format!("{ODD_GROUP} {behind} orders broker-a");
+        browser.inspect("consumers", &[&row, "has a host name"]).await;
 
         browser.click("orders").await;
         browser.click("Change").await;
@@ -202,10 +190,8 @@ impl Scene {
         browser
             .shows(&[&format!("{ODD_TOPIC} is deleted"), &format!("Not yet on {ODD_BROKER}")])
             .await;
-        let by = format!(
-            "the operator of replica {} from 127.0.0.1 POST /console/delete-topic",
-            self.at
-        );
+        let at = self.at;
+        let by = format!("the operator of replica {at} from 127.0.0.1 POST /console/delete-topic");
         browser.click("History").await;
         browser.inspect("history", &[&format!("{ODD_TOPIC} deleted"), &by]).await;
         browser.click("Explain").await;

@@ -4,14 +4,14 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use super::{program, settings};
+use super::settings;
 use crate::support::cluster::Cluster;
+use crate::support::consumers::program;
 use crate::support::program::signpost;
 
 #[tokio::test]
 async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
-    let mut cluster = Cluster::start(settings()).await;
-    let mut broker = cluster.registered_broker("broker-a").await;
+    let (cluster, mut broker) = Cluster::with_broker(settings()).await;
     let mq = program::connect(&cluster.namesrv()).await;
     program::topic_with(&mq, "orders", &["a", "b", "c"]).await;
     let target = format!("--timeout 30s --namesrv {}", cluster.namesrv());
@@ -40,7 +40,7 @@ async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
     assert_eq!(bodies("--group billing").await, "");
     assert_eq!(bodies("--group late --from latest").await, "");
     assert_eq!(bodies("--group recent --stored-within 1h").await, "abc");
-    let listed: Value = serde_json::from_str(&run("consumers -o json").await.ok()).expect("JSON");
+    let listed = run("consumers -o json").await.json();
     let billing = &listed["groups"][0];
     assert_eq!((&billing["group"], &billing["lag"]), (&"billing".into(), &0.into()), "{listed}");
 
@@ -51,9 +51,7 @@ async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
         ("consume order --group g", 1, "did you mean orders?"),
         ("consumers nobody", 1, "has no member and no progress"),
     ] {
-        let ended = run(line).await;
-        assert_eq!(ended.code, code, "{ended:?}");
-        ended.says(&[said]);
+        run(line).await.exits(code, &[said]);
     }
     broker.kill();
     assert_eq!(run("consume orders --group billing").await.code, 1);
@@ -61,14 +59,12 @@ async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
 
 #[tokio::test]
 async fn another_topic_takes_neither_the_queues_nor_the_retries_of_a_group() {
-    let mut cluster = Cluster::start(settings()).await;
-    let _broker = cluster.registered_broker("broker-a").await;
+    let (cluster, _broker) = Cluster::with_broker(settings()).await;
     let mq = program::connect(&cluster.namesrv()).await;
     program::topic_with(&mq, "orders", &["failing"]).await;
     program::topic_with(&mq, "other", &["unrelated"]).await;
     let consume = |topic| format!("consume {topic} --group billing --timeout 30s");
-    let member = mq.consumer("billing").subscribe("orders", "*").start().await;
-    let mut member = member.expect("started");
+    let mut member = program::member(&mq, "billing", "orders").await;
     program::next(&mut member).await.retry_at_level(1);
     let retry = program::next(&mut member).await;
 
@@ -81,6 +77,5 @@ async fn another_topic_takes_neither_the_queues_nor_the_retries_of_a_group() {
     let ended = cluster.signpost(&consume("other")).await;
     ended.says(&["unrelated", "are left alone, because it also reads orders"]);
     assert!(!ended.ok().contains("failing"));
-    let member = mq.consumer("billing").subscribe("orders", "*").start().await;
-    program::gets(&mut member.expect("started"), &["failing"]).await;
+    program::gets(&mut program::member(&mq, "billing", "orders").await, &["failing"]).await;
 }

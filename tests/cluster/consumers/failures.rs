@@ -1,7 +1,6 @@
 //! A concurrent and an ordered group under load, while members, a broker and the name leader come and go.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -10,9 +9,10 @@ use signpost_mq::{Client, Message};
 use signpost_testkit::wait::{PATIENCE, until, until_within};
 use tokio::time::{Instant, sleep};
 
-use super::members::{Members, Processed};
-use super::{program, settings};
+use super::settings;
 use crate::support::cluster::Cluster;
+use crate::support::consumers::members::{Members, Processed};
+use crate::support::consumers::program;
 use crate::support::process::Process;
 
 const TOPIC: &str = "orders";
@@ -115,8 +115,7 @@ fn written(process: &Process) -> Vec<Processed> {
 
 #[tokio::test]
 async fn groups_lose_nothing_whoever_comes_stops_or_is_killed() {
-    let mut cluster = Cluster::start(settings()).await;
-    let _broker_a = cluster.registered_broker("broker-a").await;
+    let (mut cluster, _broker_a) = Cluster::with_broker(settings()).await;
     let address = cluster.port();
     let mut broker_b = cluster.start_broker("broker-b", address, &[]);
     cluster.registered_at("broker-b", address).await;
@@ -149,11 +148,10 @@ async fn groups_lose_nothing_whoever_comes_stops_or_is_killed() {
     assert_eq!(load.is_consumed(ordered.group, || ordered.processed()).await, 0);
 
     // A member in a process of its own is frozen, and then killed.
-    let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
-    command
-        .args(["consume", TOPIC, "--group", any.group, "--follow", "-o", "json", "--log", "off"]);
-    command.args(["--timeout", "30s", "--namesrv", &cluster.namesrv()]);
-    let mut member = Process::start("member", command, &cluster.path("member.log"));
+    let options =
+        format!("--follow -o json --log off --timeout 30s --namesrv {}", cluster.namesrv());
+    let line = format!("consume {TOPIC} --group {} {options}", any.group);
+    let mut member = Process::command("member", &line, &cluster.path("member.log"));
     load.during(async {
         until("it consumes", || async { written(&member).pop().ok_or("nothing") }).await;
         member.pause().await;

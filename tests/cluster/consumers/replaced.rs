@@ -7,8 +7,9 @@ use signpost_mq::Message;
 use signpost_testkit::wait::{PATIENCE, until};
 use tokio::time::timeout;
 
-use super::{program, settings};
+use super::settings;
 use crate::support::cluster::Cluster;
+use crate::support::consumers::program;
 use crate::support::process::Process;
 
 /// Starts the broker at a new address with the data directory of this name, and sends it these messages.

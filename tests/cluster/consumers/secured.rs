@@ -6,10 +6,10 @@ use std::sync::Arc;
 use signpost_mq::{Client, Message, Options, SigningKey};
 use signpost_testkit::wait::until;
 
-use super::{program, settings};
+use super::settings;
 use crate::support::cluster::Cluster;
+use crate::support::consumers::program;
 use crate::support::security::{Certificates, signing_key};
-use crate::support::stock::list;
 
 #[tokio::test]
 async fn tls_works_with_a_token_and_with_a_signing_key() {
@@ -46,7 +46,7 @@ async fn tls_works_with_a_token_and_with_a_signing_key() {
     let signing_key = Some(Arc::new(SigningKey::new(key.access_key, key.secret_key.reveal())));
     for (addresses, options) in [
         (urls, Options { token, ..anonymous.clone() }),
-        (list(&cluster.name_servers()), Options { signing_key, ..anonymous.clone() }),
+        (cluster.namesrv_addr(), Options { signing_key, ..anonymous.clone() }),
     ] {
         until("strangers are refused", || async {
             Client::connect(&addresses, anonymous.clone()).await.err().ok_or("connected")
@@ -55,8 +55,7 @@ async fn tls_works_with_a_token_and_with_a_signing_key() {
         let mq = until("it connects", || Client::connect(&addresses, options.clone())).await;
         let message = Message::new("orders", addresses.clone());
         program::producer(&mq).send(&message).await.expect("sent");
-        let consumer = mq.consumer("secured").subscribe("orders", "*").start().await;
-        let mut consumer = consumer.expect("started");
+        let mut consumer = program::member(&mq, "secured", "orders").await;
         program::gets(&mut consumer, &[&addresses]).await;
         consumer.close().await.expect("closed");
     }

@@ -56,11 +56,10 @@ async fn clients_may_move_when_nothing_is_missing_and_back_when_nothing_is_missi
     let down = cluster.others(leader)[0];
     cluster.kill(down);
     let ended = cluster.signpost(&format!("migrate check --from {stock} {PATIENT}")).await;
-    let replicas: Vec<_> = cluster.name_servers().iter().map(ToString::to_string).collect();
     ended.says(&[
         "the stock name servers disagree",
         &format!("The replica {} was not compared", cluster.remoting(down)),
-        &format!("NAMESRV_ADDR='{}'", replicas.join(";")),
+        &format!("NAMESRV_ADDR='{}'", cluster.namesrv_addr()),
     ]);
     ended.ok();
 
@@ -73,8 +72,7 @@ async fn clients_may_move_when_nothing_is_missing_and_back_when_nothing_is_missi
 
     two.process.kill();
     let ended = cluster.signpost(&format!("migrate check --from {stock} {PATIENT}")).await;
-    ended.says(&["cannot connect", &format!("Get an answer from {}", two.address), "may NOT"]);
-    assert_eq!(ended.code, 1);
+    ended.exits(1, &["cannot connect", &format!("Get an answer from {}", two.address), "may NOT"]);
 
     // The last replica still answers stock clients, but nobody is to be moved to it.
     cluster.kill(leader);
@@ -95,9 +93,7 @@ async fn wrong_addresses_are_named() {
         (format!("check --from localhost:{}", own.port()), 64, "Signpost's own replicas"),
         ("kv-back".to_owned(), 64, "either --to"),
     ] {
-        let ended = cluster.signpost(&format!("migrate {words} {PATIENT}")).await;
-        ended.says(&[said]);
-        assert_eq!(ended.code, code, "{ended:?}");
+        cluster.signpost(&format!("migrate {words} {PATIENT}")).await.exits(code, &[said]);
     }
 }
 
@@ -122,7 +118,7 @@ async fn both_sides_may_speak_tls_alone_and_ours_may_refuse_strangers() {
         old.address,
         cluster.http(1),
         certificates.authority().join("ca.crt").display(),
-        cluster.data_dir(1).join("admin-token").display()
+        cluster.token_file(1).display()
     );
     let (code, report) = migrate(&cluster, &check).await;
     assert!(code == 1 && report["next"].to_string().contains("--signing-key-file"), "{report}");

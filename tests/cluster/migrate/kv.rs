@@ -16,8 +16,7 @@ async fn values(client: &Client, namespace: &str) -> Value {
 #[tokio::test]
 async fn a_file_is_checked_before_anything_is_written_and_may_be_given_twice() {
     let cluster = Cluster::start(Settings::default()).await;
-    let (leader, _) = cluster.leader().await;
-    cluster.kill(cluster.others(leader)[0]);
+    cluster.kill(cluster.follower().await);
     let ours = cluster.client_with(patient());
     let file = cluster.path("kvConfig.json");
     let kv = |options: &str| format!("kv {} {options}", file.display());
@@ -58,7 +57,7 @@ async fn a_file_is_checked_before_anything_is_written_and_may_be_given_twice() {
 
 #[tokio::test]
 async fn the_way_back_leads_to_all_name_servers_or_to_a_new_file() {
-    let mut cluster = Cluster::start(Settings { replicas: 1, ..Settings::default() }).await;
+    let mut cluster = Cluster::start(Settings::single()).await;
     let one = Old::start(&mut cluster, "one", "").await;
     let two = Old::start(&mut cluster, "two", "").await;
     let ours = cluster.client_with(patient());

@@ -18,8 +18,7 @@ async fn try_exec(engine: &Engine, id: u64, line: &str) -> Result<String, Ended>
     // Inside a container this is the default.
     variables.insert("SIGNPOST_NAMESRV".to_owned(), engine.addresses(id).http.to_string());
     let variables: Vec<_> = variables.iter().map(|(name, value)| (&**name, &**value)).collect();
-    let ended = signpost(&engine.local(id, line), &variables).await;
-    if ended.code == 0 { Ok(ended.stdout) } else { Err(ended) }
+    signpost(&engine.local(id, line), &variables).await.result()
 }
 
 /// The same until it succeeds.

@@ -19,12 +19,8 @@ async fn each_command_has_a_page_with_its_options() {
     assert!(printed.contains(concat!("\"signpost ", env!("CARGO_PKG_VERSION"))), "the footer");
     assert!(printed.contains(r"\-\-token\-file"), "the options of `cluster` hold here too");
 
-    let unknown = signpost("man cluster ad", &[]).await;
-    assert_eq!(unknown.code, 64);
-    unknown.says(&["`signpost cluster` has no command \"ad\""]);
-    let unwritable = signpost("man --out-dir /dev/null/man1", &[]).await;
-    assert_eq!(unwritable.code, 1);
-    unwritable.says(&["--out-dir /dev/null/man1: "]);
+    signpost("man cluster ad", &[]).await.exits(64, &["`signpost cluster` has no command \"ad\""]);
+    signpost("man --out-dir /dev/null/man1", &[]).await.exits(1, &["--out-dir /dev/null/man1: "]);
 }
 
 #[tokio::test]

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use signpost_remoting::body::heartbeat::{ConsumerData, Heartbeat};
-use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request, response};
+use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request};
 
 use super::{calm, read, until};
-use crate::support::calls::{ask, messages, refusal};
+use crate::support::calls::{ask, done, messages};
 use crate::support::cluster::Cluster;
 use crate::support::http;
 use crate::support::scripted::ScriptedBroker;
@@ -55,11 +55,8 @@ async fn served() -> String {
     let (broker, metrics) = (cluster.port(), cluster.port());
     let _broker = cluster.start_broker("a", broker, &[("metrics-listen", &metrics.to_string())]);
     cluster.registered_at("a", broker).await;
-    until("messages are sent", || async {
-        let ended = cluster.signpost("produce orders --count 16").await;
-        if ended.code == 0 { Ok(()) } else { Err(ended) }
-    })
-    .await;
+    let produce = async || cluster.signpost("produce orders --count 16").await.result();
+    until("messages are sent", produce).await;
 
     let client = Client::new(ClientOptions::default());
     for queue in 0..4 {
@@ -78,11 +75,7 @@ async fn served() -> String {
         RemotingCommand::request(request::UPDATE_CONSUMER_OFFSET).with_ext(offset),
         RemotingCommand::request(request::CONSUMER_SEND_MSG_BACK).with_ext(dead_letter),
     ] {
-        until("the broker does it", || async {
-            let answer = ask(&client, broker, command.clone()).await?;
-            if answer.code == response::SUCCESS { Ok(()) } else { Err(refusal(&answer)) }
-        })
-        .await;
+        until("the broker does it", || done(&client, broker, command.clone())).await;
     }
     let of_replica = until("the replica has asked the others", || async {
         let text = cluster.get(1, "/metrics").await.ok().text();

@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use signpost_client::ReadMode;
 use signpost_testkit::needs::{Need, former_program, skipped};
 use tokio::time::Instant;
 
 use super::upgrade_load::UpgradeLoad;
 use super::{calm, until};
-use crate::support::brokers::keep;
+use crate::support::brokers::{keep, listed};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
 use crate::support::process::Process;
@@ -157,7 +156,7 @@ async fn replace(
 ) {
     eprintln!("replica {id}: {restart:?}, then {release:?}");
     match restart {
-        Restart::Graceful => assert!(cluster.terminate(id).ended().await.success()),
+        Restart::Graceful => cluster.take(id).stop().await,
         Restart::Killed => {
             let_lead(cluster, id).await;
             let killed = Instant::now();
@@ -190,8 +189,8 @@ async fn let_lead(cluster: &Cluster, id: u64) {
 
 /// The brokers that renew their leases, with their epochs.
 async fn epochs(cluster: &Cluster) -> Vec<(String, u64)> {
-    let listed = cluster.client().brokers(ReadMode::Linearizable).await.expect("a list").value;
-    let renewing = listed.brokers.into_iter().filter(|broker| broker.name != "changing");
+    let brokers = listed(&cluster.client()).await;
+    let renewing = brokers.into_iter().filter(|broker| broker.name != "changing");
     renewing.map(|broker| (broker.name, broker.epoch)).collect()
 }
 

@@ -42,8 +42,7 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     assert_eq!(refused(&cluster).await, [], "they prove who they are in all that they do");
     cluster.access("mode enforced").await.ok();
     let watches = [&five, &four].map(|broker| Watch::start(&servers, &broker.name, &of([broker])));
-    let (leader, _) = cluster.leader().await;
-    cluster.kill(leader);
+    let leader = cluster.kill_leader().await;
     cluster.leader().await;
 
     // Each with the proof of the other one's name.

@@ -9,8 +9,8 @@ use super::{start, tls};
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::security::Certificates;
+use crate::support::stock::Version;
 use crate::support::stock::mqadmin::Mqadmin;
-use crate::support::stock::{Version, list};
 
 /// What a client may do with its certificates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +67,7 @@ fn showing(dir: &Path, trusted: &Path) -> Vec<String> {
 /// Has a client with these options read a route and write a value under its name, and looks at the tables.
 async fn call(cluster: &Cluster, version: Version, name: String, options: &[String], may: May) {
     let home = cluster.directory(&name);
-    let name_servers = list(&cluster.name_servers());
+    let name_servers = cluster.namesrv_addr();
     let mut client = Mqadmin::start_with(version, &name_servers, &home, options).await;
     let read = client.try_call(&["topicRoute", "-t", "orders"]).await;
     assert_eq!(read.out.contains("broker-a"), may != May::Nothing, "{name}: {read:?}");

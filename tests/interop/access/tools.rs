@@ -8,8 +8,8 @@ use signpost_client::ReadMode;
 use super::{start, tls};
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::stock::Version;
 use crate::support::stock::mqadmin::Mqadmin;
-use crate::support::stock::{Version, list};
 
 /// Its key as RocketMQ ships it. Everybody knows it.
 const SHIPPED: [&str; 2] = ["rocketmq2", "12345678"];
@@ -37,7 +37,7 @@ async fn use_keys(cluster: &Cluster, version: Version) {
     let home = cluster.directory(&format!("mqadmin-{number}"));
     fs::create_dir_all(home.join("conf")).expect("made");
     let tools_yml = home.join("conf/tools.yml");
-    let name_servers = list(&cluster.name_servers());
+    let name_servers = cluster.namesrv_addr();
     let mut tool = Mqadmin::start_with(version, &name_servers, &home, &tls()).await;
     for (key, may_read, told) in [
         (SHIPPED, true, Some("no credential has the AccessKey")),

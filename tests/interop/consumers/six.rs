@@ -2,7 +2,6 @@
 //! frozen. Each member is in both groups.
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -12,12 +11,13 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::journal::{self, COMMAND, Journal};
-use super::{program, start_cluster};
+use super::start_cluster;
 use crate::support::cluster::Cluster;
+use crate::support::consumers::program;
 use crate::support::process::Process;
+use crate::support::stock::Version;
 use crate::support::stock::broker::Broker;
 use crate::support::stock::java::{Memory, java};
-use crate::support::stock::{Version, list};
 
 const TOPIC: &str = "six";
 const QUEUES: usize = 12;
@@ -59,7 +59,7 @@ impl Stage<'_> {
         let (home, memory) =
             (self.cluster.directory(name), Memory { heap_mib: 96, direct_mib: 128 });
         let mut command = java(Version::Five, &home, memory, "signpost.stock.Member").await;
-        command.args([&list(&self.cluster.name_servers()), TOPIC, name]).arg(&self.journals);
+        command.args([&self.cluster.namesrv_addr(), TOPIC, name]).arg(&self.journals);
         let mut process = Process::start(name, command, &home.join("member.log"));
         process.says("joined").await;
         process
@@ -67,12 +67,11 @@ impl Stage<'_> {
 
     fn commands(&self) -> [Process; 2] {
         GROUPS.map(|group| {
-            let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
-            command.args(["consume", TOPIC, "--group", group, "--follow", "-o", "json"]);
-            command.args((group == "ordered").then_some("--ordered"));
-            command.args(["--log", "off", "--timeout", "30s"]);
-            command.args(["--namesrv", &self.cluster.namesrv()]);
-            Process::start(COMMAND, command, &self.journals.join(group))
+            let ordered = if group == "ordered" { "--ordered" } else { "" };
+            let options = format!("--log off --timeout 30s --namesrv {}", self.cluster.namesrv());
+            let line =
+                format!("consume {TOPIC} --group {group} --follow -o json {ordered} {options}");
+            Process::command(COMMAND, &line, &self.journals.join(group))
         })
     }
 
@@ -157,11 +156,8 @@ impl Stage<'_> {
         let begun = Instant::now();
         for journal in &mut *journals {
             self.shared_with(journal, &["java-3"]).await;
-            eprintln!(
-                "{}: two frozen members were replaced after {:.1?}",
-                journal.group,
-                begun.elapsed()
-            );
+            let took = begun.elapsed();
+            eprintln!("{}: two frozen members were replaced after {took:.1?}", journal.group);
         }
 
         // They wake with messages in their buffers, and with locks and progress that are out of date.

@@ -10,19 +10,15 @@ use signpost_testkit::wait::until;
 
 use super::{NAME, upgraded};
 use crate::support::stock::mqadmin::Mqadmin;
-use crate::support::stock::{Version, controller, list};
+use crate::support::stock::{Version, controller};
 
 #[tokio::test]
 async fn requests_and_mqadmin_are_answered_as_by_a_stock_controller() {
     let Some(mut cluster) = upgraded().await else { return };
     let (stock, home) = (cluster.port(), cluster.directory("controller"));
     let _controller = controller::start(&[stock], 0, &home, &[]).await;
-    let mut mqadmin = Mqadmin::start(
-        Version::Five,
-        &list(&cluster.name_servers()),
-        &cluster.directory("mqadmin"),
-    )
-    .await;
+    let tools = cluster.directory("mqadmin");
+    let mut mqadmin = Mqadmin::start(Version::Five, &cluster.namesrv_addr(), &tools).await;
 
     let expected = script(stock, &mut mqadmin).await;
     let (leader, _) = cluster.leader().await;

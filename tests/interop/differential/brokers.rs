@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 
+use signpost_chaos::random::Random;
 use signpost_remoting::body::registration::crc32;
 use signpost_remoting::body::{DataVersion, RegisterBody, TopicConfig, TopicQueueMappingInfo};
 use signpost_remoting::namesrv::{
@@ -11,7 +12,6 @@ use signpost_remoting::namesrv::{
 use signpost_remoting::{ExtFields, HeaderKind, RemotingCommand, request};
 
 use super::sides::Wire;
-use signpost_chaos::random::Random;
 
 /// A master and its slaves. They have the same topics, as slaves copy them.
 pub(crate) struct Group {
@@ -194,7 +194,7 @@ impl Group {
         self.up().into_iter().any(|at| self.members[at].id == 0)
     }
 
-    /// A change or a removal of a topic, and another data version.
+    /// Creates or changes a topic. The data version stays.
     pub(crate) fn put(&mut self, topic: &str, config: TopicConfig) {
         self.topics.insert(topic.to_owned(), config);
         self.touched.remove(topic);
@@ -206,6 +206,18 @@ impl Group {
             self.touched.remove(topic);
             self.bump();
         }
+    }
+
+    /// Changes any of its topics, and returns which.
+    pub(crate) fn change_any(&mut self, random: &mut Random) -> String {
+        let topics: Vec<String> = self.topics.keys().cloned().collect();
+        let topic = random.pick(&topics).clone();
+        self.put(&topic, changed(&self.topics[&topic]));
+        topic
+    }
+
+    pub(crate) fn touch_all(&mut self) {
+        self.touched.extend(self.topics.keys().cloned());
     }
 
     /// Changes what operators have changed.
@@ -339,4 +351,17 @@ pub(crate) fn kinds() -> [(&'static str, &'static str, &'static [u64], Kind); 5]
 pub(crate) fn members_of(cluster: &str, name: &str) -> RemotingCommand {
     let ext = ExtFields::new().with("clusterName", cluster).with("brokerName", name);
     RemotingCommand::request(request::GET_BROKER_MEMBER_GROUP).with_ext(ext)
+}
+
+/// The same request with another value of a field, or without that field.
+pub(crate) fn with(
+    mut request: RemotingCommand,
+    field: &str,
+    value: Option<&str>,
+) -> RemotingCommand {
+    match value {
+        Some(value) => request.ext.insert(field, value),
+        None => _ = request.ext.remove(field),
+    }
+    request
 }

@@ -141,7 +141,7 @@ pub(crate) const INTENDED: &[Difference] = &[
         "promise 8; a stock name server refuses a few names only",
         |request, ours, stock| {
             let asked = request.code == request::UPDATE_NAMESRV_CONFIG;
-            let refused = ours.code == NO_PERMISSION && stock.code == NO_PERMISSION;
+            let refused = [ours.code, stock.code] == [response::NO_PERMISSION; 2];
             asked && refused && clear(&mut ours.remark) | clear(&mut stock.remark)
         },
     ),
@@ -206,8 +206,6 @@ pub(crate) const CUT_IS_NO_END: Difference = Difference::scene(
     "a connection that ends after an error takes its broker not away",
     "brokers close connections themselves when a call fails; the lease decides then (promise 3)",
 );
-
-const NO_PERMISSION: i32 = response::NO_PERMISSION;
 
 fn clear(remark: &mut Option<String>) -> bool {
     remark.take().is_some()

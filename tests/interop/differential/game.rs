@@ -4,13 +4,13 @@
 mod lives;
 mod registrations;
 
+use signpost_chaos::random::Random;
 use signpost_remoting::{ExtFields, RemotingCommand, request, response};
 
 use super::answer::Answer;
 use super::brokers::{Group, kinds};
 use super::differences::Difference;
 use super::sides::{Sides, Wire};
-use signpost_chaos::random::Random;
 
 /// So few brokers may be down at a time that nobody takes it for a cut network.
 const DOWN_MAX: usize = 3;
@@ -109,7 +109,7 @@ impl Game {
             // All that it lists is applied by both.
             self.groups[group].touched.clear();
         }
-        self.groups[group].members[at].stored = self.groups[group].data_version;
+        self.registered(group, at);
         self.register(group, at).await;
         self.look(group).await;
     }

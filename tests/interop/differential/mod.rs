@@ -156,7 +156,7 @@ async fn step(game: &mut Game, code: i32) {
         request::QUERY_DATA_VERSION | request::BROKER_HEARTBEAT => game.query_or_heartbeat().await,
         tools::UNKNOWN => game.unknown_code().await,
         NONSENSE => game.nonsense().await,
-        code => game.list(code).await,
+        code => _ = game.ask(code, &[]).await,
     }
 }
 

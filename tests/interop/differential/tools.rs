@@ -1,11 +1,10 @@
 //! What operators and clients do in a run: reads, administration, and requests that make no sense.
 
-use bytes::Bytes;
 use signpost_remoting::body::{QueueData, TopicRouteData};
 use signpost_remoting::{ExtFields, HeaderKind, RemotingCommand, request, response};
 
 use super::answer::Answer;
-use super::brokers::{TOPICS, flag_of, members_of, topic_name};
+use super::brokers::{TOPICS, flag_of, members_of, topic_name, with};
 use super::differences::ALL_OR_NOTHING;
 use super::game::Game;
 use super::sides::Wire;
@@ -14,6 +13,7 @@ use super::sides::Wire;
 pub(crate) const UNKNOWN: i32 = 7_777;
 
 const CLUSTERS: [&str; 4] = ["C1", "C2", "C3", "nowhere"];
+const NAMES: [&str; 6] = ["four", "five", "acting", "packed", "filtered", "nobody"];
 const NAMESPACES: [&str; 4] = ["ORDER_TOPIC_CONFIG", "N1", "N2", "never"];
 const VALUES: [&str; 5] = ["four:4;five:8", "", "ä/\"\\\u{1F980}\n", "plain", "true"];
 
@@ -38,10 +38,14 @@ impl Game {
         self.tool_request(request::GET_ROUTEINFO_BY_TOPIC).with_ext(ext)
     }
 
-    pub(crate) async fn route(&mut self, topic: &str) -> Answer {
-        let request = self.tool_request(request::GET_ROUTEINFO_BY_TOPIC);
-        let request = request.with_ext(ExtFields::new().with("topic", topic));
+    /// Asks both name servers, as a tool or a client does.
+    pub(crate) async fn ask(&mut self, code: i32, fields: &[(&str, &str)]) -> Answer {
+        let request = self.tool_request(code).with_ext(fields.iter().copied().collect());
         self.sides.ask(&self.tool, request).await
+    }
+
+    pub(crate) async fn route(&mut self, topic: &str) -> Answer {
+        self.ask(request::GET_ROUTEINFO_BY_TOPIC, &[("topic", topic)]).await
     }
 
     /// A look at a group, and at one of its topics.
@@ -71,19 +75,11 @@ impl Game {
             self.route(&topic).await;
         }
         for code in LISTS {
-            self.list(code).await;
+            self.ask(code, &[]).await;
         }
         for namespace in NAMESPACES {
-            let request = self.tool_request(request::GET_KVLIST_BY_NAMESPACE);
-            let request = request.with_ext(ExtFields::new().with("namespace", namespace));
-            self.sides.ask(&self.tool, request).await;
+            self.ask(request::GET_KVLIST_BY_NAMESPACE, &[("namespace", namespace)]).await;
         }
-    }
-
-    /// A list without a question.
-    pub(crate) async fn list(&mut self, code: i32) {
-        let request = self.tool_request(code);
-        self.sides.ask(&self.tool, request).await;
     }
 
     /// 105 of any topic, in any form, one-way even.
@@ -104,7 +100,7 @@ impl Game {
 
     /// 901, of a name that may be unknown.
     pub(crate) async fn any_group(&mut self) {
-        let name = *self.random.pick(&["four", "five", "acting", "packed", "filtered", "nobody"]);
+        let name = *self.random.pick(&NAMES);
         let cluster = *self.random.pick(&CLUSTERS);
         self.sides.ask(&self.tool, members_of(cluster, name)).await;
     }
@@ -112,9 +108,7 @@ impl Game {
     /// 224.
     pub(crate) async fn topics_of_cluster(&mut self) {
         let cluster = *self.random.pick(&CLUSTERS);
-        let request = self.tool_request(request::GET_TOPICS_BY_CLUSTER);
-        let request = request.with_ext(ExtFields::new().with("cluster", cluster));
-        self.sides.ask(&self.tool, request).await;
+        self.ask(request::GET_TOPICS_BY_CLUSTER, &[("cluster", cluster)]).await;
     }
 
     /// 100, 101, 102 and 219.
@@ -151,13 +145,10 @@ impl Game {
 
     /// 205 and 327.
     pub(crate) async fn permission(&mut self, code: i32) {
-        let name = *self.random.pick(&["four", "five", "acting", "packed", "filtered", "nobody"]);
-        let request = self.tool_request(code);
-        let request = request.with_ext(ExtFields::new().with("brokerName", name));
-        self.sides.ask(&self.tool, request).await;
+        let name = *self.random.pick(&NAMES);
+        self.ask(code, &[("brokerName", name)]).await;
         let Some(group) = self.groups.iter().position(|group| group.name == name) else { return };
-        let all: Vec<String> = self.groups[group].topics.keys().cloned().collect();
-        self.groups[group].touched.extend(all);
+        self.groups[group].touch_all();
         self.look(group).await;
     }
 
@@ -172,12 +163,9 @@ impl Game {
     }
 
     pub(crate) async fn delete(&mut self, topic: &str, cluster: Option<&str>) {
-        let mut ext = ExtFields::new().with("topic", topic);
-        if let Some(cluster) = cluster {
-            ext.insert("clusterName", cluster);
-        }
-        let request = self.tool_request(request::DELETE_TOPIC_IN_NAMESRV).with_ext(ext);
-        self.sides.ask(&self.tool, request).await;
+        let mut fields = vec![("topic", topic)];
+        fields.extend(cluster.map(|cluster| ("clusterName", cluster)));
+        self.ask(request::DELETE_TOPIC_IN_NAMESRV, &fields).await;
     }
 
     /// Brokers that were there have deleted it, too.
@@ -196,12 +184,12 @@ impl Game {
         let mut queues = Vec::new();
         for group in &self.groups {
             if !group.up().is_empty() && self.random.percent(40) {
-                queues.push(self_queues(group.name, number, self.random.below(8) as i32));
+                queues.push(queues_at(group.name, number, self.random.below(8) as i32));
             }
         }
         match self.random.below(10) {
             0 => queues.clear(),
-            1 => queues.insert(0, self_queues("nobody", number, 1)),
+            1 => queues.insert(0, queues_at("nobody", number, 1)),
             _ => {}
         }
         let names: Vec<String> = queues.iter().map(|queue| queue.broker_name.clone()).collect();
@@ -229,8 +217,8 @@ impl Game {
         let up = self.groups.iter().find(|group| !group.up().is_empty());
         let Some(name) = up.map(|group| group.name) else { return };
         let topic = "half-known";
-        self.new_topic(topic, vec![self_queues(name, 0, 4)]).await;
-        let queues = vec![self_queues(name, 0, 5), self_queues("nobody", 0, 5)];
+        self.new_topic(topic, vec![queues_at(name, 0, 4)]).await;
+        let queues = vec![queues_at(name, 0, 5), queues_at("nobody", 0, 5)];
         self.new_topic(topic, queues).await;
         self.differs_in_route(&ALL_OR_NOTHING, topic).await;
         self.delete(topic, None).await;
@@ -242,8 +230,8 @@ impl Game {
         for number in 0..TOPICS {
             let topic = topic_name(number);
             if !self.groups[group].topics.contains_key(&topic) {
-                self.delete(&topic, Some(self.groups[group].cluster)).await;
                 let cluster = self.groups[group].cluster;
+                self.delete(&topic, Some(cluster)).await;
                 self.forget_topic(&topic, Some(cluster));
             }
         }
@@ -251,7 +239,6 @@ impl Game {
 
     /// Requests that lack something, or have a body that is none.
     pub(crate) async fn nonsense(&mut self) {
-        let ext = ExtFields::new();
         let some = |field: &str| ExtFields::new().with(field, "x");
         let whose = self.groups.iter().find(|group| !group.up().is_empty());
         let Some((registration, query)) = whose.map(|group| {
@@ -260,15 +247,6 @@ impl Game {
         }) else {
             return;
         };
-        let with = |mut request: RemotingCommand, field: &str, value: Option<&str>| {
-            match value {
-                Some(value) => request.ext.insert(field, value),
-                None => {
-                    request.ext.remove(field);
-                }
-            }
-            request
-        };
         let request = match self.random.below(22) {
             0 => RemotingCommand::request(UNKNOWN).with_ext(some("topic")),
             1 => self.tool_request(request::PUT_KV_CONFIG).with_ext(some("namespace")),
@@ -276,7 +254,7 @@ impl Game {
             3 => self.tool_request(request::GET_KV_CONFIG).with_ext(some("key")),
             4 => self.tool_request(request::DELETE_KV_CONFIG).with_ext(some("namespace")),
             5 => self.tool_request(request::GET_KVLIST_BY_NAMESPACE),
-            6 => self.tool_request(request::WIPE_WRITE_PERM_OF_BROKER).with_ext(ext),
+            6 => self.tool_request(request::WIPE_WRITE_PERM_OF_BROKER),
             7 => self.tool_request(request::GET_ROUTEINFO_BY_TOPIC),
             8 => self.tool_request(request::REGISTER_TOPIC_IN_NAMESRV).with_ext(some("topic")),
             9 => self
@@ -288,9 +266,7 @@ impl Game {
             12 => with(registration, "brokerId", Some("zero")),
             13 => with(registration, "clusterName", None),
             14 => with(registration, "bodyCrc32", None).with_body("{\"topicConfig"),
-            15 => {
-                with(registration, "bodyCrc32", None).with_body(Bytes::from_static(b"\x78\xda\x00"))
-            }
+            15 => with(registration, "bodyCrc32", None).with_body(&b"\x78\xda\x00"[..]),
             16 => query.with_body("{"),
             17 => query.with_body("[]"),
             18 => self.tool_request(request::UPDATE_NAMESRV_CONFIG).with_body("rocketmqHome=/x"),
@@ -326,7 +302,7 @@ pub(crate) const LISTS: [i32; 6] = [
     request::GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST,
 ];
 
-fn self_queues(name: &str, number: u64, more: i32) -> QueueData {
+fn queues_at(name: &str, number: u64, more: i32) -> QueueData {
     QueueData {
         broker_name: name.to_owned(),
         perm: 6,

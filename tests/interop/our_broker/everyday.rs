@@ -7,7 +7,7 @@ use super::ours::Ours;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::java::{Memory, java};
 use crate::support::stock::program::Program;
-use crate::support::stock::{Version, list, start_cluster};
+use crate::support::stock::{Version, start_cluster};
 
 /// Longer than any of them takes.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -33,7 +33,7 @@ async fn everything(cluster: &Cluster, version: Version, prefix: &str) {
     let home = cluster.directory(prefix);
     let memory = Memory { heap_mib: 256, direct_mib: 256 };
     let mut command = java(version, &home, memory, "signpost.stock.Everyday").await;
-    command.args([&*list(&cluster.name_servers()), prefix]);
+    command.args([&*cluster.namesrv_addr(), prefix]);
     let title = format!("stock clients {}", version.number());
     let mut program = Program::start(&title, command, &home.join("everyday.log")).await;
 

@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use self::ours::Ours;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::clients::Clients;
-use crate::support::stock::{Version, list, start_cluster};
+use crate::support::stock::{Version, start_cluster};
 
 /// The clients of one version.
 struct Side {
@@ -39,7 +39,7 @@ struct Side {
 
 impl Side {
     async fn start(cluster: &Cluster, version: Version, name: &'static str) -> Self {
-        let name_servers = list(&cluster.name_servers());
+        let name_servers = cluster.namesrv_addr();
         let home = |of: &str| cluster.directory(&format!("clients-{name}/{of}"));
         let (first, second) = (home("one"), home("two"));
         let (one, two) = tokio::join!(

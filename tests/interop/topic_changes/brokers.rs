@@ -32,7 +32,10 @@ pub(crate) enum Trouble {
     CutOff,
 }
 
-/// One of them.
+impl Trouble {
+    pub(crate) const ALL: [Self; 4] = [Self::Killed, Self::Stopped, Self::Frozen, Self::CutOff];
+}
+
 #[derive(Debug)]
 pub(crate) struct Broker {
     pub(crate) name: String,

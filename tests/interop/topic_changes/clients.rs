@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{Client, ExtFields, InvokeError, RemotingCommand, request, response};
+use signpost_testkit::requests::{self, send_header};
 
 use super::share::Queues;
 use crate::support::calls::{self, ask, refusal};
@@ -13,8 +14,6 @@ use crate::support::calls::{self, ask, refusal};
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// What a message that makes its topic asks for, as Java's producers do.
 pub(crate) const MADE: Queues = Queues { read: 4, write: 4, perm: 6 };
-/// What such a topic takes after.
-const DEFAULT_TOPIC: &str = "TBW102";
 
 /// How a call ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,21 +35,13 @@ impl Outcome {
     }
 }
 
-impl From<InvokeError> for Outcome {
-    fn from(error: InvokeError) -> Self {
-        match error {
-            InvokeError::NotSent(cause) => Self::Failed(cause.to_string()),
-            InvokeError::Unknown(cause) => Self::Unknown(cause.to_string()),
-        }
-    }
-}
-
 /// A call that is answered 0, or not.
 pub(crate) async fn call(client: &Client, to: &str, asked: RemotingCommand) -> Outcome {
     match client.invoke(to, asked, CALL_TIMEOUT).await {
         Ok(answer) if answer.code == response::SUCCESS => Outcome::Done,
         Ok(answer) => Outcome::Failed(refusal(&answer)),
-        Err(error) => error.into(),
+        Err(InvokeError::NotSent(cause)) => Outcome::Failed(cause.to_string()),
+        Err(InvokeError::Unknown(cause)) => Outcome::Unknown(cause.to_string()),
     }
 }
 
@@ -62,25 +53,9 @@ pub(crate) async fn send(
     queue: u32,
     number: u64,
 ) -> Outcome {
-    let header = SendHeader {
-        producer_group: "topic-changes".to_owned(),
-        topic: topic.to_owned(),
-        default_topic: DEFAULT_TOPIC.to_owned(),
-        default_topic_queue_nums: MADE.write.cast_signed(),
-        queue_id: queue.cast_signed(),
-        sys_flag: 0,
-        born_timestamp_ms: 0,
-        flag: 0,
-        properties: String::new(),
-        reconsume_times: 0,
-        unit_mode: false,
-        max_reconsume_times: None,
-        batch: false,
-        broker_name: None,
-    };
-    let code = request::SEND_MESSAGE_V2;
-    let asked = RemotingCommand::request(code).with_ext(header.encode(code));
-    call(client, &broker.to_string(), asked.with_body(number.to_string())).await
+    let default_topic_queue_nums = MADE.write.cast_signed();
+    let header = SendHeader { default_topic_queue_nums, ..send_header(topic, queue.cast_signed()) };
+    call(client, &broker.to_string(), requests::send(&header, number.to_string())).await
 }
 
 /// The broker's own word on a topic; none if it has no such topic.

@@ -110,19 +110,17 @@ async fn on_the_command_line(
     topic: &str,
     change: &Change,
 ) -> (Outcome, Missing) {
-    let mut line = match change {
+    let line = match change {
         Change::Delete | Change::DeleteUnrouted => format!("topic delete {topic}"),
-        Change::Put { brokers, .. } => {
-            format!("topic create {topic} --brokers {}", brokers.join(","))
+        Change::Put { brokers, wish: Wish { read, write, perm } } => {
+            let mut line = format!("topic create {topic} --brokers {}", brokers.join(","));
+            for (option, value) in [("read-queues", read), ("write-queues", write), ("perm", perm)]
+            {
+                line.extend(value.map(|value| format!(" --{option} {value}")));
+            }
+            line
         }
     };
-    if let Change::Put { wish, .. } = change {
-        for (option, value) in
-            [("--read-queues", wish.read), ("--write-queues", wish.write), ("--perm", wish.perm)]
-        {
-            line.extend(value.map(|value| format!(" {option} {value}")));
-        }
-    }
     let ended = cluster.signpost(&line).await;
     let outcome = match ended.code {
         0 => Outcome::Done,

@@ -50,10 +50,7 @@ pub(crate) fn step(
         }
         82..86 => Step::ChangeWhileSending { topic, by, change: Change::Delete, turn },
         _ if is_calm => Step::Send { topic, count: 1, turn },
-        86..97 => {
-            let troubles = [Trouble::Killed, Trouble::Stopped, Trouble::Frozen, Trouble::CutOff];
-            Step::Broker { broker, trouble: *chance.pick(&troubles) }
-        }
+        86..97 => Step::Broker { broker, trouble: *chance.pick(&Trouble::ALL) },
         _ => Step::Replica { replica: chance.below(3) + 1, is_frozen: chance.percent(50) },
     }
 }

@@ -47,12 +47,11 @@ impl Tally {
 
     /// What there was too little of, in so many steps.
     pub(crate) fn lacking(&self, operators: &[Operator]) -> Vec<String> {
-        let troubles = [Trouble::Killed, Trouble::Stopped, Trouble::Frozen, Trouble::CutOff];
         let mut required = BTreeMap::from([("messages done".to_owned(), self.steps / 5)]);
         for by in operators {
             required.insert(format!("changes by {by:?} done"), self.steps / 100);
         }
-        required.extend(troubles.map(|trouble| (format!("brokers {trouble:?}"), self.steps / 500)));
+        required.extend(Trouble::ALL.map(|kind| (format!("brokers {kind:?}"), self.steps / 500)));
         let count = |what: &str| self.counts.get(what).copied().unwrap_or_default();
         let lacking = required.iter().filter(|(what, least)| count(what) < **least);
         lacking.map(|(what, least)| format!("{what}: {} of {least}", count(what))).collect()

@@ -96,6 +96,19 @@ impl Cluster {
         self.take(id).kill();
     }
 
+    /// kill -9 of the leader, once there is one. Returns its number.
+    pub(crate) async fn kill_leader(&self) -> u64 {
+        let (leader, _) = self.leader().await;
+        self.kill(leader);
+        leader
+    }
+
+    /// Stops one gracefully, starts it again, and waits until it is ready.
+    pub(crate) async fn restart(&self, id: u64) {
+        self.take(id).stop().await;
+        self.start_replica(id).await;
+    }
+
     /// kill -9 of all.
     pub(crate) fn kill_all(&self) {
         let running: Vec<_> = self.ids().into_iter().filter_map(|id| self.local.take(id)).collect();

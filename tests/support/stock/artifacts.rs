@@ -16,13 +16,6 @@ pub(crate) enum Version {
     Five,
 }
 
-/// Where a version's classes are.
-#[derive(Debug)]
-pub(crate) struct Artifacts {
-    jars: PathBuf,
-    classes: PathBuf,
-}
-
 impl Version {
     /// As Maven names it.
     pub(crate) fn number(self) -> &'static str {
@@ -32,55 +25,44 @@ impl Version {
         }
     }
 
-    /// Its artifacts, fetched and compiled unless that was done before.
-    ///
-    /// # Panics
-    /// When Maven cannot fetch them.
-    pub(crate) async fn artifacts(self) -> &'static Artifacts {
-        static FOUR: OnceCell<Artifacts> = OnceCell::const_new();
-        static FIVE: OnceCell<Artifacts> = OnceCell::const_new();
+    /// Its classes and ours, as `java -cp` takes them. They are fetched and compiled unless that was done before.
+    pub(crate) async fn class_path(self) -> &'static str {
+        static FOUR: OnceCell<String> = OnceCell::const_new();
+        static FIVE: OnceCell<String> = OnceCell::const_new();
         let cell = match self {
             Self::Four => &FOUR,
             Self::Five => &FIVE,
         };
         let made = async || {
-            let make = move || Artifacts::make(self);
+            let make = move || make_class_path(self);
             tokio::task::spawn_blocking(make).await.unwrap_or_else(|error| panic!("{error}"))
         };
         cell.get_or_init(made).await
     }
 }
 
-impl Artifacts {
-    /// As `java -cp` takes it.
-    pub(crate) fn class_path(&self) -> String {
-        format!("{}:{}/*", self.classes.display(), self.jars.display())
-    }
+fn make_class_path(version: Version) -> String {
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/support/stock");
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("stock").join(version.number());
+    fs::create_dir_all(&dir).expect("a directory below target/");
+    let lock = File::create(dir.join("lock")).expect("a lock file");
+    // Several test programs may want the same at once; the lock ends with the file's handle.
+    flock(&lock, FlockOperation::LockExclusive).expect("a lock");
 
-    fn make(version: Version) -> Self {
-        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/support/stock");
-        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("stock").join(version.number());
-        fs::create_dir_all(&dir).expect("a directory below target/");
-        let lock = File::create(dir.join("lock")).expect("a lock file");
-        // Several test programs may want the same at once; the lock ends with the file's handle.
-        flock(&lock, FlockOperation::LockExclusive).expect("a lock");
+    let pom = sources.join("maven").join(version.number()).join("pom.xml");
+    let jars = dir.join("jars");
+    let stamp = fs::read(&pom).expect("the pom is in the repository");
+    made_from(&jars, &stamp, |into| fetch(&pom, into));
 
-        let pom = sources.join("maven").join(version.number()).join("pom.xml");
-        let jars = dir.join("jars");
-        let stamp = fs::read(&pom).expect("the pom is in the repository");
-        made_from(&jars, &stamp, |into| fetch(&pom, into));
-
-        let mut java: Vec<PathBuf> = fs::read_dir(sources.join("java"))
-            .expect("the sources are in the repository")
-            .map(|entry| entry.expect("an entry").path())
-            .collect();
-        java.sort();
-        let stamp: Vec<u8> =
-            java.iter().flat_map(|path| fs::read(path).expect("a source")).collect();
-        let classes = dir.join("classes");
-        made_from(&classes, &stamp, |into| compile(&java, &jars, into));
-        Self { jars, classes }
-    }
+    let mut java: Vec<PathBuf> = fs::read_dir(sources.join("java"))
+        .expect("the sources are in the repository")
+        .map(|entry| entry.expect("an entry").path())
+        .collect();
+    java.sort();
+    let stamp: Vec<u8> = java.iter().flat_map(|path| fs::read(path).expect("a source")).collect();
+    let classes = dir.join("classes");
+    made_from(&classes, &stamp, |into| compile(&java, &jars, into));
+    format!("{}:{}/*", classes.display(), jars.display())
 }
 
 /// Makes `dir` unless it was made from the same `stamp` before; there whole, or not at all.

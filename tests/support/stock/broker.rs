@@ -4,33 +4,15 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use signpost_remoting::{Client, ClientOptions, response};
+use signpost_testkit::wait::until;
+
+use super::CLUSTER;
 use super::artifacts::Version;
-use super::java::{Memory, add_options, stock_program};
-use super::name_server::BOOTED;
-use super::{CLUSTER, list};
+use super::java::{Memory, add_options, boot, stock_program};
+use crate::support::calls::{ask, update_topic};
 use crate::support::cluster::Cluster;
 use crate::support::process::Process;
-
-/// The ports of one broker: a stock broker listens on three.
-#[derive(Debug, Clone, Copy)]
-struct Places {
-    /// What clients dial; and two below it, which some clients dial instead.
-    listen: SocketAddr,
-    /// Where slaves follow. 4.x takes the one above the first, whatever its settings say.
-    ha: SocketAddr,
-}
-
-impl Places {
-    /// The third and fourth of four ports in a row.
-    fn take(cluster: &mut Cluster) -> Self {
-        let mut row = [(); 4].map(|()| cluster.port());
-        while row[3].port() - row[0].port() != 3 {
-            row.rotate_left(1);
-            row[3] = cluster.port();
-        }
-        Self { listen: row[2], ha: row[3] }
-    }
-}
 
 /// A stock broker with its own directory; it may be stopped and started again.
 #[derive(Debug)]
@@ -42,7 +24,9 @@ pub(crate) struct Broker {
     pub(crate) id: i64,
     /// Separated by `;`; or `http://` and an address server that knows them, which it asks after ten seconds.
     name_servers: String,
-    places: Places,
+    listen: SocketAddr,
+    /// Where slaves follow.
+    ha: SocketAddr,
     home: PathBuf,
     /// Beside those that every broker here has.
     settings: Vec<(&'static str, String)>,
@@ -53,19 +37,17 @@ pub(crate) struct Broker {
 impl Broker {
     /// One that has never run, and will register with all replicas.
     pub(crate) fn prepare(cluster: &mut Cluster, version: Version, name: &str, id: i64) -> Self {
-        let home = cluster.directory(&format!("brokers/{name}-{id}"));
-        let (name, name_servers) = (name.to_owned(), list(&cluster.name_servers()));
-        let places = Places::take(cluster);
-        let (settings, java_options) = Default::default();
+        let [listen, ha] = cluster.broker_ports();
         Self {
             version,
-            name,
+            name: name.to_owned(),
             id,
-            name_servers,
-            places,
-            home,
-            settings,
-            java_options,
+            name_servers: cluster.namesrv_addr(),
+            listen,
+            ha,
+            home: cluster.directory(&format!("brokers/{name}-{id}")),
+            settings: Vec::new(),
+            java_options: Vec::new(),
             process: None,
         }
     }
@@ -94,19 +76,24 @@ impl Broker {
         let mut command = stock_program(self.version, &self.home, memory, main, &config).await;
         add_options(&mut command, &self.java_options);
         let starts = self.home.join(format!("broker-{}.log", log_count(&self.home)));
-        let mut process = Process::start(&self.title(), command, &starts);
-        process.says(BOOTED).await;
-        self.process = Some(process);
+        self.process = Some(boot(&self.title(), command, &starts).await);
     }
 
     /// What clients dial, as it registers it.
     pub(crate) fn address(&self) -> SocketAddr {
-        self.places.listen
+        self.listen
     }
 
     /// kill -9.
     pub(crate) fn kill(&mut self) {
         self.process.take().expect("it runs").kill();
+    }
+
+    /// Creates a topic with so many queues, as `mqadmin updateTopic -b` does.
+    pub(crate) async fn create_topic(&self, topic: &str, queues: u32) {
+        let client = Client::new(ClientOptions::default());
+        let create = || ask(&client, self.listen, update_topic(topic, queues, queues, 6));
+        assert_eq!(until("an answer", create).await.code, response::SUCCESS);
     }
 
     /// SIGTERM: it takes itself out of the name servers and ends, for which this waits.
@@ -144,10 +131,10 @@ impl Broker {
                 Some(address) => ("rmqAddressServerDomain", address.to_owned()),
                 None => ("namesrvAddr", self.name_servers.clone()),
             },
-            ("listenPort", self.places.listen.port().to_string()),
-            ("haListenPort", self.places.ha.port().to_string()),
-            ("brokerIP1", self.places.listen.ip().to_string()),
-            ("brokerIP2", self.places.ha.ip().to_string()),
+            ("listenPort", self.listen.port().to_string()),
+            ("haListenPort", self.ha.port().to_string()),
+            ("brokerIP1", self.listen.ip().to_string()),
+            ("brokerIP2", self.ha.ip().to_string()),
             // As often as a stock broker can.
             ("registerNameServerPeriod", "10000".to_owned()),
             ("storePathRootDir", store.display().to_string()),

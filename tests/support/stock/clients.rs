@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -89,9 +88,7 @@ pub(crate) struct Clients {
 impl Clients {
     /// A producer, and as many consumers as it is told to start, with their own directory `home`.
     pub(crate) async fn start(version: Version, name_servers: &str, home: &Path) -> Self {
-        let mut command = java(version, home, MEMORY, "signpost.stock.Exchange").await;
-        command.arg(name_servers);
-        Self::run(version, command, home).await
+        Self::run(version, "signpost.stock.Exchange", &[name_servers], home).await
     }
 
     /// A producer and a consumer of one topic, with groups of this `name`; `name_servers` may be
@@ -104,9 +101,8 @@ impl Clients {
         name: &str,
         home: &Path,
     ) -> Self {
-        let mut command = java(version, home, MEMORY, "signpost.stock.Traffic").await;
-        command.args([name_servers, topic, name, "1000"]);
-        Self::run(version, command, home).await
+        let args = [name_servers, topic, name, "1000"];
+        Self::run(version, "signpost.stock.Traffic", &args, home).await
     }
 
     /// The same as one of several that take over the groups of this `name` from each other. Its messages
@@ -118,12 +114,14 @@ impl Clients {
         (name, instance): (&str, &str),
         home: &Path,
     ) -> Self {
-        let mut command = java(version, home, MEMORY, "signpost.stock.Traffic").await;
-        command.args([name_servers, topic, name, "1000", instance]);
-        Self::run(version, command, home).await
+        let args = [name_servers, topic, name, "1000", instance];
+        Self::run(version, "signpost.stock.Traffic", &args, home).await
     }
 
-    async fn run(version: Version, command: Command, home: &Path) -> Self {
+    async fn run(version: Version, main: &str, args: &[&str], home: &Path) -> Self {
+        let memory = Memory { heap_mib: 128, direct_mib: 128 };
+        let mut command = java(version, home, memory, main).await;
+        command.args(args);
         let title = format!("stock clients {}", version.number());
         let program = Program::start(&title, command, &home.join("clients.log")).await;
         let Program { stdin, mut output, child } = program;
@@ -193,8 +191,6 @@ impl Clients {
         .await;
     }
 }
-
-const MEMORY: Memory = Memory { heap_mib: 128, direct_mib: 128 };
 
 /// Waits until all these clients together have heard what is wished.
 pub(crate) async fn heard<T>(

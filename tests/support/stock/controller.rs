@@ -5,8 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use super::artifacts::Version;
-use super::java::{Memory, stock_program};
-use super::name_server::BOOTED;
+use super::java::{Memory, boot, stock_program};
 use crate::support::process::Process;
 
 /// Starts the controller at `peers[own]` with the store that it left in its directory `home`, and waits until it
@@ -32,7 +31,5 @@ pub(crate) async fn start(
     let log = home.join("controller.log");
     // The log of an earlier start has the awaited words already.
     let _ = fs::remove_file(&log);
-    let mut process = Process::start(&format!("stock controller n{own}"), command, &log);
-    process.says(BOOTED).await;
-    process
+    boot(&format!("stock controller n{own}"), command, &log).await
 }

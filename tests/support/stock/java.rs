@@ -1,10 +1,11 @@
 //! How a JVM is started.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use super::artifacts::Version;
+use crate::support::process::Process;
 
 /// 4.9 does not start without these files; console output is what tests read.
 const LOGBACK: &str = r#"<configuration>
@@ -44,7 +45,7 @@ pub(crate) struct Memory {
 /// `java`, about to run `main` of a version's classes. `home` is this process's own: its
 /// `ROCKETMQ_HOME`, and where its logs and default stores go.
 pub(crate) async fn java(version: Version, home: &Path, memory: Memory, main: &str) -> Command {
-    let artifacts = version.artifacts().await;
+    let class_path = version.class_path().await;
     let conf = home.join("conf");
     fs::create_dir_all(&conf).expect("a directory of the test's own");
     for program in ["broker", "namesrv", "tools"] {
@@ -63,7 +64,7 @@ pub(crate) async fn java(version: Version, home: &Path, memory: Memory, main: &s
         .arg(format!("-Duser.home={}", home.display()))
         // Clients look again at who consumes what each second, not every 20 s.
         .arg("-Drocketmq.client.rebalance.waitInterval=1000")
-        .args(["-cp", &artifacts.class_path(), main])
+        .args(["-cp", class_path, main])
         .env("ROCKETMQ_HOME", home)
         .env_remove("NAMESRV_ADDR");
     command
@@ -78,13 +79,16 @@ pub(crate) async fn stock_program(
     config: &[(&str, String)],
 ) -> Command {
     let mut command = java(version, home, memory, "signpost.stock.Attached").await;
-    command.args([main, "-c"]).arg(properties(home, config));
-    command
-}
-
-fn properties(home: &Path, config: &[(&str, String)]) -> PathBuf {
     let path = home.join("program.conf");
     let lines: String = config.iter().map(|(name, value)| format!("{name}={value}\n")).collect();
     fs::write(&path, lines).expect("a file of the test's own");
-    path
+    command.args([main, "-c"]).arg(path);
+    command
+}
+
+/// Starts a stock program, and waits until it serves.
+pub(super) async fn boot(name: &str, command: Command, log: &Path) -> Process {
+    let mut process = Process::start(name, command, log);
+    process.says("boot success").await;
+    process
 }

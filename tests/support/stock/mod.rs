@@ -40,12 +40,28 @@ pub(crate) async fn start_cluster(settings: Settings) -> Option<Cluster> {
     }
     // Fetched first: no time of the test's own.
     for version in [Version::Four, Version::Five] {
-        version.artifacts().await;
+        version.class_path().await;
     }
     Some(Cluster::start_alone(settings).await)
+}
+
+impl Cluster {
+    /// All replicas, as stock programs take them.
+    pub(crate) fn namesrv_addr(&self) -> String {
+        list(&self.name_servers())
+    }
 }
 
 /// These name servers, as stock programs take them.
 pub(crate) fn list(name_servers: &[SocketAddr]) -> String {
     name_servers.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(";")
+}
+
+/// The settings of a stock broker in a group whose master acknowledges only what all members in sync have.
+pub(crate) fn controller_mode(controllers: &[SocketAddr]) -> Vec<(&'static str, String)> {
+    vec![
+        ("enableControllerMode", "true".to_owned()),
+        ("controllerAddr", list(controllers)),
+        ("allAckInSyncStateSet", "true".to_owned()),
+    ]
 }

@@ -4,11 +4,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use super::artifacts::Version;
-use super::java::{Memory, stock_program};
+use super::java::{Memory, boot, stock_program};
 use crate::support::process::Process;
-
-/// What a stock program says when it serves.
-pub(super) const BOOTED: &str = "boot success";
 
 /// Starts a stock name server with its own directory `home`, and waits until it serves. `more` are settings
 /// beside its defaults.
@@ -23,7 +20,5 @@ pub(crate) async fn start(
     let memory = Memory { heap_mib: 128, direct_mib: 64 };
     let main = "org.apache.rocketmq.namesrv.NamesrvStartup";
     let command = stock_program(version, home, memory, main, &config).await;
-    let mut process = Process::start("stock name server", command, &home.join("namesrv.log"));
-    process.says(BOOTED).await;
-    process
+    boot("stock name server", command, &home.join("namesrv.log")).await
 }

@@ -6,8 +6,8 @@ use signpost_remoting::body::TopicConfig;
 use signpost_remoting::{RemotingCommand, request, response};
 
 use super::super::answer::Answer;
-use super::super::brokers::{Group, changed, members_of, new_address};
-use super::super::differences::{CUT_IS_NO_END, LATE_UNREGISTER, NEVER_HALF_VISIBLE};
+use super::super::brokers::{Group, members_of, new_address};
+use super::super::differences::{CUT_IS_NO_END, Difference, LATE_UNREGISTER, NEVER_HALF_VISIBLE};
 use super::super::sides::Wire;
 use super::{DOWN_MAX, Game};
 
@@ -81,23 +81,26 @@ impl Game {
         self.sides.until("a broker is gone", &self.tool, request, is_gone).await;
     }
 
-    /// A connection ends after an error, and another one begins.
-    async fn cut(&mut self, group: usize, at: usize) {
+    /// The stock name server takes a member away, and ours must keep it.
+    async fn leaves_stock_only(&mut self, group: usize, at: usize, difference: &Difference) {
         let of = &self.groups[group];
-        let address = of.members[at].address.clone();
-        let who = members_of(of.cluster, of.name);
-        let mut bad = of.registration(at);
-        bad.ext.insert("bodyCrc32", "1");
-        self.say(group, at, bad).await;
-        self.groups[group].members[at].wire = None;
+        let (who, address) = (members_of(of.cluster, of.name), of.members[at].address.clone());
         for _ in 0..1_000 {
             let (ours, stock) = self.sides.peek(&self.tool, who.clone()).await;
             self.sides.check(ours.addresses().contains(&&*address), || "it was taken away".into());
             if !stock.addresses().contains(&&*address) {
-                self.sides.meet(&CUT_IS_NO_END);
-                break;
+                return self.sides.meet(difference);
             }
         }
+    }
+
+    /// A connection ends after an error, and another one begins.
+    async fn cut(&mut self, group: usize, at: usize) {
+        let mut bad = self.groups[group].registration(at);
+        bad.ext.insert("bodyCrc32", "1");
+        self.say(group, at, bad).await;
+        self.groups[group].members[at].wire = None;
+        self.leaves_stock_only(group, at, &CUT_IS_NO_END).await;
         self.clear_operators_topics(group).await;
         // Both apply all of it: here a new epoch begins, there the broker is new.
         self.groups[group].bump();
@@ -109,12 +112,8 @@ impl Game {
         let Some((group, at)) = self.some(Group::up) else { return };
         let former = self.groups[group].members[at].wire.replace(Wire::new());
         if self.groups[group].contributor() == Some(at) {
-            let of = &mut self.groups[group];
-            let topics: Vec<String> = of.topics.keys().cloned().collect();
-            let topic = self.random.pick(&topics).clone();
-            let config = changed(&of.topics[&topic]);
-            of.put(&topic, config);
-            of.bump();
+            self.groups[group].change_any(&mut self.random);
+            self.groups[group].bump();
         }
         self.register(group, at).await;
         let contributes = self.groups[group].contributor() == Some(at);
@@ -138,20 +137,10 @@ impl Game {
     ) {
         self.sides.ask(&former, late).await;
         drop(former);
-        let of = &self.groups[group];
-        let (who, address) = (members_of(of.cluster, of.name), of.members[at].address.clone());
-        for _ in 0..1_000 {
-            let (ours, stock) = self.sides.peek(&self.tool, who.clone()).await;
-            self.sides.check(ours.addresses().contains(&&*address), || "it was taken away".into());
-            if !stock.addresses().contains(&&*address) {
-                self.sides.meet(&LATE_UNREGISTER);
-                break;
-            }
-        }
+        self.leaves_stock_only(group, at, &LATE_UNREGISTER).await;
         // Changed in all that it lists, for here nothing had gone.
-        let of = &mut self.groups[group];
-        of.touched.extend(of.topics.keys().cloned());
-        of.bump();
+        self.groups[group].touch_all();
+        self.groups[group].bump();
         self.register(group, at).await;
         self.clear_operators_topics(group).await;
     }
@@ -184,8 +173,7 @@ impl Game {
         of.members[master.expect("each group has one")].id = id;
         of.touched.clear();
         of.bump();
-        let all: Vec<String> = of.topics.keys().cloned().collect();
-        of.touched.extend(all);
+        of.touch_all();
         self.register(group, at).await;
         self.look(group).await;
     }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use signpost_remoting::body::{DataVersion, TopicConfig};
-use signpost_remoting::{ExtFields, request};
+use signpost_remoting::request;
 
 use super::super::answer::Answer;
 use super::super::brokers::{
-    Group, TOPICS, changed, flag_of, new_address, some_config, topic_name,
+    Group, TOPICS, changed, flag_of, new_address, some_config, topic_name, with,
 };
 use super::super::differences::{DELETED_STAYS, OLDER_IS_LATE, WIPED_STAYS};
 use super::super::sides::Wire;
@@ -78,11 +78,7 @@ impl Game {
             of.put(&topic, config);
             return topic;
         }
-        let topics: Vec<String> = of.topics.keys().cloned().collect();
-        let topic = self.random.pick(&topics).clone();
-        let config = changed(&of.topics[&topic]);
-        of.put(&topic, config);
-        topic
+        of.change_any(&mut self.random)
     }
 
     /// The topics in two registrations, each of its own data version.
@@ -217,9 +213,7 @@ impl Game {
         self.groups[group].put(name, own);
         self.groups[group].bump();
         self.register(group, at).await;
-        let wipe = self.tool_request(request::WIPE_WRITE_PERM_OF_BROKER);
-        let wipe = wipe.with_ext(ExtFields::new().with("brokerName", name));
-        self.sides.ask(&self.tool, wipe).await;
+        self.ask(request::WIPE_WRITE_PERM_OF_BROKER, &[("brokerName", name)]).await;
         let other = all.iter().find(|topic| *topic != name).expect("it has two topics").clone();
         let of = &mut self.groups[group];
         of.topics.insert(other.clone(), changed(&of.topics[&other]));
@@ -241,23 +235,12 @@ impl Game {
         let of = &self.groups[group];
         let mut data_version = of.data_version;
         data_version.counter += *self.random.pick(&[0, 0, 1, -1]);
+        let elsewhere = Some("10.0.0.9:1");
         let request = match self.random.below(10) {
             0..5 => of.query(at, data_version),
-            5 => {
-                let mut request = of.query(at, data_version);
-                request.ext.insert("brokerAddr", "10.0.0.9:1");
-                request
-            }
-            6 => {
-                let mut request = of.heartbeat(at);
-                request.ext.insert("brokerAddr", "10.0.0.9:1");
-                request
-            }
-            7 => {
-                let mut request = of.heartbeat(at);
-                request.ext.remove("brokerId");
-                request
-            }
+            5 => with(of.query(at, data_version), "brokerAddr", elsewhere),
+            6 => with(of.heartbeat(at), "brokerAddr", elsewhere),
+            7 => with(of.heartbeat(at), "brokerId", None),
             _ => of.heartbeat(at),
         };
         if self.random.percent(20) {

@@ -60,11 +60,8 @@ impl Run {
         };
         for (broker, outcome) in told {
             self.must_be_done(topic, broker, outcome)?;
-            let mut together: Vec<Event> = sent
-                .take_if(|(to, _)| *to == broker.as_str())
-                .map(|(_, event)| event)
-                .into_iter()
-                .collect();
+            let sent_here = sent.take_if(|(to, _)| *to == broker.as_str());
+            let mut together = Vec::from_iter(sent_here.map(|(_, event)| event));
             let place = place(topic, broker);
             match outcome {
                 Outcome::Failed(_) => {}

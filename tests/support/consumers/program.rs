@@ -37,6 +37,11 @@ pub(crate) async fn create(mq: &Client, topic: &str, queues: u32, brokers: usize
     .await;
 }
 
+/// A member of a group that takes all messages of a topic.
+pub(crate) async fn member(mq: &Client, group: &str, topic: &str) -> Consumer {
+    mq.consumer(group).subscribe(topic, "*").start().await.expect("started")
+}
+
 /// The stored progress of a group in the only queue of a topic.
 async fn stored(mq: &Client, group: &str, topic: &str) -> Option<i64> {
     let (groups, errors) = mq.consumer_groups(Some(group)).await.expect("a list");
@@ -167,8 +172,8 @@ async fn retries_and_dead_letters(mq: &Client) {
 }
 
 async fn dead_letters(mq: &Client, group: &str, count: usize) -> Vec<String> {
-    let reader = mq.consumer(format!("{group}-dead")).subscribe(format!("%DLQ%{group}"), "*");
-    let (mut reader, mut bodies) = (reader.start().await.expect("started"), Vec::new());
+    let mut reader = member(mq, &format!("{group}-dead"), &format!("%DLQ%{group}")).await;
+    let mut bodies = Vec::new();
     while bodies.len() < count {
         let letter = next(&mut reader).await;
         bodies.push(letter.text().expect("text"));
@@ -322,8 +327,7 @@ async fn starts(mq: &Client) {
 /// An operator sets a running group back, as `mqadmin resetOffsetByTime` does. `broker` speaks plain text.
 pub(crate) async fn follows_a_reset(mq: &Client, broker: &str) {
     let producer = topic_with(mq, "replayed", &["a", "b"]).await;
-    let mut consumer =
-        mq.consumer("replay").subscribe("replayed", "*").start().await.expect("started");
+    let mut consumer = member(mq, "replay", "replayed").await;
     gets(&mut consumer, &["a", "b"]).await;
     until("the progress is stored", || async {
         stored(mq, "replay", "replayed").await.filter(|at| *at == 2).ok_or("not yet")

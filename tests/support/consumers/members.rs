@@ -96,13 +96,8 @@ impl Members {
     pub(crate) async fn share(&self, queues: usize) {
         until_within(PATIENCE * 2, "the members share the queues", || async {
             let of = |member: &Member| -> Vec<_> {
-                member
-                    .queues
-                    .borrow()
-                    .iter()
-                    .filter(|one| one.topic == self.topic)
-                    .cloned()
-                    .collect()
+                let queues = member.queues.borrow();
+                queues.iter().filter(|one| one.topic == self.topic).cloned().collect()
             };
             let shares: Vec<_> = self.members.iter().map(of).collect();
             let (all, count) = (shares.concat(), shares.len());

@@ -1,9 +1,9 @@
-//! What is printed: rounds, medians, ratios, goals.
+//! What benchmarks print: rounds, medians, ratios, goals.
 
 use std::fs;
 
 /// Says what this runs on, so that figures are never without it.
-pub(crate) fn machine() {
+pub fn machine() {
     let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model =
         cpuinfo.lines().find_map(|line| line.strip_prefix("model name")?.split(": ").nth(1));
@@ -19,54 +19,54 @@ pub(crate) fn machine() {
 }
 
 /// A heading.
-pub(crate) fn title(text: &str) {
+pub fn title(text: &str) {
     println!("\n{text}");
 }
 
 /// Figures of several lanes, round by round.
 #[derive(Debug, Default)]
-pub(crate) struct Rounds {
+pub struct Rounds {
     rows: Vec<Vec<f64>>,
 }
 
 impl Rounds {
     /// None yet, of lanes with these names. They are shown as they come.
-    pub(crate) fn new(lanes: &[&'static str]) -> Self {
+    pub fn new(lanes: &[&'static str]) -> Self {
         let cells: Vec<String> = lanes.iter().map(|lane| format!("{lane:>26}")).collect();
         println!("  round {}", cells.join(""));
         Self::default()
     }
 
     /// One figure for each lane.
-    pub(crate) fn add(&mut self, row: Vec<f64>) {
+    pub fn add(&mut self, row: Vec<f64>) {
         println!("  {:>5} {}", self.rows.len() + 1, cells(&row));
         self.keep(row);
     }
 
     /// The same, without showing them.
-    pub(crate) fn keep(&mut self, row: Vec<f64>) {
+    pub fn keep(&mut self, row: Vec<f64>) {
         self.rows.push(row);
     }
 
     /// Shows the lanes' medians.
-    pub(crate) fn show_medians(&self) {
+    pub fn show_medians(&self) {
         let lanes = 0..self.rows.first().map_or(0, Vec::len);
         let medians: Vec<f64> = lanes.map(|lane| self.median(lane)).collect();
         println!(" median {}", cells(&medians));
     }
 
     /// The median of a lane.
-    pub(crate) fn median(&self, lane: usize) -> f64 {
+    pub fn median(&self, lane: usize) -> f64 {
         median(self.rows.iter().map(|row| row[lane]))
     }
 
     /// The median of the rounds' differences of two lanes.
-    pub(crate) fn difference(&self, lane: usize, of: usize) -> f64 {
+    pub fn difference(&self, lane: usize, of: usize) -> f64 {
         median(self.rows.iter().map(|row| row[lane] - row[of]))
     }
 
     /// The median of the rounds' ratios of two lanes.
-    pub(crate) fn ratio(&self, lane: usize, of: usize) -> f64 {
+    pub fn ratio(&self, lane: usize, of: usize) -> f64 {
         median(self.rows.iter().map(|row| row[lane] / row[of]))
     }
 }
@@ -86,17 +86,17 @@ fn number(figure: f64) -> String {
 }
 
 /// A figure without a goal.
-pub(crate) fn figure(what: &str, figure: impl std::fmt::Display) {
+pub fn figure(what: &str, figure: impl std::fmt::Display) {
     println!("  {what}: {figure}");
 }
 
 /// A figure that is to be at least `goal`.
-pub(crate) fn at_least(what: &str, figure: f64, goal: f64) {
+pub fn at_least(what: &str, figure: f64, goal: f64) {
     judged(what, figure, "≥", goal, figure >= goal);
 }
 
 /// A figure that is to be at most `goal`.
-pub(crate) fn at_most(what: &str, figure: f64, goal: f64) {
+pub fn at_most(what: &str, figure: f64, goal: f64) {
     judged(what, figure, "≤", goal, figure <= goal);
 }
 
@@ -106,12 +106,12 @@ fn judged(what: &str, figure: f64, sign: &str, goal: f64, met: bool) {
 }
 
 /// The value in the middle; 0 of none.
-pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
+pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     percentile(values, 0.5)
 }
 
 /// The value that this share of all does not exceed; 0 of none.
-pub(crate) fn percentile(values: impl IntoIterator<Item = f64>, share: f64) -> f64 {
+pub fn percentile(values: impl IntoIterator<Item = f64>, share: f64) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
     let rank = (values.len() as f64 * share).ceil() as usize;
