@@ -94,7 +94,6 @@ impl Peer {
         Self { client: Client::new(ClientOptions::default()), address: address.to_string() }
     }
 
-    /// Sends a message to a queue.
     pub(crate) async fn send(&self, number: u64, queue_id: i32, body: &Bytes) -> Result<()> {
         let properties = message(number, body).properties;
         let header = SendHeader { properties, ..send_header(TOPIC, queue_id) };

@@ -1,4 +1,4 @@
-//! Two brokers of one name, their three controllers, and what befalls them.
+//! Two brokers of one name, their three controllers, and their faults.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -65,7 +65,6 @@ pub(crate) async fn start(answer: &Answer<'_>, headers: Headers) -> Result<Serve
     .await
 }
 
-/// What that process does.
 pub(crate) async fn serve(options: Options) -> Result<()> {
     let body = Bytes::from(fs::read(&options.body)?);
     let headers = read_headers(&options.headers)?;

@@ -31,7 +31,6 @@ pub(crate) static SIGNPOST: LazyLock<PathBuf> = LazyLock::new(|| {
 pub(crate) const IDS: [u64; 3] = [1, 2, 3];
 /// Longer than a start or an election takes.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Between two looks at something that is awaited.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A cluster of three; its processes die with it.
@@ -65,12 +64,10 @@ impl Cluster {
         self.local.plan(id).expect("one of the three that it was made with")
     }
 
-    /// Where a replica serves HTTP.
     pub(crate) fn http(&self, id: u64) -> SocketAddr {
         self.plan(id).http
     }
 
-    /// Where a replica speaks RocketMQ's protocol.
     pub(crate) fn remoting(&self, id: u64) -> SocketAddr {
         self.plan(id).remoting
     }
@@ -176,12 +173,10 @@ impl Cluster {
         pids.map(|pid| Ok(usage::cpu_time(pid)?)).sum()
     }
 
-    /// The process id of a replica.
     pub(crate) fn pid(&self, id: u64) -> Result<u32> {
         Ok(self.local.pid(id).ok_or_else(|| format!("replica {id} does not run"))?)
     }
 
-    /// Has a replica save a snapshot.
     pub(crate) async fn snapshot(&self, id: u64) -> Result<()> {
         let request = Request::new(Method::POST, "/v1/cluster/snapshot", None);
         let request = Request { token: Some(self.token(id)?), ..request };

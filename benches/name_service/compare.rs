@@ -16,7 +16,6 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// Of the order of the lanes in each round.
 const ORDER_SEED: u64 = 105;
 
-/// Callers of any kind.
 trait AnyCallers {
     fn run(&mut self, span: Duration) -> Pin<Box<dyn Future<Output = Result<Load>> + '_>>;
 }
@@ -27,7 +26,6 @@ impl<C: ClientConnection> AnyCallers for Callers<C> {
     }
 }
 
-/// One of the things that are compared.
 pub(crate) struct Lane<'a> {
     name: &'static str,
     callers: Box<dyn AnyCallers>,
@@ -38,7 +36,6 @@ pub(crate) struct Lane<'a> {
 }
 
 impl<'a> Lane<'a> {
-    /// Callers whose calls have one request each.
     pub(crate) fn new<C: ClientConnection>(
         name: &'static str,
         callers: Callers<C>,

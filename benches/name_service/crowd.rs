@@ -50,7 +50,6 @@ pub(crate) async fn gather(
     Ok(process)
 }
 
-/// What that process does.
 pub(crate) async fn wait(options: Options) -> Result<()> {
     let Options { at, topic, clients } = options;
     let mut waiting = JoinSet::new();

@@ -13,7 +13,6 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::Result;
 use crate::server::Server;
 
-/// What is read from a socket at once.
 const READ_BYTES: usize = 64 * 1024;
 
 /// Options of the process that serves.
@@ -43,7 +42,6 @@ pub(crate) async fn start(request_bytes: usize, answer: &[u8]) -> Result<Server>
     .await
 }
 
-/// What that process does.
 pub(crate) async fn serve(options: Options) -> Result<()> {
     let answer = fs::read(&options.answer)?;
     let listener = TcpListener::bind(options.listen).await?;

@@ -56,7 +56,6 @@ impl Etcd {
         Ok(Some(etcd))
     }
 
-    /// Where the leader serves clients.
     pub(crate) async fn leader(&self) -> Result<SocketAddr> {
         until(START_TIMEOUT, || async {
             for (address, _) in &self.members {
@@ -72,12 +71,10 @@ impl Etcd {
         .await
     }
 
-    /// Where all members serve clients.
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         self.members.iter().map(|(address, _)| *address).collect()
     }
 
-    /// CPU time that all members have used.
     pub(crate) fn cpu(&self) -> Result<Duration> {
         self.members.iter().map(|(_, process)| Ok(cpu_time(process.pid())?)).sum()
     }

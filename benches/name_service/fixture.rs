@@ -19,7 +19,6 @@ pub(crate) const TOPICS: usize = 1000;
 /// Queues of each topic, to read and to write.
 pub(crate) const QUEUES: u32 = 8;
 
-/// The name of the `n`th broker.
 pub(crate) fn broker(n: usize) -> String {
     format!("broker-{n:03}")
 }

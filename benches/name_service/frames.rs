@@ -13,12 +13,10 @@ use tokio_util::codec::Decoder as _;
 use crate::Result;
 use crate::load::{Callers, ClientConnection, connect};
 
-/// What is read from the socket at once.
 const READ_BYTES: usize = 64 * 1024;
 /// The length before each frame.
 const PREFIX_BYTES: usize = 4;
 
-/// One connection.
 pub(crate) struct FrameConnection<S = TcpStream> {
     stream: S,
     buffer: BytesMut,
@@ -66,7 +64,6 @@ pub(crate) async fn answer(address: SocketAddr, request: &[u8]) -> Result<Vec<u8
     FrameConnection::new(connect(address).await?).answer(request).await
 }
 
-/// The bytes of a request.
 pub(crate) fn bytes_of(request: &RemotingCommand) -> Result<Vec<u8>> {
     let mut bytes = BytesMut::new();
     FrameCodec::new(FrameLimits::default()).encode_into(request, &mut bytes)?;

@@ -12,12 +12,10 @@ use crate::Result;
 use crate::credentials::TOKEN;
 use crate::load::{ClientConnection, connect};
 
-/// What is read from the socket at once.
 const READ_BYTES: usize = 16 * 1024;
 /// No answer that is asked for here is longer.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// One connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
     stream: TcpStream,
@@ -33,7 +31,6 @@ pub(crate) struct Answer<'c> {
 }
 
 impl Connection {
-    /// Connects.
     pub(crate) async fn open(address: SocketAddr) -> io::Result<Self> {
         Ok(Self { stream: connect(address).await?, buffer: Vec::with_capacity(READ_BYTES) })
     }

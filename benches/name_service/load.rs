@@ -34,7 +34,6 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Calls.
     pub(crate) fn calls(&self) -> usize {
         self.latencies_us.len()
     }
@@ -78,7 +77,6 @@ impl<C: ClientConnection> Caller<C> {
 pub(crate) struct Callers<C>(Vec<Caller<C>>);
 
 impl<C: ClientConnection> Callers<C> {
-    /// Nobody yet.
     pub(crate) fn new() -> Self {
         Self(Vec::new())
     }

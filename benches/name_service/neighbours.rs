@@ -203,7 +203,6 @@ fn visit(round: usize, topics: usize) -> Result<Vec<u8>> {
     Ok(request("PUT", &fixture::path(&fixture::broker(VISITOR)), &body))
 }
 
-/// Waits until `wanted` clients wait at a replica.
 async fn waits(cluster: &Cluster, id: u64, wanted: usize) -> Result<()> {
     until(PATIENCE, || async {
         match cluster.metric(id, "signpost_waiters").await? as usize {

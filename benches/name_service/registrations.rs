@@ -164,7 +164,6 @@ impl Broker {
         Ok(connected)
     }
 
-    /// The same broker with another registration.
     pub(crate) fn saying(&self, registration: &RemotingCommand) -> Self {
         Self { registration: registration.clone(), ..self.clone() }
     }

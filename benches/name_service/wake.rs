@@ -15,7 +15,6 @@ use crate::Result;
 use crate::cluster::{Cluster, until};
 use crate::credentials::TOKEN;
 
-/// The topic that the producer sends to.
 const TOPIC: &str = "wake";
 /// Longer than any step takes.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -9,7 +9,6 @@ use tempfile::TempDir;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// An authority of its own.
 pub struct TestAuthority {
     dir: TempDir,
     authority: Authority,

@@ -111,7 +111,6 @@ impl GroupBroker {
         self.register_routes(if self.id == 1 { 0 } else { self.id }, 1).await;
     }
 
-    /// 1013.
     pub fn claim(&self) -> RemotingCommand {
         let (id, code) = (self.id.to_string(), format!("{};1", self.address));
         self.request(
@@ -120,7 +119,6 @@ impl GroupBroker {
         )
     }
 
-    /// 1001.
     pub fn alter(&self, master_epoch: i32, epoch: i32, members: &[u64]) -> RemotingCommand {
         let (id, master_epoch) = (self.id.to_string(), master_epoch.to_string());
         let set = InSyncSet { members: members.iter().copied().collect(), epoch };

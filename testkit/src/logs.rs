@@ -8,7 +8,6 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use crate::lock;
 
-/// The lines logged so far.
 #[derive(Debug, Clone, Default)]
 pub struct Log(Arc<Mutex<Vec<u8>>>);
 

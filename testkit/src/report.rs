@@ -18,7 +18,6 @@ pub fn machine() {
     );
 }
 
-/// A heading.
 pub fn title(text: &str) {
     println!("\n{text}");
 }
@@ -48,14 +47,12 @@ impl Rounds {
         self.rows.push(row);
     }
 
-    /// Shows the lanes' medians.
     pub fn show_medians(&self) {
         let lanes = 0..self.rows.first().map_or(0, Vec::len);
         let medians: Vec<f64> = lanes.map(|lane| self.median(lane)).collect();
         println!(" median {}", cells(&medians));
     }
 
-    /// The median of a lane.
     pub fn median(&self, lane: usize) -> f64 {
         median(self.rows.iter().map(|row| row[lane]))
     }
@@ -90,12 +87,10 @@ pub fn figure(what: &str, figure: impl std::fmt::Display) {
     println!("  {what}: {figure}");
 }
 
-/// A figure that is to be at least `goal`.
 pub fn at_least(what: &str, figure: f64, goal: f64) {
     judged(what, figure, "≥", goal, figure >= goal);
 }
 
-/// A figure that is to be at most `goal`.
 pub fn at_most(what: &str, figure: f64, goal: f64) {
     judged(what, figure, "≤", goal, figure <= goal);
 }

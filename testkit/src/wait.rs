@@ -8,7 +8,6 @@ use tokio::time::{Instant, sleep};
 
 /// Longer than anything that is awaited takes on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-/// Between two looks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Looks until there is an answer.

@@ -29,7 +29,6 @@ const SHORT_DURATION: &str = "8s";
 const AT_ONCE: usize = 2;
 /// Which schedules are run; another one can be asked for.
 const SEED: &str = "SIGNPOST_CHAOS_SEED";
-/// How many scenarios there are.
 const SCENARIOS: usize = 16;
 /// Operations of each history.
 const OPERATIONS_MIN: u64 = 2_000;

@@ -15,9 +15,7 @@ use signpost_local::ports::Ports;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// For how long it is worked on.
 const DURATION_S: u64 = 5;
-/// Calls that are made at least.
 const OPERATIONS_MIN: usize = 50;
 
 /// Observes a cluster of its own; answers what is wrong.

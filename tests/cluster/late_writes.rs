@@ -22,7 +22,7 @@ async fn late_writes_change_nothing() {
 
     for trouble in [Trouble::None, Trouble::Failover, Trouble::RestartOfAll] {
         trouble.make(&cluster).await;
-        // Of the former process: a PUT under way, a new one, its goodbye.
+        // Of the former process: a PUT under way, a new one, its DELETE.
         for (seq, topic) in [(1, "old"), (2, "topic"), (9, "old")] {
             let refused = register(&client, 1, seq, topic).await.expect_err("superseded");
             assert_eq!(refused.conflict(), Some(Conflict::Superseded), "{refused}");

@@ -12,7 +12,7 @@ use signpost_testkit::wait::until;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::scripted::ScriptedBroker;
 
-/// Names another course.
+/// The variable that names another seed.
 const SEED: &str = "ROLES_SEED";
 const GROUPS: usize = 24;
 const ROUNDS: usize = 12;

@@ -1,5 +1,5 @@
 //! A stock broker that is killed leaves every replica's routes at once, for its connections break;
-//! one that is frozen leaves when its lease has ended, and comes back; and what befalls a replica,
+//! one that is frozen leaves when its lease has ended, and comes back; and what happens to a replica,
 //! or the wire to it, takes nobody away.
 
 use std::time::Duration;

@@ -15,7 +15,6 @@ use crate::support::calls::{ask, refusal};
 use crate::support::load::Load;
 use crate::support::stock::broker::Broker;
 
-/// Between two looks of a [`Watch`].
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Broker name → id → address.
@@ -92,7 +91,6 @@ pub(crate) struct Seen {
 }
 
 impl Watch {
-    /// Begins.
     pub(crate) fn start(servers: &[SocketAddr], topic: &str, expected: &Brokers) -> Self {
         let seen = Arc::new(Mutex::new(Seen::default()));
         let watched = (servers.to_vec(), topic.to_owned(), expected.clone(), Arc::clone(&seen));
@@ -109,7 +107,6 @@ impl Watch {
         Self { load, seen, servers: servers.len() }
     }
 
-    /// What it has seen so far.
     pub(crate) fn seen(&self) -> Seen {
         lock(&self.seen).clone()
     }

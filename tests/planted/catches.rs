@@ -15,7 +15,6 @@ const TRIES: usize = 4;
 /// The end of what a run said, when it was not what it should be.
 const TOLD_BYTES: usize = 6_000;
 
-/// Who catches a bug.
 #[derive(Debug, Clone, Copy)]
 enum By {
     /// A seed of the simulation: `tests/simulation/main.rs` says which checkers count.

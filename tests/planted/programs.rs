@@ -13,7 +13,6 @@ use signpost_local::process::PLANTED;
 
 /// Longer than any of them takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(240);
-/// Between two looks whether one has ended.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A built test program, and the directory that cargo would run it in.
@@ -23,11 +22,9 @@ struct Program {
     package: PathBuf,
 }
 
-/// All of them, by the names of their targets.
 #[derive(Debug)]
 pub(crate) struct Programs(BTreeMap<String, Program>);
 
-/// How a run ended.
 #[derive(Debug)]
 pub(crate) struct Ended {
     /// None: it had to be ended.

@@ -33,7 +33,6 @@ pub(crate) async fn done(
     if answer.code == response::SUCCESS { Ok(answer) } else { Err(refusal(&answer)) }
 }
 
-/// What a refusal says.
 pub(crate) fn refusal(answer: &RemotingCommand) -> String {
     format!("code {}: {}", answer.code, answer.remark.as_deref().unwrap_or_default())
 }

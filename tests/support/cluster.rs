@@ -43,7 +43,7 @@ const ALLOWED_ALWAYS: &[&str] = &[
     "the network between the replicas is slow",
 ];
 
-/// Held while a test uses the machine.
+/// A test's lock on the machine, shared or exclusive.
 pub(crate) type Turn = Box<dyn Any + Send>;
 
 /// A turn together with other tests that measure nothing.
@@ -153,12 +153,10 @@ impl Cluster {
         self.ids().into_iter().map(|id| self.remoting(id)).collect()
     }
 
-    /// Its data directory.
     pub(crate) fn data_dir(&self, id: u64) -> PathBuf {
         self.local.data_dir(id)
     }
 
-    /// Its journal.
     pub(crate) fn journal(&self, id: u64) -> PathBuf {
         self.path(&format!("journal-{id}"))
     }
@@ -213,7 +211,6 @@ impl Cluster {
         Client::new([self.http(id).to_string()], options).expect("an address")
     }
 
-    /// The admin token of this replica.
     pub(crate) fn token(&self, id: u64) -> String {
         fs::read_to_string(self.token_file(id)).expect("a token").trim().to_owned()
     }
@@ -250,7 +247,6 @@ impl Cluster {
         fs::read_to_string(self.local.log_path(id)).unwrap_or_default()
     }
 
-    /// How this replica says that it stands.
     pub(crate) async fn status(&self, id: u64) -> Result<ClusterStatus, String> {
         signpost_local::http::read_status(&*http::get(self.http(id), "/v1/cluster").await?)
     }

@@ -7,10 +7,8 @@ use std::time::Duration;
 use hyper::Method;
 use signpost_local::http::{self, Answer, Request};
 
-/// How long one request may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a replica answered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Answered(Answer);
 
@@ -39,7 +37,6 @@ impl Answered {
     }
 }
 
-/// A `GET`.
 pub(crate) async fn get(replica: SocketAddr, path: &str) -> Result<Answered, String> {
     request(replica, Method::GET, path, None).await
 }

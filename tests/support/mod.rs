@@ -3,7 +3,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`cluster`] | replicas of the name service for one test, and what they must not do; [`waits`] for what they come to |
+//! | [`cluster`] | replicas of the name service for one test, and what they must not do; [`waits`] waits for them |
 //! | [`brokers`] | registrations, made by hand and kept alive |
 //! | [`scripted`] | brokers that speak as stock ones do |
 //! | [`consumers`] | users of `signpost-mq` |

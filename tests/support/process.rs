@@ -70,7 +70,6 @@ impl Process {
         assert!(end.success(), "{}: {end}", self.0.name());
     }
 
-    /// Waits until it has ended.
     pub(crate) async fn ended(&mut self) -> ExitStatus {
         timeout(PATIENCE, self.0.wait()).await.expect("it ends")
     }
@@ -80,7 +79,7 @@ impl Process {
         self.0.exit_status()
     }
 
-    /// All that it and its forerunners of the same name have said.
+    /// Its log, with that of earlier processes that wrote to the same file.
     pub(crate) fn log(&self) -> String {
         self.0.log()
     }

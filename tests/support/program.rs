@@ -5,7 +5,6 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-/// How a command ended.
 #[derive(Debug)]
 pub(crate) struct Ended {
     /// The command line, so that a failure names it.

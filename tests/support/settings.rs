@@ -7,10 +7,8 @@ use signpost_local::plan::CommandOptions;
 
 use super::security::Certificates;
 
-/// How the replicas are started.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// How many there are.
     pub(crate) replicas: u64,
     /// How long a broker lives without a heartbeat, unless it asks for another time.
     pub(crate) lease_ttl: Duration,
@@ -54,7 +52,6 @@ impl Settings {
         Self { lease_ttl, scan_interval: lease_ttl / 10, ..Self::default() }
     }
 
-    /// With a further option.
     pub(crate) fn option(mut self, name: &str, value: impl ToString) -> Self {
         self.options.insert(name.to_owned(), value.to_string());
         self

@@ -1,4 +1,4 @@
-//! What a cluster comes to: ready, led, settled, of one mind.
+//! Waiting for a cluster: until it is ready, has a leader, or its replicas agree.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +12,6 @@ use super::cluster::Cluster;
 use super::http::{self, Answered};
 
 impl Cluster {
-    /// Waits until it is ready.
     pub(crate) async fn ready(&self, id: u64) {
         self.answers(id, "/readyz", 200).await;
     }

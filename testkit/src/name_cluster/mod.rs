@@ -160,7 +160,7 @@ impl FakeCluster {
         self.change(|state| state.tables.put_route(topic, route))
     }
 
-    /// Another history with empty tables at index 1.
+    /// Begins another history, with empty tables.
     pub fn begin_history(&self, cluster: &str) {
         self.change(|state| {
             state.cluster = cluster.into();

@@ -1,4 +1,4 @@
-//! Slips of a bad day lose nothing, and are told for what they are.
+//! An operator's mistakes lose nothing, and the answers name them.
 
 use std::fs;
 

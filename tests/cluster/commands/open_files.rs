@@ -9,7 +9,6 @@ use crate::support::http;
 /// Clients that connect and say nothing.
 const CLIENTS: u64 = 300;
 
-/// A metric's value.
 async fn metric(cluster: &Cluster, name: &str) -> Result<u64, String> {
     let metrics = http::get(cluster.http(1), "/metrics").await?;
     metrics.metric(name).ok_or_else(|| format!("no {name} in {}", metrics.text()))

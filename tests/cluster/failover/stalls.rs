@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex};
 use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
-/// Between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 /// What a probe takes when nothing is the matter.
 const USUAL: Duration = Duration::from_millis(10);

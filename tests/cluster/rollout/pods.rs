@@ -27,7 +27,6 @@ pub(super) struct Container {
     pub(super) volumes: BTreeMap<String, String>,
 }
 
-/// The objects in a YAML file.
 pub(super) fn objects(yaml: &str) -> Vec<Yaml> {
     YamlLoader::load_from_str(yaml).expect("YAML")
 }
@@ -169,19 +168,16 @@ impl Engine {
         self.running.remove(&id).expect("it was started")
     }
 
-    /// The directory of a volume.
     pub(super) fn volume(&self, name: &str) -> PathBuf {
         let path = self.dir.path().join(name);
         fs::create_dir_all(&path).expect("a directory");
         path
     }
 
-    /// Where a container listens.
     pub(super) fn addresses(&self, id: u64) -> &ReplicaPlan {
         &self.addresses[&self.containers[&id].host]
     }
 
-    /// The environment of a container's processes.
     pub(super) fn variables(&self, id: u64) -> BTreeMap<String, String> {
         let given = self.containers[&id].variables.iter();
         let mut variables: BTreeMap<_, _> =

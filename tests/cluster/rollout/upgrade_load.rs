@@ -54,7 +54,6 @@ impl UpgradeLoad {
         Self { written, writes, reads, registrations, direct_reads, failovers: Mutex::default() }
     }
 
-    /// Waits until so many more writes were made.
     pub(super) async fn until_more(&self, writes: u64) {
         self.writes.until_more(writes).await;
     }

@@ -17,7 +17,6 @@ pub(crate) struct Answer {
     flag: i32,
 }
 
-/// The body of an answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Body {
     None,

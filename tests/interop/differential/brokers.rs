@@ -42,7 +42,6 @@ pub(crate) struct Kind {
     pub(crate) filter_servers: Option<Vec<String>>,
 }
 
-/// One broker.
 pub(crate) struct Member {
     pub(crate) id: u64,
     pub(crate) address: String,
@@ -166,7 +165,7 @@ impl Group {
         format!("S-{}", self.name)
     }
 
-    /// What is broker's own and never deleted.
+    /// Whether a topic is the broker's own, which is never deleted.
     pub(crate) fn is_own(&self, topic: &str) -> bool {
         topic == self.name || topic == "TBW102" || topic == self.static_topic()
     }
@@ -282,18 +281,15 @@ impl Group {
         header.to_ext()
     }
 
-    /// 104.
     pub(crate) fn unregistration(&self, at: usize) -> RemotingCommand {
         self.request(request::UNREGISTER_BROKER).with_ext(self.identity(at))
     }
 
-    /// 322.
     pub(crate) fn query(&self, at: usize, data_version: DataVersion) -> RemotingCommand {
         let body = data_version.to_json(self.kind.version);
         self.request(request::QUERY_DATA_VERSION).with_ext(self.identity(at)).with_body(body)
     }
 
-    /// 904.
     pub(crate) fn heartbeat(&self, at: usize) -> RemotingCommand {
         let header = BrokerHeartbeatHeader {
             cluster_name: self.cluster.to_owned(),
@@ -347,7 +343,6 @@ pub(crate) fn kinds() -> [(&'static str, &'static str, &'static [u64], Kind); 5]
     ]
 }
 
-/// 901.
 pub(crate) fn members_of(cluster: &str, name: &str) -> RemotingCommand {
     let ext = ExtFields::new().with("clusterName", cluster).with("brokerName", name);
     RemotingCommand::request(request::GET_BROKER_MEMBER_GROUP).with_ext(ext)

@@ -16,11 +16,8 @@ use super::answer::{Answer, Body};
 /// anything to take out.
 type TakeOut = fn(&RemotingCommand, &mut Answer, &mut Answer) -> bool;
 
-/// One intended difference.
 pub(crate) struct Difference {
-    /// What differs.
     pub(crate) what: &'static str,
-    /// Why it does.
     pub(crate) because: &'static str,
     /// Never takes anything out if the difference is in the tables, and is shown in a scene.
     pub(crate) take_out: TakeOut,
@@ -36,7 +33,6 @@ impl Difference {
     }
 }
 
-/// All of them.
 pub(crate) const INTENDED: &[Difference] = &[
     Difference::answer(
         "the answer to a request with a binary header has one, too",

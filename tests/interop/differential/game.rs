@@ -15,7 +15,6 @@ use super::sides::{Sides, Wire};
 /// So few brokers may be down at a time that nobody takes it for a cut network.
 const DOWN_MAX: usize = 3;
 
-/// A run.
 pub(crate) struct Game {
     pub(crate) sides: Sides,
     pub(crate) random: Random,

@@ -126,7 +126,6 @@ impl Sides {
         }
     }
 
-    /// An intended difference was seen.
     pub(crate) fn meet(&mut self, difference: &Difference) {
         *self.met.entry(difference.what).or_default() += 1;
     }

@@ -12,7 +12,6 @@ use crate::support::cluster::Cluster;
 use crate::support::logs;
 use crate::support::process::Process;
 
-/// The broker's name.
 pub(super) const NAME: &str = "ours";
 /// Level 2 is what delayed messages use; retries begin at level 3.
 const DELAY_LEVELS: (&str, &str) = ("delay-levels", "1s,2s,500ms,500ms,500ms,500ms");

@@ -53,7 +53,6 @@ const OTHERS: [&str; 10] = [
     "TRACE_ON",
 ];
 
-/// A message that is to arrive.
 struct Expected {
     body: Bytes,
     kind: &'static str,

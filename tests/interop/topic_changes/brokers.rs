@@ -19,7 +19,6 @@ const ALLOWED: &[&str] = &[
 
 const SIGTERM: i32 = 15;
 
-/// What befalls a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trouble {
     /// kill -9.
@@ -52,7 +51,6 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// Starts one.
     pub(crate) async fn start(cluster: &mut Cluster, name: &str, makes_topics: bool) -> Self {
         let address = cluster.port();
         let replicas: Vec<SocketAddr> =
@@ -78,7 +76,6 @@ impl Broker {
         self.process = Some(Process::signpost(&self.name, &[], &self.line, &log));
     }
 
-    /// Lets this befall it.
     pub(crate) async fn suffer(&mut self, trouble: Trouble) {
         let process = self.process.as_mut().expect("it runs");
         match trouble {

@@ -15,10 +15,8 @@ pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// What a message that makes its topic asks for, as Java's producers do.
 pub(crate) const MADE: Queues = Queues { read: 4, write: 4, perm: 6 };
 
-/// How a call ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// It was done.
     Done,
     /// The name cluster has done it, and the broker will when it can.
     Later(String),
@@ -29,7 +27,6 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    /// Whether it was done everywhere.
     pub(crate) fn is_done(&self) -> bool {
         *self == Self::Done
     }

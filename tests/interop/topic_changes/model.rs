@@ -22,7 +22,6 @@ pub(crate) struct View {
     pub(crate) messages: BTreeMap<Place, Vec<(u64, u32)>>,
 }
 
-/// One thing that is wrong.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// A replica's route and the broker's own table differ.
@@ -36,7 +35,6 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// The topic that it is about.
     pub(crate) fn topic(&self) -> &str {
         match self {
             Self::Differ { place, .. }
@@ -71,7 +69,6 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    /// A number for the next message.
     pub(crate) fn number(&mut self) -> u64 {
         self.next_message += 1;
         self.next_message - 1

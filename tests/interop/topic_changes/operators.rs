@@ -18,7 +18,6 @@ use super::share::Wish;
 use crate::support::calls::update_topic;
 use crate::support::cluster::Cluster;
 
-/// Who does it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Operator {
     Http,

@@ -11,7 +11,6 @@ use super::share::Wish;
 pub(crate) const TOPICS: [&str; 7] =
     ["orders", "payments", "refunds", "%odd|name-1_", "t", "archive", "mails"];
 
-/// One step.
 #[derive(Debug, Clone)]
 pub(crate) enum Step {
     /// Messages are sent where the route says.
@@ -22,9 +21,9 @@ pub(crate) enum Step {
     Change { topic: &'static str, by: Operator, change: Change },
     /// The same, while a message is sent.
     ChangeWhileSending { topic: &'static str, by: Operator, change: Change, turn: u32 },
-    /// This befalls a broker; or its trouble ends, if it is in any.
+    /// A broker gets this trouble, or the one that it has ends.
     Broker { broker: usize, trouble: Trouble },
-    /// A replica is killed, or frozen; or what befell one before ends.
+    /// A replica is killed or frozen, or the one that is away comes back.
     Replica { replica: u64, is_frozen: bool },
 }
 

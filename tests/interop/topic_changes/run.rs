@@ -88,7 +88,6 @@ impl Run {
         }
     }
 
-    /// Takes so many steps.
     pub(crate) async fn steps(&mut self, count: u64) -> Result<(), Report> {
         self.quiet_moment().await?;
         let names: Vec<String> = self.brokers.iter().map(|broker| broker.name.clone()).collect();

@@ -98,7 +98,6 @@ impl Event {
     }
 }
 
-/// A message that a producer has sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Message {
     queue: u32,
@@ -116,7 +115,6 @@ pub(crate) struct Seen {
     pub(crate) messages: Vec<(u64, u32)>,
 }
 
-/// What is wrong with a topic on a broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Wrong {
     /// It was deleted, and is there.
@@ -277,7 +275,6 @@ impl Share {
     }
 }
 
-/// All orders of a few events.
 fn orders(events: &[Event]) -> Vec<Vec<Event>> {
     if events.len() < 2 {
         return vec![events.to_vec()];

@@ -9,7 +9,6 @@ use super::clients::Outcome;
 use super::model::View;
 use super::operators::{Operator, Told};
 
-/// Counts.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) steps: u64,

@@ -1,4 +1,4 @@
-//! What befalls the replicas: start, kill, pause, stop, another place.
+//! What happens to the replicas: start, kill, pause, stop, another place.
 
 use signpost_local::log::LogOutput;
 use signpost_local::plan::{Membership, ReplicaPlan};
@@ -21,7 +21,6 @@ impl Cluster {
         self.ready(id).await;
     }
 
-    /// Starts one.
     pub(crate) fn launch(&self, id: u64) {
         self.local.start_replica(id).expect("it starts");
     }

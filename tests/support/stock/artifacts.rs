@@ -7,12 +7,9 @@ use std::process::{Command, Stdio};
 use rustix::fs::{FlockOperation, flock};
 use tokio::sync::OnceCell;
 
-/// A stock release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Version {
-    /// 4.9.7.
     Four,
-    /// 5.5.0.
     Five,
 }
 

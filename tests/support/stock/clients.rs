@@ -26,7 +26,6 @@ pub(crate) const RECEIVED_WITHIN: Duration = Duration::from_secs(60);
 pub(crate) struct Received {
     /// What `java/Exchange.java` or `java/Traffic.java` says of it.
     pub(crate) said: Value,
-    /// When.
     pub(crate) at: Instant,
 }
 
@@ -36,13 +35,11 @@ impl Received {
         self.text("received")
     }
 
-    /// One of its texts.
     pub(crate) fn text(&self, name: &str) -> &str {
         self.said[name].as_str().unwrap_or_default()
     }
 }
 
-/// What was heard so far.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Heard {
     /// Answers to sends, by body.
@@ -163,7 +160,6 @@ impl Clients {
         ended.expect("it ends with its stdin").expect("its end is told").clone()
     }
 
-    /// What was heard so far.
     pub(crate) fn heard(&self) -> Heard {
         self.heard.borrow().clone()
     }

@@ -33,12 +33,9 @@ pub(crate) fn add_options(command: &mut Command, options: &[String]) {
     }
 }
 
-/// What a JVM may use.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Memory {
-    /// Heap, in MiB.
     pub(crate) heap_mib: u32,
-    /// Direct buffers, in MiB.
     pub(crate) direct_mib: u32,
 }
 

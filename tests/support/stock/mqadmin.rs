@@ -13,7 +13,6 @@ use super::program::Program;
 /// Longer than any call takes, its client's own timeouts included.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The stock `mqadmin` of one version.
 #[derive(Debug)]
 pub(crate) struct Mqadmin {
     program: Program,

@@ -18,7 +18,6 @@ pub(crate) struct Program {
     pub(super) child: Child,
 }
 
-/// What it says.
 #[derive(Debug)]
 pub(super) struct Output {
     name: String,
@@ -75,7 +74,6 @@ impl Output {
     }
 }
 
-/// Tells a program one line.
 pub(super) async fn tell(stdin: &mut ChildStdin, line: &str) {
     stdin.write_all(format!("{line}\n").as_bytes()).await.expect("it listens");
     stdin.flush().await.expect("it listens");

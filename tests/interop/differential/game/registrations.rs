@@ -1,4 +1,4 @@
-//! What brokers say of themselves while they run: the same again, changes, late words, nonsense.
+//! What brokers say of themselves while they run: the same again, changes, late requests, nonsense.
 
 use std::collections::BTreeMap;
 
