@@ -22,7 +22,7 @@ async fn late_writes_change_nothing() {
 
     for trouble in [Trouble::None, Trouble::Failover, Trouble::RestartOfAll] {
         trouble.make(&cluster).await;
-        // Of the former process: a PUT under way, a new one, its goodbye.
+        // Of the former process: a PUT under way, a new one, its DELETE.
         for (seq, topic) in [(1, "old"), (2, "topic"), (9, "old")] {
             let refused = register(&client, 1, seq, topic).await.expect_err("superseded");
             assert_eq!(refused.conflict(), Some(Conflict::Superseded), "{refused}");
@@ -72,8 +72,7 @@ impl Trouble {
         match self {
             Trouble::None => {}
             Trouble::Failover => {
-                let (leader, _) = cluster.leader().await;
-                cluster.kill(leader);
+                let leader = cluster.kill_leader().await;
                 cluster.leader().await;
                 cluster.start_replica(leader).await;
             }

@@ -12,7 +12,7 @@ use signpost_testkit::wait::until;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::scripted::ScriptedBroker;
 
-/// Names another course.
+/// The variable that names another seed.
 const SEED: &str = "ROLES_SEED";
 const GROUPS: usize = 24;
 const ROUNDS: usize = 12;
@@ -82,14 +82,14 @@ impl Group {
         match step {
             "crash" | "leave" => {
                 let (running, id) = process.take().expect("it runs");
-                self.model.leave(running.address());
+                self.model.leave(&running.address);
                 if step == "leave" {
                     running.unregister(id).await;
                 }
                 running.kill();
             }
             _ => {
-                self.model.register(*id, running.address());
+                self.model.register(*id, &running.address);
                 running.register(*id).await;
             }
         }

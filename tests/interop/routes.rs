@@ -6,16 +6,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use signpost_remoting::body::TopicRouteData;
-use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request, response};
-use signpost_testkit::lock;
+use signpost_remoting::{Client, ClientOptions, response};
 use signpost_testkit::wait::until_within;
+use signpost_testkit::{lock, requests};
 use tokio::time::sleep;
 
 use crate::support::calls::{ask, refusal};
 use crate::support::load::Load;
 use crate::support::stock::broker::Broker;
 
-/// Between two looks of a [`Watch`].
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Broker name → id → address.
@@ -38,8 +37,7 @@ async fn route(
     server: SocketAddr,
     topic: &str,
 ) -> Result<(Brokers, Vec<u8>), String> {
-    let asked = RemotingCommand::request(request::GET_ROUTEINFO_BY_TOPIC);
-    let answer = ask(client, server, asked.with_ext(ExtFields::new().with("topic", topic))).await?;
+    let answer = ask(client, server, requests::route(topic)).await?;
     match answer.code {
         response::SUCCESS => {}
         response::TOPIC_NOT_EXIST => return Ok((Brokers::new(), Vec::new())),
@@ -93,7 +91,6 @@ pub(crate) struct Seen {
 }
 
 impl Watch {
-    /// Begins.
     pub(crate) fn start(servers: &[SocketAddr], topic: &str, expected: &Brokers) -> Self {
         let seen = Arc::new(Mutex::new(Seen::default()));
         let watched = (servers.to_vec(), topic.to_owned(), expected.clone(), Arc::clone(&seen));
@@ -110,7 +107,6 @@ impl Watch {
         Self { load, seen, servers: servers.len() }
     }
 
-    /// What it has seen so far.
     pub(crate) fn seen(&self) -> Seen {
         lock(&self.seen).clone()
     }

@@ -43,7 +43,7 @@ const ALLOWED_ALWAYS: &[&str] = &[
     "the network between the replicas is slow",
 ];
 
-/// Held while a test uses the machine.
+/// A test's lock on the machine, shared or exclusive.
 pub(crate) type Turn = Box<dyn Any + Send>;
 
 /// A turn together with other tests that measure nothing.
@@ -76,6 +76,13 @@ impl Cluster {
         let cluster = Self::plan(settings, Box::new(MACHINE.write().await));
         cluster.start_all().await;
         cluster
+    }
+
+    /// Replicas that run, and a broker `broker-a` that is registered.
+    pub(crate) async fn with_broker(settings: Settings) -> (Self, Process) {
+        let mut cluster = Self::start(settings).await;
+        let broker = cluster.registered_broker("broker-a").await;
+        (cluster, broker)
     }
 
     /// Replicas that have never run.
@@ -146,12 +153,10 @@ impl Cluster {
         self.ids().into_iter().map(|id| self.remoting(id)).collect()
     }
 
-    /// Its data directory.
     pub(crate) fn data_dir(&self, id: u64) -> PathBuf {
         self.local.data_dir(id)
     }
 
-    /// Its journal.
     pub(crate) fn journal(&self, id: u64) -> PathBuf {
         self.path(&format!("journal-{id}"))
     }
@@ -171,6 +176,17 @@ impl Cluster {
     /// A further port of this test's own.
     pub(crate) fn port(&mut self) -> SocketAddr {
         self.ports.take().expect("a port")
+    }
+
+    /// A broker's ports for clients and for slaves: the third and the fourth of four in a row. Some stock clients dial two
+    /// below the port for clients, and stock 4.x serves its slaves one above it, whatever its settings say.
+    pub(crate) fn broker_ports(&mut self) -> [SocketAddr; 2] {
+        let mut row = [(); 4].map(|()| self.port());
+        while row[3].port().wrapping_sub(row[0].port()) != 3 {
+            row.rotate_left(1);
+            row[3] = self.port();
+        }
+        [row[2], row[3]]
     }
 
     /// All replicas, as `--namesrv` takes them.
@@ -195,10 +211,12 @@ impl Cluster {
         Client::new([self.http(id).to_string()], options).expect("an address")
     }
 
-    /// The admin token of this replica.
     pub(crate) fn token(&self, id: u64) -> String {
-        let path = self.data_dir(id).join("admin-token");
-        fs::read_to_string(path).expect("a token").trim().to_owned()
+        fs::read_to_string(self.token_file(id)).expect("a token").trim().to_owned()
+    }
+
+    pub(crate) fn token_file(&self, id: u64) -> PathBuf {
+        self.data_dir(id).join("admin-token")
     }
 
     /// A `GET` at this replica, which must answer something.
@@ -211,16 +229,17 @@ impl Cluster {
         signpost(line, &[("SIGNPOST_NAMESRV", &self.namesrv())]).await
     }
 
+    /// The same by whoever can read the admin token of this replica.
+    pub(crate) async fn as_admin(&self, id: u64, line: &str) -> Ended {
+        self.signpost(&format!("{line} --token-file {}", self.token_file(id).display())).await
+    }
+
     /// `signpost cluster …` at this replica, with its token; what it says when it is refused.
     pub(crate) async fn command(&self, id: u64, words: &str) -> Result<(), String> {
-        let token = self.data_dir(id).join("admin-token");
-        let line = format!(
-            "cluster --namesrv http://{} {words} --token-file {}",
-            self.http(id),
-            token.display()
-        );
-        let ended = signpost(&line, &[]).await;
-        if ended.code == 0 { Ok(()) } else { Err(ended.stderr) }
+        let (at, token) = (self.http(id), self.token_file(id));
+        let line =
+            format!("cluster --namesrv http://{at} {words} --token-file {}", token.display());
+        signpost(&line, &[]).await.result().map(drop).map_err(|ended| ended.stderr)
     }
 
     /// All that this replica has said.
@@ -228,7 +247,6 @@ impl Cluster {
         fs::read_to_string(self.local.log_path(id)).unwrap_or_default()
     }
 
-    /// How this replica says that it stands.
     pub(crate) async fn status(&self, id: u64) -> Result<ClusterStatus, String> {
         signpost_local::http::read_status(&*http::get(self.http(id), "/v1/cluster").await?)
     }

@@ -35,6 +35,13 @@ impl Process {
         Self::start(name, process::signpost(program, &launcher, &words), log)
     }
 
+    /// Starts a command of `signpost` that is no service, such as `consume --follow`.
+    pub(crate) fn command(name: &str, line: &str, log: &Path) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
+        command.args(line.split_whitespace());
+        Self::start(name, command, log)
+    }
+
     /// SIGKILL; returns when it is gone.
     pub(crate) fn kill(&mut self) {
         self.0.kill_blocking();
@@ -56,7 +63,13 @@ impl Process {
         self.0.terminate().expect("our own child");
     }
 
-    /// Waits until it has ended.
+    /// SIGTERM, and its end, which must be a success.
+    pub(crate) async fn stop(&mut self) {
+        self.terminate();
+        let end = self.ended().await;
+        assert!(end.success(), "{}: {end}", self.0.name());
+    }
+
     pub(crate) async fn ended(&mut self) -> ExitStatus {
         timeout(PATIENCE, self.0.wait()).await.expect("it ends")
     }
@@ -66,7 +79,7 @@ impl Process {
         self.0.exit_status()
     }
 
-    /// All that it and its forerunners of the same name have said.
+    /// Its log, with that of earlier processes that wrote to the same file.
     pub(crate) fn log(&self) -> String {
         self.0.log()
     }

@@ -7,10 +7,8 @@ use signpost_local::plan::CommandOptions;
 
 use super::security::Certificates;
 
-/// How the replicas are started.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// How many there are.
     pub(crate) replicas: u64,
     /// How long a broker lives without a heartbeat, unless it asks for another time.
     pub(crate) lease_ttl: Duration,
@@ -44,12 +42,16 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// One replica.
+    pub(crate) fn single() -> Self {
+        Self { replicas: 1, ..Self::default() }
+    }
+
     /// Leases this short, scanned for ten times in each.
     pub(crate) fn ttl(lease_ttl: Duration) -> Self {
         Self { lease_ttl, scan_interval: lease_ttl / 10, ..Self::default() }
     }
 
-    /// With a further option.
     pub(crate) fn option(mut self, name: &str, value: impl ToString) -> Self {
         self.options.insert(name.to_owned(), value.to_string());
         self
@@ -66,11 +68,14 @@ impl Settings {
         self
     }
 
+    /// With the warnings of replicas that refuse each other.
+    pub(crate) fn allow_refusals(self) -> Self {
+        self.allow("a peer refuses this replica").allow("refused a replica's connection")
+    }
+
     /// With the warnings that belong to the removal of a replica.
     pub(crate) fn allow_removals(self) -> Self {
-        self.allow("this replica was removed from the cluster")
-            .allow("a peer refuses this replica")
-            .allow("refused a replica's connection")
+        self.allow("this replica was removed from the cluster").allow_refusals()
     }
 
     /// All options that each replica is given.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 
+use signpost_chaos::random::Random;
 use signpost_remoting::body::registration::crc32;
 use signpost_remoting::body::{DataVersion, RegisterBody, TopicConfig, TopicQueueMappingInfo};
 use signpost_remoting::namesrv::{
@@ -11,7 +12,6 @@ use signpost_remoting::namesrv::{
 use signpost_remoting::{ExtFields, HeaderKind, RemotingCommand, request};
 
 use super::sides::Wire;
-use signpost_chaos::random::Random;
 
 /// A master and its slaves. They have the same topics, as slaves copy them.
 pub(crate) struct Group {
@@ -42,7 +42,6 @@ pub(crate) struct Kind {
     pub(crate) filter_servers: Option<Vec<String>>,
 }
 
-/// One broker.
 pub(crate) struct Member {
     pub(crate) id: u64,
     pub(crate) address: String,
@@ -166,7 +165,7 @@ impl Group {
         format!("S-{}", self.name)
     }
 
-    /// What is broker's own and never deleted.
+    /// Whether a topic is the broker's own, which is never deleted.
     pub(crate) fn is_own(&self, topic: &str) -> bool {
         topic == self.name || topic == "TBW102" || topic == self.static_topic()
     }
@@ -194,7 +193,7 @@ impl Group {
         self.up().into_iter().any(|at| self.members[at].id == 0)
     }
 
-    /// A change or a removal of a topic, and another data version.
+    /// Creates or changes a topic. The data version stays.
     pub(crate) fn put(&mut self, topic: &str, config: TopicConfig) {
         self.topics.insert(topic.to_owned(), config);
         self.touched.remove(topic);
@@ -206,6 +205,18 @@ impl Group {
             self.touched.remove(topic);
             self.bump();
         }
+    }
+
+    /// Changes any of its topics, and returns which.
+    pub(crate) fn change_any(&mut self, random: &mut Random) -> String {
+        let topics: Vec<String> = self.topics.keys().cloned().collect();
+        let topic = random.pick(&topics).clone();
+        self.put(&topic, changed(&self.topics[&topic]));
+        topic
+    }
+
+    pub(crate) fn touch_all(&mut self) {
+        self.touched.extend(self.topics.keys().cloned());
     }
 
     /// Changes what operators have changed.
@@ -270,18 +281,15 @@ impl Group {
         header.to_ext()
     }
 
-    /// 104.
     pub(crate) fn unregistration(&self, at: usize) -> RemotingCommand {
         self.request(request::UNREGISTER_BROKER).with_ext(self.identity(at))
     }
 
-    /// 322.
     pub(crate) fn query(&self, at: usize, data_version: DataVersion) -> RemotingCommand {
         let body = data_version.to_json(self.kind.version);
         self.request(request::QUERY_DATA_VERSION).with_ext(self.identity(at)).with_body(body)
     }
 
-    /// 904.
     pub(crate) fn heartbeat(&self, at: usize) -> RemotingCommand {
         let header = BrokerHeartbeatHeader {
             cluster_name: self.cluster.to_owned(),
@@ -335,8 +343,20 @@ pub(crate) fn kinds() -> [(&'static str, &'static str, &'static [u64], Kind); 5]
     ]
 }
 
-/// 901.
 pub(crate) fn members_of(cluster: &str, name: &str) -> RemotingCommand {
     let ext = ExtFields::new().with("clusterName", cluster).with("brokerName", name);
     RemotingCommand::request(request::GET_BROKER_MEMBER_GROUP).with_ext(ext)
+}
+
+/// The same request with another value of a field, or without that field.
+pub(crate) fn with(
+    mut request: RemotingCommand,
+    field: &str,
+    value: Option<&str>,
+) -> RemotingCommand {
+    match value {
+        Some(value) => request.ext.insert(field, value),
+        None => _ = request.ext.remove(field),
+    }
+    request
 }

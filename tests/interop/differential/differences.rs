@@ -16,11 +16,8 @@ use super::answer::{Answer, Body};
 /// anything to take out.
 type TakeOut = fn(&RemotingCommand, &mut Answer, &mut Answer) -> bool;
 
-/// One intended difference.
 pub(crate) struct Difference {
-    /// What differs.
     pub(crate) what: &'static str,
-    /// Why it does.
     pub(crate) because: &'static str,
     /// Never takes anything out if the difference is in the tables, and is shown in a scene.
     pub(crate) take_out: TakeOut,
@@ -36,7 +33,6 @@ impl Difference {
     }
 }
 
-/// All of them.
 pub(crate) const INTENDED: &[Difference] = &[
     Difference::answer(
         "the answer to a request with a binary header has one, too",
@@ -141,7 +137,7 @@ pub(crate) const INTENDED: &[Difference] = &[
         "promise 8; a stock name server refuses a few names only",
         |request, ours, stock| {
             let asked = request.code == request::UPDATE_NAMESRV_CONFIG;
-            let refused = ours.code == NO_PERMISSION && stock.code == NO_PERMISSION;
+            let refused = [ours.code, stock.code] == [response::NO_PERMISSION; 2];
             asked && refused && clear(&mut ours.remark) | clear(&mut stock.remark)
         },
     ),
@@ -206,8 +202,6 @@ pub(crate) const CUT_IS_NO_END: Difference = Difference::scene(
     "a connection that ends after an error takes its broker not away",
     "brokers close connections themselves when a call fails; the lease decides then (promise 3)",
 );
-
-const NO_PERMISSION: i32 = response::NO_PERMISSION;
 
 fn clear(remark: &mut Option<String>) -> bool {
     remark.take().is_some()

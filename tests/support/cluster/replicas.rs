@@ -1,4 +1,4 @@
-//! What befalls the replicas: start, kill, pause, stop, another place.
+//! What happens to the replicas: start, kill, pause, stop, another place.
 
 use signpost_local::log::LogOutput;
 use signpost_local::plan::{Membership, ReplicaPlan};
@@ -21,7 +21,6 @@ impl Cluster {
         self.ready(id).await;
     }
 
-    /// Starts one.
     pub(crate) fn launch(&self, id: u64) {
         self.local.start_replica(id).expect("it starts");
     }
@@ -94,6 +93,19 @@ impl Cluster {
     /// kill -9.
     pub(crate) fn kill(&self, id: u64) {
         self.take(id).kill();
+    }
+
+    /// kill -9 of the leader, once there is one. Returns its number.
+    pub(crate) async fn kill_leader(&self) -> u64 {
+        let (leader, _) = self.leader().await;
+        self.kill(leader);
+        leader
+    }
+
+    /// Stops one gracefully, starts it again, and waits until it is ready.
+    pub(crate) async fn restart(&self, id: u64) {
+        self.take(id).stop().await;
+        self.start_replica(id).await;
     }
 
     /// kill -9 of all.

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -27,7 +26,6 @@ pub(crate) const RECEIVED_WITHIN: Duration = Duration::from_secs(60);
 pub(crate) struct Received {
     /// What `java/Exchange.java` or `java/Traffic.java` says of it.
     pub(crate) said: Value,
-    /// When.
     pub(crate) at: Instant,
 }
 
@@ -37,13 +35,11 @@ impl Received {
         self.text("received")
     }
 
-    /// One of its texts.
     pub(crate) fn text(&self, name: &str) -> &str {
         self.said[name].as_str().unwrap_or_default()
     }
 }
 
-/// What was heard so far.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Heard {
     /// Answers to sends, by body.
@@ -89,9 +85,7 @@ pub(crate) struct Clients {
 impl Clients {
     /// A producer, and as many consumers as it is told to start, with their own directory `home`.
     pub(crate) async fn start(version: Version, name_servers: &str, home: &Path) -> Self {
-        let mut command = java(version, home, MEMORY, "signpost.stock.Exchange").await;
-        command.arg(name_servers);
-        Self::run(version, command, home).await
+        Self::run(version, "signpost.stock.Exchange", &[name_servers], home).await
     }
 
     /// A producer and a consumer of one topic, with groups of this `name`; `name_servers` may be
@@ -104,9 +98,8 @@ impl Clients {
         name: &str,
         home: &Path,
     ) -> Self {
-        let mut command = java(version, home, MEMORY, "signpost.stock.Traffic").await;
-        command.args([name_servers, topic, name, "1000"]);
-        Self::run(version, command, home).await
+        let args = [name_servers, topic, name, "1000"];
+        Self::run(version, "signpost.stock.Traffic", &args, home).await
     }
 
     /// The same as one of several that take over the groups of this `name` from each other. Its messages
@@ -118,12 +111,14 @@ impl Clients {
         (name, instance): (&str, &str),
         home: &Path,
     ) -> Self {
-        let mut command = java(version, home, MEMORY, "signpost.stock.Traffic").await;
-        command.args([name_servers, topic, name, "1000", instance]);
-        Self::run(version, command, home).await
+        let args = [name_servers, topic, name, "1000", instance];
+        Self::run(version, "signpost.stock.Traffic", &args, home).await
     }
 
-    async fn run(version: Version, command: Command, home: &Path) -> Self {
+    async fn run(version: Version, main: &str, args: &[&str], home: &Path) -> Self {
+        let memory = Memory { heap_mib: 128, direct_mib: 128 };
+        let mut command = java(version, home, memory, main).await;
+        command.args(args);
         let title = format!("stock clients {}", version.number());
         let program = Program::start(&title, command, &home.join("clients.log")).await;
         let Program { stdin, mut output, child } = program;
@@ -165,7 +160,6 @@ impl Clients {
         ended.expect("it ends with its stdin").expect("its end is told").clone()
     }
 
-    /// What was heard so far.
     pub(crate) fn heard(&self) -> Heard {
         self.heard.borrow().clone()
     }
@@ -193,8 +187,6 @@ impl Clients {
         .await;
     }
 }
-
-const MEMORY: Memory = Memory { heap_mib: 128, direct_mib: 128 };
 
 /// Waits until all these clients together have heard what is wished.
 pub(crate) async fn heard<T>(

@@ -10,7 +10,6 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{interval, sleep};
 
-/// A message that was processed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Processed {
     pub(crate) broker: String,
@@ -96,13 +95,8 @@ impl Members {
     pub(crate) async fn share(&self, queues: usize) {
         until_within(PATIENCE * 2, "the members share the queues", || async {
             let of = |member: &Member| -> Vec<_> {
-                member
-                    .queues
-                    .borrow()
-                    .iter()
-                    .filter(|one| one.topic == self.topic)
-                    .cloned()
-                    .collect()
+                let queues = member.queues.borrow();
+                queues.iter().filter(|one| one.topic == self.topic).cloned().collect()
             };
             let shares: Vec<_> = self.members.iter().map(of).collect();
             let (all, count) = (shares.concat(), shares.len());
