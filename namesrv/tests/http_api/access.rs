@@ -1,14 +1,10 @@
 //! Tokens and other secrets, and what is refused before access control can be used.
 
-use axum::http::Method;
-use signpost_namesrv::http::ServeLimits;
 use signpost_testkit::logs::listen;
 use signpost_tls::PortSecurity;
 
 use crate::fixture::{TestApi, sha256, token_of};
 use crate::serving::{hear, send, serving_api};
-
-const ENFORCED: &str = r#"PUT /v1/access/mode {"mode":"enforced","anonymousReads":false}"#;
 
 /// What no answer, log line or metric may hold.
 const SECRET: &str = "never-to-be-repeated";
@@ -58,12 +54,11 @@ async fn a_wrong_body_is_not_repeated() {
 async fn a_wrong_token_is_not_repeated_however_long() {
     let (log, _guard) = listen();
     let api = TestApi::secured().await;
-    api.operate(ENFORCED).await;
+    api.enforce().await;
     for (times, status) in [(1, 401), (4 * 1024, 401), (1024 * 1024 / SECRET.len() + 1, 431)] {
-        for uri in ["/v1/routes/T", "/v1/topics/T"] {
-            let method = if uri.contains("routes") { Method::GET } else { Method::DELETE };
-            let reply = api.ask(method, uri).bearer(&SECRET.repeat(times)).send().await;
-            assert_eq!(reply.status, status, "{times} {uri}");
+        for call in ["GET /v1/routes/T", "DELETE /v1/topics/T"] {
+            let reply = api.request(call).bearer(&SECRET.repeat(times)).send().await;
+            assert_eq!(reply.status, status, "{times} {call}");
             assert!(!reply.text.contains(SECRET), "{reply:?}");
         }
     }
@@ -77,8 +72,8 @@ async fn a_wrong_token_is_not_repeated_however_long() {
 #[tokio::test]
 async fn a_revoked_token_is_refused_on_an_open_connection() {
     let api = TestApi::secured().await;
-    api.operate(ENFORCED).await;
-    let served = serving_api(api, PortSecurity::Plain, ServeLimits::default()).await;
+    api.enforce().await;
+    let served = serving_api(api, PortSecurity::Plain).await;
     let mut stream = served.dial().await;
     let token = token_of("reader");
     let get =
@@ -96,8 +91,8 @@ async fn a_revoked_token_is_refused_on_an_open_connection() {
 #[tokio::test]
 async fn a_large_registration_is_told_that_it_is_refused() {
     let api = TestApi::secured().await;
-    api.operate(ENFORCED).await;
-    let served = serving_api(api, PortSecurity::Plain, ServeLimits::default()).await;
+    api.enforce().await;
+    let served = serving_api(api, PortSecurity::Plain).await;
     let bytes = 32 * 1024 * 1024;
     let (mut reading, mut writing) = served.dial().await.into_split();
     let sending = tokio::spawn(async move {

@@ -7,11 +7,10 @@ use signpost_client::types::{
     Registration, SigningKey, TopicConfig,
 };
 use signpost_client::{BrokerIdentity, Claim, Client, Consistency, Options, ReadMode};
-use signpost_namesrv::http::ServeLimits;
 use signpost_tls::PortSecurity;
 
 use crate::fixture::{TOKEN, TestApi, token_of};
-use crate::serving::{serving, serving_api};
+use crate::serving::serving_api;
 
 fn broker() -> BrokerIdentity {
     BrokerIdentity { cluster: "C".into(), name: "broker-a".into(), id: 0 }
@@ -30,7 +29,7 @@ fn registration(seq: u64, topics: &[&str]) -> Registration {
 
 #[tokio::test]
 async fn a_brokers_life() {
-    let served = serving(ServeLimits::default()).await;
+    let served = serving_api(TestApi::start(), PortSecurity::Plain).await;
     let client = Client::new([served.address.to_string()], Options::default()).expect("an address");
     let registered = client.register(&broker(), &registration(1, &["%RETRY%g"]), false).await;
     let epoch = registered.expect("registered").value.epoch;
@@ -67,7 +66,7 @@ async fn a_brokers_life() {
 #[tokio::test]
 async fn an_operator_closes_a_cluster() {
     let api = TestApi::secured().await;
-    let served = serving_api(api, PortSecurity::Plain, ServeLimits::default()).await;
+    let served = serving_api(api, PortSecurity::Plain).await;
     let client_with = |options| Client::new([served.address.to_string()], options);
     let admin_token = Some(TOKEN.into());
     let operator = client_with(Options { admin_token, ..Options::default() }).expect("an address");

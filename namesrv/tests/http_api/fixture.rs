@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Method, Request, StatusCode, header};
+use axum::http::{HeaderMap, Method, Request, header};
 use http_body_util::BodyExt;
 use serde_json::Value;
 use signpost_client::types::{Problem, headers};
@@ -15,6 +15,9 @@ use signpost_namesrv::service::NameService;
 use crate::description::DESCRIPTION;
 
 pub(crate) const TOKEN: &str = "an-admin-token-for-tests";
+
+/// The master that most tests register.
+pub(crate) const BROKER: &str = "/v1/brokers/C/broker-a/0";
 
 /// The credentials of [`TestApi::secured`]: name, role, and patterns of broker names.
 const CREDENTIALS: [(&str, &str, &str); 4] = [
@@ -64,6 +67,15 @@ impl TestApi {
         Self::start_with(|_| ())
     }
 
+    pub(crate) fn start_with(change: impl FnOnce(&mut NodeConfig)) -> Self {
+        let mut config = NodeConfig::new(1, "tests");
+        change(&mut config);
+        let (log, service) = FakeLog::lead(config);
+        let token = AdminToken::new(TOKEN).expect("long enough");
+        let router = router(Arc::clone(&service), token);
+        Self { log, service, router }
+    }
+
     /// One where master `broker-a` of cluster C is registered with these topics.
     pub(crate) async fn with_broker(topics: &[&str]) -> Self {
         let api = Self::start();
@@ -96,20 +108,16 @@ impl TestApi {
         self.log.add_pair(&self.service, "broker-gone", false);
     }
 
+    /// Enforces access control, also for reads.
+    pub(crate) async fn enforce(&self) {
+        self.operate(r#"PUT /v1/access/mode {"mode":"enforced","anonymousReads":false}"#).await;
+    }
+
     /// An operator makes a call, which succeeds.
     pub(crate) async fn operate(&self, request: &str) -> Reply {
         let reply = self.request(request).token().send().await;
         assert_eq!(reply.status, 200, "{request}: {reply:?}");
         reply
-    }
-
-    pub(crate) fn start_with(change: impl FnOnce(&mut NodeConfig)) -> Self {
-        let mut config = NodeConfig::new(1, "tests");
-        change(&mut config);
-        let (log, service) = FakeLog::lead(config);
-        let token = AdminToken::new(TOKEN).expect("long enough");
-        let router = router(Arc::clone(&service), token);
-        Self { log, service, router }
     }
 
     pub(crate) fn ask(&self, method: Method, uri: &str) -> Ask<'_> {
@@ -132,8 +140,10 @@ impl TestApi {
         self.ask(Method::PUT, uri).json(json).send().await
     }
 
-    pub(crate) async fn post(&self, uri: &str, json: &str) -> Reply {
-        self.ask(Method::POST, uri).json(json).send().await
+    /// A heartbeat of the broker that [`TestApi::register`] has registered as `broker-a`.
+    pub(crate) async fn heartbeat(&self, epoch: u64) -> Reply {
+        let beat = format!(r#"POST {BROKER}/heartbeat {{"incarnation":7,"epoch":{epoch}}}"#);
+        self.request(&beat).send().await
     }
 
     pub(crate) async fn delete(&self, uri: &str) -> Reply {
@@ -197,10 +207,8 @@ impl Ask<'_> {
         let reply = Reply { status: parts.status.as_u16(), headers: parts.headers, text };
         reply.check(&what);
         if let Err(why) = DESCRIPTION.check(&head, self.json.as_deref(), &reply) {
-            panic!(
-                "{what:.300} does not fit api/openapi.json: {why:.1000}\n{:.1000}",
-                format!("{reply:?}")
-            );
+            let reply = format!("{reply:?}");
+            panic!("{what:.300} does not fit api/openapi.json: {why:.1000}\n{reply:.1000}");
         }
         reply
     }
@@ -222,8 +230,7 @@ impl Reply {
             assert!(problem.kind.starts_with("urn:signpost:problem:"), "{what}: {self:?}");
             assert!(!problem.title.is_empty() && !problem.detail.is_empty(), "{what}: {self:?}");
             assert!(problem.code.is_some(), "{what}: RocketMQ's code is missing: {self:?}");
-            let status = StatusCode::from_u16(self.status).expect("a status");
-            if status == StatusCode::TOO_MANY_REQUESTS {
+            if self.status == 429 {
                 assert!(self.number("retry-after").is_some(), "{what}: {self:?}");
             }
         }

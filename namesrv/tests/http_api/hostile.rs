@@ -4,9 +4,7 @@ use axum::body::Body;
 use axum::http::Method;
 use signpost_client::types::headers;
 
-use crate::fixture::TestApi;
-
-const BROKER: &str = "/v1/brokers/C/broker-a/0";
+use crate::fixture::{BROKER, TestApi};
 
 /// Sends every request, given as `METHOD URI JSON`, to a replica that holds something to damage. Each must be refused with
 /// this status and name the field beside it.
@@ -273,10 +271,8 @@ async fn bodies_beyond_their_limit() {
     assert_eq!(api.put(BROKER, &padded(5_000)).await.status, 200);
     let entries = api.log.proposed().len();
     assert_eq!(api.put(BROKER, &padded(10_001)).await.status, 413);
-    assert_eq!(
-        api.put("/v1/kv/N/K", &format!(r#"{{"value":"{}"}}"#, "x".repeat(1_001))).await.status,
-        413
-    );
+    let value = format!(r#"{{"value":"{}"}}"#, "x".repeat(1_001));
+    assert_eq!(api.put("/v1/kv/N/K", &value).await.status, 413);
     // Neither is believed when it does not say its size, or lies.
     for (declared, actual) in [(None, 10_001), (Some("5"), 10_001), (Some("99999999999"), 10)] {
         let chunks = [padded(actual), padded(actual)].map(Ok::<_, std::io::Error>);

@@ -1,9 +1,12 @@
 //! Operation: status, members, leadership, snapshot, alarms, probes and metrics.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use axum::http::Method;
 use serde_json::json;
+use signpost_namesrv::http::{AdminToken, Storage, router_with_storage};
+use signpost_raft::replica::LogCounters;
 
 use crate::fixture::{TOKEN, TestApi};
 
@@ -63,8 +66,7 @@ async fn members_come_and_go() {
     for (call, fourth_member) in
         ADMIN_CALLS.into_iter().zip([Some("learner"), Some("voter"), None, None])
     {
-        let reply = api.request(call).token().send().await;
-        assert_eq!(reply.status, 200, "{call}: {reply:?}");
+        let reply = api.operate(call).await;
         assert!(reply.json()["index"].as_u64().is_some_and(|index| index > 0), "{reply:?}");
         let members = api.get("/v1/cluster").await.json()["members"].clone();
         assert_eq!(members[3]["role"].as_str(), fourth_member, "{call}");
@@ -74,9 +76,8 @@ async fn members_come_and_go() {
 #[tokio::test(start_paused = true)]
 async fn the_leadership_is_handed_over() {
     let api = TestApi::start();
-    let ask = api.ask(Method::POST, "/v1/cluster/transfer").token();
-    let reply = ask.json(r#"{"leader":2}"#).send().await;
-    assert_eq!((reply.status, reply.json()), (200, json!({"leader":2})));
+    let reply = api.operate(r#"POST /v1/cluster/transfer {"leader":2}"#).await;
+    assert_eq!(reply.json(), json!({"leader":2}));
     let status = api.get("/v1/cluster").await.json();
     assert_eq!((&status["leader"], &status["role"]), (&json!(2), &json!("follower")));
 }
@@ -90,11 +91,10 @@ async fn alarms_are_shown_and_released() {
     let alarms = api.get("/v1/alarms").await.json();
     let kind = alarms["alarms"][0]["kind"].as_str().expect("a kind").to_owned();
     assert!(alarms["alarms"][0]["detail"].is_string() && alarms["alarms"][0]["ageMs"].is_u64());
-    let uri = format!("/v1/alarms/{kind}/release");
-    let released = api.ask(Method::POST, &uri).token().send().await;
-    assert_eq!((released.status, released.json()), (200, json!({})));
+    let release = format!("POST /v1/alarms/{kind}/release");
+    assert_eq!(api.operate(&release).await.json(), json!({}));
     assert_eq!(api.get("/v1/alarms").await.json(), json!({"alarms":[]}));
-    let again = api.ask(Method::POST, &uri).token().send().await;
+    let again = api.request(&release).token().send().await;
     assert_eq!((again.status, again.reason().as_str()), (404, "no-such-alarm"));
 }
 
@@ -141,8 +141,7 @@ async fn readiness_without_a_leader_comes_after_ten_seconds_and_with_quorum_neve
 async fn metrics_are_what_happened() {
     let api = TestApi::start();
     let epoch = api.register("broker-a", &["A"]).await;
-    let beat = format!(r#"{{"incarnation":7,"epoch":{epoch}}}"#);
-    api.post("/v1/brokers/C/broker-a/0/heartbeat", &beat).await;
+    api.heartbeat(epoch).await;
     api.get("/v1/routes/A").await;
     api.get("/v1/routes/Never").await;
     for path in ["/no/such/path", "/nor/this"] {
@@ -180,12 +179,6 @@ async fn metrics_are_what_happened() {
 
 #[tokio::test(start_paused = true)]
 async fn the_storages_figures_are_asked_at_each_scrape() {
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicU64, Ordering};
-
-    use signpost_namesrv::http::{AdminToken, Storage, router_with_storage};
-    use signpost_raft::replica::LogCounters;
-
     let mut api = TestApi::start();
     let syncs = Arc::new(AtomicU64::new(5));
     let asked = Arc::clone(&syncs);

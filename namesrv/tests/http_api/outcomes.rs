@@ -11,9 +11,8 @@ use signpost_namesrv::service::Forwarded;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::fixture::TestApi;
+use crate::fixture::{BROKER, TestApi};
 
-const BROKER: &str = "/v1/brokers/C/broker-a/0";
 const BODY: &str = r#"{"incarnation":7,"seq":1,"address":"a:1"}"#;
 
 /// Every call that needs the tables or the leader.

@@ -1,6 +1,5 @@
 //! What a request leaves in the log: one debug line, in which nobody can forge another.
 
-use axum::http::Method;
 use signpost_testkit::logs::listen;
 
 use crate::fixture::TestApi;
@@ -9,15 +8,12 @@ use crate::fixture::TestApi;
 async fn a_request_is_one_line_however_long_or_odd() {
     let (log, _guard) = listen();
     let api = TestApi::start();
-    let long_method = "M".repeat(5_000);
-    let long_path = format!("/{}", "x".repeat(5_000));
-    for (method, uri, json) in [
-        ("GET", "/v1/topics?consistency=local", ""),
-        (&*long_method, &*long_path, ""),
-        ("PUT", "/v1/brokers/C/broker-a/0", r#"{"address":"a\u000aINFO forged"}"#),
+    for request in [
+        "GET /v1/topics?consistency=local",
+        &format!("{} /{}", "M".repeat(5_000), "x".repeat(5_000)),
+        r#"PUT /v1/brokers/C/broker-a/0 {"address":"a\u000aINFO forged"}"#,
     ] {
-        let method = Method::from_bytes(method.as_bytes()).expect("a method");
-        api.ask(method, uri).json(json).send().await;
+        api.request(request).send().await;
     }
     let lines = log.lines("signpost_namesrv::http");
     assert_eq!(lines.len(), 3, "{lines:?}");

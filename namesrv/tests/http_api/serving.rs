@@ -22,15 +22,15 @@ pub(crate) struct Served {
     task: JoinHandle<()>,
 }
 
-pub(crate) async fn serving(limits: ServeLimits) -> Served {
-    serving_api(TestApi::start(), PortSecurity::Plain, limits).await
+async fn serving(limits: ServeLimits) -> Served {
+    serving_with(TestApi::start(), PortSecurity::Plain, limits).await
 }
 
-pub(crate) async fn serving_api(
-    api: TestApi,
-    security: PortSecurity,
-    limits: ServeLimits,
-) -> Served {
+pub(crate) async fn serving_api(api: TestApi, security: PortSecurity) -> Served {
+    serving_with(api, security, ServeLimits::default()).await
+}
+
+async fn serving_with(api: TestApi, security: PortSecurity, limits: ServeLimits) -> Served {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let stop = CancellationToken::new();
@@ -41,6 +41,13 @@ pub(crate) async fn serving_api(
 impl Served {
     pub(crate) async fn dial(&self) -> TcpStream {
         TcpStream::connect(self.address).await.expect("the listener is open")
+    }
+
+    /// A new connection on which this was sent.
+    async fn sent(&self, text: &str) -> TcpStream {
+        let mut stream = self.dial().await;
+        send(&mut stream, text).await;
+        stream
     }
 
     pub(crate) async fn end(self) {
@@ -72,8 +79,13 @@ pub(crate) async fn hear(stream: &mut (impl AsyncRead + Unpin), word: &str) -> S
 }
 
 /// Reads to the end of the stream.
-async fn hear_all(stream: &mut TcpStream) -> String {
+pub(crate) async fn hear_all(stream: &mut (impl AsyncRead + Unpin)) -> String {
     hear(stream, "\u{0}never\u{0}").await
+}
+
+/// Reads the answer to [`GET`].
+async fn is_answered(stream: &mut TcpStream) {
+    assert!(hear(stream, "[]}").await.starts_with("HTTP/1.1 200"));
 }
 
 #[tokio::test]
@@ -88,7 +100,7 @@ async fn connections_are_kept_alive_and_without_delay() {
     let mut stream = served.dial().await;
     for _ in 0..3 {
         send(&mut stream, GET).await;
-        assert!(hear(&mut stream, "[]}").await.starts_with("HTTP/1.1 200"));
+        is_answered(&mut stream).await;
     }
     drop(stream);
     served.end().await;
@@ -101,31 +113,27 @@ async fn connections_beyond_the_bound_wait_for_a_place() {
     let mut second = served.dial().await;
     for stream in [&mut first, &mut second] {
         send(stream, GET).await;
-        assert!(hear(stream, "[]}").await.starts_with("HTTP/1.1 200"));
+        is_answered(stream).await;
     }
-    let mut third = served.dial().await;
-    send(&mut third, GET).await;
+    let mut third = served.sent(GET).await;
     let mut byte = [0];
     let early = timeout(Duration::from_millis(300), third.read(&mut byte)).await;
     assert!(early.is_err(), "answered although two are served already");
     drop(first);
-    assert!(hear(&mut third, "[]}").await.starts_with("HTTP/1.1 200"));
+    is_answered(&mut third).await;
     drop((second, third));
     served.end().await;
 }
 
 #[tokio::test]
 async fn a_head_that_does_not_come_is_not_waited_for() {
-    let limits = ServeLimits { header_read_ms: 200, ..ServeLimits::default() };
-    let served = serving(limits).await;
-    let mut slow = served.dial().await;
-    send(&mut slow, "GET /v1/topics HTTP/1.1\r\nhost:").await;
+    let served = serving(ServeLimits { header_read_ms: 200, ..ServeLimits::default() }).await;
+    let mut slow = served.sent("GET /v1/topics HTTP/1.1\r\nhost:").await;
     let begun = Instant::now();
     let heard = hear_all(&mut slow).await;
     assert!(!heard.contains("200 OK"), "{heard}");
     assert!(begun.elapsed() >= Duration::from_millis(150) && begun.elapsed() < DEADLINE / 2);
-    let mut idle = served.dial().await;
-    send(&mut idle, GET).await;
+    let mut idle = served.sent(GET).await;
     assert!(hear_all(&mut idle).await.starts_with("HTTP/1.1 200"), "closed after it idled");
     served.end().await;
 }
@@ -133,15 +141,13 @@ async fn a_head_that_does_not_come_is_not_waited_for() {
 #[tokio::test]
 async fn a_body_that_does_not_come_is_not_waited_for() {
     let served = serving(ServeLimits::default()).await;
-    let mut slow = served.dial().await;
     let head = "PUT /v1/kv/N/K HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n\
         signpost-deadline-ms: 200\r\ncontent-length: 100\r\n\r\n{";
-    send(&mut slow, head).await;
+    let mut slow = served.sent(head).await;
     let heard = hear(&mut slow, "slow-body").await;
     assert!(heard.starts_with("HTTP/1.1 408"), "{heard}");
     drop(slow);
-    let mut cut = served.dial().await;
-    send(&mut cut, &head.replace("200\r\n", "9000\r\n")).await;
+    let mut cut = served.sent(&head.replace("200\r\n", "9000\r\n")).await;
     cut.shutdown().await.expect("half closed");
     let heard = hear_all(&mut cut).await;
     assert!(!heard.contains("200 OK"), "{heard}");
@@ -169,10 +175,7 @@ async fn garbage_ends_its_connection_and_nothing_else() {
         let heard = hear_all(&mut stream).await;
         assert!(!heard.contains("HTTP/1.1 2"), "{garbage:.40}: {heard}");
     }
-    let mut stream = served.dial().await;
-    send(&mut stream, GET).await;
-    assert!(hear(&mut stream, "[]}").await.starts_with("HTTP/1.1 200"));
-    drop(stream);
+    is_answered(&mut served.sent(GET).await).await;
     served.end().await;
 }
 
@@ -216,13 +219,11 @@ async fn a_head_that_is_too_large_is_answered_with_what_to_do() {
 #[tokio::test]
 async fn a_stop_ends_waits_and_closes_idle_connections() {
     let served = serving(ServeLimits::default()).await;
-    let mut idle = served.dial().await;
-    send(&mut idle, GET).await;
+    let mut idle = served.sent(GET).await;
     hear(&mut idle, "[]}").await;
-    let mut waiting = served.dial().await;
     let index = served.api.log.last_index();
     let wait = format!("GET /v1/routes/A?index={index}&wait=60s HTTP/1.1\r\nhost: x\r\n\r\n");
-    send(&mut waiting, &wait).await;
+    let mut waiting = served.sent(&wait).await;
     let begun = Instant::now();
     while served.api.service.counters().waiters == 0 {
         assert!(begun.elapsed() < DEADLINE, "the wait never began");
@@ -240,23 +241,20 @@ async fn a_stop_ends_waits_and_closes_idle_connections() {
 
 #[tokio::test]
 async fn what_does_not_end_is_cut_after_the_drain() {
-    let limits = ServeLimits { drain_ms: 200, ..ServeLimits::default() };
-    let served = serving(limits).await;
+    let served = serving(ServeLimits { drain_ms: 200, ..ServeLimits::default() }).await;
     served.api.log.set_proposals(signpost_namesrv::fake_log::Proposals::Hold);
-    let mut hung = served.dial().await;
     let body = r#"{"value":"v"}"#;
     let request = format!(
         "PUT /v1/kv/N/K HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n\
         signpost-deadline-ms: 60000\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
     );
-    send(&mut hung, &request).await;
+    let mut hung = served.sent(&request).await;
     let begun = Instant::now();
     while served.api.log.held() == 0 {
         assert!(begun.elapsed() < DEADLINE, "it was never proposed");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    served.stop.cancel();
-    timeout(DEADLINE, served.task).await.expect("cut").expect("without a panic");
+    served.end().await;
     assert_eq!(hear_all(&mut hung).await, "");
 }

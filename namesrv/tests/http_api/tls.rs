@@ -1,20 +1,15 @@
 //! Ports that speak TLS: what is served in plain text all the same, and whom a certificate proves.
 
-use signpost_namesrv::http::ServeLimits;
 use signpost_testkit::certificates::TestAuthority;
 use signpost_tls::{PortSecurity, ServerCheck, TlsClient, TlsKeys, TlsStream};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use crate::fixture::{TestApi, token_of};
-use crate::serving::{Served, hear, send, serving_api};
+use crate::serving::{Served, hear_all, send, serving_api};
 
 /// It takes no body, and everybody sees what it has done.
 const UNREGISTER: &str = "DELETE /v1/brokers/C/broker-a/0";
-
-async fn serving(api: TestApi, security: PortSecurity) -> Served {
-    serving_api(api, security, ServeLimits::default()).await
-}
 
 async fn connect(served: &Served, keys: TlsKeys) -> TlsStream<TcpStream> {
     let (tls, address) = (TlsClient::new(keys, ServerCheck::Host), served.address.to_string());
@@ -25,14 +20,14 @@ async fn connect(served: &Served, keys: TlsKeys) -> TlsStream<TcpStream> {
 async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str, more: &str) -> String {
     let head = format!("{request} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n{more}\r\n");
     send(&mut stream, &head).await;
-    hear(&mut stream, "\u{0}never\u{0}").await
+    hear_all(&mut stream).await
 }
 
 #[tokio::test]
 async fn a_port_that_needs_tls_does_nothing_in_plain_text() {
     let authority = TestAuthority::new();
     let security = PortSecurity::TlsOnly(authority.keys(&["127.0.0.1"]));
-    let served = serving(TestApi::with_broker(&["T"]).await, security).await;
+    let served = serving_api(TestApi::with_broker(&["T"]).await, security).await;
     let proposed = served.api.log.proposed().len();
     for request in ["GET /livez", "GET /readyz", "GET /metrics", "GET /rocketmq/nsaddr"] {
         let answer = ask(served.dial().await, request, "").await;
@@ -58,8 +53,8 @@ async fn a_certificate_or_a_token_proves_who_calls() {
     let api = TestApi::secured().await;
     let certificate = r#"{"certificate":"reader.example"}"#;
     api.operate(&format!("POST /v1/access/credentials/reader/proofs {certificate}")).await;
-    api.operate(r#"PUT /v1/access/mode {"mode":"enforced","anonymousReads":false}"#).await;
-    let served = serving(api, PortSecurity::Both(authority.keys(&["127.0.0.1"]))).await;
+    api.enforce().await;
+    let served = serving_api(api, PortSecurity::Both(authority.keys(&["127.0.0.1"]))).await;
     let bearer = |name: &str| format!("authorization: Bearer {}\r\n", token_of(name));
     let reader = || connect(&served, authority.keys(&["reader.example"]));
     let stranger = || connect(&served, authority.keys(&["stranger.example"]));

@@ -69,11 +69,9 @@ async fn a_slow_network_is_told_with_settings_that_fit() {
 async fn a_leader_that_no_quorum_confirms_acknowledges_no_heartbeat() {
     let api = TestApi::start();
     let epoch = api.register("broker-a", &["TopicA"]).await;
-    let beat = format!(r#"{{"incarnation":7,"epoch":{epoch}}}"#);
-    let path = "/v1/brokers/C/broker-a/0/heartbeat";
     api.log.set_rounds(Rounds::Hold);
-    let alone = api.post(path, &beat).await;
+    let alone = api.heartbeat(epoch).await;
     assert_eq!(alone.status, 503, "acknowledged without a quorum: {alone:?}");
     api.log.set_rounds(Rounds::Confirm);
-    assert_eq!(api.post(path, &beat).await.status, 200);
+    assert_eq!(api.heartbeat(epoch).await.status, 200);
 }

@@ -3,9 +3,7 @@
 use serde_json::json;
 use signpost_client::types::headers;
 
-use crate::fixture::TestApi;
-
-const BROKER: &str = "/v1/brokers/C/broker-a/0";
+use crate::fixture::{BROKER, TestApi};
 
 #[tokio::test(start_paused = true)]
 async fn a_registration_answers_its_epoch_and_a_retry_the_same() {

@@ -1,7 +1,5 @@
 //! 205, 216, 217, 318, 319, 327.
 
-use signpost_namesrv::fake_log::{master, registration};
-use signpost_namesrv::routes::command::{BrokerKey, Register};
 use signpost_remoting::RemotingCommand;
 
 use crate::replica::{NEW, Replica, json, look_up, request, text};
@@ -40,8 +38,7 @@ async fn write_permission_is_wiped_and_restored_with_the_same_count_each_time() 
 #[tokio::test]
 async fn a_topic_is_deleted_everywhere_or_from_one_cluster() {
     let replica = Replica::with_master(&["T", "U"]).await;
-    let other = BrokerKey { cluster: "D".into(), ..master("b") };
-    replica.register(Register { key: other, ..registration("b", 1, &["T", "U"]) });
+    replica.master_elsewhere("b", &["T", "U"]);
     let delete =
         |topic: &str, cluster: &str| request(216, &[("topic", topic), ("clusterName", cluster)]);
     for _replica in 0..2 {

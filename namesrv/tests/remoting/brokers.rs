@@ -193,7 +193,6 @@ async fn a_broker_registers_although_clients_have_taken_all_places() {
         assert_eq!(client.hear().await, None, "it made room");
     }
     let (_, metrics) = replica.http("/metrics").await;
-    let metrics = String::from_utf8(metrics.to_vec()).expect("text");
     assert!(metrics.contains("signpost_remoting_connections_max 3"), "{metrics}");
     assert!(metrics.contains("signpost_remoting_connections 3"), "{metrics}");
 }

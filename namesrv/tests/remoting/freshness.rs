@@ -7,7 +7,7 @@ use signpost_namesrv::fake_log::{Calls, Proposals, Rounds};
 use signpost_remoting::RemotingCommand;
 use tokio::time::{Instant, timeout};
 
-use crate::replica::{DEADLINE, NEW, Peer, Replica, consistency, look_up, request};
+use crate::replica::{DEADLINE, NEW, Replica, consistency, look_up, request};
 
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -93,17 +93,13 @@ async fn reads_can_be_told_to_be_local_and_then_ask_nobody() {
     assert_eq!((answer.code, consistency(&answer)), (0, Some("local")));
 }
 
-async fn answered_within(peer: &mut Peer, time: Duration) -> Option<RemotingCommand> {
-    timeout(time, peer.hear()).await.ok().flatten()
-}
-
 #[tokio::test]
 async fn a_write_waits_for_a_leader() {
     let replica = Replica::start().await;
     lose_the_leader(&replica);
     let mut peer = replica.dial().await;
     peer.send(put()).await;
-    assert_eq!(answered_within(&mut peer, Duration::from_millis(100)).await, None);
+    assert_eq!(timeout(Duration::from_millis(100), peer.hear()).await.ok().flatten(), None);
     replica.log.begin_term(2, 1);
     assert_eq!(peer.hear().await.expect("an answer").code, 0);
     assert_eq!(replica.log.proposed().len(), 1);

@@ -1,11 +1,11 @@
 //! 106, 206, 224, 304, 311 to 313, 901.
 
 use serde_json::json;
-use signpost_namesrv::fake_log::{master, queues, registration};
-use signpost_namesrv::routes::command::{BrokerKey, Protocol, QueueConfig, Register};
+use signpost_namesrv::fake_log::{queues, registration};
+use signpost_namesrv::routes::command::{QueueConfig, Register};
 use signpost_remoting::RemotingCommand;
 
-use crate::replica::{OLD, Replica, json, request, text};
+use crate::replica::{OLD, Replica, json, request, stock_broker, text};
 
 async fn topics(replica: &Replica, code: i32) -> Vec<String> {
     let answer = json(&replica.ask(request(code, &[])).await);
@@ -22,15 +22,8 @@ async fn clusters_and_brokers() {
         enable_acting_master: Some(true),
         ..registration("a", 1, &["T"])
     });
-    replica.register(Register {
-        key: BrokerKey { id: 1, ..master("a") },
-        protocol: Protocol::Remoting,
-        claim: None,
-        address: "slave:10911".into(),
-        ..registration("a", 1, &[])
-    });
-    let other = BrokerKey { cluster: "D".into(), ..master("b") };
-    replica.register(Register { key: other, ..registration("b", 1, &["T"]) });
+    replica.register(stock_broker("a", 1, "slave:10911", &[]));
+    replica.master_elsewhere("b", &["T"]);
     let answer = replica.ask(request(106, &[])).await;
     // Bare keys whatever the version, as stock name servers write them.
     assert!(text(&answer).contains(r#"{0:"a:10911",1:"slave:10911"}"#), "{}", text(&answer));
@@ -68,8 +61,7 @@ async fn topics_of_all_of_a_cluster_and_of_the_system() {
     let none = replica.ask(request(304, &[])).await;
     assert_eq!(text(&none), r#"{"topicList":[]}"#, "no broker, no address");
     replica.master("b", &["Q", "T"]);
-    let other = BrokerKey { cluster: "D".into(), ..master("a") };
-    replica.register(Register { key: other, ..registration("a", 1, &["T", "U"]) });
+    replica.master_elsewhere("a", &["T", "U"]);
     assert_eq!(topics(&replica, 206).await, ["Q", "T", "U"]);
     for (cluster, expected) in [("C", "Q,T"), ("D", "T,U"), ("Nowhere", "")] {
         let answer = json(&replica.ask(request(224, &[("cluster", cluster)])).await);

@@ -18,8 +18,7 @@ async fn requests_are_counted_by_name_and_by_their_answers_codes() {
     for code in [4711, 4712] {
         replica.ask(request(code, &[])).await;
     }
-    let (status, body) = replica.http("/metrics").await;
-    let text = String::from_utf8(body.to_vec()).expect("text");
+    let (status, text) = replica.http("/metrics").await;
     assert_eq!(status, 200, "{text}");
     for line in [
         r#"remoting_requests_total{request="GET_ROUTEINFO_BY_TOPIC",code="0"} 2"#,
@@ -30,10 +29,8 @@ async fn requests_are_counted_by_name_and_by_their_answers_codes() {
     ] {
         assert!(text.contains(line), "{line} in {text}");
     }
-    assert!(
-        !text.contains(r#"remoting_wait_seconds_count{request="GET_NAMESRV_CONFIG"}"#),
-        "{text}"
-    );
+    let never_waited = r#"remoting_wait_seconds_count{request="GET_NAMESRV_CONFIG"}"#;
+    assert!(!text.contains(never_waited), "{text}");
 }
 
 #[tokio::test]

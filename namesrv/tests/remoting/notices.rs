@@ -3,17 +3,15 @@
 use std::net::SocketAddr;
 
 use futures_util::StreamExt;
-use signpost_namesrv::fake_log::{master, registration};
-use signpost_namesrv::routes::command::{
-    BrokerKey, Expire, ExpiryCause, Protocol, Register, RouteCommand,
-};
+use signpost_namesrv::fake_log::master;
+use signpost_namesrv::routes::command::{BrokerKey, Expire, ExpiryCause, Register, RouteCommand};
 use signpost_remoting::namesrv::NotifyMinBrokerIdChangeHeader;
 use signpost_remoting::{FrameCodec, RemotingCommand};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_util::codec::Framed;
 
-use crate::replica::{DEADLINE, Replica};
+use crate::replica::{DEADLINE, Replica, request, stock_broker};
 
 /// A broker's port.
 struct Broker {
@@ -47,28 +45,18 @@ impl Broker {
 
     fn registers_as(&self, id: u64, acting: bool) -> Register {
         Register {
-            key: key(id),
-            protocol: Protocol::Remoting,
-            claim: None,
-            address: self.address.to_string(),
             ha_address: format!("ha-{id}:1"),
             enable_acting_master: Some(acting),
-            ..registration("a", 1, &["T", "U"])
+            ..stock_broker("a", id, &self.address.to_string(), &["T", "U"])
         }
     }
 }
 
-fn key(id: u64) -> BrokerKey {
-    BrokerKey { id, ..master("a") }
-}
-
-async fn telling() -> Replica {
-    Replica::start_with(|config| config.remoting.notify_min_id_changed = true).await
-}
-
 /// Changes count from the moment at which the replica serves requests, which an answer shows.
-async fn opened(replica: &Replica) {
-    replica.ask(crate::replica::request(106, &[])).await;
+async fn telling() -> Replica {
+    let replica = Replica::start_with(|config| config.remoting.notify_min_id_changed = true).await;
+    replica.ask(request(106, &[])).await;
+    replica
 }
 
 /// On a runtime of one thread, whoever is awake has had its turn after a few of ours.
@@ -79,14 +67,14 @@ async fn everybody_has_looked() {
 }
 
 fn expire(replica: &Replica, id: u64) {
-    let epoch = replica.service.reads().peek().tables.registration(&key(id)).expect("alive").epoch;
-    replica.apply(RouteCommand::Expire(Expire { key: key(id), epoch, cause: ExpiryCause::Silent }));
+    let key = BrokerKey { id, ..master("a") };
+    let epoch = replica.service.reads().peek().tables.registration(&key).expect("alive").epoch;
+    replica.apply(RouteCommand::Expire(Expire { key, epoch, cause: ExpiryCause::Silent }));
 }
 
 #[tokio::test]
 async fn who_remains_is_told_when_the_smallest_leaves_and_when_a_smaller_comes() {
     let replica = telling().await;
-    opened(&replica).await;
     let (zero, one, mut two) = tokio::join!(Broker::listen(), Broker::listen(), Broker::listen());
     replica.register(one.registers_as(1, true));
     replica.register(two.registers_as(2, true));
@@ -107,7 +95,6 @@ async fn who_remains_is_told_when_the_smallest_leaves_and_when_a_smaller_comes()
 #[tokio::test]
 async fn only_the_leader_tells_and_only_groups_that_may_act() {
     let replica = telling().await;
-    opened(&replica).await;
     let (one, two, mut three) = tokio::join!(Broker::listen(), Broker::listen(), Broker::listen());
     for (broker, id) in [(&one, 1), (&two, 2), (&three, 3)] {
         replica.register(broker.registers_as(id, false));

@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Request;
-use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
 use http_body_util::BodyExt;
 use serde_json::Value;
 use signpost_namesrv::config::NodeConfig;
-use signpost_namesrv::fake_log::{FakeLog, registration};
+use signpost_namesrv::fake_log::{FakeLog, master, registration};
 use signpost_namesrv::gateway::listener as remoting;
 use signpost_namesrv::http::{AdminToken, router};
-use signpost_namesrv::routes::command::{Register, RouteCommand, RouteOutcome};
+use signpost_namesrv::routes::command::{
+    BrokerKey, Protocol, Register, RouteCommand, RouteOutcome,
+};
 use signpost_namesrv::service::NameService;
 use signpost_remoting::{ExtFields, FrameCodec, FrameLimits, RemotingCommand};
 use tokio::net::{TcpListener, TcpStream};
@@ -65,15 +66,20 @@ impl Replica {
     }
 
     /// Puts a registration into the log.
-    pub(crate) fn register(&self, register: Register) -> u64 {
+    pub(crate) fn register(&self, register: Register) {
         let applied = self.log.apply(RouteCommand::Register(register));
         assert!(matches!(applied.outcome, RouteOutcome::Registered { .. }), "{applied:?}");
-        applied.index
     }
 
     /// Puts a master with these topics into the log.
-    pub(crate) fn master(&self, name: &str, topics: &[&str]) -> u64 {
-        self.register(registration(name, 1, topics))
+    pub(crate) fn master(&self, name: &str, topics: &[&str]) {
+        self.register(registration(name, 1, topics));
+    }
+
+    /// The same in cluster `D`.
+    pub(crate) fn master_elsewhere(&self, name: &str, topics: &[&str]) {
+        let key = BrokerKey { cluster: "D".into(), ..master(name) };
+        self.register(Register { key, ..registration(name, 1, topics) });
     }
 
     pub(crate) fn apply(&self, command: RouteCommand) {
@@ -93,13 +99,14 @@ impl Replica {
     }
 
     /// The answer of the same replica over HTTP.
-    pub(crate) async fn http(&self, uri: &str) -> (u16, Bytes) {
+    pub(crate) async fn http(&self, uri: &str) -> (u16, String) {
         let token = AdminToken::new("an-admin-token-for-tests").expect("long enough");
         let router = router(Arc::clone(&self.service), token);
         let request = Request::get(uri).body(Body::empty()).expect("a well-formed request");
         let response = router.call(request).await;
         let status = response.status().as_u16();
-        (status, response.into_body().collect().await.expect("in memory").to_bytes())
+        let body = response.into_body().collect().await.expect("in memory").to_bytes();
+        (status, String::from_utf8(body.to_vec()).expect("text"))
     }
 }
 
@@ -141,6 +148,13 @@ impl Peer {
         }
         answer
     }
+}
+
+/// The registration of a stock broker with this id.
+pub(crate) fn stock_broker(name: &str, id: u64, address: &str, topics: &[&str]) -> Register {
+    let (key, address) = (BrokerKey { id, ..master(name) }, address.to_owned());
+    let protocol = Protocol::Remoting;
+    Register { key, protocol, claim: None, address, ..registration(name, 1, topics) }
 }
 
 /// A request with these header fields.

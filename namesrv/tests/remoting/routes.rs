@@ -1,24 +1,18 @@
 //! 105: forms, zones, acting masters, order configuration; equality with HTTP.
 
 use serde_json::json;
-use signpost_namesrv::fake_log::{master, registration};
+use signpost_namesrv::fake_log::registration;
 use signpost_namesrv::routes::ORDER_TOPIC_CONFIG;
-use signpost_namesrv::routes::command::{BrokerKey, Protocol, Register, RouteCommand};
+use signpost_namesrv::routes::command::{Register, RouteCommand};
 use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::TopicRouteData;
 
-use crate::replica::{NEW, OLD, Replica, consistency, json, look_up, request, text};
+use crate::replica::{NEW, OLD, Replica, consistency, json, look_up, request, stock_broker, text};
 
 /// A slave of 5.x that may act as master.
 fn slave(name: &str, id: u64, topics: &[&str]) -> Register {
-    Register {
-        key: BrokerKey { id, ..master(name) },
-        protocol: Protocol::Remoting,
-        claim: None,
-        address: format!("{name}-{id}:10911"),
-        enable_acting_master: Some(true),
-        ..registration(name, 1, topics)
-    }
+    let broker = stock_broker(name, id, &format!("{name}-{id}:10911"), topics);
+    Register { enable_acting_master: Some(true), ..broker }
 }
 
 #[tokio::test]
@@ -53,7 +47,7 @@ async fn the_plain_form_is_that_of_http_byte_for_byte() {
         let path = topic.replace('%', "%25");
         let (status, over_http) = replica.http(&format!("/v1/routes/{path}")).await;
         assert_eq!(status, 200);
-        assert_eq!(replica.ask(look_up(topic, NEW)).await.body, over_http, "{topic}");
+        assert_eq!(text(&replica.ask(look_up(topic, NEW)).await), over_http, "{topic}");
     }
 }
 
@@ -149,7 +143,7 @@ async fn an_acting_master_is_a_view_and_changes_nothing() {
         assert_eq!(addresses(shown.ask(look_up(member_topic, version)).await), as_it_is);
     }
     let (_, over_http) = shown.http("/v1/routes/T").await;
-    assert_eq!(over_http, hidden.ask(look_up("T", NEW)).await.body, "HTTP shows the tables");
+    assert_eq!(over_http, text(&hidden.ask(look_up("T", NEW)).await), "HTTP shows the tables");
     // The master comes: nobody acts for it any more.
     shown.register(Register { enable_acting_master: Some(true), ..registration("a", 1, &topics) });
     let route = json(&shown.ask(look_up("T", NEW)).await);
