@@ -10,13 +10,14 @@ use super::excerpt::Excerpt;
 use super::names::{self, EXACT_MAX};
 use super::problem::HttpResult;
 use super::request::{ApiRequest, BrokerPath, CallerRequest, broker_key};
-use crate::answers::{Heartbeat, Registered};
+use crate::answers::Registered;
 use crate::config::{Limits, NodeConfig};
 use crate::errors::ServiceError;
 use crate::routes::command::{
     BrokerKey, Claim, DataVersion, Patch, Protocol, QueueConfig, Register, Unregister,
 };
 use crate::routes::{Registration, RouteTables};
+use crate::service::Heartbeat;
 use crate::service::forwarding::milliseconds;
 
 /// Most filter servers of one broker.
@@ -43,10 +44,8 @@ pub(super) async fn register(mut request: CallerRequest<BrokerPath>) -> HttpResu
     let Registered { epoch, index, lease_ttl_ms, master, .. } =
         polled_apart(share.is_large(), registering).await?;
     let (master_address, ha_address) = master.unzip();
-    Ok(api.answer(
-        index,
-        types::Registered { epoch, index, lease_ttl_ms, master_address, ha_address },
-    ))
+    let body = types::Registered { epoch, index, lease_ttl_ms, master_address, ha_address };
+    Ok(api.answer(index, body))
 }
 
 /// `PATCH /v1/brokers/{cluster}/{name}/{id}/topics`: adds and changes topics; null deletes one.

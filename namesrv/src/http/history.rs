@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use signpost_api::{self as types, EVENT_KINDS};
+use signpost_api::EVENT_KINDS;
 use signpost_raft::apart::apart;
 use tokio::time::{Instant, sleep};
 
