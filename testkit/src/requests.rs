@@ -33,5 +33,5 @@ pub fn send_header(topic: &str, queue_id: i32) -> SendHeader {
 /// Sends a message to a broker.
 pub fn send(header: &SendHeader, body: impl Into<Bytes>) -> RemotingCommand {
     let code = request::SEND_MESSAGE_V2;
-    RemotingCommand::request(code).with_ext(header.encode(code)).with_body(body.into())
+    RemotingCommand::request(code).with_ext(header.encode(code)).with_body(body)
 }

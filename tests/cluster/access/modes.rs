@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
 use super::{administered, set_mode};
-use crate::support::brokers::{CLUSTER, keep_as, listed, register, registration, status};
+use crate::support::brokers::{CLUSTER, keep_as, listed, register, registration};
 use crate::support::calls::ask;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::load::Load;
