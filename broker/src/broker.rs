@@ -44,6 +44,11 @@ use crate::topic_changes::TopicChanges;
 use crate::topic_file::TopicFile;
 use crate::topics::TopicTable;
 
+const HA_PORT_ADVICE: &str = "by default slaves are served at the port after --listen: choose another one \
+                              with --ha-listen";
+const TOPICS_PORT_ADVICE: &str = "stock slaves ask for the topics two ports below --listen: choose another \
+                                  --listen";
+
 /// Why a broker did not start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -116,14 +121,17 @@ impl Broker {
         let advertised =
             if advertised.ends_with(":0") { format!("{host}:{}", addr.port()) } else { advertised };
         let ha_listener = match config.ha_listen_address().filter(|_| config.replicate.is_some()) {
-            Some(address) => Some(listen("ha-listen", &address).await?),
+            Some(address) if config.ha_listen.is_some() => {
+                Some(listen("ha-listen", &address).await?)
+            }
+            Some(address) => Some(listen_beside("ha-listen", &address, HA_PORT_ADVICE).await?),
             None => None,
         };
         let mut stock_slaves = None;
         if config.stock_slaves {
             let below = SocketAddr::new(addr.ip(), addr.port().saturating_sub(2)).to_string();
             stock_slaves = Some(SecuredListener::new(
-                listen("stock-slaves", &below).await?.0,
+                listen_beside("stock-slaves", &below, TOPICS_PORT_ADVICE).await?.0,
                 security.clone(),
             ));
         }
@@ -219,7 +227,7 @@ fn open(
     names: &Client,
     changes: mpsc::UnboundedSender<TopicChange>,
 ) -> Result<Opened, StartError> {
-    let now_ms = clock::wall_ms();
+    let (now_ms, slave_reads_behind) = (clock::wall_ms(), config.slave_reads_limit()?);
     let data_dir = DataDir::open(&config, now_ms.unsigned_abs())?;
     let file = |name: &str| data_dir.path.join(name);
     let prepare = |table: &mut TopicTable| table.add_system_topics(&config);
@@ -249,6 +257,7 @@ fn open(
         reader: store.reader(),
         store,
         replication: None,
+        slave_reads_behind,
         topics,
         attributes,
         deletions,
@@ -280,6 +289,19 @@ async fn listen(
         Ok((listener, addr))
     });
     bound.map_err(|source| StartError::Address { option, address: address.to_owned(), source })
+}
+
+/// The same at a port that follows from `--listen`. The operator has not named it, so an error says where it comes from.
+async fn listen_beside(
+    option: &'static str,
+    address: &str,
+    advice: &str,
+) -> Result<(TcpListener, SocketAddr), StartError> {
+    let mut bound = listen(option, address).await;
+    if let Err(StartError::Address { source, .. }) = &mut bound {
+        *source = io::Error::new(source.kind(), format!("{source}; {advice}"));
+    }
+    bound
 }
 
 /// The address that goes into messages: IPv4 if there is one, which every client can read.

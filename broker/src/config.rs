@@ -15,7 +15,7 @@ use crate::store::flush::Flush;
 use crate::store::retention::Retention;
 
 /// The id of a master. The members of a group get their ids from the name cluster.
-const MASTER_ID: u64 = 0;
+pub(crate) const MASTER_ID: u64 = 0;
 /// RocketMQ reads a segment's size as a signed 32-bit integer.
 const SEGMENT_MAX_BYTES: u64 = 1 << 30;
 /// Most delay levels: each is a queue.
@@ -95,6 +95,14 @@ pub struct BrokerConfig {
     /// slaves ask for it
     #[arg(long, switch = false)]
     pub stock_slaves: bool,
+    /// With --replicate: send consumers that are far behind to a slave, until they have caught up
+    /// (RocketMQ's slaveReadEnable)
+    #[arg(long, switch = false)]
+    pub slave_reads: bool,
+    /// With --slave-reads: a consumer is far behind if more bytes of the log follow its next message
+    /// [default: 40% of the memory]
+    #[arg(long, value_name = "BYTES", value_parser = parse_bytes::<u64>)]
+    pub slave_reads_behind: Option<u64>,
     /// Serve alone with the data of a group's member, after `signpost groups clean`
     #[arg(long, switch = false)]
     pub leave_group: bool,
@@ -293,15 +301,20 @@ pub(crate) mod tests {
     #[test]
     fn what_cannot_be_is_refused_with_the_option_s_name() {
         assert_eq!(config(&[]).check(), Ok(()));
-        for (wrong, named) in
-            [("--leave-group", "leave-group"), ("--ha-advertise=0.0.0.0:1", "ha-advertise")]
-        {
+        let mixed = config(&["--replicate=sync", "--slave-reads", "--stock-slaves"]);
+        assert_eq!(mixed.check().unwrap_err().option, "slave-reads");
+        for (wrong, named) in [
+            ("--leave-group", "leave-group"),
+            ("--ha-advertise=0.0.0.0:1", "ha-advertise"),
+            ("--slave-reads-behind=1GiB", "slave-reads-behind"),
+        ] {
             assert_eq!(config(&["--replicate=sync", wrong]).check().unwrap_err().option, named);
         }
         for (wrong, named) in [
             ("--id=1", "id"),
             ("--min-in-sync=2", "min-in-sync"),
             ("--ha-listen=h:1", "ha-listen"),
+            ("--slave-reads", "slave-reads"),
             ("--cluster=", "cluster"),
             ("--name=a b", "name"),
             ("--message-size-max=9MiB", "message-size-max"),

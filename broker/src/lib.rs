@@ -12,7 +12,7 @@
 //! | `topics.rs`, `topic_file.rs`, `topic_changes.rs`, `attributes.rs`, `deletions.rs`, `groups.rs`, `offsets.rs` | the broker's tables; `table_file.rs` keeps them on disk |
 //! | `name_cluster.rs`, `topic_reports.rs`, `name_replicas.rs` | what the name cluster knows of this broker's topics; how it learns of changes; where its replicas are |
 //! | `clients.rs`, `locks.rs`, `held.rs`, `schedule.rs`, `gate.rs` | members of groups; their locked queues; pulls that wait; rules of delayed messages; a bound on reads |
-//! | `metrics.rs`, `statistics.rs`, `times.rs` | counters |
+//! | `metrics.rs`, `statistics.rs`, `times.rs`, `memory.rs` | counters; the size of the machine's memory |
 //! | `data_dir.rs`, `clock.rs`, `checked.rs`, `durable.rs` | the data directory and its lock; the time that has really passed; small files that survive a crash |
 //! | [`BrokerConfig`] (`config.rs`), `names.rs`, `refused.rs`, `not_served.rs` | options; legal names; errors as RocketMQ answers them; features that are missing |
 //! | [`store`] | the commit log, and what is built from it: consume queues, index; retention |
@@ -36,6 +36,7 @@ mod gate;
 mod groups;
 mod held;
 mod locks;
+mod memory;
 mod metrics;
 mod metrics_endpoint;
 mod name_cluster;

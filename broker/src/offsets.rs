@@ -146,7 +146,7 @@ impl Offsets {
     }
 
     /// Where a group was set to in a queue, if its member there does not know of it yet.
-    fn reset_of(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
+    pub(crate) fn reset_of(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         if !self.has_resets.load(Ordering::Acquire) {
             return None;
         }

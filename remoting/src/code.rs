@@ -191,7 +191,9 @@ pub mod request {
         BROKER_HEARTBEAT = 904;
         /// Name server to broker: the least broker id of your group has changed (5.x).
         NOTIFY_MIN_BROKER_ID_CHANGE = 905;
-        /// Master to controller: these brokers are in sync now (5.x, as the next eleven).
+        /// How far a broker's slaves are, or how it copies its master (5.x).
+        GET_BROKER_HA_STATUS = 907;
+        /// Master to controller: these brokers are in sync now (5.x, as the next twelve).
         CONTROLLER_ALTER_SYNC_STATE_SET = 1001;
         /// Elect a master.
         CONTROLLER_ELECT_MASTER = 1002;
@@ -203,6 +205,8 @@ pub mod request {
         CONTROLLER_GET_METADATA_INFO = 1005;
         /// The members of some groups, for operators.
         CONTROLLER_GET_SYNC_STATE_DATA = 1006;
+        /// The master epochs in a broker's log, for operators.
+        GET_BROKER_EPOCH_CACHE = 1007;
         /// Controller to broker: your group has a new master.
         NOTIFY_BROKER_ROLE_CHANGED = 1008;
         /// Change a controller's settings.

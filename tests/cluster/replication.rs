@@ -1,6 +1,8 @@
 //! Embedded brokers in a group: no acknowledged message is lost, whoever is killed, frozen or cut off (docs/GROUPS.md).
 
 mod members;
+mod mistakes;
+mod slave_reads;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -40,6 +42,16 @@ async fn pair(options: &str) -> (Cluster, Member, Member) {
     led_by(&cluster, master.address, 2).await;
     insist(&client(), master.address, update_topic(TOPIC, 1, 1, 6)).await;
     (cluster, master, slave)
+}
+
+/// Asks until the answer is a success, and waits for each answer. So nothing is stored twice on a busy machine.
+async fn once(client: &Client, broker: SocketAddr, asked: RemotingCommand) {
+    until("a request succeeds", || async {
+        let answer = client.invoke(&broker.to_string(), asked.clone(), STEP_WITHIN).await;
+        let answer = answer.expect("an answer");
+        if answer.code == response::SUCCESS { Ok(()) } else { Err(refusal(&answer)) }
+    })
+    .await;
 }
 
 async fn bodies(client: &Client, broker: SocketAddr, topic: &str) -> Result<Vec<String>, String> {

@@ -15,10 +15,12 @@ use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, reque
 use tokio::time::{Instant, sleep};
 
 use self::members::{
-    Member, NAME, TOPIC, done, equal_logs, insist, led_by, send, settings, until, upgrade,
+    Member, NAME, STEP_WITHIN, TOPIC, done, equal_logs, insist, led_by, send, settings, until,
+    upgrade,
 };
 use crate::support::calls::{messages, update_topic};
 use crate::support::stock::broker::Broker;
+use crate::support::stock::mqadmin::Mqadmin;
 use crate::support::stock::{Version, list, start_cluster};
 
 /// Each master takes so many batches of so many messages, from so many senders: together 100,000 messages, which fill more
@@ -96,6 +98,48 @@ async fn has_tables(client: &Client, master: SocketAddr, slave: SocketAddr, name
     .await;
 }
 
+/// The words of the line that begins with `first`, after that one.
+fn row<'t>(printed: &'t str, first: &str) -> Vec<&'t str> {
+    let line = printed.lines().find(|line| line.starts_with(first));
+    line.unwrap_or_else(|| panic!("no {first} in {printed}")).split_whitespace().skip(1).collect()
+}
+
+/// Waits until `mqadmin` prints the same end of the log and the same epochs for a master and its slave, which is in
+/// sync. So a stock broker is the measure for ours, in either role. Returns what `haStatus` prints for the slave.
+async fn mqadmin_agrees(
+    tool: &mut Mqadmin,
+    master: SocketAddr,
+    (slave, slave_id): (SocketAddr, &str),
+) -> String {
+    let (master, slave, began) = (master.to_string(), slave.to_string(), Instant::now());
+    loop {
+        let of_master = tool.call(&["haStatus", "-b", &master]).await;
+        let of_slave = tool.call(&["haStatus", "-b", &slave]).await;
+        let epochs = tool.call(&["getBrokerEpoch", "-b", NAME]).await;
+        let end = row(&of_master, "#MasterCommitLogMaxOffset")[0];
+        let of = |address: &str, id: &str| {
+            let head = format!("#brokerName\t{NAME}\n#brokerAddr\t{address}\n#brokerId\t{id}\n");
+            let lines = epochs.split_once(&head).into_iter().flat_map(|(_, rest)| rest.lines());
+            lines.take_while(|line| line.starts_with("#Epoch")).collect::<Vec<_>>()
+        };
+        let written = of(&master, "0");
+        let is_agreed = row(&of_master, "#InSyncSlaveNum") == ["1"]
+            && of_master.lines().any(|line| {
+                let words: Vec<_> = line.split_whitespace().collect();
+                matches!(words[..], [_, has, "0", _, "OK", next] if has == end && next == end)
+            })
+            && row(&of_slave, "#CommitLogMaxOffset") == [end]
+            && written.len() >= 2
+            && written.last().is_some_and(|last| last.contains(&format!("endOffset={end}")))
+            && written == of(&slave, slave_id);
+        if is_agreed {
+            return of_slave;
+        }
+        assert!(began.elapsed() < STEP_WITHIN, "{of_master}\n{of_slave}\n{epochs}");
+        sleep(Duration::from_millis(200)).await;
+    }
+}
+
 #[tokio::test]
 async fn logs_are_equal_after_each_has_been_the_master_and_has_cut_its_tail() {
     let Some(mut cluster) = start_cluster(settings()).await else { return };
@@ -148,6 +192,13 @@ async fn logs_are_equal_after_each_has_been_the_master_and_has_cut_its_tail() {
     );
     equal_logs(&ours.data_dir, &stock_store).await;
     tell("it has the stock log and tables");
+    let (name_servers, home) = (list(&cluster.name_servers()), cluster.path("mqadmin"));
+    let mut tool = Mqadmin::start(Version::Five, &name_servers, &home).await;
+    let status = mqadmin_agrees(&mut tool, stock.address(), (ours.address, "1")).await;
+    for time in ["#LastReadTime", "#LastWriteTime"] {
+        assert!(row(&status, time)[0].starts_with("20"), "{status}");
+    }
+    tell("mqadmin shows our slave");
 
     led_by(&cluster, stock.address(), 2).await;
     ours.process().pause().await;
@@ -163,6 +214,8 @@ async fn logs_are_equal_after_each_has_been_the_master_and_has_cut_its_tail() {
     led_by(&cluster, ours.address, 2).await;
     equal_logs(&ours.data_dir, &stock_store).await;
     tell("the stock slave has cut its tail");
+    mqadmin_agrees(&mut tool, ours.address, (stock.address(), "2")).await;
+    tell("mqadmin shows our master");
 
     let all = until("all is read", || messages(&client, ours.address, TOPIC, 0)).await;
     assert!(all.len() >= 2 * SENDERS * BATCHES * BATCH + 2, "{}", all.len());

@@ -4,9 +4,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{BrokerConfig, ConfigError};
+use crate::memory;
 
 /// The most members of a group.
 const MEMBERS_MAX: usize = 64;
+/// So much of the memory is taken to hold the end of the log. Source: RocketMQ `accessMessageInMemoryMaxRatio`.
+const IN_MEMORY_PERCENT: u64 = 40;
 
 impl BrokerConfig {
     /// Where it serves slaves. None: there is no port after the one for clients.
@@ -18,6 +21,18 @@ impl BrokerConfig {
         })
     }
 
+    /// A consumer that is more bytes behind is sent to a slave. None: no consumer is. It may read files.
+    pub(crate) fn slave_reads_limit(&self) -> Result<Option<u64>, ConfigError> {
+        if !self.slave_reads {
+            return Ok(None);
+        }
+        let usual = || Some(memory::total_bytes()? / 100 * IN_MEMORY_PERCENT);
+        self.slave_reads_behind.or_else(usual).map(Some).ok_or_else(|| ConfigError {
+            option: "slave-reads-behind",
+            problem: "must be given: this system does not tell the size of its memory".to_owned(),
+        })
+    }
+
     pub(super) fn check_replication(&self) -> Result<(), ConfigError> {
         let error =
             |option, problem: &str| Err(ConfigError { option, problem: problem.to_owned() });
@@ -26,13 +41,22 @@ impl BrokerConfig {
             ("ha-listen", self.ha_listen.is_some()),
             ("ha-advertise", self.ha_advertise.is_some()),
             ("stock-slaves", self.stock_slaves),
+            ("slave-reads", self.slave_reads),
         ];
+        if self.slave_reads_behind.is_some() && !self.slave_reads {
+            return error("slave-reads-behind", "needs `slave-reads`");
+        }
         match (self.replicate, given.into_iter().find(|(_, is_given)| *is_given)) {
             (None, Some((option, _))) => {
                 error(option, "needs `replicate`: without it there are no copies")
             }
             (None, None) => Ok(()),
             _ if self.leave_group => error("leave-group", "cannot stand beside `replicate`"),
+            _ if self.slave_reads && self.stock_slaves => error(
+                "slave-reads",
+                "cannot stand beside `stock-slaves`: a stock slave refuses pulls by default, and a \
+                 consumer that was sent there would not come back",
+            ),
             _ if self.ha_advertise.as_deref().is_some_and(names_no_host) => {
                 error("ha-advertise", "must be an address at which slaves reach this broker")
             }

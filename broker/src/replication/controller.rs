@@ -76,6 +76,7 @@ impl ControllerLink {
             let kept = kept.unwrap_or_else(|panic| Err(panic.into()));
             kept.map_err(|error| format!("its member id cannot be stored: {error}"))?;
         }
+        self.replication.member.store(joined.member, Ordering::Relaxed);
         self.replication.is_id_given_here.store(joined.given_here, Ordering::Relaxed);
         self.replication.learn(joined.roles);
         Ok(())

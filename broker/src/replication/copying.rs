@@ -214,7 +214,9 @@ impl<'a> MasterLink<'a> {
 
     async fn report(&mut self) -> io::Result<()> {
         within(self.stream.write_all(&wire::encode_report(self.offset))).await?;
-        within(self.stream.flush()).await
+        within(self.stream.flush()).await?;
+        self.replication.from_master.note_report();
+        Ok(())
     }
 
     /// Waits for a block, and takes all that have arrived. With the first one the offset may jump ahead.
@@ -238,6 +240,8 @@ impl<'a> MasterLink<'a> {
                     self.offset = head.offset;
                 }
                 self.log.extend_from_slice(bytes);
+                let next = self.offset + self.log.len() as u64;
+                self.replication.from_master.note_block(head.bytes, next);
                 self.frames.advance(BLOCK_HEAD_BYTES + head.bytes);
                 // A stock master that is elected again keeps its connections.
                 self.epochs.push(head.epoch);

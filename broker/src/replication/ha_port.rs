@@ -11,6 +11,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use super::mastership::Mastership;
+use super::traffic::Traffic;
 use super::wire::{self, BLOCK_HEAD_BYTES, BlockHead, Hello, invalid};
 use super::{Replication, within};
 
@@ -59,6 +60,7 @@ async fn serve_slave(
     security: &PortSecurity,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
+    let (address, traffic) = (stream.peer_addr()?, Arc::new(Traffic::default()));
     let stream = AcceptedStream::new(stream, security.keys().cloned());
     let peer = stream.peer();
     let (reads, mut writes) = tokio::io::split(stream);
@@ -77,6 +79,7 @@ async fn serve_slave(
     writes.flush().await?;
     let from = read_report(&mut reads, mastership).await?;
     tracing::info!(member, from, "a slave copies the log");
+    mastership.connections().insert(member, (address, traffic.clone()));
     mastership
         .change(|in_sync, end, now| in_sync.connected(member, connection, is_learner, end, now));
     let hearing = async {
@@ -88,7 +91,7 @@ async fn serve_slave(
     };
     let ended = tokio::select! {
         ended = hearing => ended,
-        ended = send_log(&mut writes, mastership, from) => ended,
+        ended = send_log(&mut writes, mastership, from, &traffic) => ended,
     };
     mastership.change(|in_sync, _, _| in_sync.disconnected(member, connection));
     mastership.news.notify_one();
@@ -121,6 +124,7 @@ async fn send_log(
     writes: &mut (impl AsyncWrite + Unpin),
     mastership: &Mastership,
     from: u64,
+    traffic: &Traffic,
 ) -> io::Result<()> {
     let reader = &mastership.reader;
     let (mut written, mut next) = (reader.writes(), from.max(reader.log_start()));
@@ -149,5 +153,6 @@ async fn send_log(
         writes.write_all(&frame).await?;
         writes.flush().await?;
         next += bytes as u64;
+        traffic.note_block(bytes, next);
     }
 }

@@ -38,6 +38,17 @@ pub(super) struct NotAgreed {
     pub(super) why: String,
 }
 
+/// What others may know of a slave that is connected.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SlaveState {
+    pub(super) id: u64,
+    /// How far it has the log.
+    pub(super) has: u64,
+    pub(super) is_in_set: bool,
+    /// A slave that does not may still be in the set, for the sake of its minimum size.
+    pub(super) keeps_up: bool,
+}
+
 /// A slave that is connected.
 #[derive(Debug)]
 struct Slave {
@@ -213,9 +224,15 @@ impl InSync {
         self.agreed.len()
     }
 
-    /// How far each connected slave has the log.
-    pub(super) fn slaves(&self) -> impl Iterator<Item = u64> {
-        self.slaves.values().map(|slave| slave.has)
+    /// The slaves that are connected.
+    pub(super) fn slaves(&self, now: Duration) -> Vec<SlaveState> {
+        let state = |(&id, slave): (&u64, &Slave)| SlaveState {
+            id,
+            has: slave.has,
+            is_in_set: self.agreed.contains(&id),
+            keeps_up: self.keeps_up(id, now),
+        };
+        self.slaves.iter().map(state).collect()
     }
 }
 

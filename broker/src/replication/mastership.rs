@@ -1,7 +1,8 @@
 //! One epoch in which this broker is the master: what the tasks of that time share, and the one that changes the in-sync set.
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use signpost_client::types::{GroupRoles, PutInSync};
@@ -10,7 +11,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::in_sync::{InSync, NotAgreed, Rules, Wish};
+use super::in_sync::{InSync, NotAgreed, Rules, SlaveState, Wish};
+use super::traffic::Traffic;
 use crate::store::epochs::Epochs;
 use crate::store::read::Reader;
 
@@ -19,6 +21,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// How long a request for another set may take. Until it has failed, messages wait instead of being refused.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The last connection of each slave, by member id: where it came from, and what has passed.
+type Connections = BTreeMap<u64, (SocketAddr, Arc<Traffic>)>;
+
 pub(super) struct Mastership {
     pub(super) epoch: i32,
     pub(super) epochs: Epochs,
@@ -26,6 +31,7 @@ pub(super) struct Mastership {
     /// Cancelled when this broker is no longer the master of this epoch.
     pub(super) ended: CancellationToken,
     in_sync: Mutex<InSync>,
+    connections: Mutex<Connections>,
     /// A slave has come or gone.
     pub(super) news: Notify,
     began: Instant,
@@ -47,6 +53,7 @@ impl Mastership {
             reader,
             ended: CancellationToken::new(),
             in_sync: Mutex::new(in_sync),
+            connections: Mutex::default(),
             news: Notify::new(),
             began: Instant::now(),
         };
@@ -56,6 +63,15 @@ impl Mastership {
 
     pub(super) fn in_sync(&self) -> MutexGuard<'_, InSync> {
         self.in_sync.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn connections(&self) -> MutexGuard<'_, Connections> {
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The slaves that are connected.
+    pub(super) fn slaves(&self) -> Vec<SlaveState> {
+        self.in_sync().slaves(self.began.elapsed())
     }
 
     /// Tells the in-sync set of something, with the end of the log and the time, and moves the confirm offset.

@@ -227,13 +227,16 @@ impl Member {
         let copying = async {
             let (mut news, mut pause, mut warned) =
                 (replication.roles.subscribe(), AGAIN.0, None::<Instant>);
+            let mut is_compared = false;
             loop {
                 let is_known = |now: &GroupRoles| {
                     now.master_epoch == roles.master_epoch && now.ha_address.is_some()
                 };
                 let now = news.wait_for(is_known).await.map_err(io::Error::other)?.clone();
                 let began = Instant::now();
-                let Err(error) = copy_from(service, replication, member, &now).await else {
+                let Err(error) =
+                    copy_from(service, replication, member, &now, &mut is_compared).await
+                else {
                     continue;
                 };
                 if began.elapsed() >= AGAIN.1 {
@@ -276,12 +279,13 @@ impl Member {
     }
 }
 
-/// Copies log and tables over one connection, until something fails.
+/// Copies log and tables over one connection, until something fails. `is_compared`: the options of this master are known.
 async fn copy_from(
     service: &Arc<Service>,
     replication: &Replication,
     member: u64,
     roles: &GroupRoles,
+    is_compared: &mut bool,
 ) -> io::Result<()> {
     let [ha_address, address] =
         [&roles.ha_address, &roles.master_address].map(|one| one.as_deref().unwrap_or_default());
@@ -292,8 +296,12 @@ async fn copy_from(
         from = service.reader.written(),
         "copying the master's log"
     );
+    let following = async {
+        *is_compared = *is_compared || tables.compare_modes().await;
+        tables.follow().await;
+    };
     tokio::select! {
         ended = link.copy(&tables) => ended,
-        () = tables.follow() => Ok(()),
+        () = following => Ok(()),
     }
 }

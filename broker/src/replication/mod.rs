@@ -9,6 +9,8 @@
 //! | `mastership.rs`, `ha_port.rs` | a master carries that out, and sends its log |
 //! | `copying.rs` | a slave cuts its log, and copies the master's |
 //! | `tables.rs` | topics, groups and offsets go along |
+//! | `slave_reads.rs` | consumers that are far behind are sent to a slave |
+//! | `reports.rs`, `traffic.rs` | what `mqadmin` is told of the copies |
 //! | `wire.rs` | the frames of RocketMQ's HA protocol (pure) |
 //!
 //! The store has the epochs, the truncation and the confirm offset.
@@ -19,7 +21,10 @@ mod ha_port;
 mod in_sync;
 mod mastership;
 mod member;
+mod reports;
+mod slave_reads;
 mod tables;
+mod traffic;
 mod wire;
 
 use std::io;
@@ -36,6 +41,7 @@ use tokio::time::timeout;
 
 use self::mastership::Mastership;
 pub(crate) use self::member::{Member, Membership};
+use self::traffic::Traffic;
 use crate::refused::Refused;
 use crate::service::Service;
 use crate::store::epochs::Epoch;
@@ -57,6 +63,8 @@ pub(crate) struct Replication {
     /// The latest roles with a master that any replica has told of.
     roles: watch::Sender<GroupRoles>,
     mastership: RwLock<Option<Arc<Mastership>>>,
+    /// This broker's member id. 0: it has not joined since its start.
+    member: AtomicU64,
     /// Whether the store has got its member id from this group, and so its epochs, too.
     is_id_given_here: AtomicBool,
     /// The last epoch in the log. -1: none.
@@ -64,6 +72,8 @@ pub(crate) struct Replication {
     /// The topic table was a copy of the master's when the log ended here.
     topics_as_of: AtomicU64,
     truncated_bytes: AtomicU64,
+    /// What this broker has copied as a slave.
+    from_master: Traffic,
     /// Locked while a change of the tables is handed to the store.
     sharing: Mutex<()>,
     /// Connect to the master's two ports.
@@ -97,10 +107,12 @@ impl Replication {
         Self {
             roles: watch::Sender::default(),
             mastership: RwLock::default(),
+            member: AtomicU64::new(0),
             is_id_given_here: AtomicBool::new(false),
             log_epoch: AtomicI32::new(last_epoch.map_or(-1, |epoch| epoch.number)),
             topics_as_of: AtomicU64::new(0),
             truncated_bytes: AtomicU64::new(0),
+            from_master: Traffic::default(),
             sharing: Mutex::default(),
             dial: options.dial.clone(),
             client: Client::new(options),
@@ -122,6 +134,10 @@ impl Replication {
             }
             std::mem::replace(known, next) != *known
         });
+    }
+
+    fn member(&self) -> u64 {
+        self.member.load(Ordering::Relaxed)
     }
 
     fn is_slave(&self, member: u64) -> bool {
@@ -167,13 +183,13 @@ impl Replication {
 
     pub(crate) fn status(&self) -> MemberStatus {
         let (mastership, roles) = (self.mastership(), self.roles.borrow().clone());
-        let in_sync = mastership.as_ref().map(|mastership| mastership.in_sync());
+        let slaves = mastership.iter().flat_map(|mastership| mastership.slaves());
         MemberStatus {
             is_master: mastership.is_some(),
             master_epoch: roles.master_epoch,
-            in_sync: in_sync.as_ref().map_or(roles.in_sync.len(), |in_sync| in_sync.size()),
+            in_sync: mastership.as_ref().map_or(roles.in_sync.len(), |own| own.in_sync().size()),
             truncated_bytes: self.truncated_bytes.load(Ordering::Relaxed),
-            slaves: in_sync.iter().flat_map(|in_sync| in_sync.slaves()).collect(),
+            slaves: slaves.map(|slave| slave.has).collect(),
         }
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use signpost_client::types::TopicConfig;
@@ -20,6 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Replication, Storing};
 use crate::attributes::Attributes;
+use crate::config::ReplicateMode;
 use crate::names;
 use crate::refused::Refused;
 use crate::schedule::DeliveryProgress;
@@ -185,7 +187,28 @@ impl<'a> MasterTables<'a> {
         }
     }
 
+    /// Warns if the master acknowledges sends by another rule than this member will after a failover. Returns whether the
+    /// master has answered.
+    pub(super) async fn compare_modes(&self) -> bool {
+        let Ok(settings) = self.body_of(request::GET_BROKER_CONFIG).await else { return false };
+        let is_sync = self.service.config.replicate == Some(ReplicateMode::Sync);
+        let differing = format!("allAckInSyncStateSet={}", !is_sync);
+        if String::from_utf8_lossy(&settings).lines().any(|line| line == differing) {
+            let (own, other) = if is_sync { ("sync", "async") } else { ("async", "sync") };
+            tracing::warn!(
+                master = self.address,
+                "this member has --replicate {own}, and its master {other} ({differing}). Only the master's \
+                 option counts, so a failover may lose acknowledged messages: give all members the same"
+            );
+        }
+        true
+    }
+
     async fn ask<T: DeserializeOwned>(&self, code: i32) -> Result<T, Refused> {
+        Ok(json::parse(&self.body_of(code).await?)?)
+    }
+
+    async fn body_of(&self, code: i32) -> Result<Bytes, Refused> {
         let asked = self.replication.client.invoke(
             self.address,
             RemotingCommand::request(code),
@@ -195,7 +218,7 @@ impl<'a> MasterTables<'a> {
         if answer.code != response::SUCCESS {
             return Err(Refused::new(answer.code, answer.remark.unwrap_or_default()));
         }
-        Ok(json::parse(&answer.body)?)
+        Ok(answer.body)
     }
 
     async fn copy_settings(&self) -> Result<(), Refused> {

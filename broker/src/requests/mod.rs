@@ -8,6 +8,7 @@
 //! | `membership.rs`, `assignment.rs` | clients of groups (34, 35, 38, 40, 46), their queues (41, 42, 400) |
 //! | `slaves.rs` | what slaves ask their master (43, 45, 402) |
 //! | `topics.rs`, `groups.rs`, `reset.rs`, `runtime.rs`, `ask_consumer.rs` | what operators ask and change |
+//! | `../replication/reports.rs` | what operators ask about copies (907, 1007) |
 
 mod ask_consumer;
 mod assignment;
@@ -44,7 +45,7 @@ impl Handler for Requests {
         let (service, connection) = (self.0.clone(), connection.clone());
         match asked.code {
             SEND_MESSAGE | SEND_MESSAGE_V2 | SEND_BATCH_MESSAGE => service.send(connection, asked),
-            CONSUMER_SEND_MSG_BACK => later(service.send_back(asked)),
+            CONSUMER_SEND_MSG_BACK => Reply::Later(Box::pin(service.send_back(connection, asked))),
 
             PULL_MESSAGE | LITE_PULL_MESSAGE => later(service.pull(connection, asked)),
             QUERY_MESSAGE => later(service.query_message(asked)),
@@ -91,6 +92,8 @@ impl Handler for Requests {
 
             GET_BROKER_RUNTIME_INFO => later(service.runtime_info()),
             GET_BROKER_CONFIG => now(service.broker_config()),
+            GET_BROKER_HA_STATUS => now(service.ha_status()),
+            GET_BROKER_EPOCH_CACHE => later(service.epochs()),
             VIEW_BROKER_STATS_DATA => now(service.statistics(&asked)),
             CLEAN_EXPIRED_CONSUMEQUEUE | CLEAN_UNUSED_TOPIC | DELETE_EXPIRED_COMMITLOG => {
                 later(service.remove_old())

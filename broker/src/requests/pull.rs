@@ -12,6 +12,7 @@ use signpost_remoting::{Connection, RemotingCommand, response};
 use tokio::time::Instant;
 
 use super::membership::check_expression;
+use crate::config::MASTER_ID;
 use crate::held::HeldPull;
 use crate::refused::{Answer, Refused};
 use crate::service::Service;
@@ -26,6 +27,9 @@ const BYTES_DEFAULT: usize = 256 * 1024;
 const BYTES_MAX: usize = 4 * 1024 * 1024;
 /// A pull is held no longer, whatever is asked for. Stock clients give up after 30 s.
 const HOLD_MAX: Duration = Duration::from_secs(60);
+/// A slave holds a pull for messages that it lacks no longer, if the master may have sent the consumer there. The
+/// consumer then goes back. Without any pause, one that knows no master would ask in a busy loop.
+const HOLD_WHEN_LACKING: Duration = Duration::from_millis(50);
 
 /// A pull request that may be served.
 struct Pull {
@@ -38,6 +42,10 @@ struct Pull {
     hold: Option<Duration>,
     /// The group's offset was reset. The consumer learns of it by this answer.
     is_reset: bool,
+    /// The slave that the group wants for consumers that are far behind.
+    wished_slave: i64,
+    /// The id of the member that the consumer should ask next.
+    next_server: u64,
 }
 
 impl Service {
@@ -102,6 +110,8 @@ impl Service {
             subscription: Arc::new(subscription),
             hold: hold.map(|hold| hold.min(HOLD_MAX)),
             is_reset: false,
+            wished_slave: group.which_broker_when_consume_slowly,
+            next_server: MASTER_ID,
         })
     }
 
@@ -166,9 +176,17 @@ impl Service {
     }
 
     async fn read(self: &Arc<Self>, pull: &mut Pull) -> Result<Batch, Refused> {
-        let reset = self.offsets.take_reset(&pull.group, &pull.topic, pull.queue_id);
+        let reset = if self.is_slave() && self.slave_reads_behind.is_some() {
+            // The master ignores the consumer's offsets until it has told of a reset itself, so the consumer goes back.
+            if self.offsets.reset_of(&pull.group, &pull.topic, pull.queue_id).is_some() {
+                pull.wished_slave = 0;
+            }
+            None
+        } else {
+            self.offsets.take_reset(&pull.group, &pull.topic, pull.queue_id)
+        };
         if let Some(next_offset) = reset.filter(|offset| *offset != pull.from) {
-            pull.is_reset = true;
+            (pull.is_reset, pull.next_server) = (true, MASTER_ID);
             let QueueBounds { min_offset, max_offset } =
                 self.reader.bounds(&pull.topic, pull.queue_id);
             let (records, status) = (Vec::new(), Status::TooSmall);
@@ -177,20 +195,24 @@ impl Service {
         let (topic, queue_id, from) = (pull.topic.clone(), pull.queue_id, pull.from);
         let (limits, subscription) = (pull.limits, pull.subscription.clone());
         let wanted = move |hash| subscription.may_want(hash);
-        self.blocking(move |service| {
+        let wished_slave = pull.wished_slave;
+        let read = self.blocking(move |service| {
             let began = std::time::Instant::now();
             let batch = service.reader.read(&topic, queue_id, from, limits, &wanted);
             service.metrics.get_times.add(began.elapsed());
             let batch = batch.map_err(Refused::not_read)?;
-            // The master may have what a slave lacks, so a slave moves nobody's offset (RocketMQ: `offsetCheckInSlave`).
-            Ok(match batch.status {
-                Status::Overflow | Status::TooSmall if service.is_slave() => {
-                    Batch { next_offset: from, status: Status::NoneYet, ..batch }
-                }
-                _ => batch,
-            })
-        })
-        .await
+            Ok((service.next_server(&topic, queue_id, &batch, wished_slave), batch))
+        });
+        let (next_server, batch) = read.await?;
+        pull.next_server = next_server;
+        // The master may have what a slave lacks, so a slave moves nobody's offset (RocketMQ: `offsetCheckInSlave`).
+        if matches!(batch.status, Status::Overflow | Status::TooSmall) && self.is_slave() {
+            if self.slave_reads_behind.is_some() {
+                pull.hold = pull.hold.map(|hold| hold.min(HOLD_WHEN_LACKING));
+            }
+            return Ok(Batch { next_offset: from, status: Status::NoneYet, ..batch });
+        }
+        Ok(batch)
     }
 }
 
@@ -220,7 +242,7 @@ fn answer(pull: &Pull, batch: Batch) -> RemotingCommand {
     };
     tracing::trace!(topic = pull.topic, queue = pull.queue_id, from = pull.from, remark, "pull");
     let header = PullResponse {
-        suggest_which_broker_id: 0,
+        suggest_which_broker_id: pull.next_server.cast_signed(),
         next_begin_offset: batch.next_offset,
         min_offset: batch.min_offset,
         max_offset: batch.max_offset,

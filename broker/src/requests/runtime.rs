@@ -101,10 +101,11 @@ impl Service {
         };
         let levels: Vec<_> = config.delay_levels_ms().into_iter().map(delay).collect();
         let table = BTreeMap::from([
+            ("allAckInSyncStateSet", (config.replicate == Some(ReplicateMode::Sync)).to_string()),
             ("autoCreateTopicEnable", config.auto_create_topics.to_string()),
             ("brokerClusterName", config.cluster.clone()),
             ("brokerIP1", self.store_host.ip().to_string()),
-            ("brokerId", config.id.to_string()),
+            ("brokerId", self.id_in_routes().to_string()),
             ("brokerName", config.name.clone()),
             ("brokerRole", role.to_owned()),
             ("defaultTopicQueueNums", config.default_topic_queues.to_string()),
@@ -118,6 +119,7 @@ impl Service {
             ("messageDelayLevel", levels.join(" ")),
             ("regionId", properties::DEFAULT_REGION.to_owned()),
             ("rejectTransactionMessage", true.to_string()),
+            ("slaveReadEnable", config.slave_reads.to_string()),
             ("storePathRootDir", config.data_dir.display().to_string()),
             ("timerWheelEnable", false.to_string()),
             ("traceOn", true.to_string()),

@@ -16,6 +16,7 @@ use crate::name_cluster::{RouteAnswer, not_confirmed};
 use crate::refused::Refused;
 use crate::replication::Storing;
 use crate::service::{Service, check_writable};
+use crate::store::StoreError;
 use crate::topics::{TopicTable, perm};
 
 impl Service {
@@ -192,13 +193,21 @@ async fn answer(
             let sent = SendResponse { message_id, queue_id, queue_offset, transaction_id };
             Some(RemotingCommand::response(response::SUCCESS).with_ext(sent.encode()))
         }
-        Err(error) if error.is_definite() => Some(Refused::from(error).into()),
-        // Each response code means either "stored" or "not stored". A closed connection means neither.
-        Err(_unknown) => {
-            connection.close();
-            None
-        }
+        Err(error) => refuse_or_close(&connection, error),
     }
+}
+
+/// The answer when storing has failed. Each response code means either "stored" or "not stored". So if that is not known,
+/// the connection is closed, which means neither.
+pub(super) fn refuse_or_close(
+    connection: &Connection,
+    error: StoreError,
+) -> Option<RemotingCommand> {
+    if error.is_definite() {
+        return Some(Refused::from(error).into());
+    }
+    connection.close();
+    None
 }
 
 /// Whether a topic has this queue. With a negative number the sender leaves the choice to the broker.

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use signpost_remoting::broker::SendBackHeader;
 use signpost_remoting::message::{StoredMessage, properties};
-use signpost_remoting::{RemotingCommand, response};
+use signpost_remoting::{Connection, RemotingCommand, response};
 
+use super::send::refuse_or_close;
 use crate::names::{DEAD_LETTER_PREFIX, RETRY_PREFIX};
-use crate::refused::{Answer, Refused, done};
+use crate::refused::{Refused, done};
+use crate::replication::Storing;
 use crate::service::{Service, check_writable};
 
 /// The first retry waits as long as this level; each further one a level longer.
@@ -17,13 +19,30 @@ const FIRST_LEVEL: i32 = 3;
 const DEAD_LETTER_QUEUES: u32 = 1;
 
 impl Service {
-    /// CONSUMER_SEND_MSG_BACK (36).
-    pub(super) async fn send_back(self: Arc<Self>, asked: RemotingCommand) -> Answer {
+    /// CONSUMER_SEND_MSG_BACK (36). There is no answer if nobody knows whether the message is stored.
+    pub(super) async fn send_back(
+        self: Arc<Self>,
+        connection: Connection,
+        asked: RemotingCommand,
+    ) -> Option<RemotingCommand> {
+        let stored = match self.store_again(asked).await {
+            Ok(Some(storing)) => storing.confirmed().await,
+            Ok(None) => return Some(done()),
+            Err(refused) => return Some(refused.into()),
+        };
+        stored.map_or_else(|error| refuse_or_close(&connection, error), |_| Some(done()))
+    }
+
+    /// Hands the message to the store. None: its group has no retries.
+    async fn store_again(
+        self: &Arc<Self>,
+        asked: RemotingCommand,
+    ) -> Result<Option<Storing>, Refused> {
         self.may_store()?;
         let header = SendBackHeader::from_ext(&asked.ext)?;
         let group = self.groups.ensure(&header.group).await?;
         if group.retry_queue_nums <= 0 {
-            return Ok(done());
+            return Ok(None);
         }
         let record = self.record_at(header.offset).await?;
         let mut record = record.ok_or_else(|| {
@@ -62,8 +81,7 @@ impl Service {
         }
         message.reconsume_times = message.reconsume_times.saturating_add(1);
         message.store_host = self.store_host;
-        self.storing(|store| store.append(vec![message]))?.confirmed().await?;
-        Ok(done())
+        Ok(Some(self.storing(|store| store.append(vec![message]))?))
     }
 
     /// Makes a message a dead letter of a group, with no delay.

@@ -48,6 +48,7 @@ mod open;
 mod options;
 mod own;
 mod piece;
+mod positions;
 pub(crate) mod queues;
 pub mod read;
 mod records;

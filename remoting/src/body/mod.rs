@@ -12,6 +12,7 @@
 //! | [`assignment`] | which queues a consumer is to read (400) |
 //! | [`stats`] | queues' offsets (202, 222, 223) and groups' progress (208, 317), keyed by objects; how much has passed (315) |
 //! | [`group`] | [`SubscriptionGroup`]: settings of a consumer group (200, 201, 352) |
+//! | [`replication`] | a broker's slaves or its master (907), and the epochs of its log (1007) |
 //! | [`table`] | [`Table`]: a map in the least memory |
 //! | [`json`] | reads and writes JSON as fastjson does, with limits on depth and memory |
 //! | `declare` | the macro by which most bodies are declared |
@@ -31,6 +32,7 @@ pub mod heartbeat;
 pub mod json;
 pub mod lists;
 pub mod registration;
+pub mod replication;
 pub mod route;
 pub mod stats;
 pub mod table;

@@ -1,0 +1,54 @@
+//! What operators and consumers are told when something is wrong in a group.
+
+use signpost_broker::{log_id, store};
+use signpost_remoting::{ExtFields, RemotingCommand, request};
+use tokio::net::TcpListener;
+
+use super::members::{Member, STEP_WITHIN, TOPIC, send, until};
+use super::{client, once, pair};
+use crate::support::calls::messages;
+
+#[tokio::test]
+async fn a_member_says_that_its_ha_port_is_taken_and_that_its_master_has_another_mode() {
+    let (mut cluster, _master, mut slave) = pair("").await;
+    let mut third = Member::prepare(&mut cluster);
+    let _taken = TcpListener::bind(third.ha).await.expect("a port of this test");
+    third.start("");
+    assert!(!third.process().ended().await.success());
+    let said = third.process().log();
+    assert!(
+        said.contains("the port after --listen: choose another one with --ha-listen"),
+        "{said}"
+    );
+
+    third.start("--replicate async --ha-listen 127.0.0.1:0");
+    third.process().says("this member has --replicate async, and its master sync").await;
+    assert!(!slave.process().log().contains("this member has --replicate"));
+}
+
+#[tokio::test]
+async fn a_send_back_whose_copies_are_not_confirmed_gets_no_answer() {
+    let ((_cluster, mut master, mut slave), client) = (pair("").await, client());
+    once(&client, master.address, send(TOPIC, "", "poison")).await;
+    let sent = until("it is read", || messages(&client, master.address, TOPIC, 0)).await;
+    let fields = ExtFields::new().with("offset", sent[0].physical_offset).with("group", "g");
+    let back = RemotingCommand::request(request::CONSUMER_SEND_MSG_BACK)
+        .with_ext(fields.with("delayLevel", -1));
+    // The first one creates the group and its topic.
+    once(&client, master.address, back.clone()).await;
+
+    let (address, dir) = (master.address.to_string(), master.data_dir.clone());
+    slave.process().pause().await;
+    // A master that stops gives up waiting for the copies, and still sends the answers that it has.
+    let stopping = async {
+        until("the master has stored it", || async {
+            let all = store::read_all(&dir, log_id(&dir).unwrap()).unwrap_or_default();
+            let count = all.iter().filter(|message| message.body == "poison").count();
+            if count == 3 { Ok(()) } else { Err(count) }
+        })
+        .await;
+        master.stop().await;
+    };
+    let (answer, ()) = tokio::join!(client.invoke(&address, back, STEP_WITHIN), stopping);
+    assert!(answer.is_err(), "a code would say that it is stored, or that it is not: {answer:?}");
+}
