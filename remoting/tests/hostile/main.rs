@@ -11,6 +11,7 @@
 //!
 //! ```text
 //! cargo test -p signpost-remoting --test hostile -- --nocapture     the counts of each decoder
+//! cargo long-tests nothing_panics_and_nothing_swells                with the dense inputs
 //! SIGNPOST_SEED=7 cargo test -p signpost-remoting --test hostile    other inputs
 //! ```
 //!
@@ -29,6 +30,7 @@ use std::sync::Mutex;
 use flate2::read::ZlibDecoder;
 use signpost_testkit::lock;
 use signpost_testkit::memory::{PeakAlloc, measured};
+use signpost_testkit::needs::is_long;
 use signpost_testkit::random::number_from;
 
 use decoders::{Decoder, Form, INFLATED_BYTES_MAX, all};
@@ -61,7 +63,8 @@ fn nothing_panics_and_nothing_swells() {
     let seed = number_from("SIGNPOST_SEED").unwrap_or(0x5EED_1234_ABCD_0001);
     println!("SIGNPOST_SEED={seed}");
     let (mut decoders, mut count_of_inputs, mut refused, mut swollen) = (0, 0, 0, Vec::new());
-    let (json, zlib) = (dense::json(), dense::zlib());
+    // The dense inputs are large, and take most of the time.
+    let (json, zlib) = if is_long() { (dense::json(), dense::zlib()) } else { Default::default() };
     for decoder in all() {
         let all = Inputs::new(seed).of(&decoder);
         let dense = match decoder.form {
