@@ -4,7 +4,7 @@
 //! | file | shows |
 //! | --- | --- |
 //! | `modes` | access control is switched on and off under load, and only strangers notice |
-//! | `credentials` | what is listed is what is refused; a revoked proof proves nothing; nobody can lock himself out |
+//! | `credentials` | what is listed is what is refused; a revoked proof proves nothing; nobody can be locked out |
 //! | `to_tls` | a cluster goes from plain text to TLS alone, replica by replica |
 //! | `bad_input` | unfinished handshakes, certificates that have ended, files that cannot be used |
 

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | this file | `Gateway`: takes requests, and counts the answers |
 //! | `handlers` | which function answers which request code, and **who may send it** |
-//! | `senders` | who has sent a request, and whether he may |
+//! | `senders` | who has sent a request, and whether that is allowed |
 //! | `claims` | the brokers that a request speaks for |
 //! | [`listener`] | when the replica accepts connections |
 //! | `reading`, `writing` | how fresh reads are, and how long changes are tried |

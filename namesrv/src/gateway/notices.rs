@@ -4,7 +4,7 @@
 //! The leader sends each notice once, as a one-way request. A broker that misses it learns of the change when
 //! it asks for the members of its group (901), which brokers do every second. So do brokers that take signed
 //! requests alone: notices are not signed, because whoever registers a broker chooses the addresses in them, and
-//! could repeat such a signature at other brokers as a request of his own.
+//! could repeat such a signature at other brokers as a request of their own.
 //! Source: RocketMQ 5.3.3 `RouteInfoManager.notifyMinBrokerIdChanged`.
 
 use std::collections::{BTreeMap, BTreeSet};

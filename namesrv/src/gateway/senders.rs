@@ -1,4 +1,4 @@
-//! Who has sent a request, and whether he may make this call. Each request is judged anew, because a credential may be
+//! Who has sent a request, and whether it may make this call. Each request is judged anew, because a credential may be
 //! removed while a connection is open.
 //!
 //! A signature counts first, and then the client's certificate. A broker that has neither is known by its network.
@@ -20,7 +20,7 @@ struct Sender {
     identity: Identity,
     /// The call, as logs and refusals name it.
     call: Cow<'static, str>,
-    /// Why his signature does not prove who he is.
+    /// Why the signature does not prove the identity.
     doubt: Option<Doubt>,
 }
 
@@ -46,7 +46,7 @@ impl Shared {
     /// Checks that the sender of a request may read.
     ///
     /// # Errors
-    /// He may not, or has signed wrongly, and the rules are enforced.
+    /// It may not, or has signed wrongly, and the rules are enforced.
     pub(super) fn check_reader(
         &self,
         connection: &Connection,
@@ -61,11 +61,11 @@ impl Shared {
         checked.map_err(|error| sender.explain(error))
     }
 
-    /// Admits the sender of a request that changes something, or renews a lease. In open mode he is named, too: the
+    /// Admits the sender of a request that changes something, or renews a lease. In open mode it is named, too: the
     /// leader may know already that the rules are enforced.
     ///
     /// # Errors
-    /// He may not do this, or has signed wrongly, and the rules are enforced.
+    /// It may not do this, or has signed wrongly, and the rules are enforced.
     pub(super) fn admit(
         &self,
         connection: &Connection,
@@ -148,7 +148,7 @@ fn host_of(connection: &Connection) -> IpAddr {
 }
 
 impl Sender {
-    /// What he must be. A wrong signature is refused whatever the call needs. So then it needs an administrator, which
+    /// The rights that the sender needs. A wrong signature is refused whatever the call needs. So then it needs an administrator, which
     /// nobody is who has proved nothing.
     fn need<'n>(&self, need: &'n Need<'n>) -> &'n Need<'n> {
         match self.doubt {
@@ -157,7 +157,7 @@ impl Sender {
         }
     }
 
-    /// What he is told whose call is refused.
+    /// What a sender is told whose call is refused.
     fn explain(self, error: ServiceError) -> ServiceError {
         let ServiceError::Denied { why, is_known } = error else { return error };
         let why = match self.doubt {

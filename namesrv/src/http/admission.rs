@@ -1,4 +1,4 @@
-//! Who sends a request, and whether he may.
+//! Who sends a request, and whether that is allowed.
 //!
 //! Every method of every path asks this before its handler runs (`request.rs`), and so does the shortcut in
 //! `entry.rs`.
@@ -40,7 +40,7 @@ impl CallRole {
     }
 }
 
-/// The parts of a request that say who sends it, and what he asks for.
+/// The parts of a request that say who sends it, and what it asks for.
 pub(super) struct RequestHead<'r> {
     pub(super) method: &'r Method,
     /// The pattern of its path.
@@ -58,7 +58,7 @@ impl RequestHead<'_> {
 
 /// What a handler gets of whoever has sent a request.
 pub(super) trait RequestSender: Sized + Send + 'static {
-    /// Admits him, or says why not.
+    /// Admits the sender, or says why not.
     fn admit(api: &ApiState, head: &RequestHead<'_>, need: &Need<'_>)
     -> Result<Self, ServiceError>;
 }
@@ -76,7 +76,7 @@ impl RequestSender for () {
     }
 }
 
-/// For calls in his name, which may go to the leader.
+/// For calls in the sender's name, which may go to the leader.
 impl RequestSender for AdmittedCaller {
     fn admit(
         api: &ApiState,

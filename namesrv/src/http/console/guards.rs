@@ -27,7 +27,7 @@ pub(super) fn protect(headers: &mut HeaderMap) {
 }
 
 /// Refuses a host name that is not known to be ours. Whoever owns a name can point it at a replica, and browsers would
-/// then take his pages and ours for one site (DNS rebinding).
+/// then take those pages and ours for one site (DNS rebinding).
 pub(super) fn check_host(visit: &Visit) -> Result<(), Refusal> {
     let host = text_of(&visit.head.headers, header::HOST).and_then(host_of).unwrap_or_default();
     let members = visit.api.service.status().members;

@@ -56,7 +56,7 @@ pub(super) fn log_out(visit: &Visit) -> Response {
     ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
 }
 
-/// Where the visitor goes after his login. It is always a page of this console.
+/// Where the visitor goes after the login. It is always a page of this console.
 fn next(visit: &Visit) -> &str {
     let next = visit.fields.text("next");
     let path = next.split('?').next().unwrap_or_default();

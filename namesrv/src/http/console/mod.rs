@@ -3,9 +3,9 @@
 //! | module | holds |
 //! | --- | --- |
 //! | this file | the paths, **the call whose role each one needs**, and the way of a request |
-//! | `visit`, `fields` | who visits a page, and what he has sent |
+//! | `visit`, `fields` | who visits a page, and what the request says |
 //! | `guards` | what keeps other sites out: the checks of `Host` and `Origin`, and the headers of answers |
-//! | `logins`, `login_page` | who is logged in; how he logs in and out |
+//! | `logins`, `login_page` | who is logged in; the pages to log in and out |
 //! | `pages` | what can be looked at |
 //! | `actions` | what can be changed, after a preview |
 //! | `changes` | the stream that tells open pages to refresh themselves |
@@ -169,7 +169,7 @@ async fn answer(api: Api, console: Arc<Console>, row: ConsolePath, request: Requ
     response
 }
 
-/// Admits the visitor, and serves him. Nothing is served in any other way.
+/// Admits the visitor, and serves the page. Nothing is served in any other way.
 async fn serve(visit: &Visit, target: Target) -> Result<Response, Refusal> {
     if visit.is_post() || target == Target::Login {
         guards::check_host(visit)?;

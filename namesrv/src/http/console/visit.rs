@@ -1,4 +1,4 @@
-//! One request to the console: who sends it, what he may see, and what he has sent.
+//! One request to the console: who sends it, what the visitor may see, and what the request says.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,7 +86,7 @@ impl Visit {
         self.api.service.admit(self.identity.clone(), &need, self.connection.host(), call)
     }
 
-    /// Whether the API would answer this call of his. Pages ask before they show its data beside their own.
+    /// Whether the API would answer this call of the visitor. Pages ask before they show its data beside their own.
     pub(super) fn may(&self, call: &str) -> bool {
         self.api.service.access.allows(&self.identity, &self.console.role_of(call).need(None))
     }
