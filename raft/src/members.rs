@@ -74,7 +74,11 @@ impl RunningReplica {
             }
             self.check_moved(member, &peer, &info).await?;
             self.core.dialer.addresses.set_found(id, &address);
-            tracing::info!(replica = id, former = %member.peer, now = %address, "a member has moved");
+            // Its address for other replicas may be the same as before, so all three are named.
+            let all =
+                |at: &Peer| format!("peer {}, http {}, remoting {}", at.peer, at.http, at.remoting);
+            let (former, now) = (all(&peer_of(member)), all(&peer));
+            tracing::info!(replica = id, former, now, "a member has moved");
             return self.change(ChangeMembers::SetNodes([(id, peer)].into()), deadline).await;
         }
         // It may know this cluster although it is no member: a leader that was deposed before the change was committed
