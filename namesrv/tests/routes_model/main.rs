@@ -17,10 +17,13 @@ use generator::{Generator, TOPICS};
 use model::{Entry, Model};
 use signpost_namesrv::routes::command::{QueueConfig, RouteCommand, RouteOutcome};
 use signpost_namesrv::routes::{Admission, Pace, RouteTables, at_once};
+use signpost_testkit::needs::is_long;
 use signpost_testkit::random::number_from;
 
 const STEPS: u64 = 200;
 const SEQUENCES: u64 = 2_000;
+/// And those that `cargo test` has time for.
+const FEW_SEQUENCES: u64 = 500;
 /// Few, so that fences are evicted often.
 const FENCES_MAX: usize = 3;
 
@@ -35,7 +38,8 @@ fn run_share(share: u64, shares: u64) {
         return;
     }
     let mut tally = Tally::new();
-    for seed in 0..number_from("ROUTES_SEQUENCES").unwrap_or(SEQUENCES) {
+    let usual = if is_long() { SEQUENCES } else { FEW_SEQUENCES };
+    for seed in 0..number_from("ROUTES_SEQUENCES").unwrap_or(usual) {
         if seed % shares == share {
             run(seed, &mut tally);
         }
