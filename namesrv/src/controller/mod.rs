@@ -19,8 +19,10 @@
 //! | `notices` | tells brokers their new roles |
 //! | `roles` | the same for embedded brokers, whose heartbeats wait for it |
 //! | `troubles` | alarms about groups |
+//! | `dead_masters` | what the explanation of a topic says of a dead master |
 
 mod calls;
+mod dead_masters;
 mod evidence;
 mod gather;
 mod heartbeats;

@@ -15,7 +15,7 @@ const READ: u32 = 4;
 const WRITE: u32 = 2;
 
 /// How many findings an answer has at most.
-const FINDINGS_MAX: usize = 100;
+pub(crate) const FINDINGS_MAX: usize = 100;
 
 /// Explains a topic. `left` says how long a drain will still last.
 pub(crate) fn explain(

@@ -68,5 +68,9 @@ pub(super) async fn explain(request: ApiRequest<String>) -> HttpResult {
     names::registered("topic", &request.path)?;
     let (topic, api) = (request.path.clone(), request.api.clone());
     let left = |drain: &_| api.service.drains.left(drain);
-    request.read(|tables| apart(true, || history::explain(tables, &topic, left))).await
+    let deadline = request.deadline.at;
+    let (view, headers) = request.view().await?;
+    let mut explanation = apart(true, || history::explain(&view.tables, &topic, left));
+    api.service.mind_dead_masters(&mut explanation, deadline).await;
+    Ok(headers.json(explanation))
 }

@@ -52,3 +52,21 @@ async fn a_send_back_whose_copies_are_not_confirmed_gets_no_answer() {
     let (answer, ()) = tokio::join!(client.invoke(&address, back, STEP_WITHIN), stopping);
     assert!(answer.is_err(), "a code would say that it is stored, or that it is not: {answer:?}");
 }
+
+#[tokio::test]
+async fn explain_names_no_dead_master_as_a_target() {
+    let (cluster, mut master, mut slave) = pair("").await;
+    cluster.until_routed(TOPIC, true).await;
+    let explain = format!("explain {TOPIC}");
+    cluster.signpost(&explain).await.says(&["producers send to broker-a;"]);
+    slave.kill();
+    super::members::led_by(&cluster, master.address, 1).await;
+    master.kill();
+    let explained = until("the master is known to be dead", || async {
+        let ended = cluster.signpost(&explain).await;
+        if ended.code == 1 && ended.stdout.contains(TOPIC) { Ok(ended) } else { Err(ended) }
+    });
+    explained
+        .await
+        .says(&["producers send to no broker", "broker-a is still in the route, but its master"]);
+}

@@ -95,15 +95,16 @@ pub(super) async fn explain(visit: &Visit) -> Result<Page, Refusal> {
         }
         @if let Some(topic) = topic {
             h2 { (topic_link(topic)) }
-            (explanation(visit, &view.tables, topic))
+            (explanation(visit, &view.tables, topic).await)
         }
     };
     Ok(Page::live(Section::Explain, "Explain", body))
 }
 
-pub(super) fn explanation(visit: &Visit, tables: &RouteTables, topic: &str) -> Markup {
+pub(super) async fn explanation(visit: &Visit, tables: &RouteTables, topic: &str) -> Markup {
     let left = |drain: &_| visit.api.service.drains.left(drain);
-    let found = apart(true, || history::explain(tables, topic, left));
+    let mut found = apart(true, || history::explain(tables, topic, left));
+    visit.api.service.mind_dead_masters(&mut found, visit.soon()).await;
     let brokers = |names: &[String]| {
         html! {
             @if names.is_empty() { b { "no broker" } } @else { (some_names(names.iter(), 5)) }

@@ -87,7 +87,7 @@ pub(super) async fn one(visit: &Visit) -> Result<Page, Refusal> {
         }
         @if visit.may("GET /v1/explain/{topic}") {
             h2 { "Explanation" }
-            (super::history::explanation(visit, &view.tables, topic))
+            (super::history::explanation(visit, &view.tables, topic).await)
         }
     };
     Ok(Page::live(Section::Topics, format!("Topic {topic}"), body))
