@@ -1,14 +1,17 @@
 //! A replica accepts no connections before it has data, and after it is removed.
 
+use std::time::Duration;
+
 use signpost_namesrv::config::NodeConfig;
-use signpost_namesrv::fake_log::FakeLog;
+use signpost_namesrv::fake_log::{FakeLog, Rounds, registration};
 use signpost_namesrv::gateway::listener::{ReservedAddress, serve_secured};
+use signpost_namesrv::routes::command::RouteCommand;
 use signpost_tls::PortSecurity;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::replica::{DEADLINE, NEW, Replica, look_up, request};
+use crate::replica::{DEADLINE, NEW, Peer, Replica, look_up, request};
 
 #[tokio::test]
 async fn no_connection_is_accepted_before_the_replica_has_data() {
@@ -28,6 +31,33 @@ async fn no_connection_is_accepted_before_the_replica_has_data() {
     stop.cancel();
     let ended = timeout(DEADLINE, serving).await.expect("it ends");
     ended.expect("without a panic").expect("without an error");
+}
+
+#[tokio::test]
+async fn a_new_replica_does_not_answer_from_the_beginning_of_its_log() {
+    let (log, service) = FakeLog::lead(NodeConfig::new(1, "tests"));
+    log.set_status(|status| status.initialized = false);
+    log.set_rounds(Rounds::Hold);
+    let closed = ReservedAddress::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+    let address = closed.local_addr().expect("bound");
+    tokio::spawn(serve_secured(service, closed, PortSecurity::Plain, CancellationToken::new()));
+    // The listener finds the replica empty.
+    tokio::task::yield_now().await;
+    log.set_status(|status| status.initialized = true);
+    let dialling = async {
+        loop {
+            if let Ok(stream) = TcpStream::connect(address).await {
+                return Peer::over(stream);
+            }
+        }
+    };
+    let mut peer = timeout(DEADLINE, dialling).await.expect("it listens");
+    peer.send(look_up("T", NEW)).await;
+    // A replica that does not wait has answered by now that there is no such topic.
+    sleep(Duration::from_millis(100)).await;
+    log.apply(RouteCommand::Register(registration("a", 1, &["T"])));
+    log.set_rounds(Rounds::Confirm);
+    assert_eq!(peer.hear().await.expect("an answer").code, 0);
 }
 
 #[tokio::test]

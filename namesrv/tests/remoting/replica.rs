@@ -88,9 +88,7 @@ impl Replica {
     }
 
     pub(crate) async fn dial(&self) -> Peer {
-        let stream = TcpStream::connect(self.address).await.expect("it listens");
-        stream.set_nodelay(true).expect("an open socket");
-        Peer { frames: Framed::new(stream, codec()), opaque: 0 }
+        Peer::over(TcpStream::connect(self.address).await.expect("it listens"))
     }
 
     /// One request on a connection of its own.
@@ -122,6 +120,11 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
+    pub(crate) fn over(stream: TcpStream) -> Self {
+        stream.set_nodelay(true).expect("an open socket");
+        Self { frames: Framed::new(stream, codec()), opaque: 0 }
+    }
+
     /// Sends a request under the next id, and answers that.
     pub(crate) async fn send(&mut self, mut request: RemotingCommand) -> i32 {
         self.opaque += 1;
