@@ -6,8 +6,8 @@
 //! membership.
 //!
 //! Until then a member may not answer at the address in the membership. There may even be no leader to tell, because
-//! too many members have moved at once. So a member is also looked for at its address in `--peers`. Only a handshake
-//! proves who answers.
+//! the quorum needs a member that has moved. So a member is also looked for at its address in `--peers`, and where it
+//! says that it is ([`look_for`](RunningReplica::look_for)). Only a handshake proves who answers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use tokio::time::sleep;
 
 use crate::machine::NodeId;
 use crate::peer::hello::ReplicaInfo;
+use crate::running::RunningReplica;
 use crate::shared::Core;
 use crate::status::types::{Member, Status};
 use crate::types::Peer;
@@ -51,6 +52,18 @@ async fn find_needed_members(core: &Core, leader: Option<NodeId>) {
         (*listed != member.peer).then(|| find(core, member, listed))
     });
     join_all(searches).await;
+}
+
+impl RunningReplica {
+    /// Dials a member at this address from now on, if it answers there and not where the membership says. This needs no
+    /// quorum, and is forgotten at a restart.
+    pub async fn look_for(&self, id: NodeId, address: &str) {
+        let members = self.core.latest_members();
+        let moved = members.iter().find(|member| member.id == id && member.peer != address);
+        if let Some(member) = moved {
+            find(&self.core, member, address).await;
+        }
+    }
 }
 
 async fn find(core: &Core, member: &Member, listed: &str) {

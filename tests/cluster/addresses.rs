@@ -32,6 +32,33 @@ async fn replicas_that_move_one_after_another_stay_one_cluster() {
 }
 
 #[tokio::test]
+async fn a_replica_that_moves_while_another_is_down_makes_the_quorum_whole() {
+    for is_leader_down in [false, true] {
+        let settings = Settings::default()
+            .allow("no leader could be told where this replica is")
+            .allow("no leader speaks to this replica");
+        let mut cluster = Cluster::start(settings).await;
+        let (leader, _) = cluster.leader().await;
+        let [moving, third] = cluster.others(leader).try_into().expect("two followers");
+        cluster.kill(moving);
+        // It lacks this entry, so it cannot be elected. The one that can has only its former address.
+        cluster.client().put_kv("ns", "key", "before", None).await.expect("a write");
+        cluster.kill(if is_leader_down { leader } else { third });
+        cluster.relocate(moving);
+        cluster.start_replica(moving).await;
+        let client = cluster.client();
+        until("a write is acknowledged", || client.put_kv("ns", "key", "after", None)).await;
+        until("the membership has the new address", || async {
+            let members = cluster.status(moving).await?.members;
+            let here = cluster.peer(moving).to_string();
+            let is_known = members.iter().any(|member| member.peer == here);
+            if is_known { Ok(()) } else { Err(format!("{members:?}")) }
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn one_command_tells_where_a_replica_is_that_does_not_know_it_itself() {
     let settings = Settings::default()
         .allow("no leader could be told where this replica is")

@@ -163,6 +163,10 @@ impl Log for FakeLog {
         self.done()
     }
 
+    fn look_for<'a>(&'a self, _id: NodeId, _peer: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
+
     fn transfer(&self, to: NodeId, _deadline: Instant) -> BoxFuture<'_, Result<(), MemberError>> {
         let term = self.status.borrow().term + 1;
         self.begin_term(term, to);

@@ -88,6 +88,9 @@ pub(crate) trait Log: Send + Sync + 'static {
     /// Removes a member.
     fn remove(&self, id: NodeId, deadline: Instant) -> Administered<'_>;
 
+    /// Looks whether a member answers at this address, and dials it there if so. This needs no leader.
+    fn look_for<'a>(&'a self, id: NodeId, peer: &'a str) -> BoxFuture<'a, ()>;
+
     /// Hands the leadership over to another voter.
     fn transfer(&self, to: NodeId, deadline: Instant) -> BoxFuture<'_, Result<(), MemberError>>;
 
@@ -147,6 +150,10 @@ impl Log for Replica<RouteMachine> {
 
     fn remove(&self, id: NodeId, deadline: Instant) -> Administered<'_> {
         Box::pin(RunningReplica::remove(self, id, deadline))
+    }
+
+    fn look_for<'a>(&'a self, id: NodeId, peer: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(RunningReplica::look_for(self, id, peer))
     }
 
     fn transfer(&self, to: NodeId, deadline: Instant) -> BoxFuture<'_, Result<(), MemberError>> {

@@ -36,6 +36,7 @@ impl NameService {
         if self.stop.is_cancelled() {
             return Err(Unavailable::Stopping.into());
         }
+        self.look_for_moved(&request).await;
         let answer = match self.rounds.leader()? {
             Some(leader) if leader == self.config.node_id => {
                 self.lead(caller.cloned(), request, deadline).await
@@ -134,6 +135,7 @@ impl NameService {
         if self.stop.is_cancelled() {
             return Err(Unavailable::Stopping.into());
         }
+        self.look_for_moved(&request).await;
         let status = self.log.status();
         if status.role != Role::Leader && !request.is_for_each_replica() {
             let leader = status.leader.filter(|leader| *leader != self.config.node_id);

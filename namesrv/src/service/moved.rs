@@ -1,4 +1,5 @@
-//! A replica that was started with another address than the membership has tells the leader its new address.
+//! A replica that was started with another address than the membership has tells the leader its new address. While
+//! there is no leader, each replica that hears of the address dials it: the election may need the one that has moved.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause after the first failure. It doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// An election or a restart of the other replicas is over by then, so a later failure is logged as a warning.
 const PAUSE_USUAL: Duration = Duration::from_secs(1);
@@ -46,6 +47,15 @@ impl NameService {
             let other_leader = status.wait_for(|status| status.leader != moved.leader);
             timeout(pause, other_leader).await.ok();
             pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    /// If this request names a member's address, and no leader can write it down, this replica takes it for itself.
+    pub(super) async fn look_for_moved(&self, request: &Request) {
+        if let Request::AddMember { id, peer } = request
+            && self.log.status().leader.is_none()
+        {
+            self.log.look_for(*id, peer).await;
         }
     }
 
