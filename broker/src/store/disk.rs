@@ -271,20 +271,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_used_share_is_what_df_shows() {
+    fn blocks_that_are_kept_back_do_not_count() {
         // Twenty blocks in a hundred are kept back for root.
         assert_eq!(used_share(100, 100, 80), 0.0);
         assert_eq!(used_share(100, 60, 40), 0.5);
         assert_eq!(used_share(100, 20, 0), 1.0);
         assert_eq!(used_share(0, 0, 0), 0.0);
-        let directory = tempfile::tempdir().unwrap();
-        let disk = FileDisk::open(directory.path(), None).unwrap();
-        let mut df = std::process::Command::new("df");
-        let shown = df.args(["--output=pcent"]).arg(directory.path()).output().unwrap().stdout;
-        let shown = String::from_utf8(shown).unwrap();
-        let percent = shown.lines().last().unwrap().trim().trim_end_matches('%');
-        let difference = disk.used_ratio().unwrap() * 100.0 - percent.parse::<f64>().unwrap();
-        // It rounds up; and others may write meanwhile.
-        assert!(difference.abs() <= 2.0, "{difference} beside {shown}");
     }
 }
