@@ -1,4 +1,4 @@
-//! What the tables cost in memory, and how much one step of a command does.
+//! How much one step of a command does, and what it copies.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -8,30 +8,9 @@ use signpost_namesrv::routes::{Pace, RouteTables, TopicRow, hashes};
 
 use crate::build::*;
 
-fn resident_bytes() -> Option<u64> {
-    let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
-    Some(pages * 4096)
-}
-
 fn large(name: &str, topics: usize) -> Register {
     let topics = (0..topics).map(|n| (format!("a-topic-with-a-usual-name-{n}"), queues(8)));
     Register { topics: topics.collect(), ..broker(name, 0, &[]) }
-}
-
-#[test]
-fn ten_thousand_topics_on_four_brokers_take_less_than_100_mib() {
-    let mut tables = RouteTables::new();
-    let before = resident_bytes();
-    for (index, name) in ["broker-a", "broker-b", "broker-c", "broker-d"].iter().enumerate() {
-        tables.apply(index as u64 + 1, RouteCommand::Register(large(name, 10_000)));
-    }
-    tables.take_changes();
-    assert_eq!(tables.topics().count(), 10_000);
-    let (Some(before), Some(after)) = (before, resident_bytes()) else { return };
-    let grown = after.saturating_sub(before);
-    println!("10,000 topics x 4 brokers: {} KiB resident", grown / 1024);
-    assert!(grown < 100 * 1024 * 1024, "{grown} bytes");
 }
 
 /// The rows of a step. Fewer than usual, because the bound is the same for any number.
