@@ -22,6 +22,9 @@ use crate::wait::{PATIENCE, until};
 /// The RocketMQ cluster of these brokers.
 pub const CLUSTER: &str = "C";
 
+/// How long a broker takes to answer the notice of a new role.
+pub const ROLE_TAKES: Duration = Duration::from_millis(200);
+
 /// A version of the protocol whose registrations have the master epoch.
 const VERSION_5: i32 = 475;
 
@@ -46,7 +49,13 @@ impl Handler for Notices {
     fn request(&self, _: &Connection, notice: RemotingCommand) -> Reply {
         assert_eq!(notice.code, request::NOTIFY_BROKER_ROLE_CHANGED);
         lock(&self.0).push(MasterHeader::from_ext(&notice.ext).expect("a master"));
-        Reply::Nothing
+        if notice.is_oneway() {
+            return Reply::Nothing;
+        }
+        Reply::later(async {
+            tokio::time::sleep(ROLE_TAKES).await;
+            RemotingCommand::response(response::SUCCESS)
+        })
     }
 }
 
@@ -198,12 +207,17 @@ impl GroupBroker {
         self.ask(asked.with_body(body)).await
     }
 
+    /// The master that it was last told of.
+    pub fn last_told(&self) -> Option<MasterHeader> {
+        lock(&self.notices.0).last().cloned()
+    }
+
     /// Waits until it was told that this member is the master, and returns the master epoch.
     pub async fn told_of(&self, master: u64) -> i32 {
         until("a broker is told its role", || async {
-            let told = lock(&self.notices.0).clone();
-            let last = told.last().filter(|last| last.id == Some(master));
-            last.and_then(|last| last.master_epoch).ok_or(told.clone())
+            let last = self.last_told();
+            let wanted = last.as_ref().filter(|last| last.id == Some(master));
+            wanted.and_then(|last| last.master_epoch).ok_or(last.clone())
         })
         .await
     }

@@ -1,13 +1,13 @@
 //! The name cluster elects the masters of broker groups (docs/GROUPS.md). `tests/interop` has the same with stock brokers.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use signpost_client::ReadMode;
 use signpost_client::types::GroupEntry;
 use signpost_remoting::controller::{MasterHeader, response as code};
-use signpost_remoting::request;
-use signpost_testkit::group_broker::GroupBroker;
+use signpost_remoting::{request, response};
+use signpost_testkit::group_broker::{GroupBroker, ROLE_TAKES};
 use signpost_testkit::wait::{PATIENCE, throughout, until};
 
 use crate::support::cluster::{Cluster, Settings};
@@ -111,12 +111,30 @@ async fn a_silent_master_is_replaced_and_does_not_come_back_into_the_routes() {
 }
 
 #[tokio::test]
-async fn a_master_that_stops_is_replaced_although_it_still_sends_heartbeats() {
+async fn a_master_that_stops_is_told_of_its_successor_before_its_unregistration_is_answered() {
     let cluster = upgraded().await;
     let [first, second] = pair(&cluster.name_servers()).await;
+    let began = Instant::now();
+    // Its heartbeats go on, as those of a stock broker do.
     first.ask(first.request(request::UNREGISTER_BROKER, &[("brokerId", "0")])).await;
+    let is_told = first.last_told().is_some_and(|master| master.id == Some(2));
+    // The answer waits at most a second for the election, which a busy machine may exceed.
+    assert!(is_told || began.elapsed() >= Duration::from_secs(1));
+    assert!(began.elapsed() >= ROLE_TAKES, "the answer has not waited for the broker");
     assert_eq!(elected(&cluster, 2).await, ["first", "stopped"]);
     second.told_of(2).await;
+}
+
+#[tokio::test]
+async fn a_successor_is_told_when_the_former_master_has_given_up_its_role() {
+    let cluster = upgraded().await;
+    let [first, second] = pair(&cluster.name_servers()).await;
+    let began = Instant::now();
+    let elect = second.request(request::CONTROLLER_ELECT_MASTER, &[("designateElect", "true")]);
+    assert_eq!(second.ask(elect).await.code, response::SUCCESS);
+    second.told_of(2).await;
+    assert!(began.elapsed() >= ROLE_TAKES, "the former master has not answered yet");
+    first.told_of(2).await;
 }
 
 #[tokio::test]

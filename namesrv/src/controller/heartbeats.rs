@@ -78,7 +78,12 @@ pub(crate) struct Heard {
 
 impl Heard {
     pub(crate) fn is_alive(&self) -> bool {
-        self.open_for.is_some() && self.age < self.beat.timeout && !self.is_stopping
+        self.is_running() && !self.is_stopping
+    }
+
+    /// Whether its process runs, even if it has begun to stop.
+    pub(super) fn is_running(&self) -> bool {
+        self.open_for.is_some() && self.age < self.beat.timeout
     }
 
     /// Whether it may be elected. Brokers that fall silent together must not take over from one another.

@@ -17,7 +17,8 @@
 //! | `calls` | what brokers and operators ask for |
 //! | `worker` | the leader watches all groups |
 //! | `notices` | tells brokers their new roles |
-//! | `roles` | the same for embedded brokers, whose heartbeats wait for it |
+//! | `handover` | a master that stops is told before its stop goes on |
+//! | `roles` | the roles for embedded brokers, whose heartbeats wait for a change |
 //! | `troubles` | alarms about groups |
 //! | `dead_masters` | what the explanation of a topic says of a dead master |
 
@@ -25,6 +26,7 @@ mod calls;
 mod dead_masters;
 mod evidence;
 mod gather;
+mod handover;
 mod heartbeats;
 mod notices;
 mod plan;

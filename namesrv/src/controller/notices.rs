@@ -2,16 +2,22 @@
 //!
 //! Each leader tells those whose registration does not show the group's master epoch. So nobody is forgotten when a leader
 //! dies right after an election.
+//!
+//! A former master that still runs is told first, and its successor only when it has answered. The successor disconnects from
+//! it, and a stock 5.5 master that loses its last slave acknowledges the sends under way, though no slave has them. Told first,
+//! it refuses new sends, and goes on copying the earlier ones while it stops its timers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use signpost_remoting::controller::{InSyncSet, MasterHeader};
-use signpost_remoting::{RemotingCommand, request};
+use signpost_remoting::{Client, RemotingCommand, request};
 use tokio::time::Instant;
 
 use super::calls::GroupState;
+use super::heartbeats::Heard;
 use crate::liveness::address::socket_of;
 use crate::routes::RouteTables;
 use crate::routes::command::BrokerName;
@@ -25,6 +31,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 const ROUNDS: u32 = 3;
 /// How long it may take to send a notice.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a former master is given to become a slave. A stock one needs about 100 ms.
+const ROLE_WITHIN: Duration = Duration::from_millis(500);
 
 /// How far each group has been told of its last election.
 #[derive(Debug, Default)]
@@ -64,39 +72,65 @@ impl Notices {
         let rounds = self.told(name, group).map_or(0, |told| told.rounds);
         self.0.insert(name.clone(), Told { master_epoch, rounds: rounds + 1, at: Instant::now() });
 
-        // The former master takes messages until it is told, so it does not wait either.
-        let is_urgent =
-            |id: u64| group.elections.iter().rev().take(2).any(|election| election.master == id);
         let view = service.reads().peek();
         let has_role = |address: &str| {
             let mut registered = view.tables.registrations_in(&group.cluster, name);
             registered.any(|live| *live.address == *address && live.master_epoch() >= master_epoch)
         };
-        for id in group.members.keys().filter(|id| rounds > 0 || is_urgent(**id)) {
-            let heard =
-                evidence.of(group, *id).filter(|heard| heard.is_alive() && heard.beat.is_callable);
-            let address =
-                heard.map(|heard| &*heard.beat.address).filter(|address| !has_role(address));
-            if let Some(socket) = address.and_then(socket_of) {
-                send(service, socket.to_string(), group);
-            }
+        let to_tell = |id: u64, is_wanted: fn(&Heard) -> bool| {
+            let beat = &evidence.of(group, id).filter(|heard| is_wanted(heard))?.beat;
+            (beat.is_callable && !has_role(&beat.address)).then(|| beat.address.clone())
+        };
+        let is_first = rounds == 0;
+        let former = group.elections.iter().rev().nth(1).map(|election| election.master);
+        let former = former.filter(|id| is_first && group.master() != Some(*id));
+        let former = former.and_then(|id| to_tell(id, Heard::is_running));
+        let ids = group.members.keys().filter(|id| !is_first || group.master() == Some(**id));
+        let others: Vec<String> = ids.filter_map(|id| to_tell(*id, Heard::is_alive)).collect();
+        if former.is_none() && others.is_empty() {
+            return;
         }
+        let notice = Notice::of(service, group);
+        service.spawn(async move {
+            if let Some(former) = former {
+                notice.send_and_wait(&former).await;
+            }
+            join_all(others.iter().map(|address| notice.send(address))).await;
+        });
     }
 }
 
-fn send(service: &Arc<NameService>, address: String, group: &Group) {
-    // Whoever registers a broker chooses its address. A signature over free text could be repeated as another request.
-    let is_plain = group.master_address().and_then(socket_of).is_some();
-    let client =
-        service.controller.client.signing_with(service.key_for_brokers().filter(|_| is_plain));
-    let notice = RemotingCommand::request(request::NOTIFY_BROKER_ROLE_CHANGED)
-        .with_ext(master_header(group).to_ext())
-        .with_body(in_sync_body(group));
-    service.spawn(async move {
-        if let Err(error) = client.notify(&address, notice, TIMEOUT).await {
+/// The request that names the master of a group.
+pub(super) struct Notice {
+    client: Client,
+    request: RemotingCommand,
+}
+
+impl Notice {
+    pub(super) fn of(service: &NameService, group: &Group) -> Self {
+        // Whoever registers a broker chooses its address. A signature over free text could be repeated as another request.
+        let is_plain = group.master_address().and_then(socket_of).is_some();
+        let key = service.key_for_brokers().filter(|_| is_plain);
+        let request = RemotingCommand::request(request::NOTIFY_BROKER_ROLE_CHANGED)
+            .with_ext(master_header(group).to_ext())
+            .with_body(in_sync_body(group));
+        Self { client: service.controller.client.signing_with(key), request }
+    }
+
+    async fn send(&self, address: &str) {
+        let Some(socket) = socket_of(address).map(|socket| socket.to_string()) else { return };
+        if let Err(error) = self.client.notify(&socket, self.request.clone(), TIMEOUT).await {
             tracing::debug!(broker = address, %error, "a broker was not told its role");
         }
-    });
+    }
+
+    /// Sends it, and waits for the answer, which a stock broker gives when it has taken its role.
+    pub(super) async fn send_and_wait(&self, address: &str) {
+        let Some(socket) = socket_of(address).map(|socket| socket.to_string()) else { return };
+        if let Err(error) = self.client.invoke(&socket, self.request.clone(), ROLE_WITHIN).await {
+            tracing::debug!(broker = address, %error, "a broker has not confirmed its role");
+        }
+    }
 }
 
 /// The master of a group, as brokers read it.

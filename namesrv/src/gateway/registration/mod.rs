@@ -243,11 +243,15 @@ impl Registrations {
             return Ok(());
         };
         let deadline = self.deadline();
+        let master_epoch = self.service.epoch_to_hand_over(&key, address);
         let unregister = Unregister { key: key.clone(), claim: None, epoch: Some(epoch) };
         let attempt = || caller.unregister(unregister.clone(), deadline);
         match retry(deadline, is_temporary, attempt).await {
             Ok(_) => {
                 self.connections.leave(connection, &key);
+                if let Some(master_epoch) = master_epoch {
+                    self.service.hand_over(&key.name, address, master_epoch).await;
+                }
                 Ok(())
             }
             // Another process has registered as this broker since, and must stay registered.
