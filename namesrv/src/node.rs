@@ -20,7 +20,9 @@ use crate::log::{Log, Proposer, ReadRounds};
 use crate::machine::{Published, RouteMachine, View};
 use crate::reads::Reads;
 use crate::routes::Changes;
-use crate::service::{AccessControl, DrainClocks, Forwarded, NameService, ServiceCounters};
+use crate::service::{
+    AccessControl, DrainClocks, FirstCatchUp, Forwarded, NameService, ServiceCounters,
+};
 use crate::topics::Topics;
 
 /// The service that is told of each publication, once there is one. The reference is weak, because the service holds
@@ -103,6 +105,7 @@ impl Assembly {
             forwarded: Gate::new(limits.forwarded_in_flight, "calls of other replicas"),
             counters: ServiceCounters::default(),
             drains: DrainClocks::default(),
+            first_catch_up: FirstCatchUp::default(),
             controller: Controller::new(liveness.client()),
             topics: Topics::new(liveness.client()),
             liveness,

@@ -3,9 +3,7 @@
 //! Stock clients use the first name server that accepts their connection, and try another one only if none
 //! does. So a replica that has no data yet must not accept connections, or it would answer that topics do
 //! not exist. It listens from the moment at which it has data for the first time until it is removed.
-//!
-//! Its first data may be only the beginning of the log, without the routes and the credentials. So the first
-//! connections wait in the kernel until it has the rest.
+//! The first connections wait in the kernel until it has caught up (`service/catch_up.rs`).
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,7 +15,6 @@ use signpost_remoting::server::{self, Listener, SecuredListener};
 use signpost_remoting::{FrameLimits, ServerLimits};
 use signpost_tls::PortSecurity;
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::Gateway;
@@ -30,11 +27,6 @@ const BACKLOG: u32 = 1024;
 /// If all connections are in use, those on which no request has arrived for this long are closed for new ones.
 /// Hardly any answer takes longer.
 const SILENCE_MIN: Duration = Duration::from_secs(2);
-
-/// How long the first connections of a new replica wait at most until it has caught up.
-const CATCH_UP_MAX: Duration = Duration::from_secs(5);
-/// The pause after a round that has failed meanwhile.
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(10);
 
 /// An address on which this process will listen. Until then connections are refused.
 #[derive(Debug)]
@@ -82,7 +74,7 @@ pub async fn serve_secured(
         let listener: TcpListener = reserved.0.listen(BACKLOG)?;
         let listener = SecuredListener::new(listener, security);
         if is_new {
-            shutdown.run_until_cancelled(catch_up(&service)).await;
+            shutdown.run_until_cancelled(service.first_catch_up.wait(&service.rounds)).await;
         }
         tracing::info!(remoting = %address, "serving RocketMQ's protocol");
         serve_on(service, listener, shutdown).await;
@@ -124,15 +116,6 @@ async fn has_data(service: &NameService, shutdown: &CancellationToken) -> bool {
     tokio::select! {
         () = shutdown.cancelled() => false,
         decided = decided => decided.is_ok_and(|status| status.initialized && !status.removed),
-    }
-}
-
-/// Waits until the replica has applied all that a leader has committed.
-async fn catch_up(service: &NameService) {
-    let deadline = Instant::now() + CATCH_UP_MAX;
-    while service.rounds.confirm_in_background(deadline).await.is_err() && Instant::now() < deadline
-    {
-        sleep(CATCH_UP_PAUSE).await;
     }
 }
 

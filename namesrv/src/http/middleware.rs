@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderName};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use signpost_api::headers;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::client_connection::ClientConnection;
@@ -16,7 +16,7 @@ use super::excerpt::Excerpt;
 use super::problem::HttpError;
 use super::query::number;
 use super::state::{Api, ApiState};
-use crate::errors::ServiceError;
+use crate::errors::{ServiceError, Unavailable};
 
 const CLUSTER: HeaderName = HeaderName::from_static(headers::CLUSTER);
 const DEADLINE_MS: HeaderName = HeaderName::from_static(headers::DEADLINE_MS);
@@ -63,6 +63,12 @@ pub(super) async fn answer<B, F: Future<Output = Response>>(
         true => Err(HttpError::PlainText),
         false => check_head(api, &request, begun),
     };
+    let must_wait = api.is_new && !api.service.first_catch_up.has_ended() && !is_for_all();
+    let checked = match checked {
+        // It is boxed, so that the futures of all other requests stay small.
+        Ok(deadline) if must_wait => Box::pin(caught_up(api, deadline)).await,
+        checked => checked,
+    };
     let mut response = match checked {
         Ok(deadline) => handle(deadline, request).await,
         Err(error) => error.into_response(),
@@ -86,6 +92,16 @@ pub(super) async fn answer<B, F: Future<Output = Response>>(
         );
     }
     response
+}
+
+/// Holds a request back while a new replica has only the beginning of the log. Before that the handlers say that it has no data.
+async fn caught_up(api: &ApiState, deadline: Deadline) -> Result<Deadline, HttpError> {
+    let service = &api.service;
+    if service.rounds.may_answer().is_ok() {
+        let waited = timeout_at(deadline.at, service.first_catch_up.wait(&service.rounds)).await;
+        waited.map_err(|_| ServiceError::from(Unavailable::NoData))?;
+    }
+    Ok(deadline)
 }
 
 /// The largest head: request line and headers.

@@ -200,7 +200,9 @@ fn build(service: Arc<NameService>, token: AdminToken, storage: AskStorage) -> H
     let largest = config.limits.registration_bytes as u64;
     let bodies = BodyBudget::new(largest.saturating_mul(LARGE_BODIES));
     let leaderless = Leaderless::since_now();
-    let api = ApiState { service, config, token, metrics, bodies, leaderless, in_plain_text };
+    let is_new = !service.log.watch().borrow().initialized;
+    let api =
+        ApiState { service, config, token, metrics, bodies, leaderless, in_plain_text, is_new };
     let api = Arc::new(api);
     let mut router = console::router(calls());
     for Endpoint { path, handler, .. } in endpoints {

@@ -27,6 +27,8 @@ pub(super) struct ApiState {
     pub(super) leaderless: Leaderless,
     /// The paths that are also served in plain text where a port speaks TLS alone.
     pub(super) in_plain_text: Vec<&'static str>,
+    /// Whether this replica has started without data.
+    pub(super) is_new: bool,
 }
 
 pub(super) type Api = Arc<ApiState>;

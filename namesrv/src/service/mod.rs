@@ -16,6 +16,7 @@
 //! | `overview` | the state of all replicas, for the console |
 //! | `upgrade` | the end of a rolling upgrade |
 //! | `background` | starts the background tasks; tells leases and waiting reads what has changed in the tables |
+//! | `catch_up` | a new replica's first callers wait until it has the whole log |
 //! | `moved` | tells the leader when this replica has another address |
 
 mod access;
@@ -24,6 +25,7 @@ mod access_changes;
 mod background;
 pub(crate) mod caller;
 mod calls;
+mod catch_up;
 mod drains;
 pub(crate) mod forwarding;
 mod moved;
@@ -41,6 +43,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use self::access::AccessControl;
+pub(crate) use self::catch_up::FirstCatchUp;
 pub(crate) use self::drains::{DrainClocks, refuse_last_writable};
 pub use self::forwarding::Forwarded;
 pub(crate) use self::forwarding::explain_old_leader;
@@ -81,6 +84,7 @@ pub struct NameService {
     pub(crate) forwarded: Gate,
     pub(crate) counters: ServiceCounters,
     pub(crate) drains: DrainClocks,
+    pub(crate) first_catch_up: FirstCatchUp,
     /// Whether the processes of brokers are still there, by their connections and their ports.
     pub(crate) liveness: Liveness,
     /// Changes of topics on their way to the brokers.

@@ -1,9 +1,15 @@
 //! Tokens and other secrets, and what is refused before access control can be used.
 
+use std::time::Duration;
+
+use signpost_client::types::headers;
+use signpost_namesrv::fake_log::{Rounds, by};
+use signpost_namesrv::http::{AdminToken, router};
+use signpost_namesrv::routes::command::{AccessChange, AccessMode, Identity, RouteCommand};
 use signpost_testkit::logs::listen;
 use signpost_tls::PortSecurity;
 
-use crate::fixture::{TestApi, sha256, token_of};
+use crate::fixture::{TOKEN, TestApi, sha256, token_of};
 use crate::serving::{hear, send, serving_api};
 
 /// What no answer, log line or metric may hold.
@@ -121,4 +127,29 @@ async fn access_control_waits_for_the_end_of_the_upgrade() {
     let finished = api.operate("POST /v1/cluster/finish-upgrade").await.json();
     assert_eq!(finished["clusterVersion"], 2);
     api.operate(put).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_replica_judges_nobody_by_the_beginning_of_its_log() {
+    let mut api = TestApi::secured().await;
+    api.log.set_status(|status| status.initialized = false);
+    let token = AdminToken::new(TOKEN).expect("long enough");
+    api.router = router(api.service.clone(), token);
+    api.log.set_status(|status| status.initialized = true);
+    api.log.set_rounds(Rounds::Hold);
+    assert_eq!(api.get("/livez").await.status, 200);
+    let hasty =
+        api.request("GET /v1/routes/T?consistency=local").header(headers::DEADLINE_MS, "50");
+    assert_eq!(hasty.send().await.status, 503);
+
+    // By what the replica has now, everybody may read. The rest of its log forbids that.
+    let arrives = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let (mode, anonymous_reads) = (Some(AccessMode::Enforced), Some(false));
+        let change = RouteCommand::ChangeAccess(AccessChange::SetMode { mode, anonymous_reads });
+        api.log.apply(by(Identity::Operator { replica: 1 }, change));
+        api.log.set_rounds(Rounds::Confirm);
+    };
+    let (reply, ()) = tokio::join!(api.get("/v1/routes/T"), arrives);
+    assert_eq!(reply.status, 401, "{reply:?}");
 }
