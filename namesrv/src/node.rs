@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use signpost_raft::replica::Replica;
-use tokio::sync::broadcast;
+use tokio::sync::{SetOnce, broadcast};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -20,9 +20,7 @@ use crate::log::{Log, Proposer, ReadRounds};
 use crate::machine::{Published, RouteMachine, View};
 use crate::reads::Reads;
 use crate::routes::Changes;
-use crate::service::{
-    AccessControl, DrainClocks, FirstCatchUp, Forwarded, NameService, ServiceCounters,
-};
+use crate::service::{AccessControl, DrainClocks, Forwarded, NameService, ServiceCounters};
 use crate::topics::Topics;
 
 /// The service that is told of each publication, once there is one. The reference is weak, because the service holds
@@ -105,7 +103,7 @@ impl Assembly {
             forwarded: Gate::new(limits.forwarded_in_flight, "calls of other replicas"),
             counters: ServiceCounters::default(),
             drains: DrainClocks::default(),
-            first_catch_up: FirstCatchUp::default(),
+            first_catch_up: SetOnce::new(),
             controller: Controller::new(liveness.client()),
             topics: Topics::new(liveness.client()),
             liveness,

@@ -114,6 +114,9 @@ async fn a_silent_master_is_replaced_and_does_not_come_back_into_the_routes() {
 async fn a_master_that_stops_is_told_of_its_successor_before_its_unregistration_is_answered() {
     let cluster = upgraded().await;
     let [first, second] = pair(&cluster.name_servers()).await;
+    // The replica that is asked must know that the slave is in sync, and have heard both.
+    cluster.settled().await;
+    tokio::time::sleep(5 * first.heartbeat_interval).await;
     let began = Instant::now();
     // Its heartbeats go on, as those of a stock broker do.
     first.ask(first.request(request::UNREGISTER_BROKER, &[("brokerId", "0")])).await;

@@ -29,8 +29,8 @@ impl NameService {
         (can_hand_over && master.address == address).then_some(group.master_epoch)
     }
 
-    /// Waits until the master of this epoch has a successor, and has become its slave. If it takes too long, the broker
-    /// stops without that, and its slave only takes over later.
+    /// Waits until a successor is elected, and the master of this epoch has confirmed its new role. If that takes too long,
+    /// the broker stops without it, and its slave only takes over later.
     pub(crate) async fn hand_over(&self, name: &str, address: &str, master_epoch: i32) {
         let elected = async {
             let mut roles = self.changed_roles(name, None, Duration::ZERO).await;

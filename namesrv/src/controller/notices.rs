@@ -3,9 +3,10 @@
 //! Each leader tells those whose registration does not show the group's master epoch. So nobody is forgotten when a leader
 //! dies right after an election.
 //!
-//! A former master that still runs is told first, and its successor only when it has answered. The successor disconnects from
-//! it, and a stock 5.5 master that loses its last slave acknowledges the sends under way, though no slave has them. Told first,
-//! it refuses new sends, and goes on copying the earlier ones while it stops its timers.
+//! A former master that still runs is told first. Its successor is told when the former master has answered, or after
+//! [`ROLE_WITHIN`]. The reason: the successor disconnects, and a stock 5.5 master that loses its last slave acknowledges the
+//! sends under way, though no slave has them. Told first, it refuses new sends, and copies the earlier ones while it stops its
+//! timers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,8 +71,6 @@ impl Notices {
         }
         let master_epoch = group.master_epoch;
         let rounds = self.told(name, group).map_or(0, |told| told.rounds);
-        self.0.insert(name.clone(), Told { master_epoch, rounds: rounds + 1, at: Instant::now() });
-
         let view = service.reads().peek();
         let has_role = |address: &str| {
             let mut registered = view.tables.registrations_in(&group.cluster, name);
@@ -87,6 +86,9 @@ impl Notices {
         let former = former.and_then(|id| to_tell(id, Heard::is_running));
         let ids = group.members.keys().filter(|id| !is_first || group.master() == Some(**id));
         let others: Vec<String> = ids.filter_map(|id| to_tell(*id, Heard::is_alive)).collect();
+        // The pause of the slaves begins when the master is told, at the latest.
+        let at = Instant::now() + if former.is_some() { ROLE_WITHIN } else { Duration::ZERO };
+        self.0.insert(name.clone(), Told { master_epoch, rounds: rounds + 1, at });
         if former.is_none() && others.is_empty() {
             return;
         }

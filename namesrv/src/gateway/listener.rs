@@ -68,14 +68,11 @@ pub async fn serve_secured(
     security: PortSecurity,
     shutdown: CancellationToken,
 ) -> io::Result<()> {
-    let is_new = !service.log.watch().borrow().initialized;
     if has_data(&service, &shutdown).await {
         let address = reserved.local_addr()?;
         let listener: TcpListener = reserved.0.listen(BACKLOG)?;
         let listener = SecuredListener::new(listener, security);
-        if is_new {
-            shutdown.run_until_cancelled(service.first_catch_up.wait(&service.rounds)).await;
-        }
+        shutdown.run_until_cancelled(service.first_catch_up.wait()).await;
         tracing::info!(remoting = %address, "serving RocketMQ's protocol");
         serve_on(service, listener, shutdown).await;
     }

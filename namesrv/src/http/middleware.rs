@@ -57,13 +57,12 @@ pub(super) async fn answer<B, F: Future<Output = Response>>(
         tracing::enabled!(tracing::Level::DEBUG).then(|| Excerpt(request.uri().path()).to_string());
     let method = request.method().clone();
     let in_flight = api.metrics.enter();
-    // Where TLS is needed, only these paths are served without.
-    let is_for_all = || route.is_some_and(|route| api.in_plain_text.contains(&route));
+    let is_for_all = || route.is_some_and(|route| api.for_anyone.contains(&route));
     let checked = match connection.lacks_tls() && !is_for_all() {
         true => Err(HttpError::PlainText),
         false => check_head(api, &request, begun),
     };
-    let must_wait = api.is_new && !api.service.first_catch_up.has_ended() && !is_for_all();
+    let must_wait = !api.service.first_catch_up.initialized() && !is_for_all();
     let checked = match checked {
         // It is boxed, so that the futures of all other requests stay small.
         Ok(deadline) if must_wait => Box::pin(caught_up(api, deadline)).await,
@@ -94,11 +93,12 @@ pub(super) async fn answer<B, F: Future<Output = Response>>(
     response
 }
 
-/// Holds a request back while a new replica has only the beginning of the log. Before that the handlers say that it has no data.
+/// Holds a request back while a new replica has only the beginning of the log. While it has no data at all, the
+/// handlers say so.
 async fn caught_up(api: &ApiState, deadline: Deadline) -> Result<Deadline, HttpError> {
     let service = &api.service;
     if service.rounds.may_answer().is_ok() {
-        let waited = timeout_at(deadline.at, service.first_catch_up.wait(&service.rounds)).await;
+        let waited = timeout_at(deadline.at, service.first_catch_up.wait()).await;
         waited.map_err(|_| ServiceError::from(Unavailable::NoData))?;
     }
     Ok(deadline)

@@ -195,14 +195,12 @@ fn build(service: Arc<NameService>, token: AdminToken, storage: AskStorage) -> H
     paths.dedup();
     paths.extend(console::paths());
     let for_anyone = endpoints.iter().filter(|call| call.role == CallRole::Anyone);
-    let in_plain_text = for_anyone.map(|call| call.path).collect();
+    let for_anyone = for_anyone.map(|call| call.path).collect();
     let metrics = Metrics::new(paths, ReplicaMetrics { service: Arc::clone(&service), storage });
     let largest = config.limits.registration_bytes as u64;
     let bodies = BodyBudget::new(largest.saturating_mul(LARGE_BODIES));
     let leaderless = Leaderless::since_now();
-    let is_new = !service.log.watch().borrow().initialized;
-    let api =
-        ApiState { service, config, token, metrics, bodies, leaderless, in_plain_text, is_new };
+    let api = ApiState { service, config, token, metrics, bodies, leaderless, for_anyone };
     let api = Arc::new(api);
     let mut router = console::router(calls());
     for Endpoint { path, handler, .. } in endpoints {

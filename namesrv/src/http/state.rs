@@ -25,10 +25,9 @@ pub(super) struct ApiState {
     pub(super) metrics: Metrics,
     pub(super) bodies: BodyBudget,
     pub(super) leaderless: Leaderless,
-    /// The paths that are also served in plain text where a port speaks TLS alone.
-    pub(super) in_plain_text: Vec<&'static str>,
-    /// Whether this replica has started without data.
-    pub(super) is_new: bool,
+    /// The paths that anyone may call. They are served in plain text where a port speaks TLS alone, and by a replica that
+    /// has not caught up yet.
+    pub(super) for_anyone: Vec<&'static str>,
 }
 
 pub(super) type Api = Arc<ApiState>;

@@ -18,6 +18,7 @@ fn leadership(status: &Status) -> (Term, Role, Option<NodeId>) {
 
 impl NameService {
     pub(crate) fn spawn_tasks(self: &Arc<Self>) {
+        self.spawn(Arc::clone(self).run_first_catch_up());
         self.spawn(Arc::clone(&self.lessor).run_scanner());
         self.spawn(Arc::clone(self).run_rounds());
         self.spawn(Arc::clone(self).run_address_updates());

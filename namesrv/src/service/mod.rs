@@ -38,12 +38,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use signpost_raft::machine::{Index, NodeId};
-use tokio::sync::broadcast;
+use tokio::sync::{SetOnce, broadcast};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use self::access::AccessControl;
-pub(crate) use self::catch_up::FirstCatchUp;
 pub(crate) use self::drains::{DrainClocks, refuse_last_writable};
 pub use self::forwarding::Forwarded;
 pub(crate) use self::forwarding::explain_old_leader;
@@ -84,7 +83,8 @@ pub struct NameService {
     pub(crate) forwarded: Gate,
     pub(crate) counters: ServiceCounters,
     pub(crate) drains: DrainClocks,
-    pub(crate) first_catch_up: FirstCatchUp,
+    /// It is set when the endpoints may answer by the tables (`catch_up.rs`).
+    pub(crate) first_catch_up: SetOnce<()>,
     /// Whether the processes of brokers are still there, by their connections and their ports.
     pub(crate) liveness: Liveness,
     /// Changes of topics on their way to the brokers.

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use signpost_client::types::headers;
 use signpost_namesrv::fake_log::{Rounds, by};
-use signpost_namesrv::http::{AdminToken, router};
 use signpost_namesrv::routes::command::{AccessChange, AccessMode, Identity, RouteCommand};
 use signpost_testkit::logs::listen;
 use signpost_tls::PortSecurity;
 
-use crate::fixture::{TOKEN, TestApi, sha256, token_of};
+use crate::fixture::{TestApi, sha256, token_of};
 use crate::serving::{hear, send, serving_api};
 
 /// What no answer, log line or metric may hold.
@@ -131,10 +130,10 @@ async fn access_control_waits_for_the_end_of_the_upgrade() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_replica_judges_nobody_by_the_beginning_of_its_log() {
-    let mut api = TestApi::secured().await;
+    let api = TestApi::start();
     api.log.set_status(|status| status.initialized = false);
-    let token = AdminToken::new(TOKEN).expect("long enough");
-    api.router = router(api.service.clone(), token);
+    // Its background tasks begin, and find it without data.
+    tokio::time::sleep(Duration::from_millis(10)).await;
     api.log.set_status(|status| status.initialized = true);
     api.log.set_rounds(Rounds::Hold);
     assert_eq!(api.get("/livez").await.status, 200);
@@ -147,6 +146,7 @@ async fn a_new_replica_judges_nobody_by_the_beginning_of_its_log() {
         tokio::time::sleep(Duration::from_millis(100)).await;
         let (mode, anonymous_reads) = (Some(AccessMode::Enforced), Some(false));
         let change = RouteCommand::ChangeAccess(AccessChange::SetMode { mode, anonymous_reads });
+        api.log.apply(RouteCommand::SetClusterVersion(2));
         api.log.apply(by(Identity::Operator { replica: 1 }, change));
         api.log.set_rounds(Rounds::Confirm);
     };
