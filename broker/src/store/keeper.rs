@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::derived::Derived;
 use super::files::Dirty;
@@ -53,23 +53,29 @@ pub(super) struct Keeper {
 impl Keeper {
     /// Works until all senders of tasks are dropped.
     pub(super) fn run(mut self, tasks: &Receiver<Task>, checkpoint_every: Duration) {
-        let mut wait = checkpoint_every;
+        // Other tasks do not put the next checkpoint off, or steady load would prevent it for ever.
+        let (mut since, mut wait) = (Instant::now(), checkpoint_every);
         loop {
-            let (outcome, done) = match tasks.recv_timeout(wait) {
-                Ok(Task::WriteOut(done)) => (self.write_out(), done),
-                Ok(Task::Checkpoint(done)) => (self.checkpoint(), done),
-                Ok(Task::DropBefore(offset, done)) => (self.drop_before(offset), Some(done)),
-                Ok(Task::Run(work, done)) => (work(&mut self), Some(done)),
-                Err(RecvTimeoutError::Timeout) => (self.checkpoint(), None),
+            let left = wait.checked_sub(since.elapsed()).ok_or(RecvTimeoutError::Timeout);
+            let task = match left.and_then(|left| tasks.recv_timeout(left)) {
+                Ok(task) => task,
+                Err(RecvTimeoutError::Timeout) => Task::Checkpoint(None),
                 Err(RecvTimeoutError::Disconnected) => return,
             };
-            wait = match &outcome {
-                Err(error) => {
-                    tracing::warn!(%error, "cannot write queues and index; trying again");
-                    AGAIN.min(checkpoint_every)
-                }
-                Ok(()) => checkpoint_every,
+            let is_checkpoint = matches!(task, Task::Checkpoint(_));
+            let (outcome, done) = match task {
+                Task::WriteOut(done) => (self.write_out(), done),
+                Task::Checkpoint(done) => (self.checkpoint(), done),
+                Task::DropBefore(offset, done) => (self.drop_before(offset), Some(done)),
+                Task::Run(work, done) => (work(&mut self), Some(done)),
             };
+            if is_checkpoint {
+                (since, wait) = (Instant::now(), checkpoint_every);
+            }
+            if let Err(error) = &outcome {
+                tracing::warn!(%error, "cannot write queues and index; trying again");
+                wait = wait.min(since.elapsed() + AGAIN);
+            }
             if let Some(done) = done {
                 // The caller may no longer wait for it.
                 let _ = done.send(outcome);

@@ -26,13 +26,26 @@ async fn a_start_replays_from_the_checkpoint_only() {
 
     let replayed = Arc::new(Mutex::new(Vec::new()));
     let seen = replayed.clone();
-    let follower: OnMessage = Box::new(move |message| seen.lock().unwrap().push(message.flag));
-    let (store, recovery) = Store::open_on(Arc::new(disk.clone()), SMALL, vec![follower]).unwrap();
+    let callback: OnMessage = Box::new(move |message| seen.lock().unwrap().push(message.flag));
+    let (store, recovery) = Store::open_on(Arc::new(disk.clone()), SMALL, vec![callback]).unwrap();
     assert_eq!((recovery.rebuilt, recovery.replayed_from), (false, at));
     assert_eq!(*replayed.lock().unwrap(), (100..107).collect::<Vec<_>>());
     assert_eq!(store.reader().contents().unwrap(), expected);
     assert_eq!(rebuilt(&disk, SMALL), expected);
     assert_eq!(recovery.messages, 107);
+}
+
+#[tokio::test]
+async fn steady_load_does_not_put_checkpoints_off() {
+    // Every few messages give the keeper a task, so it is never idle for the whole interval.
+    let options = StoreOptions { checkpoint_every: Duration::from_millis(300), ..SMALL };
+    let (disk, store) = filled(options, 0).await;
+    let began = std::time::Instant::now();
+    while disk.read("checkpoint").unwrap().is_none_or(|bytes| bytes.is_empty()) {
+        assert!(began.elapsed() < Duration::from_secs(20), "no checkpoint was written");
+        send(&store, 0..5).await;
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
 }
 
 #[tokio::test]
