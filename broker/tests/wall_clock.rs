@@ -34,6 +34,9 @@ fn wall_clock(test: &str) -> Option<WallClock> {
     if let Some(path) = std::env::var_os("CLOCK_FILE") {
         return Some(WallClock(path.into()));
     }
+    // One test runs at a time, because they allow delays of only a second.
+    static ALONE: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    let _alone = ALONE.lock();
     let directory = tempfile::tempdir().unwrap();
     let (library, file) = (directory.path().join("clock.so"), directory.path().join("clock"));
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/support/clock.c");

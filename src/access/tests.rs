@@ -201,6 +201,8 @@ async fn neither_errors_nor_logs_show_a_secret() {
         .with_max_level(tracing::Level::TRACE)
         .with_writer(File::create(stage.file("log")).expect("a file"))
         .finish();
+    // With only one subscriber, another test's thread could switch log lines off for all.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     let _logging = tracing::subscriber::set_default(subscriber);
     let key = format!("accessKey: ops\nsecretKey: {SECRET}\n");
     std::fs::write(stage.file("tools.yml"), key).expect("written");

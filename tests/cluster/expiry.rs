@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::support::brokers::{keep, register};
 use crate::support::cluster::{Cluster, Settings};
 
-const TTL: Duration = Duration::from_secs(1);
+const TTL: Duration = Duration::from_secs(3);
 
 #[tokio::test]
 async fn a_silent_broker_goes_at_one_index_on_all_replicas_and_not_before_its_time() {

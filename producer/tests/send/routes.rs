@@ -53,8 +53,13 @@ async fn a_topic_that_does_not_exist_takes_the_default_topics_route() {
 
 #[tokio::test]
 async fn a_route_change_is_learnt_while_all_sends_and_heartbeats_hang() {
-    let often =
-        ProducerConfig { heartbeat_interval: Duration::from_millis(50), retries: 0, ..config() };
+    let often = ProducerConfig {
+        heartbeat_interval: Duration::from_millis(50),
+        retries: 0,
+        attempt_timeout: Duration::from_secs(30),
+        send_timeout: Duration::from_secs(30),
+        ..config()
+    };
     let stage = stage(1, often).await;
     stage.send("x").await.unwrap();
     stage.brokers[0].set(Mode::Hung);

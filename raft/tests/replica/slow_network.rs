@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use signpost_raft::reach::Trouble;
 use signpost_raft::status::Status;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::cluster::{Cluster, Node, leader, soon, until};
@@ -15,6 +16,9 @@ const MIB: usize = 1024 * 1024;
 
 /// The time of several elections.
 const ELECTIONS: Duration = Duration::from_secs(4);
+
+/// These tests run one at a time: the load of the large entries would cause the elections that the others forbid.
+static ALONE: Mutex<()> = Mutex::const_new(());
 
 /// Three replicas with the program's default times.
 async fn started(one_way: Duration) -> (Cluster, Vec<Node>) {
@@ -29,6 +33,7 @@ async fn started(one_way: Duration) -> (Cluster, Vec<Node>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_keeps_its_leadership_over_sixty_milliseconds_there_and_back() {
+    let _alone = ALONE.lock().await;
     let (_cluster, nodes) = started(Duration::from_millis(30)).await;
     let first = leader(&nodes).await.replica.status();
     for node in &nodes {
@@ -48,6 +53,7 @@ async fn a_leader_keeps_its_leadership_over_sixty_milliseconds_there_and_back() 
 /// A leader is elected even at a distance that needs other settings.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_that_are_too_far_apart_say_which_settings_fit() {
+    let _alone = ALONE.lock().await;
     let (_cluster, nodes) = started(Duration::from_millis(60)).await;
     let slow = |status: &Status| matches!(status.trouble, Some(Trouble::SlowNetwork { .. }));
     for node in &nodes {
@@ -59,6 +65,7 @@ async fn replicas_that_are_too_far_apart_say_which_settings_fit() {
 /// An append that takes longer than any election timeout must not be given up: sent again, it would never arrive.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_big_entry_has_the_time_that_a_narrow_network_takes() {
+    let _alone = ALONE.lock().await;
     let mut cluster = Cluster::of([1, 2, 3]);
     cluster.network = Arc::new(TestNetwork::slow(Duration::ZERO, Duration::from_millis(150)));
     let nodes = cluster.start_all().await;
@@ -72,6 +79,7 @@ async fn a_big_entry_has_the_time_that_a_narrow_network_takes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn big_entries_start_no_election_and_are_compacted_away() {
+    let _alone = ALONE.lock().await;
     let mut cluster = Cluster::of([1, 2, 3]);
     cluster.common.log_bytes_max = 8 * MIB as u64;
     let nodes = cluster.start_all().await;
