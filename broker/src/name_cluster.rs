@@ -63,9 +63,9 @@ pub(crate) struct NameCluster {
     /// Topics that an operator has changed or deleted at this broker. Each stays here until the name cluster has
     /// acknowledged the change, because until then it may still have the topic as it was.
     pub(crate) changed_here: TopicSet,
-    /// Locked while changes of topics are asked for and made. It holds when that began last.
+    /// Locked while changes of topics are asked for and made. The value is the time at which the last catch-up began.
     pub(crate) catching_up: AsyncMutex<Option<Instant>>,
-    /// The epoch of the registration during which that was done last.
+    /// The registration's epoch at the last catch-up.
     caught_up_in: AtomicU64,
 }
 

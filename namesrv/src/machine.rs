@@ -34,7 +34,7 @@ pub(crate) struct Published {
     applied: watch::Sender<Index>,
     /// Tables at the index that is being applied, if that takes long.
     early: ArcSwapOption<EarlyTables>,
-    /// The highest index of which there have been early tables.
+    /// The highest index for which early tables were published.
     pub(crate) early_index: watch::Sender<Index>,
     /// Whether this replica has caught up with a leader. Only then is its clock used for entries that carry no time.
     is_current: AtomicBool,

@@ -1,4 +1,4 @@
-//! [`Outgoing`]: a message on its way, from its check to its place among the sends that are under way.
+//! [`Outgoing`]: a message that has been checked, and holds its permits to be sent.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ use crate::queues::Destination;
 use crate::routes::Topic;
 use crate::selector::{ByKey, QueueSelector};
 
-/// Compressing longer bodies takes milliseconds: not on the threads that serve connections.
+/// Longer bodies are compressed on a blocking thread, because that takes milliseconds.
 const COMPRESS_ELSEWHERE_FROM_BYTES: usize = 64 << 10;
 
 /// A message, or a batch of them, that has been checked and may be sent.
@@ -33,7 +33,7 @@ pub(crate) struct Outgoing {
     pub(crate) deadline: Instant,
     /// One for each message, in order.
     pub(crate) message_ids: Vec<String>,
-    /// The messages of a batch have their own.
+    /// The encoded properties. In a batch, each message has its own properties in the body.
     pub(crate) properties: String,
     pub(crate) body: Bytes,
     /// None: the body is sent as it is.

@@ -110,8 +110,8 @@ impl Routes {
         Ok(queues)
     }
 
-    /// Whether the table says enough to send: the topic's own route, or that it has none, and the default topic's
-    /// route.
+    /// Whether the table has enough to send. It must have the topic's route. If the topic does not exist, it must have an
+    /// answer for the default topic.
     fn is_told(&self, topic: &Topic, table: &RouteTable) -> bool {
         match table.routes.get(&topic.name) {
             Some(Some(_)) => true,

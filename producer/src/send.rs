@@ -9,7 +9,8 @@
 //! | one-way | 1 | |
 //!
 //! A message that must go to one queue is tried again there, any other message at another broker. A stock producer's
-//! async retry still names the queue and the broker of the first attempt. This one names those that it is sent to.
+//! async retry still names the queue and the broker of the first attempt. This producer's retry names the queue and the
+//! broker that it goes to.
 
 use std::time::Duration;
 

@@ -148,7 +148,7 @@ struct Leadership<'s> {
 impl Leadership<'_> {
     /// The read index: everything that was acknowledged before `asker` looked up its `vote` is at or below it.
     ///
-    /// `asker` had voted for no later leader when it read its vote, and this replica has voted for none until now. Both
+    /// When `asker` read its vote, it had not voted for a later leader. This replica has not voted for one either. Both
     /// moments are after the read began. So if the two are a quorum, no later leader was elected before the read began.
     fn confirmed_by(&self, this: NodeId, asker: NodeId, vote: Vote) -> Option<(Index, Term)> {
         let leads = vote == self.vote && vote.committed && vote.leader_id.voted_for == this;

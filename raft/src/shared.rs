@@ -47,7 +47,7 @@ pub(crate) struct Core {
     pub(crate) contact: LeaderContact,
     pub(crate) reachability: Reachability,
     pub(crate) refusals: RefusalLog,
-    /// Membership changes one at a time: openraft's issue 1544 is open.
+    /// This lock allows one membership change at a time, because of openraft's open issue 1544.
     pub(crate) membership_lock: Mutex<()>,
     /// Limits the commands that are proposed at the same time.
     pub(crate) proposals: Semaphore,

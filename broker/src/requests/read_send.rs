@@ -18,10 +18,10 @@ use crate::store::bare_message;
 /// Most messages of one batch.
 const MAX_BATCH_MESSAGES: usize = 4096;
 
-/// Room for the properties that the broker adds, to begin with.
+/// The initial capacity for the properties that the broker adds.
 const OUR_PROPERTIES_BYTES: usize = 80;
 
-/// A send request that is sound in itself.
+/// A send request that has passed all checks that do not need the topic table.
 pub(super) struct SendRequest {
     pub(super) header: SendHeader,
     /// All of them are for the topic and the queue in the header.

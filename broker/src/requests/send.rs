@@ -78,8 +78,8 @@ impl Service {
     /// Finds the topic of a send if this broker does not know it, or does not know the queue: the name cluster may have
     /// a newer state. If it has no such topic either, the topic is created, if that is allowed.
     ///
-    /// The answer replaces a topic of this broker, or brings back a deleted one, only if the name cluster knew all changes
-    /// that the broker has made itself. Otherwise it may be older, and would undo them.
+    /// The name cluster's answer may replace a local topic, or restore a deleted one. This is allowed only if the name
+    /// cluster already knew all of this broker's own changes. Otherwise it may be older, and would undo them.
     async fn find_topic(&self, header: &SendHeader) -> Result<TopicConfig, Refused> {
         let known = self.topics.get(&header.topic);
         let may_be_older = known.is_some() || self.names.changed_here.has(&header.topic);
@@ -106,7 +106,7 @@ impl Service {
                     Ok(is_newer.then_some(topic))
                 }
                 (_, Some(_)) => Ok(None),
-                // The switch counts first, whatever default topic the producer names.
+                // If `auto_create_topics` is off, the send is refused, whichever default topic the producer names.
                 (_, None) if !may_create => Err(Refused::no_topic(&header.topic)),
                 (_, None) => {
                     let asked = header.default_topic_queue_nums;

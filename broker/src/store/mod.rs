@@ -109,7 +109,7 @@ pub struct Store {
     keeper: Sender<Task>,
     writer_thread: JoinHandle<()>,
     keeper_thread: JoinHandle<()>,
-    /// Syncs the log until the sender beside it is dropped.
+    /// The thread that syncs the log with asynchronous flush. It ends when this channel's sender is dropped.
     flusher: Option<(Sender<()>, JoinHandle<()>)>,
     /// Used share of the disk at the last look, in percent, if it is too much; otherwise 0.
     used_percent: AtomicU32,

@@ -45,12 +45,12 @@ impl Store {
     pub fn open(
         directory: &Path,
         options: StoreOptions,
-        followers: Vec<OnMessage>,
+        on_message: Vec<OnMessage>,
         lock: Option<File>,
     ) -> Result<(Self, Recovery), StoreError> {
         let disk =
             FileDisk::open(directory, lock).map_err(|e| io_error("open the directory", e))?;
-        Self::open_on(Arc::new(disk), options, followers)
+        Self::open_on(Arc::new(disk), options, on_message)
     }
 
     /// Opens the store on a disk. It replays the log from the last checkpoint on, or the whole log if there is none,
@@ -58,7 +58,7 @@ impl Store {
     pub(super) fn open_on(
         disk: Arc<dyn Disk>,
         options: StoreOptions,
-        mut followers: Vec<OnMessage>,
+        mut on_message: Vec<OnMessage>,
     ) -> Result<(Self, Recovery), StoreError> {
         let replica = ReplicaFile::read(&*disk)?;
         if let Some(end) = replica.as_ref().and_then(|file| file.cut_at) {
@@ -79,7 +79,7 @@ impl Store {
         let mut on_batch = |batch: &[StoredMessage], end: u64| {
             take_in(&derived, &mut dirty, &options, (batch, end), replica.is_some())?;
             for message in batch {
-                followers.iter_mut().for_each(|follower| follower(message));
+                on_message.iter_mut().for_each(|callback| callback(message));
             }
             Ok(())
         };
@@ -142,7 +142,7 @@ impl Store {
             log,
             derived,
             keeper: keeper.clone(),
-            followers,
+            on_message,
             failure: failure.clone(),
             batch: OpenBatch::default(),
             reader: reader.clone(),

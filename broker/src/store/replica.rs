@@ -231,7 +231,7 @@ impl Writer {
         let is_much = queues.unwritten >= self.options.write_out_at;
         drop(queues);
         for message in &piece.messages {
-            self.followers.iter_mut().for_each(|follower| follower(message));
+            self.on_message.iter_mut().for_each(|callback| callback(message));
         }
         if is_much {
             // If the keeper's thread has ended, the next copy fails.

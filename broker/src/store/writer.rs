@@ -52,7 +52,7 @@ pub(super) struct Writer {
     pub(super) log: Arc<LogEnd>,
     pub(super) derived: Arc<Derived>,
     pub(super) keeper: Sender<Task>,
-    pub(super) followers: Vec<OnMessage>,
+    pub(super) on_message: Vec<OnMessage>,
     pub(super) failure: Failure,
     pub(super) batch: OpenBatch,
     pub(super) reader: Reader,
@@ -108,7 +108,7 @@ impl Writer {
     /// knows that it was complete, and does not cut it off as an interrupted write.
     fn seal(&mut self) {
         if self.replica.is_some() || self.authorship != Authorship::Alone {
-            // Nothing is added to a log that others must have, too.
+            // A replicated log gets no final mark, because it must stay identical on all members.
             if self.failure.check().is_ok()
                 && let Err(error) = self.keep_confirmed()
             {
@@ -286,7 +286,8 @@ impl Writer {
         if let Err(error) = self.segment.file.write_all_at(bytes, position) {
             // A start ignores a batch without its mark, which comes last. The part that was written is cleared all the
             // same, so that it can never be read again.
-            // The start of a group's member would keep its whole records, so there the clearing is synced.
+            // A broker in a group keeps complete records at its next start, even without the mark. So it must sync the
+            // clearing.
             let file = &self.segment.file;
             let cut = file.clear(position, self.segment.bytes);
             let cut = cut.and_then(|()| if self.replica.is_some() { file.sync() } else { Ok(()) });
@@ -303,7 +304,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes the messages of a batch readable, reports them to the followers, and answers the senders.
+    /// Makes the messages of a batch readable, calls the `OnMessage` callbacks, and answers the senders.
     fn acknowledge(&mut self, appends: Vec<Append>) {
         let mut unwritten = 0;
         let messages = || appends.iter().flat_map(|append| &append.pending.messages);
@@ -321,7 +322,7 @@ impl Writer {
             queues.log_end = self.end;
         }
         for message in messages() {
-            self.followers.iter_mut().for_each(|follower| follower(message));
+            self.on_message.iter_mut().for_each(|callback| callback(message));
         }
         let is_much = unwritten >= self.options.write_out_at;
         if is_much && !self.batch.asked {

@@ -88,8 +88,8 @@ impl RequestSender for AdmittedCaller {
     }
 }
 
-/// Whoever has the token of this request, else whoever has the certificate of its connection. A token that nobody has
-/// proves nothing.
+/// Whoever has the token of this request, else whoever has the certificate of its connection. An unknown token identifies
+/// nobody.
 pub(super) fn identity(
     api: &ApiState,
     headers: &HeaderMap,

@@ -23,7 +23,7 @@ use crate::service::forwarding::milliseconds;
 /// Most filter servers of one broker.
 const FILTER_SERVERS_MAX: usize = 64;
 
-/// The seq of a write that names its process and no seq.
+/// The default seq for a write that has an incarnation but no seq.
 const FIRST_SEQ: u64 = 1;
 
 /// `PUT /v1/brokers/{cluster}/{name}/{id}`: registers, replacing all topics. Idempotent.

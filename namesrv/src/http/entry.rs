@@ -55,7 +55,7 @@ impl HttpApi {
         let answer = |deadline, request: Request<B>| async move {
             let (method, headers) = (request.method(), request.headers());
             let head = RequestHead { method, route: ROUTE, headers, connection };
-            // The table of routes asks for the same role.
+            // `route_table` in mod.rs requires the same role for this path.
             if let Err(error) = <()>::admit(&self.api, &head, &Need::Read) {
                 return HttpError::from(error).into_response();
             }

@@ -28,8 +28,8 @@ use crate::routes::RouteTables;
 use crate::routes::command::BrokerKey;
 use crate::service::caller::AdmittedCaller;
 
-/// An admitted request. `P` holds the decoded variables of its path. `S` is whoever has sent it, or nothing if this
-/// replica answers it itself.
+/// An admitted request. `P` holds the decoded variables of its path. `S` is the admitted caller, or `()` for a call that
+/// this replica answers itself.
 pub(super) struct ApiRequest<P = (), S = ()> {
     pub(super) api: Api,
     pub(super) path: P,

@@ -66,7 +66,7 @@ pub(super) struct Leases {
     term: Term,
     /// Start of the latest confirmed round of this term.
     confirmed_from: Option<Instant>,
-    /// A gap between rounds that is no longer than this never breaks their run.
+    /// A gap between rounds of at most this length never restarts the leases.
     tolerated_gap: Duration,
     by_key: BTreeMap<BrokerKey, Lease>,
     /// How many leases are undecided. It is nearly always 0, and then a round does not search for them.

@@ -186,8 +186,8 @@ impl Lessor {
         Ok(RenewalOutcome::Renewed(renewed))
     }
 
-    /// Renews the lease of a registration whose write has been applied. That counts as a heartbeat, unless an expiry
-    /// that was proposed before or after it removes the registration.
+    /// Renews the lease of a registration whose write has been applied. The write counts as a heartbeat. An expiry that was
+    /// proposed at about the same time may still remove the registration.
     ///
     /// # Errors
     /// [`ServiceError::Unknown`] if the registration is gone, or may be. Readers may have seen the write, so the
@@ -337,8 +337,8 @@ impl LessorState {
     }
 }
 
-/// Waits until the outcome of an expiry is known. An outcome that a change of leadership has made unknown is an error:
-/// the caller tries again later.
+/// Waits until the outcome of an expiry is known. It fails if the leadership changes before that: the
+/// caller tries again later.
 async fn wait_for(
     mut outcome: watch::Receiver<ExpiryOutcome>,
     deadline: Instant,

@@ -49,8 +49,8 @@ pub(crate) trait Log: Send + Sync + 'static {
     /// Confirms a read-index round that begins after this call (Raft thesis, section 6.4). Returns when this
     /// replica has applied and published everything up to the round's index.
     ///
-    /// With `early`, it also returns when that has reached the round's index. The caller then reads early tables, which
-    /// show the result of a long command that is still being applied (`routes::early`).
+    /// If `early` is given, the call also returns as soon as `early` reaches the round's index. The caller then reads early
+    /// tables, which show the result of a long command that is still being applied (`routes::early`).
     fn read_index<'a>(
         &'a self,
         deadline: Instant,

@@ -60,7 +60,7 @@ pub(crate) struct Read {
 /// A wait for a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Wait {
-    /// A change after this index ends the wait. The answer's index is at least this, too.
+    /// A change after this index ends the wait. The answer is never older than this index.
     pub(crate) index: Index,
     /// At this time the wait ends even if nothing has changed.
     pub(crate) until: Instant,

@@ -20,7 +20,8 @@ use crate::routes::command::{
 use crate::routes::tables::RouteTables;
 use crate::service::NameService;
 
-/// The most comparisons of one registration. It is compared again after a read-index round, or if its base has changed.
+/// The maximum number of times that one registration is compared. It is compared again after a read-index round, or if its
+/// base has changed.
 const TRIES_MAX: usize = 16;
 
 impl NameService {
@@ -34,7 +35,7 @@ impl NameService {
     /// [`Topics::without_deleted`](crate::topics::Topics::without_deleted) explains `can_be_told`.
     ///
     /// # Errors
-    /// The refusal of the tables, or that it could not be done in time.
+    /// The tables refuse the write, or the deadline passes.
     pub(crate) async fn lead_registration(
         &self,
         caller: &Caller,
@@ -114,7 +115,7 @@ impl NameService {
     /// Changes topics of a live registration.
     ///
     /// # Errors
-    /// The refusal of the tables, or that it could not be done in time.
+    /// The tables refuse the write, or the deadline passes.
     pub(crate) async fn lead_patch(
         &self,
         caller: &Caller,

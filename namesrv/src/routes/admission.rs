@@ -1,8 +1,8 @@
 //! Decides by the tables alone whether a write may be made.
 //!
 //! There is one function for each kind of write. Both the leader's check and `apply` call it, so that the two cannot
-//! disagree (docs/GUARANTEES.md, claim 5 and "Registrations"). In the code, a [`Claim`] is not such a numbered promise:
-//! it is the pair (incarnation, seq) that orders a broker's writes.
+//! disagree (docs/GUARANTEES.md, claim 5 and "Registrations"). The type [`Claim`] is unrelated to those claims. It is the
+//! pair (incarnation, seq) that orders a broker's writes.
 
 #![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
 

@@ -49,7 +49,7 @@ impl EarlyTables {
         self.index
     }
 
-    /// Tables that are right for these topics, and for everything except topics.
+    /// Tables in which these topics, and all data other than topics, are up to date. Other topics may be old.
     pub fn with<'t>(&self, topics: impl IntoIterator<Item = &'t str>) -> RouteTables {
         let mut tables = self.tables.clone();
         for topic in topics {

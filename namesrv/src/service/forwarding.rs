@@ -162,7 +162,8 @@ pub(crate) fn explain_old_leader(error: ServiceError) -> ServiceError {
     Unavailable::Refused(why.into()).into()
 }
 
-/// Answers the calls of other replicas. The reference is weak, because the service holds the log, which holds this.
+/// Answers the calls of other replicas. The reference is weak to avoid a cycle: the service owns the log, and the log owns
+/// this handler.
 pub struct Forwarded(Weak<NameService>);
 
 impl Forwarded {

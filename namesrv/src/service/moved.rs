@@ -50,7 +50,8 @@ impl NameService {
         }
     }
 
-    /// If this request names a member's address, and no leader can write it down, this replica takes it for itself.
+    /// If this request names a member's address while no leader is known, this replica checks whether the member answers
+    /// there, and then dials it there.
     pub(super) async fn look_for_moved(&self, request: &Request) {
         if let Request::AddMember { id, peer } = request
             && self.log.status().leader.is_none()

@@ -77,8 +77,8 @@ enum Listing {
     Counts,
     /// The broker has not confirmed its deletion.
     Ignored,
-    /// The same for a broker that was away. It may come back as a registration that was made by hand, which nobody can
-    /// tell of the deletion: then its listing counts.
+    /// The same for a broker that was away. If it registers again and cannot be told of the deletion, as after a
+    /// registration by hand, the topic is accepted.
     IgnoredIfTold,
 }
 
