@@ -1,10 +1,18 @@
-//! Commands that are proposed to the log.
+//! Commands that are proposed to the log, in batches.
+//!
+//! While one batch is being committed, later commands wait and form the next. They lose hardly any time by that, because
+//! a follower gets one append at a time anyway. But the leader syncs, replicates and publishes once for all of them.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
-use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
-use openraft::raft::ClientWriteResponse;
-use tokio::time::Instant;
+use openraft::errors::{ClientWriteError, ForwardReason};
+use openraft::raft::WriteResult;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout};
 
 use crate::machine::{Index, NodeId};
 use crate::shared::Core;
@@ -13,8 +21,16 @@ use crate::types::{Payload, TypeConfig};
 /// The largest number of attempts to propose a command while openraft refuses it because the leader is unconfirmed.
 const ATTEMPTS_MAX: u32 = 3;
 
-type Written =
-    Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
+/// The most commands in one batch. As many may wait for the next.
+pub(crate) const BATCH_MAX: usize = 256;
+
+/// The longest time for which a batch holds the next one back. So a slow network or a long command delays others little.
+const HOLD_MAX: Duration = Duration::from_millis(2);
+
+type Written = WriteResult<TypeConfig>;
+
+/// A command that waits for its batch, and where its result goes.
+pub(crate) type Proposal = (Payload, oneshot::Sender<Written>);
 
 /// An applied command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,36 +79,58 @@ impl Core {
         Box::pin(async move {
             let _permit = self.proposals.try_acquire().map_err(|_| ProposeError::Overloaded)?;
             match self.write_confirmed(Payload(Bytes::from(command))).await {
-                Ok(response) => {
-                    Ok(Applied { index: response.log_id.index(), outcome: response.data.0 })
+                Some(Ok(written)) => {
+                    Ok(Applied { index: written.log_id.index(), outcome: written.response.0 })
                 }
-                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
+                Some(Err(ClientWriteError::ForwardToLeader(forward))) => {
                     Err(ProposeError::NotLeader { leader: forward.leader_id })
                 }
                 // The entry was cut from this log, or openraft has stopped. Another replica may have the entry.
-                Err(_) => Err(ProposeError::Unknown),
+                Some(Err(_)) | None => Err(ProposeError::Unknown),
             }
         })
     }
 
     /// Proposes a command. If openraft refuses it because no quorum has confirmed the leader lately, this waits for a
     /// read-index round and tries again. That happens if the leader is new, was cut off briefly, or is far away.
-    async fn write_confirmed(&self, command: Payload) -> Written {
+    /// None: this replica has stopped.
+    async fn write_confirmed(&self, command: Payload) -> Option<Written> {
         let mut attempts = 0;
         loop {
-            let written = self.raft.client_write(command.clone()).await;
+            let (answer, answered) = oneshot::channel();
+            self.next_batch.send((command.clone(), answer)).await.ok()?;
+            let written = answered.await.ok()?;
             attempts += 1;
             let is_unconfirmed = matches!(
                 &written,
-                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))
+                Err(ClientWriteError::ForwardToLeader(forward))
                     if forward.reason == ForwardReason::LeaseExpired
             );
             if !is_unconfirmed || attempts == ATTEMPTS_MAX {
-                return written;
+                return Some(written);
             }
             if self.rounds.confirm(Instant::now() + self.round_timeout()).await.is_err() {
-                return written;
+                return Some(written);
             }
+        }
+    }
+}
+
+/// Hands the waiting commands to openraft, batch after batch.
+pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<Proposal>) {
+    let mut batch = Vec::new();
+    while waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
+        let (commands, answers): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
+        let Ok(mut results) = core.raft.client_write_many(commands).await else { return };
+        let mut answering = Box::pin(async move {
+            for answer in answers {
+                let Some(Ok(written)) = results.next().await else { return };
+                // The proposer may have given up.
+                answer.send(written).ok();
+            }
+        });
+        if timeout(HOLD_MAX, &mut answering).await.is_err() {
+            core.spawn(answering);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use openraft::Raft;
-use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::sync::{Mutex, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -33,6 +33,7 @@ use crate::peer::rpc::PeerClients;
 use crate::peer::server;
 use crate::peer::version::ProcessId;
 use crate::planted;
+use crate::proposals;
 pub use crate::proposals::{Applied, ProposeError};
 use crate::reach::{Reachability, ping};
 use crate::relocation;
@@ -206,6 +207,7 @@ fn start(
             ..Status::default()
         };
         let (round_queue, waiting_reads) = RoundQueue::new(config.election_timeout_max);
+        let (next_batch, waiting_commands) = mpsc::channel(proposals::BATCH_MAX);
         let core = Arc::new(Core {
             calls: PeerCalls::new(dialer.clone()),
             proposals: Semaphore::new(config.proposals_max),
@@ -221,12 +223,14 @@ fn start(
             reachability: Reachability::default(),
             refusals: RefusalLog::default(),
             membership_lock: Mutex::new(()),
+            next_batch,
             rounds: round_queue,
             call_handler: OnceLock::new(),
         });
         let mut updater = StatusUpdater::default();
         updater.update(&core);
         core.spawn(rounds::run(core.clone(), waiting_reads));
+        core.spawn(proposals::write_batches(core.clone(), waiting_commands));
         core.spawn(status::follow_openraft(core.clone(), updater));
         core.spawn(status::watch_machine(core.clone()));
         core.serving.spawn(server::serve(listener, core.clone()));

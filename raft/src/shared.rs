@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::sync::{Mutex, Semaphore, oneshot, watch};
+use tokio::sync::{Mutex, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -23,6 +23,7 @@ use crate::peer::calls::{CallHandler, PeerCalls};
 use crate::peer::dial::Dialer;
 use crate::peer::identity::LocalIdentity;
 use crate::peer::refusals::RefusalLog;
+use crate::proposals::Proposal;
 use crate::reach::Reachability;
 use crate::rounds::queue::{ReadError, RoundQueue};
 use crate::status::types::{Member, Status, StopReason, members_of};
@@ -51,6 +52,7 @@ pub(crate) struct Core {
     pub(crate) membership_lock: Mutex<()>,
     /// Limits the commands that are proposed at the same time.
     pub(crate) proposals: Semaphore,
+    pub(crate) next_batch: mpsc::Sender<Proposal>,
     pub(crate) rounds: RoundQueue,
     /// Answers the calls of other replicas. The application sets it after the start.
     pub(crate) call_handler: OnceLock<Arc<dyn CallHandler>>,

@@ -1,0 +1,43 @@
+//! Commands that are proposed at the same time go into the log in batches.
+
+use futures_util::future::join_all;
+
+use crate::cluster::{Cluster, STUCK, leader, soon, until};
+
+#[tokio::test]
+async fn each_command_of_a_batch_gets_its_own_outcome() {
+    let mut cluster = Cluster::of([1, 2, 3]);
+    let (nodes, _disks) = cluster.start_all_simulated().await;
+    let lead = leader(&nodes).await;
+    // They are more than one batch holds, and more than may wait for the next.
+    let words: Vec<String> = (0..600).map(|number| format!("word {number}")).collect();
+    let proposed = words.iter().map(|word| lead.replica.propose(word.clone(), soon()));
+    let outcomes = join_all(proposed).await;
+    let applied = lead.words().words;
+    for (word, outcome) in words.iter().zip(outcomes) {
+        let outcome = outcome.expect("it is acknowledged");
+        assert_eq!(applied.get(&outcome.index), Some(word));
+        assert_eq!(outcome.outcome, applied.range(..=outcome.index).count() as u64);
+    }
+}
+
+#[tokio::test]
+async fn a_batch_that_is_not_committed_keeps_no_later_command_out_of_the_log() {
+    let mut cluster = Cluster::of([1, 2, 3]);
+    let (nodes, disks) = cluster.start_all_simulated().await;
+    let lead = leader(&nodes).await;
+    for (_, disk) in disks.iter().filter(|(id, _)| **id != lead.id()) {
+        disk.set_sync_latency(Some(STUCK));
+    }
+    let last_index = || lead.replica.log_counters().last_index;
+    let before = last_index();
+    let later = async {
+        until("the first command is appended", || last_index() > before).await;
+        lead.replica.propose("later".into(), soon()).await
+    };
+    tokio::select! {
+        first = lead.replica.propose("first".into(), soon()) => panic!("no quorum has synced it: {first:?}"),
+        later = later => panic!("no quorum has synced it: {later:?}"),
+        () = until("the later command is appended", || last_index() > before + 1) => {}
+    }
+}
