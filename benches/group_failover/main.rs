@@ -10,6 +10,7 @@
 //! | --- | --- |
 //! | [`pair`] | the processes of one system, and their faults |
 //! | [`probe`] | the client, which asks every system the same questions |
+//! | [`java_producer`] | a stock client, which learns of a new master much later |
 //!
 //! The stock systems need a JDK and Maven, as the interop suite does. `SIGNPOST_PROGRAM` names another `signpost` than the one
 //! that was built with this. A missed goal does not fail the run. A round that does not end does: its system is started
@@ -17,6 +18,7 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to whoever runs it")]
 
+mod java_producer;
 mod pair;
 mod probe;
 #[path = "../../tests/support/mod.rs"]
@@ -34,6 +36,7 @@ use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::report;
 use tokio::time::{Instant, sleep};
 
+use crate::java_producer::ROUTES_READ_EVERY;
 use crate::pair::Pair;
 
 /// Measures how long a broker group takes no messages when its master fails
@@ -43,8 +46,8 @@ struct Cli {
     /// Rounds of each system and case
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Separated by commas [default: all]
-    #[arg(long, value_delimiter = ',')]
+    /// Separated by commas
+    #[arg(long, value_delimiter = ',', default_value = "ours,mixed,stock")]
     systems: Vec<System>,
     /// Separated by commas [default: all]
     #[arg(long, value_delimiter = ',')]
@@ -62,6 +65,14 @@ enum System {
     Mixed,
     /// Stock 5.5.0 brokers under three stock controllers, with a stock name server
     Stock,
+    /// Our brokers under Signpost, measured by a stock Java producer that reads its routes every 30 s
+    Java,
+}
+
+impl System {
+    fn has_our_brokers(self) -> bool {
+        matches!(self, Self::Ours | Self::Java)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -171,7 +182,10 @@ async fn round(
 /// stock controller scans every 5 s. Without it each fault would follow those timers at the same distance.
 fn phase(system: System, case: Case, number: u32) -> Duration {
     let is_scanned = system == System::Stock && matches!(case, Case::Frozen | Case::WithLeader);
-    let period = Duration::from_secs(if is_scanned { 5 } else { 1 });
+    let period = match system {
+        System::Java => ROUTES_READ_EVERY,
+        _ => Duration::from_secs(if is_scanned { 5 } else { 1 }),
+    };
     // Multiples of the golden ratio are spread evenly, however many there are.
     period.mul_f64((f64::from(number) * 0.618_034).fract())
 }
@@ -184,7 +198,7 @@ fn summarize(outcomes: &BTreeMap<(Case, System), Outcome>) {
             let [median, max] = [0.5, 1.0].map(|share| report::percentile(seconds.clone(), share));
             let what = format!("{what}, {} rounds: maximum {max:.3}, median", seconds.len());
             match system {
-                System::Stock => report::figure(&what, format!("{median:.3}")),
+                System::Stock | System::Java => report::figure(&what, format!("{median:.3}")),
                 _ => report::at_most(&what, median, case.goal()),
             }
         }

@@ -11,6 +11,7 @@ use signpost_local::plan::{CommandOptions, ReplicaPlan};
 use signpost_testkit::wait::until;
 use tokio::time::{Instant, sleep_until};
 
+use crate::java_producer::JavaProducer;
 use crate::probe::{NAME, Probe, Roles};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
@@ -30,6 +31,7 @@ pub(crate) struct Pair {
     /// Whether a master may be silent for only 3 s.
     is_short: bool,
     probe: Probe,
+    java_producer: Option<JavaProducer>,
     heard_at: Instant,
     /// Our processes. They have their default options, which the replicas of a [`Cluster`] have not.
     local: LocalCluster,
@@ -64,7 +66,7 @@ impl Pair {
 
         let mut stock_brokers = Vec::new();
         let brokers = [1, 2].map(|number| {
-            if system == System::Ours {
+            if system.has_our_brokers() {
                 return place.port();
             }
             // `minInSyncReplicas` stays 1, as ours does: with 2 the new master would refuse until the former is back.
@@ -77,10 +79,12 @@ impl Pair {
             stock_brokers.push(broker);
             address
         });
+        let listed = list(&name_servers);
         let mut pair = Self {
             system,
             is_short,
             probe: Probe::new(name_servers, controllers, brokers),
+            java_producer: None,
             heard_at: Instant::now() + HEARD_WITHIN,
             local,
             stock_brokers,
@@ -96,9 +100,13 @@ impl Pair {
         }
         let Roles { master, .. } = pair.probe.in_sync().await;
         pair.probe.create_topic(master).await;
-        if system != System::Ours {
+        if !system.has_our_brokers() {
             // A stock slave copies its master's topics only every ten seconds.
             pair.probe.create_topic(1 - master).await;
+        }
+        if system == System::Java {
+            pair.java_producer =
+                Some(JavaProducer::start(&listed, &pair.place.directory("producer")).await);
         }
         pair
     }
@@ -138,6 +146,9 @@ impl Pair {
         };
         let accepted = async {
             self.probe.accepted_by(1 - master).await;
+            if let Some(producer) = &mut self.java_producer {
+                producer.accepted().await;
+            }
             began.elapsed()
         };
         tokio::join!(fault, accepted).1
@@ -160,7 +171,7 @@ impl Pair {
             }
             _ => self.start_broker(master).await,
         }
-        if self.system == System::Ours {
+        if self.system.has_our_brokers() {
             // Ours waits for no timer, so its start is over only now.
             self.probe.in_sync().await;
         }

@@ -15,7 +15,7 @@ use crate::support::calls::{done, update_topic};
 
 /// The name of both brokers.
 pub(crate) const NAME: &str = "broker-a";
-const TOPIC: &str = "orders";
+pub(crate) const TOPIC: &str = "orders";
 /// Stock brokers pause for 5 s at several steps of a change of roles.
 const STEP_WITHIN: Duration = Duration::from_secs(120);
 

@@ -115,7 +115,8 @@ impl Clients {
         Self::run(version, "signpost.stock.Traffic", &args, home).await
     }
 
-    async fn run(version: Version, main: &str, args: &[&str], home: &Path) -> Self {
+    /// Runs a class of `java/` with these words.
+    pub(crate) async fn run(version: Version, main: &str, args: &[&str], home: &Path) -> Self {
         let memory = Memory { heap_mib: 128, direct_mib: 128 };
         let mut command = java(version, home, memory, main).await;
         command.args(args);
