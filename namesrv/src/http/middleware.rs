@@ -98,8 +98,13 @@ pub(super) async fn answer<B, F: Future<Output = Response>>(
 async fn caught_up(api: &ApiState, deadline: Deadline) -> Result<Deadline, HttpError> {
     let service = &api.service;
     if service.rounds.may_answer().is_ok() {
-        let waited = timeout_at(deadline.at, service.first_catch_up.wait()).await;
-        waited.map_err(|_| ServiceError::from(Unavailable::NoData))?;
+        let waiting = timeout_at(deadline.at, service.first_catch_up.wait());
+        let why = match service.stop.run_until_cancelled(waiting).await {
+            Some(Ok(())) => return Ok(deadline),
+            Some(Err(_)) => Unavailable::NoData,
+            None => Unavailable::Stopping,
+        };
+        return Err(ServiceError::from(why).into());
     }
     Ok(deadline)
 }
