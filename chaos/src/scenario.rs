@@ -134,6 +134,8 @@ impl Default for Scenario {
                 ("snapshot-every", "300"),
                 ("log-keep", "30"),
                 ("brake-share", "1.0"),
+                // So that rows go into sled while faults strike.
+                ("disk-cache", "4MiB"),
             ]),
         }
     }

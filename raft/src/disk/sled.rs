@@ -27,6 +27,7 @@ use std::ops::{Bound, RangeInclusive};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use self::database::SEGMENT_BYTES;
 pub use self::errors::DiskOpenError;
@@ -36,8 +37,13 @@ use super::mark::MarkFile;
 use super::{Disk, DiskFuture, Row, Table, check_mark, check_value};
 use crate::planted::{Bug, planted};
 
-/// See [`SledOptions::flush_bytes`].
-const FLUSH_BYTES: u64 = 2 * 1024 * 1024;
+/// See [`SledOptions::flush_bytes`]. It is more than small entries take from one snapshot to the next, so most of them are
+/// purged before sled sees them. Five times as much must fit into a file of the write-ahead log.
+const FLUSH_BYTES: u64 = 12 * 1024 * 1024;
+const FLUSH_BYTES_MIN: u64 = 1024 * 1024;
+/// How long opening waits for the directory's lock. A process that was killed holds it until the system has cleared it
+/// away, and sled's threads hold it for a moment after a disk was dropped.
+const LOCK_WAIT: Duration = Duration::from_secs(2);
 /// Changes wait for the next sync. More bytes than this are written at once, but not synced.
 const UNWRITTEN_BYTES_MAX: usize = 256 * 1024;
 
@@ -71,14 +77,16 @@ impl Default for SledOptions {
 }
 
 impl SledDisk {
-    /// Opens the directory, which is created if need be. `cache_bytes` bounds sled's page cache.
-    /// Blocks for as long as sled recovers.
+    /// Opens the directory, which is created if need be. `cache_bytes` bounds sled's page cache; with less than 32 MiB, rows
+    /// also go into sled sooner.
+    /// Blocks for as long as sled recovers, and for up to two seconds while another has the directory.
     ///
     /// # Errors
     /// When another process has it open, when it is damaged, and when the system refuses. The
     /// error says what to do; nothing is wiped.
     pub fn open(dir: &Path, cache_bytes: u64) -> Result<SledDisk, DiskOpenError> {
-        SledDisk::open_with(dir, cache_bytes, SledOptions::default())
+        let flush_bytes = (cache_bytes / 8 * 3).clamp(FLUSH_BYTES_MIN, FLUSH_BYTES);
+        SledDisk::open_with(dir, cache_bytes, SledOptions { flush_bytes, ..SledOptions::default() })
     }
 
     /// The same with other options. The power-cut test flushes often, and shows that it would notice a
@@ -100,6 +108,9 @@ impl SledDisk {
         };
         let refused = |source| DiskOpenError::Io { dir: dir.to_owned(), source };
         fs::create_dir_all(dir).map_err(refused)?;
+        if !leftovers::clear(dir, LOCK_WAIT).map_err(|error| refused_or_damaged(dir, error))? {
+            return Err(DiskOpenError::InUse { dir: dir.to_owned() });
+        }
         let mark =
             MarkFile::open(&dir.join(MARK_FILE)).map_err(|error| refused_or_damaged(dir, error))?;
         let config = sled::Config::new()
@@ -139,7 +150,7 @@ impl SledDisk {
 
 impl Drop for SledDisk {
     fn drop(&mut self) {
-        // Or sled's lock would outlive this.
+        // Or sled's lock would outlive this by a whole flush.
         let flushing = lock(&self.rows.flushing).take();
         flushing.map(JoinHandle::join);
     }
@@ -256,7 +267,7 @@ impl Disk for SledDisk {
     fn size_bytes(&self) -> u64 {
         // Nothing is decided by this number, so a failure to read it is told as zero.
         let in_sled = self.rows.sled.database.size_on_disk().unwrap_or(0);
-        in_sled + lock(&self.rows.wal).bytes()
+        in_sled + lock(&self.rows.wal).file_bytes()
     }
 }
 

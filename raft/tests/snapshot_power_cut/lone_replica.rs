@@ -40,7 +40,8 @@ impl LoneReplica {
     /// Opens a directory; waits while it is in use.
     pub(crate) async fn open(dir: &Path) -> Result<LoneReplica, String> {
         let disk = loop {
-            match SledDisk::open(dir, 16 << 20) {
+            // With a small cache, rows are flushed into sled meanwhile.
+            match SledDisk::open(dir, 6 << 20) {
                 Ok(disk) => break disk,
                 Err(DiskOpenError::InUse { .. }) => sleep(Duration::from_millis(5)).await,
                 Err(error) => return Err(error.to_string()),

@@ -18,7 +18,7 @@ const STEP_ROWS: usize = 128;
 const STEP_BYTES: usize = SEGMENT_BYTES / 16;
 
 /// A row's table, key and new value. Without a value the row is removed.
-type RowChange<'r> = (Table, &'r [u8], Option<&'r [u8]>);
+pub(super) type RowChange<'r> = (Table, &'r [u8], Option<&'r [u8]>);
 
 /// sled's own part.
 #[derive(Debug)]
@@ -66,7 +66,11 @@ impl Sled {
         &self,
         changes: impl Iterator<Item = RowChange<'r>>,
     ) -> sled::Result<()> {
-        let mut changes = changes.peekable();
+        // Most log entries are purged before they come here. Their removals would fill step after step with nothing.
+        let matters = |(table, key, value): &RowChange<'_>| {
+            value.is_some() || self.tree(*table).contains_key(key).unwrap_or(true)
+        };
+        let mut changes = changes.filter(matters).peekable();
         loop {
             let _pinned = sled::pin();
             let (mut rows, mut bytes) = (0, 0);

@@ -8,24 +8,30 @@
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use rustix::fs::{FlockOperation, flock};
 
 const DATA_FILE: &str = "db";
 const SETTINGS_FILE: &str = "conf";
+const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Clears such leftovers away, unless another process has the directory open.
+/// Clears such leftovers away once nobody else has the directory open. False: somebody still has after `wait`.
 ///
 /// # Errors
 /// What the system says.
-pub(super) fn clear(dir: &Path) -> io::Result<()> {
+pub(super) fn clear(dir: &Path, wait: Duration) -> io::Result<bool> {
     let Some(data) = found(OpenOptions::new().read(true).write(true).open(dir.join(DATA_FILE)))?
     else {
         found(fs::remove_file(dir.join(SETTINGS_FILE)))?;
-        return Ok(());
+        return Ok(true);
     };
-    if !lock(&data)? {
-        return Ok(());
+    let deadline = Instant::now() + wait;
+    while !lock(&data)? {
+        if Instant::now() >= deadline {
+            return Ok(false);
+        }
+        std::thread::sleep(LOOK_INTERVAL);
     }
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -34,10 +40,12 @@ pub(super) fn clear(dir: &Path) -> io::Result<()> {
             fs::remove_file(entry.path())?;
         }
     }
-    Ok(())
+    // Closing would not do: a child that another thread is starting shares the file, and so the lock, for a moment.
+    flock(&data, FlockOperation::Unlock)?;
+    Ok(true)
 }
 
-/// Takes the lock that sled will take, if it can be had. It ends with the file.
+/// Takes the lock that sled will take, if it can be had.
 fn lock(data: &File) -> io::Result<bool> {
     match flock(data, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(true),
@@ -78,19 +86,19 @@ mod tests {
         }
         let other = File::open(dir.path().join("db")).expect("it is there");
         assert!(lock(&other).expect("free"));
-        clear(dir.path()).expect("nothing to say");
+        assert!(!clear(dir.path(), Duration::ZERO).expect("nothing to say"));
         assert_eq!(names(dir.path()).len(), 5, "another process has it open");
         drop(other);
-        clear(dir.path()).expect("cleared");
+        assert!(clear(dir.path(), Duration::from_secs(10)).expect("cleared"));
         assert_eq!(names(dir.path()), ["conf", "db", "snap.0A", "wal-0"]);
     }
 
     #[test]
     fn settings_without_data_are_cleared_away() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        clear(dir.path()).expect("there is nothing");
+        assert!(clear(dir.path(), Duration::ZERO).expect("there is nothing"));
         fs::write(dir.path().join("conf"), "cut sh").expect("written");
-        clear(dir.path()).expect("cleared");
+        assert!(clear(dir.path(), Duration::ZERO).expect("cleared"));
         assert_eq!(names(dir.path()), [""; 0]);
     }
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
+use super::database::RowChange;
+use super::wal::Change;
 use crate::disk::Table;
 
 /// Changed rows by key. `None` means that the row was removed.
@@ -34,9 +36,21 @@ impl Tables {
         }
     }
 
-    /// Each table with its rows.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (Table, &ChangedRows)> {
-        [Table::Log, Table::Meta, Table::Chunk].map(|table| (table, self.rows(table))).into_iter()
+    /// The last change of each row.
+    pub(super) fn changes(&self) -> impl Iterator<Item = RowChange<'_>> {
+        [Table::Log, Table::Meta, Table::Chunk].into_iter().flat_map(|table| {
+            self.rows(table).iter().map(move |(key, value)| (table, &**key, value.as_deref()))
+        })
+    }
+}
+
+impl FromIterator<Change> for Tables {
+    fn from_iter<I: IntoIterator<Item = Change>>(changes: I) -> Tables {
+        let mut tables = Tables::default();
+        for (table, key, value) in changes {
+            tables.rows_mut(table).insert(key, value);
+        }
+        tables
     }
 }
 

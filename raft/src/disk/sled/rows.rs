@@ -9,9 +9,9 @@ use std::thread::JoinHandle;
 
 use super::database::Sled;
 use super::errors::{DiskOpenError, open_error, panic_text, refused_or_damaged};
-use super::overlay::Overlay;
+use super::overlay::{Overlay, Tables};
 use super::wal::{Wal, WalFile};
-use super::{SledOptions, leftovers, lock};
+use super::{SledOptions, lock};
 
 /// The tables of a [`SledDisk`](super::SledDisk).
 #[derive(Debug)]
@@ -37,7 +37,6 @@ impl SledDiskRows {
     ) -> Result<SledDiskRows, DiskOpenError> {
         let refused = |error| refused_or_damaged(dir, error);
         let failed = |error| open_error(dir, error);
-        leftovers::clear(dir).map_err(refused)?;
         // `Sled::change_durably` says what this is for. Opening may write, too.
         let pinned = sled::pin();
         let database = config.open().map_err(failed)?;
@@ -51,9 +50,7 @@ impl SledDiskRows {
         sled.sync().map_err(refused)?;
         drop(pinned);
         let (mut wal, changes) = Wal::open(dir, options.wal).map_err(refused)?;
-        let changes = changes.iter();
-        let changes = changes.map(|(table, key, value)| (*table, &**key, value.as_deref()));
-        sled.change_durably(changes).map_err(failed)?;
+        sled.change_durably(Tables::from_iter(changes).changes()).map_err(failed)?;
         sync_directory(dir).map_err(refused)?;
         wal.clear().map_err(refused)?;
         Ok(SledDiskRows {
@@ -125,10 +122,7 @@ impl SledDiskRows {
     /// Moves the rows of the former generation into sled.
     fn flush(&self) -> io::Result<()> {
         let Some(tables) = lock(&self.overlay).flushing.clone() else { return Ok(()) };
-        let changes = tables.iter().flat_map(|(table, rows)| {
-            rows.iter().map(move |(key, value)| (table, &**key, value.as_deref()))
-        });
-        self.sled.change_durably(changes)?;
+        self.sled.change_durably(tables.changes())?;
         lock(&self.overlay).flushing = None;
         Ok(())
     }

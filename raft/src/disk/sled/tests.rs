@@ -123,6 +123,47 @@ async fn a_second_opening_is_refused_with_the_way_out() {
     assert!(error.to_string().contains("stop that process"), "{error}");
 }
 
+#[test]
+fn an_opening_waits_for_a_lock_that_outlives_its_disk() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");
+    // As one of sled's threads would.
+    let lingering = disk.rows.sled.database.clone();
+    drop(disk);
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            std::thread::sleep(LOCK_WAIT / 20);
+            drop(lingering);
+        });
+        SledDisk::open(dir.path(), CACHE_BYTES).expect("opens when the lock is free");
+    });
+}
+
+#[tokio::test]
+async fn a_replay_leaves_the_last_change_of_each_row() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let lives: [&[(&str, Option<&str>)]; 2] = [
+        &[("removed later", Some("1")), ("put again", Some("1"))],
+        &[
+            ("removed later", None),
+            ("put again", None),
+            ("put again", Some("2")),
+            ("never in sled", Some("1")),
+            ("never in sled", None),
+        ],
+    ];
+    for changes in lives {
+        let disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");
+        for (key, value) in changes {
+            disk.change(Table::Log, key.as_bytes(), value.map(str::as_bytes)).expect("written");
+        }
+        disk.sync().await.expect("synced");
+    }
+    let disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");
+    let rows = disk.range(Table::Log, vec![]..=vec![0xff], 10).expect("read");
+    assert_eq!(rows, [(b"put again".to_vec(), b"2".to_vec())]);
+}
+
 #[tokio::test]
 async fn a_damaged_directory_is_refused_and_left_as_it_is() {
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -12,7 +12,8 @@
 //!
 //! Integers are little-endian. Records are numbered without a gap, through all generations. A record without changes
 //! ends its generation. By then the generation before it is in sled, and what is left in its file does not matter. An
-//! incomplete record ends the last generation. In an earlier one it is damage.
+//! incomplete record ends the last generation. In an earlier one it is damage. What follows the last record is zeros, or
+//! what an older generation has left.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -25,6 +26,9 @@ use crate::disk::Table;
 const FILES: [&str; 2] = ["wal-0", "wal-1"];
 /// More than a file ever gets: its rows are flushed into sled long before.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// A file grows by whole steps, which are filled with zeros. A sync takes about twice as long when the file has grown,
+/// because the file system must then write its own records, too.
+const GROWTH_BYTES: u64 = 64 * 1024;
 const HEADER_BYTES: usize = 24;
 const CHANGE_BYTES: usize = 7;
 const REMOVED: u32 = u32::MAX;
@@ -36,6 +40,8 @@ pub(super) type Change = (Table, Vec<u8>, Option<Vec<u8>>);
 #[derive(Debug)]
 pub(super) struct Wal {
     files: [Arc<File>; 2],
+    /// How far each file has been written since it was emptied.
+    lengths: [u64; 2],
     /// The current one, in the file of the same parity.
     generation: u64,
     /// The next record's.
@@ -80,7 +86,7 @@ impl Wal {
         }
         let (generation, number) = found.last().map_or((0, 0), |last| (last.generation, last.end));
         let changes = found.into_iter().flat_map(|generation| generation.changes).collect();
-        Ok((Wal { files, generation, number, bytes: 0, fdatasync }, changes))
+        Ok((Wal { files, lengths: [0; 2], generation, number, bytes: 0, fdatasync }, changes))
     }
 
     /// Empties both files, once what they hold is durable elsewhere.
@@ -94,6 +100,7 @@ impl Wal {
             file.set_len(0)?;
             file.sync_all()?;
         }
+        self.lengths = [0; 2];
         self.bytes = 0;
         Ok(())
     }
@@ -116,8 +123,15 @@ impl Wal {
         record.extend(changes);
         let checksum = crc32fast::hash(&record[4..]);
         record[..4].copy_from_slice(&checksum.to_le_bytes());
-        self.file_of(self.generation).write_all_at(&record, self.bytes)?;
-        self.bytes += record.len() as u64;
+        let end = self.bytes + record.len() as u64;
+        let place = place_of(self.generation);
+        let length = self.lengths[place].max(end.next_multiple_of(GROWTH_BYTES));
+        if length > self.lengths[place] {
+            record.resize(usize::try_from(length - self.bytes).map_err(io::Error::other)?, 0);
+        }
+        self.files[place].write_all_at(&record, self.bytes)?;
+        self.lengths[place] = length;
+        self.bytes = end;
         self.number += 1;
         Ok(())
     }
@@ -125,6 +139,11 @@ impl Wal {
     /// Bytes of the generation that is written now.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Bytes of both files.
+    pub(super) fn file_bytes(&self) -> u64 {
+        self.lengths.iter().sum()
     }
 
     /// The file that is written now.
@@ -145,8 +164,13 @@ impl Wal {
     }
 
     fn file_of(&self, generation: u64) -> &Arc<File> {
-        &self.files[usize::from(generation % 2 == 1)]
+        &self.files[place_of(generation)]
     }
+}
+
+/// Which of the two files holds a generation.
+fn place_of(generation: u64) -> usize {
+    usize::from(generation % 2 == 1)
 }
 
 /// The log's file, which can be synced while others use the log.
@@ -272,117 +296,4 @@ fn damaged(what: impl std::fmt::Display) -> io::Error {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn changes(texts: &[&str]) -> Vec<u8> {
-        let mut changes = Vec::new();
-        for text in texts {
-            add(&mut changes, Table::Log, text.as_bytes(), Some(&b"value"[..text.len() % 6]));
-        }
-        changes
-    }
-
-    fn keys(found: &[Change]) -> Vec<&str> {
-        found.iter().map(|(_, key, _)| std::str::from_utf8(key).expect("a text")).collect()
-    }
-
-    #[test]
-    fn what_was_appended_is_found_in_order_over_generations() {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let (mut wal, found) = Wal::open(dir.path(), true).expect("opens");
-        assert_eq!(found, []);
-        wal.append(&changes(&["a", "bb"])).expect("written");
-        wal.rotate().expect("rotated");
-        let mut removal = Vec::new();
-        add(&mut removal, Table::Meta, b"ccc", None);
-        add(&mut removal, Table::Chunk, b"dddd", Some(b""));
-        wal.append(&removal).expect("written");
-        let (mut wal, found) = Wal::open(dir.path(), true).expect("opens again");
-        assert_eq!(
-            found,
-            [
-                (Table::Log, b"a".to_vec(), Some(b"v".to_vec())),
-                (Table::Log, b"bb".to_vec(), Some(b"va".to_vec())),
-                (Table::Meta, b"ccc".to_vec(), None),
-                (Table::Chunk, b"dddd".to_vec(), Some(Vec::new())),
-            ]
-        );
-        wal.clear().expect("cleared");
-        wal.append(&changes(&["e"])).expect("written");
-        let (_, found) = Wal::open(dir.path(), true).expect("opens again");
-        assert_eq!(keys(&found), ["e"]);
-    }
-
-    #[test]
-    fn what_is_left_of_a_longer_generation_is_not_taken_for_a_newer_one() {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let (mut wal, _) = Wal::open(dir.path(), true).expect("opens");
-        // Records of one size, so that those of the old generation begin where new ones end.
-        for key in ["a", "b", "c"] {
-            wal.append(&changes(&[key])).expect("written");
-        }
-        wal.rotate().expect("rotated");
-        wal.append(&changes(&["d"])).expect("written");
-        wal.rotate().expect("rotated");
-        wal.append(&changes(&["e"])).expect("written");
-        let (_, found) = Wal::open(dir.path(), true).expect("opens again");
-        assert_eq!(keys(&found), ["d", "e"]);
-    }
-
-    #[test]
-    fn a_torn_record_over_a_generation_that_is_in_sled_is_of_no_account() {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let (mut wal, _) = Wal::open(dir.path(), true).expect("opens");
-        for key in ["a", "b", "c"] {
-            wal.append(&changes(&[key])).expect("written");
-        }
-        wal.rotate().expect("rotated");
-        wal.append(&changes(&["d"])).expect("written");
-        wal.rotate().expect("rotated");
-        let path = dir.path().join(FILES[0]);
-        let former = std::fs::read(&path).expect("read");
-        wal.append(&changes(&["a longer record", "than any of the former ones"])).expect("written");
-        let written = std::fs::read(&path).expect("read");
-        // Its beginning did not reach the disk, or its end did not.
-        for at in 1..written.len().min(former.len()) {
-            let torn = [&former[..at], &written[at..]].concat();
-            std::fs::write(&path, &torn).expect("torn");
-            let (_, found) = Wal::open(dir.path(), true).expect("opens");
-            assert!(keys(&found).starts_with(&["d"]), "byte {at}: {:?}", keys(&found));
-            std::fs::write(&path, [&written[..at], &former[at..]].concat()).expect("torn");
-            let (_, found) = Wal::open(dir.path(), true).expect("opens");
-            assert!(keys(&found).starts_with(&["d"]), "byte {at}: {:?}", keys(&found));
-        }
-    }
-
-    #[test]
-    fn a_record_cut_short_ends_the_last_generation_and_damages_an_earlier_one() {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let (mut wal, _) = Wal::open(dir.path(), true).expect("opens");
-        wal.append(&changes(&["a"])).expect("written");
-        wal.append(&changes(&["b"])).expect("written");
-        let path = dir.path().join(FILES[0]);
-        let whole = std::fs::read(&path).expect("read");
-        for at in whole.len() / 2..whole.len() {
-            let mut harmed = whole.clone();
-            harmed[at] ^= 4;
-            for torn in [&harmed[..], &whole[..at]] {
-                std::fs::write(&path, torn).expect("torn");
-                let (_, found) = Wal::open(dir.path(), true).expect("opens");
-                assert_eq!(keys(&found), ["a"], "byte {at}");
-            }
-        }
-        std::fs::write(&path, &whole).expect("restored");
-        wal.rotate().expect("rotated");
-        wal.append(&changes(&["c"])).expect("written");
-        std::fs::write(&path, &whole[..whole.len() - 1]).expect("torn");
-        let error = Wal::open(dir.path(), true).expect_err("a hole");
-        assert_eq!(error.kind(), io::ErrorKind::InvalidData);
-        assert!(error.to_string().contains("breaks off before record"), "{error}");
-        // All of the earlier one gone: it may be in sled, and overwritten in part.
-        std::fs::write(&path, b"").expect("emptied");
-        let (_, found) = Wal::open(dir.path(), true).expect("opens");
-        assert_eq!(keys(&found), ["c"]);
-    }
-}
+mod tests;
