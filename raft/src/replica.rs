@@ -180,7 +180,11 @@ fn start(
         let process = ProcessId::new(config.fresh_disk_id);
         let local = LocalIdentity::new(process, config.cluster_name.clone(), info);
         let dialer = Dialer::new(network, local);
-        let clients = PeerClients::new(dialer.clone(), config.election_timeout_max);
+        let (next_batch, waiting_commands) = mpsc::channel(proposals::BATCH_MAX);
+        let batch = next_batch.clone();
+        let is_batch_waiting = Arc::new(move || batch.capacity() < batch.max_capacity());
+        let clients =
+            PeerClients::new(dialer.clone(), config.election_timeout_max, is_batch_waiting);
         let openraft_config = config.openraft().validate();
         let openraft_config =
             openraft_config.map_err(|error| OpenError::Config(format!("raft: {error}")))?;
@@ -207,7 +211,6 @@ fn start(
             ..Status::default()
         };
         let (round_queue, waiting_reads) = RoundQueue::new(config.election_timeout_max);
-        let (next_batch, waiting_commands) = mpsc::channel(proposals::BATCH_MAX);
         let core = Arc::new(Core {
             calls: PeerCalls::new(dialer.clone()),
             proposals: Semaphore::new(config.proposals_max),

@@ -16,6 +16,7 @@
 //! | [`calls`] | many calls at a time on one connection, for the application and for read indices |
 //! | `connection` | one call at a time, on a connection that outlives its callers |
 //! | [`rpc`] | openraft's calls |
+//! | `commit_updates` | leaves out appends that only tell the commit index, when a batch follows |
 //! | [`server`] | accepts connections |
 //! | `appends` | serves the connections for the log and for heartbeats |
 //! | `refusals` | logs refused connections |
@@ -26,6 +27,7 @@ use std::time::Duration;
 pub(crate) mod addresses;
 mod appends;
 pub(crate) mod calls;
+mod commit_updates;
 mod connection;
 pub(crate) mod dial;
 mod frame;

@@ -13,21 +13,23 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::Stream;
 use openraft::alias::{SnapshotOf, VoteOf};
+use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
-use openraft::network::RPCOption;
-use openraft::network::RPCTypes;
 use openraft::network::v2::RaftNetworkV2;
+use openraft::network::{RPCOption, RPCTypes, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, RaftNetworkFactory};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 
+use super::commit_updates::{self, IsBatchWaiting};
 use super::connection::{Connection, Target};
 use super::dial::{DialError, Dialer};
 use super::hello::Purpose;
@@ -58,12 +60,17 @@ pub(crate) struct PeerClients {
     /// See [`Target::silence_max`]. It is also the shortest timeout of an append, because openraft's own timeout can be
     /// too short for a disk that is healthy but busy.
     silence_max: Duration,
+    is_batch_waiting: IsBatchWaiting,
     unused: Arc<UnusedConnections>,
 }
 
 impl PeerClients {
-    pub(crate) fn new(dialer: Dialer, silence_max: Duration) -> PeerClients {
-        PeerClients { dialer, silence_max, unused: Arc::default() }
+    pub(crate) fn new(
+        dialer: Dialer,
+        silence_max: Duration,
+        is_batch_waiting: IsBatchWaiting,
+    ) -> PeerClients {
+        PeerClients { dialer, silence_max, is_batch_waiting, unused: Arc::default() }
     }
 
     fn client(&self, id: NodeId, peer: &Peer, purpose: Purpose) -> PeerClient {
@@ -74,6 +81,7 @@ impl PeerClients {
             is_refused: false,
             acknowledged: None,
             has_lost_entries: false,
+            is_batch_waiting: Arc::clone(&self.is_batch_waiting),
             unused: Arc::clone(&self.unused),
         }
     }
@@ -114,6 +122,7 @@ pub(crate) struct PeerClient {
     acknowledged: Option<Index>,
     /// Whether a warning was logged that the peer lacks entries that it had acknowledged.
     has_lost_entries: bool,
+    is_batch_waiting: IsBatchWaiting,
     unused: Arc<UnusedConnections>,
 }
 
@@ -283,6 +292,21 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             }
             _ => Err(self.unexpected_response()),
         }
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        appends: S,
+        option: RPCOption,
+    ) -> BoxFuture<
+        's,
+        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>,
+    >
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    {
+        let appends = commit_updates::merged(appends, Arc::clone(&self.is_batch_waiting));
+        stream_append_sequential(self, appends, option)
     }
 
     async fn vote(

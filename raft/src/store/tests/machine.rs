@@ -28,7 +28,11 @@ async fn an_answer_comes_after_its_publication() {
     let config = Arc::new(Config::default().validate().expect("the defaults are valid"));
     // Nobody is ever dialled.
     let identity = LocalIdentity::new(ProcessId::new(Uuid::nil()), "c".into(), samples::empty(1));
-    let clients = PeerClients::new(Dialer::new(Arc::new(Tcp), identity), Duration::from_secs(1));
+    let clients = PeerClients::new(
+        Dialer::new(Arc::new(Tcp), identity),
+        Duration::from_secs(1),
+        Arc::new(|| false),
+    );
     let raft: Raft<TypeConfig, MachineStore> =
         Raft::new(1, config, clients, store.log.clone(), machine).await.expect("it starts");
     raft.initialize(BTreeMap::from([(1, Peer::default())])).await.expect("it is empty");
