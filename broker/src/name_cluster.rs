@@ -37,7 +37,8 @@ pub(crate) struct Todos<'a> {
     pub(crate) by_topic: Vec<(String, TopicTodo)>,
     /// The epoch in which the broker has missed nothing else.
     epoch: u64,
-    _turn: MutexGuard<'a, Option<Instant>>,
+    /// Held until the changes are made, so that nobody asks for them again meanwhile.
+    _asked_at: MutexGuard<'a, Option<Instant>>,
 }
 
 /// What the name cluster says of a topic.
@@ -178,12 +179,20 @@ impl NameCluster {
 
     /// Asks for the changes of topics that this broker still has to make. Without an answer there are none: a broker that
     /// has no contact serves the topics that it knows.
-    pub(crate) async fn todos<'a>(&self, mut turn: MutexGuard<'a, Option<Instant>>) -> Todos<'a> {
-        *turn = Some(Instant::now());
+    pub(crate) async fn todos<'a>(
+        &self,
+        mut asked_at: MutexGuard<'a, Option<Instant>>,
+    ) -> Todos<'a> {
+        *asked_at = Some(Instant::now());
         let epoch = self.epoch();
         let asked = self.client.kv_namespace(PENDING_TOPICS, ReadMode::Linearizable).await;
         let Ok(answer) = asked else {
-            return Todos { cluster: String::new(), by_topic: Vec::new(), epoch, _turn: turn };
+            return Todos {
+                cluster: String::new(),
+                by_topic: Vec::new(),
+                epoch,
+                _asked_at: asked_at,
+            };
         };
         let rows = answer.value.unwrap_or_default().values.into_iter();
         let todo = |(topic, text): (String, String)| {
@@ -195,7 +204,7 @@ impl NameCluster {
             by_topic: rows.filter_map(todo).collect(),
             // A registration may be under way, and a topic may be deleted before it arrives.
             epoch: if epoch == NOT_REGISTERED { NEVER } else { epoch },
-            _turn: turn,
+            _asked_at: asked_at,
         }
     }
 

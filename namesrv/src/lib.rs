@@ -9,6 +9,8 @@
 //!                             └───────► reads  ◄────────────────┘
 //! ```
 //!
+//! Two arrows are left out: `http` and `gateway` also ask `reads` directly, and `reads` asks `log` for read-index rounds.
+//!
 //! | module | holds |
 //! | --- | --- |
 //! | [`http`] | the HTTP API |

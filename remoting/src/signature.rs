@@ -8,6 +8,8 @@
 
 use std::fmt;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use ring::hmac;
 use subtle::ConstantTimeEq as _;
 
@@ -75,7 +77,7 @@ impl SigningKey {
             }
         }
         covered.update(&request.body);
-        base64(covered.sign().as_ref())
+        STANDARD.encode(covered.sign())
     }
 }
 
@@ -90,21 +92,6 @@ impl fmt::Debug for SigningKey {
 #[must_use]
 pub fn access_key_of(request: &RemotingCommand) -> Option<&str> {
     request.ext.get(ACCESS_KEY).filter(|key| !key.is_empty())
-}
-
-/// Standard Base64 with padding.
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let [first, second, third] = std::array::from_fn(|at| chunk.get(at).copied().unwrap_or(0));
-        let bits = u32::from_be_bytes([0, first, second, third]);
-        for digit in 0..4 {
-            let value = bits >> (18 - 6 * digit) & 63;
-            text.push(if digit <= chunk.len() { DIGITS[value as usize].into() } else { '=' });
-        }
-    }
-    text
 }
 
 #[cfg(test)]
@@ -218,15 +205,6 @@ mod tests {
     fn no_secret_is_shown() {
         let shown = format!("{:?}", key());
         assert!(shown.contains("signpost-example") && !shown.contains("not-a-real"), "{shown}");
-    }
-
-    #[test]
-    fn base64_has_the_values_of_its_specification() {
-        for (bytes, text) in
-            [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg==")]
-        {
-            assert_eq!(base64(bytes.as_bytes()), text);
-        }
     }
 
     proptest! {

@@ -15,7 +15,7 @@ pub(super) struct OpenFiles {
     open: Mutex<Open>,
 }
 
-/// An open file, and the turn of its last use.
+/// An open file, and the number of its last use.
 type Used = (Arc<dyn DiskFile>, u64);
 
 #[derive(Default)]
@@ -23,7 +23,8 @@ struct Open {
     /// By directory and start.
     files: HashMap<String, BTreeMap<u64, Used>>,
     count: usize,
-    turn: u64,
+    /// How often a file has been asked for.
+    uses: u64,
 }
 
 impl OpenFiles {
@@ -38,11 +39,11 @@ impl OpenFiles {
     /// A numbered file, which must be there.
     pub(super) fn get(&self, directory: &str, start: u64) -> io::Result<Arc<dyn DiskFile>> {
         let mut open = self.lock();
-        open.turn += 1;
-        let turn = open.turn;
+        open.uses += 1;
+        let this_use = open.uses;
         let known = open.files.get_mut(directory).and_then(|files| files.get_mut(&start));
         if let Some((file, used)) = known {
-            *used = turn;
+            *used = this_use;
             return Ok(file.clone());
         }
         // Under the lock, so that no file is put in that was removed meanwhile.
@@ -89,9 +90,9 @@ impl Open {
         if self.count >= OPEN_MAX {
             self.close_oldest();
         }
-        let turn = self.turn;
+        let this_use = self.uses;
         let files = self.files.entry(directory.to_owned()).or_default();
-        self.count += usize::from(files.insert(start, (file, turn)).is_none());
+        self.count += usize::from(files.insert(start, (file, this_use)).is_none());
     }
 
     fn close_oldest(&mut self) {

@@ -91,7 +91,7 @@ impl Writer {
             }
             self.commit();
         }
-        self.seal();
+        self.close();
     }
 
     fn obey(&mut self, order: Order) {
@@ -106,7 +106,7 @@ impl Writer {
 
     /// Ends the log with the commit mark of an empty batch. If the last real batch is damaged later, the next start then
     /// knows that it was complete, and does not cut it off as an interrupted write.
-    fn seal(&mut self) {
+    fn close(&mut self) {
         if self.replica.is_some() || self.authorship != Authorship::Alone {
             // A replicated log gets no final mark, because it must stay identical on all members.
             if self.failure.check().is_ok()
@@ -118,7 +118,7 @@ impl Writer {
             && self.segment.fits(self.end, 0)
             && let Err(error) = self.write_batch()
         {
-            tracing::warn!(%error, "cannot seal the commit log; nothing is lost");
+            tracing::warn!(%error, "cannot mark the end of the commit log; nothing is lost");
         }
         // With asynchronous flush there may be something to sync. An error is already in the log and in `failure`.
         let _ = self.log.sync();
