@@ -26,7 +26,7 @@ const OPS: &str = "client ops";
 async fn administered(settings: Settings) -> (Certificates, Cluster, Client) {
     let certificates = Certificates::create().await;
     let cluster = Cluster::start(settings.certified(&certificates)).await;
-    cluster.command(1, "finish-upgrade").await.unwrap();
+    cluster.finish_upgrade().await;
     certificates.issue(OPS).await;
     cluster.access("add ops --role admin --certificate-name ops.client.signpost").await.ok();
     let ops = cluster.encrypted_client(&certificates.dir(OPS), Default::default());

@@ -24,8 +24,11 @@ async fn replicas_that_move_one_after_another_stay_one_cluster() {
     }
     // None of the addresses of the bootstrap is left, and each replica can lead.
     for id in cluster.ids() {
-        let (leader, _) = cluster.leader().await;
-        cluster.admin(leader).transfer_leadership(id).await.expect("it leads");
+        until("it leads", || async {
+            let (leader, _) = cluster.leader().await;
+            cluster.admin(leader).transfer_leadership(id).await
+        })
+        .await;
     }
     cluster.same_everywhere("/v1/routes/topic", |seen| seen.status == 200).await;
     cluster.signpost("cluster status").await.ok();
@@ -34,9 +37,7 @@ async fn replicas_that_move_one_after_another_stay_one_cluster() {
 #[tokio::test]
 async fn a_replica_that_moves_while_another_is_down_makes_the_quorum_whole() {
     for is_leader_down in [false, true] {
-        let settings = Settings::default()
-            .allow("no leader could be told where this replica is")
-            .allow("no leader speaks to this replica");
+        let settings = Settings::default().allow("no leader could be told where this replica is");
         let mut cluster = Cluster::start(settings).await;
         let (leader, _) = cluster.leader().await;
         let [moving, third] = cluster.others(leader).try_into().expect("two followers");
@@ -61,9 +62,7 @@ async fn a_replica_that_moves_while_another_is_down_makes_the_quorum_whole() {
 
 #[tokio::test]
 async fn one_command_tells_where_a_replica_is_that_does_not_know_it_itself() {
-    let settings = Settings::default()
-        .allow("no leader could be told where this replica is")
-        .allow("no leader speaks to this replica");
+    let settings = Settings::default().allow("no leader could be told where this replica is");
     let mut cluster = Cluster::start(settings).await;
     let (leader, _) = cluster.leader().await;
     cluster.add(leader, 4).await;

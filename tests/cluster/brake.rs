@@ -38,8 +38,12 @@ async fn of_20_brokers_12_cut_off_lose_none_until_the_brake_is_released() {
     throughout(2 * TTL, async || assert_eq!(listed(&cluster.client()).await.len(), ALL)).await;
     assert!(cut_off_at.elapsed() > 2 * TTL);
     for id in cluster.ids() {
-        let alarms = cluster.get(id, "/v1/alarms").await.ok().json();
-        assert_eq!(alarms["alarms"][0]["kind"], "mass-expiry", "at replica {id}: {alarms}");
+        // After an election the new leader needs a moment to raise it again.
+        until(&format!("replica {id} shows the alarm"), || async {
+            let alarms = cluster.get(id, "/v1/alarms").await.json();
+            if alarms["alarms"][0]["kind"] == "mass-expiry" { Ok(()) } else { Err(alarms) }
+        })
+        .await;
     }
 
     // Not for everybody: only with the token of the replica that is asked.

@@ -27,7 +27,7 @@ async fn a_drained_broker_gets_no_messages_whoever_restarts_and_then_gets_them_a
     let mut a = cluster.registered_broker("broker-a").await;
     let _b = cluster.registered_broker("broker-b").await;
     cluster.signpost("topic create orders --read-queues 2 --write-queues 2").await.ok();
-    cluster.signpost("produce orders --count 8 --concurrency 1").await.ok();
+    cluster.produce_once("orders --count 8 --concurrency 1").await;
     assert_eq!(stored(&cluster, "broker-a").await, 4);
 
     cluster.signpost("broker drain broker-a --for 2h --reason new-disk").await.ok();
@@ -40,7 +40,7 @@ async fn a_drained_broker_gets_no_messages_whoever_restarts_and_then_gets_them_a
     let _a = cluster.registered_broker("broker-a").await;
     cluster.kill_leader().await;
     cluster.leader().await;
-    cluster.signpost("produce orders --count 8 --concurrency 1").await.ok();
+    cluster.produce_once("orders --count 8 --concurrency 1").await;
     assert_eq!(stored(&cluster, "broker-a").await, 4, "they can be read, and there are no more");
     assert_eq!(stored(&cluster, "broker-b").await, 12);
     cluster.signpost("drain").await.says(&["broker-a", "new-disk", "from 127.0.0.1"]);
@@ -52,7 +52,7 @@ async fn a_drained_broker_gets_no_messages_whoever_restarts_and_then_gets_them_a
         if said.contains("drain-ended: its time is over") { Ok(()) } else { Err(said) }
     })
     .await;
-    cluster.signpost("produce orders --count 8 --concurrency 1").await.ok();
+    cluster.produce_once("orders --count 8 --concurrency 1").await;
     assert_eq!(stored(&cluster, "broker-a").await, 8);
 }
 

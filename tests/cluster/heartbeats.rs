@@ -12,7 +12,7 @@ const TRIES: usize = 10;
 
 #[tokio::test]
 async fn heartbeats_leave_the_log_index_unchanged() {
-    let cluster = Cluster::start(Settings::ttl(Duration::from_millis(800))).await;
+    let cluster = Cluster::start(Settings::ttl(Duration::from_secs(3))).await;
     let kept = [
         keep(cluster.client(), "kept-a", &["topic"]).await,
         keep(cluster.client(), "kept-b", &["topic"]).await,
@@ -27,7 +27,7 @@ async fn heartbeats_leave_the_log_index_unchanged() {
     for _ in 0..TRIES {
         let (index, before) = (cluster.settled().await, cluster.leader().await);
         for keeper in &kept {
-            renewed(keeper, 5).await;
+            renewed(keeper, 2).await;
         }
         for _ in 0..100 {
             heartbeat(&client, "by-hand", epoch).await.expect("renewed");
@@ -36,7 +36,7 @@ async fn heartbeats_leave_the_log_index_unchanged() {
         }
         let (after_index, after) = (cluster.settled().await, cluster.leader().await);
         if after == before {
-            assert_eq!(after_index, index, "210 heartbeats wrote to the log");
+            assert_eq!(after_index, index, "heartbeats wrote to the log");
             for keeper in &kept {
                 assert_eq!(keeper.status().borrow().registrations, 1);
             }

@@ -11,7 +11,9 @@ const KEY: &str = "/v1/kv/ns/key";
 
 #[tokio::test]
 async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader() {
-    let settings = Settings::default().allow("a replica has lost log entries");
+    let settings = Settings::default()
+        .option("election-timeout", "2s..3s")
+        .allow("a replica has lost log entries");
     let cluster = Cluster::start(settings).await;
     let led = cluster.leader().await;
     let restored = cluster.others(led.0)[0];

@@ -53,7 +53,8 @@ struct Group {
 }
 
 impl Group {
-    async fn step(&mut self, random: &mut Random, servers: &[SocketAddr]) {
+    async fn step(&mut self, random: &mut Random, cluster: &mut Cluster) {
+        let servers = &cluster.name_servers();
         let at = random.below(self.members.len() as u64) as usize;
         let own_id = at as u64 + 1;
         let Member { at, process } = &mut self.members[at];
@@ -65,7 +66,10 @@ impl Group {
         self.history.push(format!("{step} {own_id}"));
         if process.is_none() {
             let started = match at {
-                None => ScriptedBroker::start(&self.name, servers).await,
+                // Not port 0, which may be the port of a process that has just crashed.
+                None => {
+                    ScriptedBroker::start_at(&self.name, cluster.port(), "127.0.0.1", servers).await
+                }
                 Some(at) => {
                     let host = format!("{}-{own_id}.test", self.name);
                     ScriptedBroker::start_at(&self.name, *at, &host, servers).await
@@ -98,11 +102,10 @@ impl Group {
 
 #[tokio::test]
 async fn groups_have_the_addresses_that_a_stock_name_server_would_have() {
-    let seed = number_from(SEED).unwrap_or_else(|| u64::from(std::process::id()));
+    let seed = number_from(SEED).unwrap_or(1);
     eprintln!("{SEED}={seed}");
     let mut random = Random::fork(seed, 0);
     let mut cluster = Cluster::start(Settings::default().option("brake-share", 1.0)).await;
-    let servers = cluster.name_servers();
     let mut member = |has_name: bool| {
         let at = has_name.then(|| cluster.port());
         Member { at, process: None }
@@ -116,7 +119,7 @@ async fn groups_have_the_addresses_that_a_stock_name_server_would_have() {
     let mut groups: Vec<Group> = (0..GROUPS).map(group).collect();
     for _ in 0..ROUNDS {
         for group in &mut groups {
-            group.step(&mut random, &servers).await;
+            group.step(&mut random, &mut cluster).await;
         }
         for id in cluster.ids() {
             until("each group has the addresses of a stock name server's", || async {

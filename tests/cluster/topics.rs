@@ -18,17 +18,17 @@ const TTL: Duration = Duration::from_secs(120);
 #[tokio::test]
 async fn after_a_deletion_only_new_messages_are_there_and_all_of_them() {
     let (mut cluster, mut broker) = Cluster::with_broker(Settings::ttl(TTL)).await;
-    cluster.signpost("produce --topic payments --count 10").await.ok();
+    cluster.produce_once("--topic payments --count 10").await;
     assert_eq!(consumed(&cluster, "payments").await, 10);
     let said = cluster.signpost("topic delete payments").await.ok();
     assert!(said.contains("payments is deleted") && !said.contains("not yet"), "{said}");
-    cluster.signpost("produce --topic payments --count 7").await.ok();
+    cluster.produce_once("--topic payments --count 7").await;
     assert_eq!(consumed(&cluster, "payments").await, 7, "the topic was made anew, and is empty");
 
     cluster.signpost("topic delete payments").await.ok();
     broker.kill();
     let _broker = cluster.registered_broker("broker-a").await;
-    cluster.signpost("produce others --count 1").await.ok();
+    cluster.produce_once("others --count 1").await;
     let topics = cluster.signpost("topic list").await.ok();
     assert!(topics.contains("others") && !topics.contains("payments"), "{topics}");
 }
@@ -85,9 +85,9 @@ async fn a_broker_that_was_away_does_not_bring_a_deleted_topic_into_the_routes_f
 async fn more_queues_are_written_and_read_at_once() {
     let (cluster, _broker) = Cluster::with_broker(Settings::ttl(TTL)).await;
     cluster.signpost("topic create t --read-queues 4 --write-queues 4").await.ok();
-    cluster.signpost("produce --topic t --count 8").await.ok();
+    cluster.produce_once("--topic t --count 8").await;
     cluster.signpost("topic create t --write-queues 32").await.ok();
-    cluster.signpost("produce --topic t --count 640 --concurrency 1").await.ok();
+    cluster.produce_once("--topic t --count 640 --concurrency 1").await;
     assert_eq!(consumed(&cluster, "t").await, 648);
     let shrunk = cluster.signpost("topic create t --read-queues 8").await;
     assert!(shrunk.code != 0 && shrunk.stderr.contains("--force"), "{shrunk:?}");

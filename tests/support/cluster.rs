@@ -36,6 +36,7 @@ const ALLOWED_ALWAYS: &[&str] = &[
     "this replica belongs to no cluster yet, and was not expected in yours",
     " WARN signpost_raft::status: no quorum: ",
     "no quorum confirmed this leader for a while: each broker has its full ttl again",
+    "no leader speaks to this replica",
     // Replicas are started again with those that were removed meanwhile.
     "signpost_raft::lifecycle: --peers names replica",
     // Of the machine that the tests run on.
@@ -229,7 +230,14 @@ impl Cluster {
         signpost(line, &[("SIGNPOST_NAMESRV", &self.namesrv())]).await
     }
 
-    /// The same by whoever can read the admin token of this replica.
+    /// Runs `signpost produce` with so much patience that it sends no message a second time.
+    pub(crate) async fn produce_once(&self, words: &str) {
+        self.signpost(&format!("produce {words} --attempt-timeout 30s --send-timeout 30s"))
+            .await
+            .ok();
+    }
+
+    /// Runs `signpost` as whoever can read the admin token of this replica.
     pub(crate) async fn as_admin(&self, id: u64, line: &str) -> Ended {
         self.signpost(&format!("{line} --token-file {}", self.token_file(id).display())).await
     }

@@ -10,7 +10,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use crate::support::{Names, Producer, Stage, config, start};
+use crate::support::{Consumer, Names, Stage, config, start};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -95,5 +95,7 @@ async fn connections_are_bounded_and_silent_ones_are_closed() {
     // It was turned away, or waited for the place and then fell silent itself.
     let ended = timeout(PATIENCE, second.read(&mut byte)).await.expect("it is closed");
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
-    assert_eq!(Producer::new(&broker).send("T", 0, "x").await.code, 0, "there is a place again");
+    // This request waits for no disk, so it is answered within the short idle time.
+    let answer = Consumer::new(&broker, "g", "c").call(28, &[]).await;
+    assert_eq!(answer.code, 0, "there is a place again");
 }

@@ -99,6 +99,7 @@ async fn tags_are_filtered_here_by_their_hash() {
     // Held, it passes over what it does not want.
     let mut held = std::pin::pin!(consumer.pull_held("T", 0, 5, 20_000));
     let others = async {
+        while !consumer.show(28, &[]).await.contains(r#""heldPulls":"1""#) {}
         assert_eq!(producer.ask(tagged("C", "c3")).await.code, 0);
         assert_eq!(producer.ask(tagged("B", "b2")).await.code, 0);
     };

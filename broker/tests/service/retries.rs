@@ -9,7 +9,7 @@ const SHORT: &str = "--delay-levels=100ms,400ms,20ms,20ms";
 
 #[tokio::test]
 async fn a_delayed_message_comes_when_it_is_due_as_it_was_sent() {
-    let stage = Stage::start(&[SHORT]).await;
+    let stage = Stage::start(&["--delay-levels=2s,5s"]).await;
     let (producer, consumer) = (stage.producer(), stage.consumer(&["T"]).await);
     producer.store("T", 0, &["creates the topic"]).await;
     producer.store_delayed("T", 2, "2", "later").await;
@@ -24,7 +24,7 @@ async fn a_delayed_message_comes_when_it_is_due_as_it_was_sent() {
     assert_eq!(later.property("UNIQ_KEY"), Some("ID1"));
     // RocketMQ leaves these in.
     assert_eq!((later.property("DELAY"), later.property("REAL_QID")), (Some("2"), Some("2")));
-    assert!(later.store_timestamp_ms - sooner.store_timestamp_ms >= 200);
+    assert!(later.store_timestamp_ms - sooner.store_timestamp_ms >= 1_000);
 }
 
 #[tokio::test]

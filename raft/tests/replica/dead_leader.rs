@@ -38,6 +38,7 @@ async fn with_networks(cluster: &mut Cluster) -> (Vec<Node>, BTreeMap<NodeId, Ar
         networks.insert(id, network);
     }
     propose(&nodes, "before").await;
+    until_all_read(&nodes, &["before"]).await;
     (nodes, networks)
 }
 
@@ -55,6 +56,7 @@ async fn a_leader_that_has_started_again_is_another_process() {
     let duplicate = |(id, port): (&NodeId, &TcpListener)| (*id, port.try_clone().unwrap());
     let ports: BTreeMap<NodeId, TcpListener> = cluster.listeners.iter().map(duplicate).collect();
     let (mut nodes, disks) = cluster.start_all_simulated().await;
+    until_all_read(&nodes, &["before"]).await;
     let dead = take_leader(&mut nodes).await;
     let (id, killed) = (dead.id(), Instant::now());
     drop(dead);

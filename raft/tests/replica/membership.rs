@@ -32,7 +32,9 @@ async fn no_replica_is_removed_that_the_others_need_for_a_quorum() {
 /// A new leader does not know at first whether the last change was committed, nor who has caught up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn members_can_be_changed_right_after_an_election() {
-    let (cluster, mut nodes) = Cluster::started().await;
+    // On a real disk, a follower's sync may take longer than a transfer waits for it.
+    let mut cluster = Cluster::of([1, 2, 3]);
+    let (mut nodes, _disks) = cluster.start_all_simulated().await;
     let (new, address) = cluster.start_joining(4).await;
     let first = take_leader(&mut nodes).await;
     first.replica.add_learner(4, address, soon()).await.expect("add 4");

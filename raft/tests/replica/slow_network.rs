@@ -20,14 +20,14 @@ const ELECTIONS: Duration = Duration::from_secs(4);
 /// These tests run one at a time: the load of the large entries would cause the elections that the others forbid.
 static ALONE: Mutex<()> = Mutex::const_new(());
 
-/// Three replicas with the program's default times.
+/// Three replicas with the program's default times. Their disks are simulated, so that only the network is slow.
 async fn started(one_way: Duration) -> (Cluster, Vec<Node>) {
     let mut cluster = Cluster::of([1, 2, 3]);
     cluster.network = Arc::new(TestNetwork::slow(one_way, Duration::ZERO));
     cluster.common.heartbeat_interval = Duration::from_millis(50);
     cluster.common.election_timeout_min = Duration::from_millis(150);
     cluster.common.election_timeout_max = Duration::from_millis(250);
-    let nodes = cluster.start_all().await;
+    let (nodes, _disks) = cluster.start_all_simulated().await;
     (cluster, nodes)
 }
 

@@ -122,7 +122,8 @@ fn urgent_lines_are_bounded_too() {
         queue.put_urgent(line.clone().into_bytes());
     }
     let waiting = queue.state().waiting_bytes;
-    assert!(waiting <= 2 * WAITING_BYTES_MAX, "{waiting} bytes wait");
+    // A notice of lost lines may come on top.
+    assert!(waiting <= 2 * WAITING_BYTES_MAX + line.len(), "{waiting} bytes wait");
     queue.flush(Duration::ZERO);
     log.set(Behaviour::Takes);
     log.once(|text| text.ends_with(" lost: they were not read in time\n"));

@@ -7,10 +7,10 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 use signpost_client::types::{AccessMode, Refusals, Secret};
-use signpost_client::{Client, Options};
+use signpost_client::{Client, Options, ReadMode};
 use signpost_local::http::{self, Request};
 use signpost_remoting::{Client as RemotingClient, RemotingCommand, response};
-use signpost_testkit::wait::PATIENCE;
+use signpost_testkit::wait::{PATIENCE, until};
 use tokio::time::sleep;
 
 use super::{administered, set_mode};
@@ -120,6 +120,13 @@ async fn a_revoked_proof_proves_nothing_from_its_index_on() {
 
     let writes = writing(&cluster, &token);
     writes.until_more(30).await;
+    for replica in ["0", "1", "2"] {
+        until("each replica has taken a write", || async {
+            let written = ops.kv("writer", replica, ReadMode::Linearizable).await;
+            written.ok().and_then(|answer| answer.value).ok_or("not yet")
+        })
+        .await;
+    }
     let revoked = ops.remove_credential("writer").await.expect("revoked").value.index;
     writes.until_more(30).await;
     let mut written = [0; 3];

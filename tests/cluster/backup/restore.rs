@@ -82,7 +82,7 @@ async fn brokers_and_clients_of_the_former_cluster_bring_back_what_the_backup_la
     let file = cluster.path("backup");
     save(&cluster, 1, &file).await;
     cluster.signpost("topic create orders --brokers broker-a").await.ok();
-    cluster.signpost("produce orders --count 3").await.ok();
+    cluster.produce_once("orders --count 3").await;
     add_topic("after-the-backup").await;
     let watch = cluster.client().watch(["after-the-restore"], WatchOptions::default());
     let watch = watch.expect("few topics");
@@ -105,7 +105,7 @@ async fn brokers_and_clients_of_the_former_cluster_bring_back_what_the_backup_la
     })
     .await;
     cluster.until_routed("orders", true).await;
-    cluster.signpost("produce orders --count 2").await.ok();
+    cluster.produce_once("orders --count 2").await;
     assert_eq!(cluster.signpost("consume orders -o json").await.ok().lines().count(), 5);
 }
 
@@ -121,7 +121,7 @@ async fn a_deletion_that_was_pending_in_the_backup_destroys_no_later_messages() 
     let mut broker = cluster.registered_broker("broker-a").await;
     let pending = format!("/v1/kv/{PENDING_TOPICS}/orders");
     cluster.answers(1, &pending, 404).await;
-    cluster.signpost("produce orders --count 3").await.ok();
+    cluster.produce_once("orders --count 3").await;
     broker.kill();
     cluster.kill(1);
     lose_disk(&cluster, 1);

@@ -90,7 +90,12 @@ async fn kept_data_opens_again_at_other_ports() {
         let namesrv = format!("127.0.0.1:{}", 8886 + offset);
         let variables = [("SIGNPOST_NAMESRV", &*namesrv)];
         if round == 0 {
-            signpost("produce orders --count 20", &variables).await.ok();
+            signpost(
+                "produce orders --count 20 --attempt-timeout 30s --send-timeout 30s",
+                &variables,
+            )
+            .await
+            .ok();
         }
         let consumed = signpost("consume orders", &variables).await.ok();
         let mut lines: Vec<String> = consumed.lines().map(str::to_owned).collect();
