@@ -1,5 +1,5 @@
-//! Planted bugs and faults: they show that the tests detect real bugs. They exist only with the feature
-//! `planted-bugs`, which no release is built with. Without it [`planted`] is the constant `false`.
+//! Planted bugs and faults: they show that the tests detect real bugs. They exist only in a debug build with the
+//! feature `planted-bugs`, which the workspace's tests turn on. Otherwise [`planted`] is the constant `false`.
 //!
 //! `SIGNPOST_PLANTED` lists the bugs of a process by their names, separated by commas. `slow-apply=MS` in that list
 //! delays how the process applies log entries. `tests/planted` says which test detects which bug.
@@ -86,14 +86,14 @@ bugs! {
 ///
 /// # Panics
 /// When `SIGNPOST_PLANTED` names an unknown bug, which would otherwise have no effect and go unnoticed.
-#[cfg(feature = "planted-bugs")]
+#[cfg(all(feature = "planted-bugs", debug_assertions))]
 #[must_use]
 pub fn planted(bug: Bug) -> bool {
     chosen().bugs.contains(&bug)
 }
 
 /// Whether this bug is planted: never, in this build.
-#[cfg(not(feature = "planted-bugs"))]
+#[cfg(not(all(feature = "planted-bugs", debug_assertions)))]
 #[must_use]
 pub const fn planted(_bug: Bug) -> bool {
     false
@@ -112,7 +112,7 @@ pub(crate) fn index_to_apply(read_index: Index) -> Index {
 /// How long an apply that begins now is delayed. With `slow-apply=MS` applies are held up for that long, then run
 /// normally for as long, in turn. So the replica falls behind again and again and can always catch up; if each
 /// batch were delayed, it would fall behind for ever.
-#[cfg(feature = "planted-bugs")]
+#[cfg(all(feature = "planted-bugs", debug_assertions))]
 #[must_use]
 pub(crate) fn apply_hold_up() -> Option<Duration> {
     static STARTED: std::sync::OnceLock<tokio::time::Instant> = std::sync::OnceLock::new();
@@ -123,21 +123,21 @@ pub(crate) fn apply_hold_up() -> Option<Duration> {
 }
 
 /// How long an apply that begins now is delayed: not at all, in this build.
-#[cfg(not(feature = "planted-bugs"))]
+#[cfg(not(all(feature = "planted-bugs", debug_assertions)))]
 #[must_use]
 pub(crate) const fn apply_hold_up() -> Option<Duration> {
     None
 }
 
 /// What the environment asks for.
-#[cfg(feature = "planted-bugs")]
+#[cfg(all(feature = "planted-bugs", debug_assertions))]
 #[derive(Default)]
 struct Chosen {
     bugs: Vec<Bug>,
     apply_hold_up: Option<Duration>,
 }
 
-#[cfg(feature = "planted-bugs")]
+#[cfg(all(feature = "planted-bugs", debug_assertions))]
 fn chosen() -> &'static Chosen {
     use std::num::NonZeroU64;
 

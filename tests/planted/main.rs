@@ -2,9 +2,9 @@
 //! planted, it must make a test fail that passes without it, and for the reason given here.
 //!
 //! ```text
-//! cargo test --workspace --locked --features planted-bugs --test planted -- --nocapture     the table
-//! SIGNPOST_PLANTED=late-put-wins cargo test --features planted-bugs --test cluster late_writes
-//! SIGNPOST_PLANTED=late-put-wins SIGNPOST_SEED=1 cargo test --features planted-bugs --test simulation
+//! cargo test --workspace --locked --test planted -- --nocapture     the table
+//! SIGNPOST_PLANTED=late-put-wins cargo test --test cluster late_writes
+//! SIGNPOST_PLANTED=late-put-wins SIGNPOST_SEED=1 cargo test --test simulation
 //! ```
 //!
 //! `catches.rs` lists which test must catch which bug, and the run prints the same as a table.

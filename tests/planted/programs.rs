@@ -40,7 +40,7 @@ impl Programs {
     /// When that fails.
     pub(crate) fn build(targets: &[&str]) -> Self {
         let mut command = Command::new(std::env::var_os("CARGO").unwrap_or("cargo".into()));
-        command.args(["test", "--workspace", "--locked", "--features", "planted-bugs"]);
+        command.args(["test", "--workspace", "--locked"]);
         command.args(["--no-run", "--message-format", "json"]);
         // Cargo has set these for this test. The build script of `ring` watches them, so everything that uses TLS would
         // be compiled again.

@@ -11,7 +11,7 @@
 //!                                                          SIGNPOST_HISTORY=FILE keeps its history
 //! SIGNPOST_ACCESS=enforced cargo test --test simulation    with access control in all seeds; or `open`
 //! cargo test --test simulation -- repeats                  is a seed the same each time?
-//! cargo test --test simulation --features planted-bugs -- planted       do the checks detect bugs?
+//! cargo test --test simulation -- planted                  do the checks detect bugs?
 //! cargo test -p signpost-chaos                             the checkers' own tests
 //! ```
 //!
@@ -138,9 +138,8 @@ fn main() -> ExitCode {
     let named = std::env::args().nth(1);
     let tests: &[harness::Test] = match named.as_deref() {
         Some("repeats") => &[("repeats", repeats)],
-        #[cfg(feature = "planted-bugs")]
         Some("planted") => &[("planted", planted)],
-        _ => &[("seeds", seeds)],
+        _ => &[("simulated_seeds", seeds)],
     };
     harness::run(tests)
 }
@@ -195,8 +194,7 @@ fn fault_of(report: &Report) -> Option<String> {
     Some(format!("seed {}: too few {}: {report}", report.seed, little.0))
 }
 
-/// Each planted bug is found by a checker, within so many seeds.
-#[cfg(feature = "planted-bugs")]
+/// Each planted bug is found by a checker, within so many seeds. Only a debug build has them.
 fn planted() -> Result<(), String> {
     use signpost_chaos::checks::findings::Violation;
     use signpost_raft::planted::Bug;
