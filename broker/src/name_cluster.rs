@@ -1,7 +1,7 @@
 //! What the name cluster knows of this broker's topics.
 //!
-//! The broker asks for a topic or a queue that its own table does not have, and before it acknowledges the first message
-//! of a topic that it has created itself: consumers find a topic only through the name cluster.
+//! The broker asks the name cluster in two cases. One is a send to a topic or queue that its own table lacks. The other is
+//! the first message of a topic that it has created itself, because consumers find a topic only through the name cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -26,7 +26,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(20);
 const TOPICS_MAX: usize = 1024;
 /// How long a message waits for the confirmation of its new topic: less than clients wait for their answer (3 s).
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-/// No registration has one of these two epochs.
+/// This and `NEVER` are sentinel values: no registration has either of them as its epoch.
 const NOT_REGISTERED: u64 = 0;
 const NEVER: u64 = u64::MAX;
 
@@ -35,7 +35,7 @@ pub(crate) struct Todos<'a> {
     /// The id of the name cluster.
     pub(crate) cluster: String,
     pub(crate) by_topic: Vec<(String, TopicTodo)>,
-    /// The epoch in which the broker has missed nothing else.
+    /// The registration epoch for which the broker counts as caught up once it has made these changes.
     epoch: u64,
     /// Held until the changes are made, so that nobody asks for them again meanwhile.
     _asked_at: MutexGuard<'a, Option<Instant>>,
@@ -133,8 +133,8 @@ impl NameCluster {
         })
     }
 
-    /// Waits a moment until the name cluster has acknowledged all that this broker has registered and changed, this topic
-    /// included, and returns whether it has.
+    /// Returns whether the name cluster has acknowledged this broker's registration and all its changes, including those of
+    /// this topic. It waits up to `ASK_TIMEOUT` for that.
     pub(crate) async fn is_up_to_date(&self, topic: &str) -> bool {
         let mut lease = self.lease.clone();
         let acknowledged = async {
@@ -177,8 +177,8 @@ impl NameCluster {
         Some(queues.collect())
     }
 
-    /// Asks for the changes of topics that this broker still has to make. Without an answer there are none: a broker that
-    /// has no contact serves the topics that it knows.
+    /// Asks for the changes of topics that this broker still has to make. If the name cluster does not answer, the list is
+    /// empty, so that a broker without contact keeps serving the topics that it knows.
     pub(crate) async fn todos<'a>(
         &self,
         mut asked_at: MutexGuard<'a, Option<Instant>>,
@@ -213,7 +213,7 @@ impl NameCluster {
         self.caught_up_in.store(todos.epoch, Ordering::Release);
     }
 
-    /// Whether this broker has not asked for changes of topics since it has lost or got its registration.
+    /// Whether this broker's registration has begun or ended since the broker last asked for changes of topics.
     pub(crate) fn may_have_missed_changes(&self) -> bool {
         self.caught_up_in.load(Ordering::Acquire) != self.epoch()
     }

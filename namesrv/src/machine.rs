@@ -51,7 +51,7 @@ impl Published {
         self.view.load_full()
     }
 
-    /// The latest view, for a short look. It does not count references, so do not hold it for long.
+    /// The latest view, borrowed without raising its reference count. Do not hold the guard for long.
     pub(crate) fn peek(&self) -> arc_swap::Guard<Arc<View>> {
         self.view.load()
     }
@@ -75,7 +75,7 @@ impl Published {
     /// The latest view, or early tables ([`EarlyTables`]) if only they have reached `index`. In early tables, topics
     /// other than `topics` may be out of date.
     pub(crate) fn load_for(&self, topics: &[Topic], index: Index) -> Arc<View> {
-        // Early tables first: they are removed only after the view that replaces them is published.
+        // The early tables are loaded first. If they are already gone, the view that replaces them has been published.
         let early = self.early.load();
         let view = self.view.load();
         match &*early {

@@ -96,7 +96,7 @@ impl Inner {
         };
         let response = SendResponse::decode(&answer.ext).map_err(|error| {
             let cause = Cause::Answer { broker: broker(), problem: error.to_string() };
-            // The code says that the message is stored. A retry would store it a second time.
+            // The response code says that the message is stored. So this cause is not retried, which would duplicate it.
             Failure { cause, maybe_sent: true }
         })?;
         Ok(stored(&outgoing.message_ids, &to.queue, &response, status, number))

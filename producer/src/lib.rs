@@ -4,7 +4,7 @@
 //! | module | holds |
 //! | --- | --- |
 //! | [`Producer`] (`producer.rs`) | the public API: sync, async, one-way and batch sends, and the end of the producer |
-//! | `outgoing.rs` | a message before it is sent: it is checked, waits for a place among the sends under way, and is compressed |
+//! | `outgoing.rs` | checks a message, waits while too many sends are in flight, and compresses the body |
 //! | `send.rs`, [`Pending`] (`pending.rs`) | the send loop: attempts, retries at other brokers, two deadlines; the outcome of an async send |
 //! | `attempt.rs`, `brokers.rs` | one attempt; one request to a broker; both call the hooks |
 //! | `routes.rs` | the route cache: a topic's own route, or that of `TBW102` if the topic does not exist yet |

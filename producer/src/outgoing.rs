@@ -42,7 +42,7 @@ pub(crate) struct Outgoing {
     pub(crate) born_timestamp_ms: i64,
     pub(crate) message_type: MessageType,
     pub(crate) is_batch: bool,
-    /// Counts it, and its bytes, among the sends under way until it is dropped.
+    /// The permits count this send and its bytes towards the in-flight limits until it is dropped.
     _permits: [OwnedSemaphorePermit; 2],
 }
 
@@ -94,7 +94,7 @@ impl Inner {
             messages.iter().map(|_| self.next_message_id(born_timestamp_ms)).collect();
         let checked = batch::check(messages, &message_ids, self.config.max_message_bytes);
         let (first, body) = checked.map_err(SendError::early)?;
-        // No id for the whole: a 4.9 broker would give it to each message, in place of its own.
+        // The batch itself gets no message id, because a 4.9 broker would overwrite each message's id with it.
         let mut properties = String::new();
         properties::append(&mut properties, properties::WAIT, "true");
         let topic = self.routes.topic(&first.topic).map_err(SendError::early)?;
@@ -178,7 +178,7 @@ impl Outgoing {
             true => Ok(compression.apply(&plain)),
             false => tokio::task::spawn_blocking(move || compression.apply(&plain)).await,
         };
-        // Only the end of the runtime stops the task. Then nothing will be sent either.
+        // The task is cancelled only when the runtime shuts down, and then the message is not sent anyway.
         let Ok((body, sys_flag)) = compressed else { return 0 };
         self.body = body;
         sys_flag

@@ -25,7 +25,7 @@ pub(crate) struct Routes {
 /// What is remembered of a topic besides its route.
 pub(crate) struct Topic {
     pub(crate) name: String,
-    /// Counts the sends to this topic, for round robin.
+    /// Counts how often a queue of this topic was chosen, for round robin. Retries count too.
     turn: AtomicUsize,
     /// The queues that were computed last, and the route table that they were computed from.
     computed: Mutex<Option<(Arc<RouteTable>, Arc<TopicQueues>)>>,
@@ -44,7 +44,7 @@ pub(crate) fn any_topic_of<'a>(table: &'a RouteTable, broker: &str) -> Option<(&
 }
 
 impl Topic {
-    /// The number of the next send, for round robin.
+    /// Advances the round-robin counter, and returns its previous value.
     pub(crate) fn next_turn(&self) -> usize {
         self.turn.fetch_add(1, Ordering::Relaxed)
     }
@@ -85,7 +85,7 @@ impl Routes {
         Ok(Arc::clone(topic))
     }
 
-    /// The topic's queues now. This waits only if no replica has told the topic's route yet.
+    /// The topic's current queues. This waits only if the cache has no answer for the topic yet.
     pub(crate) async fn queues(
         &self,
         topic: &Topic,

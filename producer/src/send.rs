@@ -1,5 +1,5 @@
-//! The send loop: how often a message is tried, at which broker, and until when. Each attempt has a deadline, and all
-//! together have one. Source: RocketMQ `DefaultMQProducerImpl.sendDefaultImpl`, `MQClientAPIImpl.onExceptionImpl`.
+//! The send loop: how often a message is tried, at which broker, and until when. Each attempt has a deadline, and so has
+//! the whole send. Source: RocketMQ `DefaultMQProducerImpl.sendDefaultImpl`, `MQClientAPIImpl.onExceptionImpl`.
 //!
 //! | mode | attempts | tried again after |
 //! | --- | --- | --- |
@@ -32,7 +32,7 @@ struct Tried {
     avoid: Vec<String>,
     /// A broker may have stored the message.
     maybe_sent: bool,
-    /// A broker has stored the message, but less safely than it should.
+    /// A broker has stored the message, but has not confirmed its flush or its copy on a slave.
     stored: Option<Vec<Sent>>,
 }
 

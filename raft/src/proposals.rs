@@ -1,7 +1,7 @@
 //! Commands that are proposed to the log, in batches.
 //!
-//! While one batch is being committed, later commands wait and form the next. They lose hardly any time by that, because
-//! a follower gets one append at a time anyway. But the leader syncs, replicates and publishes once for all of them.
+//! While one batch is being committed, later commands wait and form the next. This adds little latency, because a
+//! follower gets only one append at a time anyway. In return, the leader syncs, replicates and publishes once per batch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +21,10 @@ use crate::types::{Payload, TypeConfig};
 /// The largest number of attempts to propose a command while openraft refuses it because the leader is unconfirmed.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// The most commands in one batch. As many may wait for the next.
+/// The largest number of commands in one batch. It is also the capacity of the queue for the next batch.
 pub(crate) const BATCH_MAX: usize = 256;
 
-/// The longest time for which a batch holds the next one back. So a slow network or a long command delays others little.
+/// The longest time that a batch waits for the previous one. It limits the delay from a slow network or a long command.
 const HOLD_MAX: Duration = Duration::from_millis(2);
 
 type Written = WriteResult<TypeConfig>;

@@ -146,7 +146,8 @@ struct Leadership<'s> {
 }
 
 impl Leadership<'_> {
-    /// The read index: everything that was acknowledged before `asker` looked up its `vote` is at or below it.
+    /// Returns the read index, if the `vote` of `asker` confirms this replica as the leader. Every write that was
+    /// acknowledged before `asker` read its vote is at or below that index.
     ///
     /// When `asker` read its vote, it had not voted for a later leader. This replica has not voted for one either. Both
     /// moments are after the read began. So if the two are a quorum, no later leader was elected before the read began.

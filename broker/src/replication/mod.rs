@@ -202,14 +202,15 @@ pub(crate) struct Storing {
 }
 
 impl Storing {
-    /// Lets them wait for their copies until the epoch ends, for a caller that would otherwise store them again.
+    /// Removes the timeout, so that the wait for the slaves lasts until the epoch ends. This is for callers that would
+    /// store the records again after a timeout.
     pub(crate) fn without_time_limit(self) -> Self {
         let copies =
             self.copies.map(|(confirmations, epoch, _)| (confirmations, epoch, Duration::MAX));
         Self { copies, ..self }
     }
 
-    /// Waits until they may be acknowledged, and returns where they are.
+    /// Waits until the records may be acknowledged, and returns their offsets.
     pub(crate) async fn confirmed(self) -> Result<Vec<Placed>, StoreError> {
         let (placed, end) = self.appending.with_end().await?;
         let Some((mut confirmations, epoch, patience)) = self.copies else { return Ok(placed) };
@@ -224,7 +225,7 @@ impl Storing {
 }
 
 impl Service {
-    /// Hands records to the store by `append`. All that a broker acknowledges goes this way.
+    /// Calls `append` to hand records to the store. Every record that the broker acknowledges passes through here.
     pub(crate) fn storing(
         &self,
         append: impl FnOnce(&Store) -> Result<Appending, StoreError>,

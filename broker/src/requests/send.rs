@@ -79,7 +79,7 @@ impl Service {
     /// a newer state. If it has no such topic either, the topic is created, if that is allowed.
     ///
     /// The name cluster's answer may replace a local topic, or restore a deleted one. This is allowed only if the name
-    /// cluster already knew all of this broker's own changes. Otherwise it may be older, and would undo them.
+    /// cluster already knew all of this broker's own changes. Otherwise the answer could be stale and undo those changes.
     async fn find_topic(&self, header: &SendHeader) -> Result<TopicConfig, Refused> {
         let known = self.topics.get(&header.topic);
         let may_be_older = known.is_some() || self.names.changed_here.has(&header.topic);
@@ -97,8 +97,8 @@ impl Service {
                     Ok(Some(topic))
                 }
                 (RouteAnswer::Here(topic), Some(present)) => {
-                    // A route does not say whether a topic is ordered. And while this broker is drained, it
-                    // hides the write permission, which must not be lost for good.
+                    // The local order flag and write permission are kept. A route has no order flag, and it lacks
+                    // the write permission while this broker is drained.
                     let perm = topic.perm | (present.perm & perm::WRITE);
                     let topic = TopicConfig { order: present.order, perm, ..topic };
                     let is_newer =

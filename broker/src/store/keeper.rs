@@ -1,5 +1,5 @@
 //! The keeper: a thread that writes queues and index to their files, so that the log's writer need not wait for that. It
-//! does so when many entries are only in memory, and every few seconds, then with a checkpoint.
+//! writes them whenever many entries are only in memory. Every few seconds it also writes them and adds a checkpoint.
 
 use std::io;
 use std::sync::Arc;

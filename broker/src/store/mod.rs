@@ -18,6 +18,7 @@
 //! | [`read`], `find.rs`, `records.rs`, [`tags`] | reads by queue, offset, key and time; filters by tag |
 //! | `replica.rs`, `truncate.rs`, `replica_file.rs` | in a broker group: a master begins an epoch, a slave copies and cuts its log; what the disk keeps of that |
 //! | `epochs.rs`, `piece.rs`, `confirmed.rs` | where two logs part (pure); a master's bytes as records (pure); how far consumers may read |
+//! | `positions.rs` | log offsets and epochs, for comparing the members of a group |
 //! | `disk.rs`, `files.rs` | the interface to the file system; which files are open, and which are not synced yet |
 //!
 //! An append is acknowledged in three steps. Its batch is written with a commit mark, and synced (with asynchronous

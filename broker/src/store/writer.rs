@@ -1,5 +1,5 @@
-//! The thread that writes the log. It takes all appends that wait, writes them and one commit mark
-//! with one write, syncs once, and only then acknowledges all of them: the longer a sync takes, the more
+//! The thread that writes the log. It collects the waiting appends, up to about `BATCH_BYTES`, and writes them and one
+//! commit mark with one write. It syncs once, and only then acknowledges them all. So the longer a sync takes, the more
 //! appends share the next one. With asynchronous flush it acknowledges them without the sync.
 
 use std::sync::Arc;
@@ -211,7 +211,7 @@ impl Writer {
             let file = &self.segment.file;
             file.write_all_at(&blank, position)
                 .map_err(|error| io_error("end a segment", error))?;
-            // A start takes the existence of a next segment as proof that this one is complete on the disk.
+            // This segment is synced first, because recovery assumes that a segment is complete if the next one exists.
             file.sync().map_err(|error| self.failure.set("sync the log", &error))?;
             // From now on nothing may overwrite the blank, even if the next segment cannot be created yet.
             self.end = next;
@@ -280,14 +280,13 @@ impl Writer {
         }
     }
 
-    /// Writes at the end of the log, without a sync. Slaves get these bytes at once, so that all disks sync together.
+    /// Writes at the end of the log, without a sync. Slaves get these bytes at once, so they sync while the master does.
     pub(super) fn write_at_end(&self, bytes: &[u8]) -> Result<(), StoreError> {
         let position = self.end - self.segment.start;
         if let Err(error) = self.segment.file.write_all_at(bytes, position) {
-            // A start ignores a batch without its mark, which comes last. The part that was written is cleared all the
-            // same, so that it can never be read again.
-            // A broker in a group keeps complete records at its next start, even without the mark. So it must sync the
-            // clearing.
+            // Recovery ignores a batch whose commit mark is missing. The partial write is still cleared, so that it can
+            // never be read. In a group, recovery keeps complete records even without the mark, so there the cleared
+            // range must also be synced.
             let file = &self.segment.file;
             let cut = file.clear(position, self.segment.bytes);
             let cut = cut.and_then(|()| if self.replica.is_some() { file.sync() } else { Ok(()) });

@@ -67,7 +67,7 @@ impl WatchTask {
         }
     }
 
-    /// Reads the routes at once. The read is linearizable, if that does not take too long.
+    /// Reads the routes without waiting for a change. If a linearizable read fails or is too slow, a local one follows.
     async fn read(&self, topics: &BTreeSet<String>) -> Result<Answer<Routes>, CallError> {
         let names = || topics.iter().map(String::as_str);
         let impatient = self.client.with_timeout(LINEARIZABLE_TIMEOUT);
@@ -130,7 +130,7 @@ impl WatchTask {
                 value.map_or_else(WaitEnd::Useless, WaitEnd::Answered)
             }
             cause = probes => WaitEnd::Useless(cause),
-            // This is a clone, so that `run` notices the change, too.
+            // `wanted` is a clone, so the change stays unseen in the receiver that `run` uses.
             _ = wanted.changed() => WaitEnd::Due,
             () = sleep_until(poll_at) => WaitEnd::Due,
         }
@@ -165,7 +165,7 @@ impl WatchTask {
     /// Publishes an answer, unless it is older than the last one.
     fn publish(&self, topics: &BTreeSet<String>, began_in: u64, answer: Answer<Routes>) {
         let History { cluster, generation } = self.client.history().borrow().clone();
-        // If the history has changed during the read, only an answer from the new one counts.
+        // If the cluster's id has changed during the read (as after a restore), only an answer with the new id counts.
         if generation != began_in && cluster != answer.freshness.cluster {
             return;
         }

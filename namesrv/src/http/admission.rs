@@ -28,7 +28,7 @@ pub enum CallRole {
 }
 
 impl CallRole {
-    /// The same as a question to the access table. `broker` is the one that the path names.
+    /// Converts the role to the right that access control checks. `broker` is the one that the path names.
     pub(super) fn need(self, broker: Option<&BrokerKey>) -> Need<'_> {
         match self {
             Self::Anyone => Need::Anyone,
@@ -56,7 +56,7 @@ impl RequestHead<'_> {
     }
 }
 
-/// What a handler gets of whoever has sent a request.
+/// What a handler is told about the sender of a request.
 pub(super) trait RequestSender: Sized + Send + 'static {
     /// Admits the sender, or says why not.
     fn admit(api: &ApiState, head: &RequestHead<'_>, need: &Need<'_>)

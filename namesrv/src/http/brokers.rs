@@ -34,7 +34,7 @@ pub(super) async fn register(mut request: CallerRequest<BrokerPath>) -> HttpResu
     let takeover = request.query(&["takeover"])?.flag("takeover")?;
     let (body, share, due) = request.large_json().await?;
     let (api, caller) = (&request.api, &request.sender);
-    // This is noted before the registration, because a replica may call the broker as soon as it is registered.
+    // The host is recorded first, because a replica may connect to the broker as soon as the broker is registered.
     api.service.heard_from(&key, request.connection.host());
     let registering = async {
         let register = register_of(key, body, takeover, &api.config)?;

@@ -1,7 +1,7 @@
 //! The entry point: axum's router, and a shortcut past it for the most frequent call.
 //!
-//! Clients read routes, one topic at a time. The way through the router costs a good part of such a read: it searches
-//! the path, boxes futures and copies what handlers share. So `GET /v1/routes/{topic}` goes to the same middleware and
+//! Clients read routes, one topic at a time. The router would take much of the time of such a read: it matches the
+//! path, boxes futures and clones the handlers' state. So `GET /v1/routes/{topic}` goes to the same middleware and
 //! the same functions directly, if the topic needs no decoding. Everything else goes through the router. A test
 //! compares the answers of both ways.
 

@@ -2,7 +2,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | this file | the routes, and **the role that each call needs** |
+//! | this file | the table of endpoints, and **the role that each call needs** |
 //! | `admission` | who sends a request, and whether that is allowed |
 //! | `entry` | the entry point: axum's router, and a shortcut past it |
 //! | `server`, `connection_slots` | serves connections: how many there may be, and how they end |

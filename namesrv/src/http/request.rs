@@ -101,7 +101,7 @@ impl<P: PathVariables, S: RequestSender> ApiRequest<P, S> {
 
 impl<P, S> ApiRequest<P, S> {
     /// Returns what a read needs: API, path, deadline and query string. The rest is freed, because a read may wait for
-    /// a minute, and the headers keep the buffer into which the connection has read them.
+    /// a minute, and the headers would keep the connection's read buffer allocated for that time.
     pub(super) fn into_read(self) -> (Api, P, Deadline, Option<String>) {
         let query = self.parts.uri.query().map(str::to_owned);
         (self.api, self.path, self.deadline, query)
@@ -126,8 +126,8 @@ impl<P, S> ApiRequest<P, S> {
         Ok((value, due))
     }
 
-    /// Reads a JSON body that may hold all topics of a broker. Keep the returned share of the memory budget as long as
-    /// the content.
+    /// Reads a JSON body that may hold all topics of a broker. The caller must hold the returned share of the memory
+    /// budget until it drops the parsed body.
     pub(super) async fn large_json<T: DeserializeOwned>(
         &mut self,
     ) -> Result<(T, BudgetShare, Instant), HttpError> {
@@ -160,7 +160,7 @@ impl<P, S> ApiRequest<P, S> {
         BodyRules { bytes_max, deadline, budget: &self.api.bodies, is_secret: false }
     }
 
-    /// A caller that named no deadline gets the whole call timeout after its body.
+    /// When the answer is due. If the caller has set no deadline, the call timeout starts after the body has been read.
     fn due(&self) -> Instant {
         match self.deadline.asked {
             Some(_) => self.deadline.at,

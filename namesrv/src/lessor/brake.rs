@@ -26,14 +26,14 @@ enum BrakeState {
     Armed,
     /// Nobody is removed.
     Holding { since: Instant },
-    /// It was released although too many brokers are missing. It does not hold again before they are back.
+    /// The brake was released although too many brokers are missing. It is armed again when few enough are missing.
     Released,
 }
 
 /// The share of brokers that are missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct MissingShare {
-    /// Removed within the last ttl without their own request, or silent for more than half a ttl.
+    /// Brokers that have expired within the last ttl, are silent for more than half a ttl, or whose process has ended.
     pub(super) missing: usize,
     /// All brokers that are registered, or were within the last ttl.
     pub(super) registered: usize,
@@ -58,7 +58,7 @@ pub(super) enum BrakeVerdict {
     Began(MissingShare),
     /// It still holds.
     Holds(MissingShare),
-    /// It has just released itself after its longest time.
+    /// It has just released itself, because its maximum hold time has passed.
     TimedOut(MissingShare),
     /// Enough brokers are back. `was_released`: it had been released before, so an operator may not have seen the
     /// alarm yet.

@@ -20,7 +20,7 @@ use crate::machine::wall_clock_ms;
 use crate::mutex::lock;
 use crate::routes::command::{BrokerKey, Expire, ExpiryCause, RouteCommand, RouteOutcome};
 
-/// The longest time between two scans. Two scans, their rounds and a commit then take less than 2 s.
+/// The longest pause between two scans. It is chosen so that two scans, their rounds and a commit fit into 2 s.
 const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(800);
 
 /// How many expiries are proposed at once. The others wait, and are marked as expiring already.
@@ -72,8 +72,8 @@ impl Lessor {
         self.expire(state, overdue, None, ExpiryCause::Silent);
     }
 
-    /// Notes for each broker in `judged` whether its process has ended. Then proposes the expiry of the brokers in
-    /// `due`, unless the brake holds or they renewed after `round` began. Returns those whose expiry is proposed.
+    /// Records for each broker in `judged` whether its process has ended. Then proposes the expiry of the brokers in `due`,
+    /// unless the brake holds or they renewed their leases after `round` began. Returns those whose expiry is proposed.
     pub(crate) fn end_closed<'b>(
         self: &Arc<Self>,
         round: &Round,

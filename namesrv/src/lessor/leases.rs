@@ -1,8 +1,8 @@
 //! The table of leases: when each broker renewed its lease last, and which leases are overdue. The functions are
 //! pure: `now` is an argument.
 //!
-//! Leases get their full ttl again in a new term, and when the *run of rounds* is broken: when no read-index round was
-//! confirmed for too long (docs/GUARANTEES.md, "How 7 is kept"). Only the leader's table means anything.
+//! Leases get their full ttl again in a new term, and after too long a gap between two confirmed read-index rounds
+//! (docs/GUARANTEES.md, "How 7 is kept"). Every replica keeps this table, but only the leader uses its deadlines.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +25,7 @@ struct Lease {
     /// Whether the broker's connections and port show that its process has ended. The brake then counts it as missing.
     closed: bool,
     state: LeaseState,
-    /// The number of the last [`Leases::reconcile`] that found its registration.
+    /// The sequence number of the last call of [`Leases::reconcile`] that found this lease's registration.
     seen: u64,
 }
 
@@ -45,7 +45,7 @@ enum LeaseState {
 pub(super) enum Confirmation {
     /// The round belongs to an earlier term and means nothing.
     Outdated,
-    /// The run of rounds is unbroken.
+    /// The round followed the previous one soon enough, so no live lease was extended.
     Continued,
     /// A new term: every lease has its full ttl again. The caller adds the leases that the table lacks.
     NewTerm,
@@ -126,16 +126,16 @@ impl Leases {
 
     /// Notes that a quorum has confirmed this leader in `term`, in a round that began at `started`.
     ///
-    /// From the start of one round to the end of the next, at most max(`tolerated_gap`, ttl/4) may pass. After
-    /// a longer gap this replica was paused or cut off, and may have missed heartbeats: then each lease concerned gets
-    /// its full ttl again.
+    /// A lease gets its full ttl again if more than max(`tolerated_gap`, ttl/4) has passed between the start of the
+    /// previous round and the end of this one. Such a gap means that this replica was paused or cut off, and may have
+    /// missed heartbeats.
     pub(super) fn confirm(&mut self, term: Term, started: Instant, now: Instant) -> Confirmation {
         if term < self.term {
             return Confirmation::Outdated;
         }
         if term > self.term {
-            // The terms are compared as numbers. Notifications would not do: this replica may have lost and won an
-            // election between two of them.
+            // A new leadership is detected by its term number, not by status notifications: between two notifications
+            // this replica may have lost the leadership and won it again.
             self.term = term;
             self.undecided = 0;
             self.confirmed_from = Some(started);
@@ -334,8 +334,8 @@ impl Leases {
     }
 }
 
-/// The ttl of a registration, with a bound: an instant that is too far away cannot be represented, and an earlier
-/// release may have let a longer ttl into the log.
+/// The ttl of a registration, capped at 366 days so that its deadline cannot overflow. An earlier release may have
+/// written a longer ttl to the log.
 pub(super) fn ttl_of(ttl_ms: u64) -> Duration {
     Duration::from_millis(ttl_ms).min(Duration::from_secs(366 * 86_400))
 }

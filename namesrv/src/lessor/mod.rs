@@ -46,7 +46,7 @@ use crate::routes::changes::{Changes, RegistrationEvent};
 use crate::routes::command::BrokerKey;
 use crate::routes::tables::RouteTables;
 
-/// What only one thread may touch at a time.
+/// The state that the lessor's lock protects.
 struct LessorState {
     leases: Leases,
     brake: Brake,
@@ -140,8 +140,8 @@ impl Lessor {
         }
     }
 
-    /// Renews the lease of a registration that was compared and says nothing new. None: it has changed since, and must
-    /// be compared again.
+    /// Renews the lease of a registration that the leader has found unchanged. Returns `None` if the caller must compare
+    /// it again: the tables or the leadership have changed since, or an expiry had to be waited for.
     ///
     /// # Errors
     /// The expiry of the lease was not decided in time.
@@ -160,7 +160,7 @@ impl Lessor {
         }
     }
 
-    /// Judges a renewal in the published tables, which hold at least the round's index, and renews the lease.
+    /// Checks a renewal against tables that have reached the round's index (possibly early tables), and renews the lease.
     ///
     /// # Errors
     /// The refusal of the tables, or that another replica leads.
@@ -173,8 +173,8 @@ impl Lessor {
         if !self.note_round_locked(&mut state, round, now) {
             return Ok(RenewalOutcome::Outdated);
         }
-        // Under the lock no expiry is missed. An expiry that this replica has proposed is in these tables or still
-        // pending. A former leader's expiry, if committed, is in these tables, because they hold the round's index.
+        // While the lock is held, no expiry can be missed. One that this replica has proposed is in these tables or still
+        // pending. One that a former leader has committed is in these tables, because they have reached the round's index.
         let view = self.published.load_for(&[], round.index);
         let Heartbeat { key, incarnation, epoch } = heartbeat;
         let lease_ttl_ms = view.tables.admit_heartbeat(key, *incarnation, *epoch)?;

@@ -12,7 +12,7 @@ use crate::service::NameService;
 use crate::service::request::Request;
 
 impl NameService {
-    /// A broker has registered or renewed its lease over HTTP, from this host.
+    /// Records the host from which a broker has sent a registration (even a refused one) or renewed its lease over HTTP.
     pub(crate) fn heard_from(&self, key: &BrokerKey, host: Option<IpAddr>) {
         let Some(host) = host else { return };
         let view = self.published.load();
@@ -29,7 +29,7 @@ impl NameService {
         }
     }
 
-    /// The host of a registration's address, if this replica knows by itself that it may be called there.
+    /// The host of a registration's address, if this replica's own records allow connecting to the broker there.
     pub(crate) fn callable_host(&self, register: &Register) -> Option<IpAddr> {
         let host = host_of(&register.address)?;
         let is_callable =

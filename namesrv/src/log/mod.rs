@@ -88,7 +88,7 @@ pub(crate) trait Log: Send + Sync + 'static {
     /// Removes a member.
     fn remove(&self, id: NodeId, deadline: Instant) -> Administered<'_>;
 
-    /// Looks whether a member answers at this address, and dials it there if so. This needs no leader.
+    /// Checks whether a member answers at this address, and if so uses the address from now on. This needs no leader.
     fn look_for<'a>(&'a self, id: NodeId, peer: &'a str) -> BoxFuture<'a, ()>;
 
     /// Hands the leadership over to another voter.

@@ -1,6 +1,6 @@
-//! Read-index rounds: a quorum confirms who leads, so that the tables can be read as if there were only one
-//! copy. Reads, heartbeats, registrations and the scanner of leases all need them. They also say how fresh an
-//! answer of this replica is.
+//! Read-index rounds: a quorum confirms the leader, so that a read of this replica's tables is linearizable. Reads,
+//! heartbeats, registrations and the lease scanner all need rounds. The time of the latest round also shows how fresh
+//! this replica's answers are.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,7 +19,7 @@ use crate::machine::Published;
 /// The name of the limit in the error "overloaded".
 const WAITING: &str = "reads and heartbeats waiting for a quorum";
 
-/// What every answer says about where, when and from what it was read (`Signpost-*` headers).
+/// Which replica has answered, at which index, and how fresh its tables were (the `Signpost-*` headers).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Freshness {
     /// The applied log index that was read. For a write, the index of its own entry.

@@ -36,7 +36,7 @@ struct Entries {
 #[derive(Debug, Default)]
 struct EncodedRoute {
     modified: Index,
-    /// The highest applied index at which the tables have confirmed `modified`. 0: it has not been checked yet.
+    /// The highest applied index at which this route was checked and found current. It is 0 before the first check.
     checked_at: AtomicU64,
     forms: [Option<Bytes>; RouteForm::COUNT],
 }

@@ -1,6 +1,6 @@
 //! Registrations. The leader compares each with what the broker registered last (docs/GUARANTEES.md,
 //! "Registrations"). It proposes only what differs, together with the *base*: the epoch and content digest that it
-//! compared with. A registration that says nothing new writes nothing and renews the lease.
+//! compared with. An unchanged registration writes no log entry and only renews the lease.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -46,8 +46,8 @@ impl NameService {
     ) -> Result<Compared, ServiceError> {
         self.check_registration(register)?;
         let _guard = self.registering.lock(&register.key, deadline).await?;
-        // What is proposed is judged again when it is applied. An answer without a proposal needs a round first, which
-        // confirms that this replica leads and that its tables are up to date.
+        // A proposal needs no read-index round, because it is checked again when it is applied. An answer without a
+        // proposal needs a round first, which confirms that this replica leads and that its tables are up to date.
         let mut confirmed: Option<Round> = None;
         for _ in 0..TRIES_MAX {
             let view = self.published.load();
@@ -181,8 +181,8 @@ impl NameService {
         refusal.into()
     }
 
-    /// On 9876 a broker name may be registered in two clusters, as with stock name servers. But the routes lead to only
-    /// one of the two brokers.
+    /// Raises an alarm if this broker name is also registered in another cluster. Port 9876 allows that, as stock name
+    /// servers do, but the routes lead to only one of the two brokers.
     fn look_for_namesake(&self, register: &Register) {
         let view = self.published.load();
         let mut live = view.tables.registrations_of(&register.key.name);

@@ -1,8 +1,9 @@
 //! Decides by the tables alone whether a write may be made.
 //!
 //! There is one function for each kind of write. Both the leader's check and `apply` call it, so that the two cannot
-//! disagree (docs/GUARANTEES.md, claim 5 and "Registrations"). The type [`Claim`] is unrelated to those claims. It is the
-//! pair (incarnation, seq) that orders a broker's writes.
+//! disagree (docs/GUARANTEES.md, claim 5 and "Registrations").
+//!
+//! In the code below, a [`Claim`] is the pair (incarnation, seq) that orders a broker's writes.
 
 #![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
 
@@ -91,8 +92,8 @@ impl Registration {
 }
 
 impl DataVersion {
-    /// Whether this is certainly an earlier version of the same broker. A broker that has lost its disk begins to count
-    /// again, and one whose clock was set back has an earlier time. Neither alone makes a version older.
+    /// Whether this version is certainly older than `other`. If the state versions are equal, neither the counter nor the
+    /// timestamp may be higher. One of them is not enough: a lost disk resets the counter, and a clock can be set back.
     pub(crate) fn is_older_than(&self, other: &Self) -> bool {
         if self.state_version != other.state_version {
             return self.state_version < other.state_version;
@@ -206,8 +207,8 @@ impl RouteTables {
                 Some(Refusal::NameInOtherCluster { cluster: other.key.cluster.clone() })
             }
             Protocol::Remoting => {
-                // RocketMQ 5.x, registerBroker: a first registration of only one topic is an incremental one that
-                // came too early. With it the other topics would be missing.
+                // RocketMQ 5.x, registerBroker: a first registration with only one topic is an incremental one that
+                // arrived before the full one. If it were accepted, the broker's other topics would be missing.
                 let row = self.broker(&register.key.name);
                 let is_first = row.is_none_or(|row| !row.addresses.contains_key(&register.key.id));
                 (is_first && register.topics.len() == 1).then_some(Refusal::NotRegistered)

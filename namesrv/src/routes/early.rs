@@ -1,8 +1,8 @@
 //! Early tables show the result of a long command before it is applied, so that readers need not wait.
 //!
-//! What such a command does to one topic does not depend on any other topic. So early tables contain all its other
-//! changes at once, and a topic is changed only when a reader asks for it. The same functions change the final tables,
-//! so that the answers at one index are equal.
+//! What such a command does to one topic does not depend on any other topic. So early tables start with all of the
+//! command's changes except those of topics, and a topic is updated only when a reader asks for it. The same functions
+//! update the final tables, so both give the same answers at one index.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ pub(super) enum NameChange {
 impl EarlyTables {
     /// `tables` have everything that the command does, except this change of topics.
     pub(super) fn new(index: Index, mut tables: RouteTables, change: ChangeOfTopics) -> Self {
-        // Nobody asks early tables what has changed, and each reader makes a copy.
+        // The list of changes is dropped, because nobody needs it here and each reader would copy it.
         tables.take_changes();
         Self { index, tables, change }
     }

@@ -132,7 +132,7 @@ impl RouteTables {
         let Some(show) = pace.early_reader(topics) else { return };
         let registration = self.registration_of(register, claim, index);
         if self.others_at_address(&registration).next().is_some() {
-            // This is rare, and it would be more than one change of each topic.
+            // Replacing another registration would change a topic twice, which early tables cannot show. It is rare.
             return;
         }
         let mut tables = self.clone();
@@ -228,8 +228,8 @@ impl RouteTables {
             .filter(|other| other.key != registration.key && other.address == registration.address)
     }
 
-    /// One address is one process. So a registration of the same name at this address, under another id or cluster,
-    /// is gone. (A registration of another *name* at this address stays until its own lease ends.)
+    /// Removes registrations that have the same name and address but another id or cluster, because only one process can
+    /// listen at an address. (A registration of another *name* at this address stays until its own lease ends.)
     async fn drop_others_at_address(
         &mut self,
         index: Index,

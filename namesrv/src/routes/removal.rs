@@ -1,5 +1,5 @@
-//! Removes a registration: first from the live and filter-server tables, then from the address table, the cluster table
-//! and every topic (RocketMQ's `RouteInfoManager.unRegisterBroker`, 5.3.3).
+//! Removes a registration from the live, filter-server and address tables. If it was the last of its broker name, the name
+//! is also removed from the cluster table and from every topic (RocketMQ's `RouteInfoManager.unRegisterBroker`, 5.3.3).
 //!
 //! Its highest (incarnation, seq) is always kept as a *fence*, so that its late writes are refused (docs/GUARANTEES.md,
 //! claim 5).

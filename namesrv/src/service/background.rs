@@ -40,8 +40,8 @@ impl NameService {
         self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(task));
     }
 
-    /// Confirms read-index rounds regularly, and at once when the leadership changes. The leader needs them without
-    /// a long gap, or its leases start again with a full ttl. On every replica, the rounds keep the quorum age (the
+    /// Confirms read-index rounds regularly, and at once when the leadership changes. After a long gap between two
+    /// rounds, the leader would give its leases a full ttl again. On every replica, the rounds keep the quorum age (the
     /// time since the last confirmed round) low.
     async fn run_rounds(self: Arc<Self>) {
         let mut status = self.log.watch();
@@ -85,7 +85,7 @@ impl NameService {
     /// New tables were published. The log calls this between two applies, so it must be quick.
     pub(crate) fn observe(&self, changes: &Changes, view: &View) {
         self.access.refresh();
-        // The leases come before the reads: a registration has its lease before anybody learns of it.
+        // The lessor is told first, so that a registration has its lease before waiting reads are woken.
         self.lessor.observe(changes, &view.tables);
         self.reads.observe(changes, view);
         for change in &changes.registrations {

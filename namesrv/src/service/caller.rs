@@ -1,5 +1,5 @@
 //! The calls that a replica offers. An endpoint identifies the caller, gets an [`AdmittedCaller`] from
-//! [`NameService::admit`], and calls its methods. No other way leads from an endpoint to the leader.
+//! [`NameService::admit`], and calls its methods. Requests that a replica makes in its own name need no such caller.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -132,7 +132,7 @@ impl AdmittedCaller {
         &self.service
     }
 
-    /// Has the leader execute a request. `T` is what [`Answer`] holds for it.
+    /// Executes a request on the leader. `T` is the type inside the [`Answer`] to this request.
     pub(crate) async fn call<T: TryFrom<Answer, Error = Answer>>(
         &self,
         request: Request,

@@ -41,7 +41,7 @@ impl NameService {
                 let why = format!("only replicas ask for {}", request.name());
                 Err(Unavailable::Refused(why).into())
             }
-            // A replica that has moved tells its new address itself.
+            // The request is a replica's own. This includes `AddMember`, by which a replica reports its new address.
             (None, _) if is_of_replica(request) => Ok(self.own_caller(request.name())),
             // The forwarding replica has named no caller: its tables do not show yet that the rules are enforced.
             (None, _) if self.access.mode() == AccessMode::Enforced => {

@@ -26,7 +26,7 @@ pub(super) const UNREADABLE_CALL: &str = "the forwarded call is wrong";
 
 impl NameService {
     /// Executes a request here if this replica leads, and otherwise forwards it to the leader. If `caller` is None,
-    /// this replica itself asks. `T` is what [`Answer`] holds for this request.
+    /// this replica makes the request in its own name. `T` is the type inside the [`Answer`] to this request.
     pub(crate) async fn call<T: TryFrom<Answer, Error = Answer>>(
         self: &Arc<Self>,
         caller: Option<&Caller>,
@@ -219,7 +219,7 @@ pub(crate) fn decode<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<T, Stri
     }
 }
 
-/// The leader has answered another call than the one that was made. This is a fault of its program.
+/// Logs an answer whose type does not fit the request, and returns the error for the caller. Only a bug can cause this.
 pub(super) fn mismatch(answer: &Answer) -> ServiceError {
     tracing::error!(?answer, "a call was answered with the answer to another");
     ServiceError::unknown("the leader's answer makes no sense")

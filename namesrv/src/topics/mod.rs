@@ -63,8 +63,8 @@ const LISTED_MAX: usize = 10_000;
 pub(crate) struct Topics {
     client: Client,
     locks: KeyedLocks<Topic>,
-    /// While a broker is being told of a topic: whether the topic counts in its registrations. This takes precedence
-    /// over the pending row.
+    /// For each broker that is being told of a change of a topic: whether the topic is accepted in its registrations.
+    /// This takes precedence over the pending row.
     telling: Mutex<BTreeMap<(Topic, BrokerName), Listing>>,
     /// When brokers have last registered topics that count as deleted there.
     listed: Mutex<BTreeMap<(Topic, BrokerName), Instant>>,
@@ -77,8 +77,8 @@ enum Listing {
     Counts,
     /// The broker has not confirmed its deletion.
     Ignored,
-    /// The same for a broker that was away. If it registers again and cannot be told of the deletion, as after a
-    /// registration by hand, the topic is accepted.
+    /// The topic was deleted while the broker was away. It is ignored only if the broker can be told of the deletion.
+    /// Otherwise, for example after a manual registration, it is accepted.
     IgnoredIfTold,
 }
 

@@ -1,4 +1,4 @@
-//! The disk of a real replica: sled, with a write-ahead log before it.
+//! The disk of a real replica: sled, with a write-ahead log in front of it.
 //!
 //! sled 0.34 writes with `pwrite` and `sync_file_range`, which flush neither the file's size and
 //! extents nor the drive's cache: what `flush` has acknowledged does not survive a power cut. And a
@@ -8,8 +8,8 @@
 //! is followed by an `fdatasync` of its data file, through a second descriptor of it (what is
 //! synchronised is the file, not the descriptor). Opening replays the log into sled.
 //!
-//! The mark is a file of its own, `synced`: to sled and to the write-ahead log, damage near the end of a
-//! file looks like a write that a crash has cut short, and they drop what they find there.
+//! The mark, which records what was synced, is kept in a separate file, `synced`. It reveals lost data: sled and the
+//! write-ahead log both take damage near the end of a file for a torn write, and discard that part.
 //!
 //! Rows go into sled by plain inserts only. Batches and transactions take a lock that `flush` holds
 //! during its disk access, and that all databases of a process share.
@@ -37,8 +37,8 @@ use super::mark::MarkFile;
 use super::{Disk, DiskFuture, Row, Table, check_mark, check_value};
 use crate::planted::{Bug, planted};
 
-/// See [`SledOptions::flush_bytes`]. It is more than small entries take from one snapshot to the next, so most of them are
-/// purged before sled sees them. Five times as much must fit into a file of the write-ahead log.
+/// See [`SledOptions::flush_bytes`]. Small log entries take less space than this between two snapshots, so most of them
+/// are purged before they reach sled. A file of the write-ahead log must be able to hold five times this size.
 const FLUSH_BYTES: u64 = 12 * 1024 * 1024;
 const FLUSH_BYTES_MIN: u64 = 1024 * 1024;
 /// How long opening waits for the directory's lock. A process that was killed holds it until the system has cleared it

@@ -1,8 +1,9 @@
 //! Appends without entries, which only tell a follower the commit index.
 //!
-//! openraft sends one as soon as a batch is committed, and a follower gets one append at a time. Under load the next batch
-//! comes a moment later and would wait for that round trip, although it carries the commit index, too. So while a batch
-//! is waiting, it takes the place of such an append. openraft allows that: it matches answers to appends by their log ids.
+//! openraft sends such an empty append as soon as a batch is committed, and a follower gets one append at a time. Under
+//! load the next batch comes a moment later and would have to wait for that round trip. But that batch carries the commit
+//! index too, so the empty append is skipped if a batch is waiting. This is safe, because openraft matches answers to
+//! appends by their log ids.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::types::TypeConfig;
 
-/// The longest time for which a follower learns of a commit later, if the batch does not come.
+/// How long an empty append is held back. If the next batch has not come by then, the empty append is sent.
 const WAIT_MAX: Duration = Duration::from_millis(1);
 
 type Append = AppendEntriesRequest<TypeConfig>;
@@ -22,7 +23,7 @@ type Append = AppendEntriesRequest<TypeConfig>;
 /// Says whether commands are waiting to be appended.
 pub(crate) type IsBatchWaiting = Arc<dyn Fn() -> bool + Send + Sync>;
 
-/// The appends for one follower, without the commit updates that the next append makes needless.
+/// Returns the appends for one follower, without the empty ones that the next append makes redundant.
 pub(super) fn merged(
     appends: impl Stream<Item = Append> + Send + Unpin + 'static,
     is_batch_waiting: IsBatchWaiting,
@@ -33,7 +34,7 @@ pub(super) fn merged(
             && is_batch_waiting()
             && let Ok(Some(later)) = timeout(WAIT_MAX, appends.next()).await
         {
-            // It begins where the one without entries does, and has a commit index that is no lower.
+            // The later append starts at the same log position as the empty one, and its commit index is at least as high.
             append = later;
         }
         Some((append, (appends, is_batch_waiting)))

@@ -42,8 +42,8 @@ use crate::types::{Entry, EntryPayload, Peer, TypeConfig};
 /// because a connection that a partition has cut must be given up soon.
 const SNAPSHOT_SILENCE: Duration = Duration::from_secs(2);
 
-/// An append gets one more second for each so many bytes, because network and disk may be slow. An append that is
-/// given up too early is sent again as a whole, which makes a busy machine busier.
+/// The timeout of an append grows by one second per this many bytes, because network and disk may be slow. An append
+/// that times out too early is sent again in full, which adds load to a machine that is already busy.
 const APPEND_BYTES_PER_SECOND: usize = 4 * 1024 * 1024;
 
 /// A connection that has been unused for longer is not taken over.

@@ -61,7 +61,7 @@ impl RoundQueue {
         (RoundQueue { waiters, round_timeout }, waiting)
     }
 
-    /// Waits for a round that begins after this call. It says nothing about what this replica has applied.
+    /// Waits for a round that begins after this call. It does not wait until this replica has applied the round's index.
     pub(crate) async fn confirm(&self, deadline: Instant) -> Result<Round, ReadError> {
         let (waiter, round) = oneshot::channel();
         self.waiters.try_send(waiter).map_err(|error| match error {

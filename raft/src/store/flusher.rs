@@ -15,8 +15,8 @@ use crate::disk::Disk;
 use crate::planted::{Bug, planted};
 use crate::types::IoFlushed;
 
-/// How long a write may stay unsynced if nobody waits for it. A crash may lose such writes. Local reads after the
-/// restart may then be this much older than before, until the replica hears from the leader.
+/// How long a write may stay unsynced if nobody waits for it. A crash may lose such writes. After the restart, local
+/// reads may then go back in time by this much, until the replica hears from the leader.
 const LAZY_SYNC: Duration = Duration::from_millis(10);
 
 /// How long a mark may stay unsynced. After a power cut the mark may be this much out of date. A crash of only the

@@ -219,7 +219,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
                     }
                     EntryPayload::Membership(membership) => {
                         self.membership = StoredMembership::new(Some(log_id), membership.clone());
-                        // A joint configuration is only the way from one membership to the next.
+                        // A joint configuration is only a transition between memberships, so the machine is not told.
                         if membership.get_joint_config().len() == 1 {
                             let voters: Vec<NodeId> = membership.voter_ids().collect();
                             let learners: Vec<NodeId> = membership.learner_ids().collect();

@@ -1,4 +1,4 @@
-//! The way of a changed row: into the write-ahead log at the next sync, and into sled with thousands of others.
+//! A changed row is written to the write-ahead log at the next sync, and later to sled together with thousands of others.
 
 use std::fs::{self, File};
 use std::io;
@@ -17,7 +17,7 @@ use super::{SledOptions, lock};
 #[derive(Debug)]
 pub(super) struct SledDiskRows {
     pub(super) sled: Sled,
-    /// Taken before `overlay` by whoever needs both.
+    /// Code that needs both locks takes this one before `overlay`.
     pub(super) wal: Mutex<Wal>,
     pub(super) overlay: Mutex<Overlay>,
     /// Notified when a flush has ended.
@@ -37,7 +37,7 @@ impl SledDiskRows {
     ) -> Result<SledDiskRows, DiskOpenError> {
         let refused = |error| refused_or_damaged(dir, error);
         let failed = |error| open_error(dir, error);
-        // `Sled::change_durably` says what this is for. Opening may write, too.
+        // Opening may write, so the thread is pinned for the same reason as in `Sled::change_durably`.
         let pinned = sled::pin();
         let database = config.open().map_err(failed)?;
         let sled = Sled {
@@ -71,8 +71,8 @@ impl SledDiskRows {
         }
     }
 
-    /// Writes all changes that wait to the log, and returns its file, for a sync. If the log is long enough, a flush of
-    /// its rows begins.
+    /// Appends all pending changes to the write-ahead log, and returns the file that the caller must sync. If the log has
+    /// reached `flush_bytes`, this starts flushing its rows into sled.
     pub(super) fn write_out(this: &Arc<SledDiskRows>) -> io::Result<WalFile> {
         let mut wal = lock(&this.wal);
         let (unwritten, rotates) = {
@@ -109,7 +109,7 @@ impl SledDiskRows {
                 let text = format!("rows could not be moved into sled: {error}");
                 rows.failure.set((error.kind(), text)).ok();
             }
-            // After this lock, each writer that saw the flush is waiting.
+            // Taking the lock prevents a lost wake-up: each writer that saw the flush in progress is waiting by then.
             drop(lock(&rows.overlay));
             rows.flushed.notify_all();
         };

@@ -1,9 +1,9 @@
-//! The write-ahead log before sled. Each sync writes one record and synchronises it.
+//! The write-ahead log in front of sled. Each sync appends one record and makes it durable.
 //!
-//! Two files alternate, and what is written to one of them before the other is used is a *generation*. A
+//! The log alternates between two files. A *generation* is all that is written to one file between two switches. A
 //! generation that has ended is flushed into sled while the next one is written. A file is overwritten only
-//! after all its rows are durable in sled. Opening replays what sled may lack: a row that sled has already
-//! is put there again and changes nothing.
+//! after all its rows are durable in sled. Opening replays the rows that sled may lack. Replaying a row that sled
+//! already has changes nothing.
 //!
 //! ```text
 //! record: crc32 of the rest: 4 bytes | length of the changes: 4 | generation: 8 | number: 8 | changes
@@ -11,9 +11,9 @@
 //! ```
 //!
 //! Integers are little-endian. Records are numbered without a gap, through all generations. A record without changes
-//! ends its generation. By then the generation before it is in sled, and what is left in its file does not matter. An
-//! incomplete record ends the last generation. In an earlier one it is damage. What follows the last record is zeros, or
-//! what an older generation has left.
+//! ends its generation. By then the previous generation is in sled, so the other file is no longer needed. An incomplete
+//! record in the last generation is the end of the log; in an earlier generation it means that the file is damaged. The
+//! last record is followed by zeros, or by leftovers of an older generation.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 use crate::disk::Table;
 
 const FILES: [&str; 2] = ["wal-0", "wal-1"];
-/// More than a file ever gets: its rows are flushed into sled long before.
+/// A larger file counts as damaged, because the log switches files long before it reaches this size.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// A file grows by whole steps, which are filled with zeros. A sync takes about twice as long when the file has grown,
 /// because the file system must then write its own records, too.
@@ -36,15 +36,15 @@ const REMOVED: u32 = u32::MAX;
 /// A row that was put, or removed.
 pub(super) type Change = (Table, Vec<u8>, Option<Vec<u8>>);
 
-/// See the module's text.
+/// The two files of the write-ahead log, and the position at which the next record is written.
 #[derive(Debug)]
 pub(super) struct Wal {
     files: [Arc<File>; 2],
     /// How far each file has been written since it was emptied.
     lengths: [u64; 2],
-    /// The current one, in the file of the same parity.
+    /// The current generation. Even generations are in the first file, odd ones in the second.
     generation: u64,
-    /// The next record's.
+    /// The number of the next record.
     number: u64,
     /// Bytes of this generation.
     bytes: u64,
@@ -94,7 +94,7 @@ impl Wal {
     /// # Errors
     /// What the system says.
     pub(super) fn clear(&mut self) -> io::Result<()> {
-        // The older one first: a replay of it alone would undo newer changes.
+        // The older file is emptied first. If a crash left only that file, its replay would undo newer changes.
         for generation in [self.generation + 1, self.generation] {
             let file = self.file_of(generation);
             file.set_len(0)?;
@@ -151,7 +151,7 @@ impl Wal {
         WalFile { file: Arc::clone(self.file_of(self.generation)), fdatasync: self.fdatasync }
     }
 
-    /// Ends and syncs this generation. The next one overwrites the one before this, whose rows must be durable in sled.
+    /// Ends and syncs this generation, and switches to the other file. That file's rows must already be durable in sled.
     ///
     /// # Errors
     /// What the system says.
