@@ -136,11 +136,13 @@ impl Disconnected {
         entry.found_gone.get_or_insert(asked);
     }
 
-    /// Whether a broker that was `heard` last at this time has spoken after it was found gone. Then it may be alive
-    /// behind a firewall that rejects, and gets its whole grace.
-    pub(crate) fn has_spoken(&self, key: &BrokerKey, heard: Option<Instant>) -> bool {
-        let found_gone = self.brokers.get(key).and_then(|entry| entry.found_gone);
-        found_gone.is_some() && heard > found_gone
+    /// A replica has heard this broker at this time. If that was after it was found gone, it may be alive behind a
+    /// firewall that rejects. Then it gets its whole grace, counted from that time or from the last report.
+    pub(crate) fn heard(&mut self, key: &BrokerKey, heard: Instant) {
+        let Some(entry) = self.brokers.get_mut(key) else { return };
+        if entry.found_gone.take_if(|found_gone| *found_gone < heard).is_some() {
+            entry.due = entry.due.max(entry.told.max(heard) + self.grace);
+        }
     }
 
     /// How long it takes to ask about all.
@@ -237,9 +239,31 @@ mod tests {
         lost.keep_gone(&gone, EPOCH, asked);
         lost.add(&gone, EPOCH, late);
         assert_eq!(lost.next_due(), Some(asked + GRACE / SECOND_LOOK));
-        assert!(lost.has_spoken(&gone, Some(late)) && !lost.has_spoken(&gone, Some(start)));
+        lost.heard(&gone, start);
+        assert_eq!(lost.next_due(), Some(asked + GRACE / SECOND_LOOK), "that was before");
         lost.keep_gone(&gone, EPOCH, late);
         assert_eq!(lost.next_due(), Some(late + GRACE), "only one look comes soon");
+    }
+
+    /// A broker may die while the first question about it is under way, just after its last registration.
+    #[test]
+    fn a_broker_that_spoke_after_it_was_found_gone_gets_one_grace_from_then() {
+        let start = Instant::now();
+        let (asked, spoke) = (start + GRACE / 2, start + GRACE * 6 / 10);
+        for (told, due) in [(start, spoke + GRACE), (start + GRACE, start + 2 * GRACE)] {
+            let (mut lost, key) = (Disconnected::new(GRACE), master("a"));
+            lost.add(&key, EPOCH, start);
+            lost.take(9, asked);
+            lost.keep_gone(&key, EPOCH, asked);
+            lost.add(&key, EPOCH, told);
+            lost.take(9, start + GRACE);
+            lost.heard(&key, spoke);
+            assert!(!lost.is_due(&key, EPOCH, start + GRACE));
+            lost.keep_gone(&key, EPOCH, start + GRACE);
+            assert_eq!(lost.next_due(), Some(due));
+            lost.heard(&key, spoke);
+            assert!(lost.is_due(&key, EPOCH, due));
+        }
     }
 
     #[test]

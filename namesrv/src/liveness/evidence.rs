@@ -162,7 +162,7 @@ impl Evidence {
     }
 
     /// How long ago any replica has heard the broker.
-    pub(crate) fn last_heard(&self) -> Option<Duration> {
+    fn last_heard(&self) -> Option<Duration> {
         self.by_replica.values().filter_map(|of| of.heard.last).min()
     }
 

@@ -39,7 +39,12 @@ const ROUND_PATIENCE: Duration = Duration::from_secs(1);
 struct Suspect {
     key: BrokerKey,
     evidence: Evidence,
+    /// When any replica has heard it last. This is never earlier than the true time.
+    heard: Option<Instant>,
 }
+
+/// What one replica has found out about some suspects, and when that answer was there.
+type Findings = (Vec<Probed>, Instant);
 
 impl NameService {
     /// Asks about disconnected brokers while this replica leads.
@@ -97,13 +102,10 @@ impl NameService {
     fn conclude(&self, round: &Round, brokers: &[(BrokerKey, Index)], suspects: Vec<Suspect>) {
         let now = Instant::now();
         let judge = |suspect: Suspect| {
-            let heard = suspect.evidence.last_heard().and_then(|ago| now.checked_sub(ago));
-            let judgement = match suspect.evidence.judge() {
-                Judgement::Gone if self.liveness.disconnected().has_spoken(&suspect.key, heard) => {
-                    Judgement::Undecided
-                }
-                judgement => judgement,
-            };
+            if let Some(heard) = suspect.heard {
+                self.liveness.disconnected().heard(&suspect.key, heard);
+            }
+            let judgement = suspect.evidence.judge();
             tracing::debug!(
                 broker = %suspect.key.name, cluster = %suspect.key.cluster, id = suspect.key.id,
                 ?judgement, evidence = ?suspect.evidence, "a broker has lost a connection"
@@ -148,7 +150,7 @@ impl NameService {
             LiveBroker::of(&view.tables, key).filter(|live| live.epoch == *epoch)?;
             let members = status.members.iter().map(|member| member.id);
             let evidence = Evidence::new(*epoch, self.config.node_id, members);
-            Some(Suspect { key: key.clone(), evidence })
+            Some(Suspect { key: key.clone(), evidence, heard: None })
         };
         brokers.iter().filter_map(suspect).collect()
     }
@@ -163,7 +165,7 @@ impl NameService {
         });
         // Meanwhile this replica dials where it may.
         let own: Vec<Probe> = suspects.iter().map(|of| of.probe(false)).collect();
-        let (answers, probed) = tokio::join!(join_all(asked), self.probe(&own));
+        let (answers, probed) = tokio::join!(join_all(asked), self.probe_here(&own));
         let here = self.config.node_id;
         let mut can_dial = Vec::new();
         for (member, states) in answers {
@@ -191,7 +193,8 @@ impl NameService {
             doubtful.iter().map(|suspect| suspect.probe(suspect.has_dialled(here))).collect();
         let deadline = Instant::now() + PATIENCE;
         let asked = can_dial.iter().map(|member| async {
-            (*member, self.ask_to_probe(*member, &questions, deadline).await)
+            let probed = self.ask_to_probe(*member, &questions, deadline).await;
+            (*member, probed.map(|probed| (probed, Instant::now())))
         });
         let mut silent = Vec::new();
         for (member, probed) in join_all(asked).await {
@@ -206,7 +209,7 @@ impl NameService {
                 !suspect.has_dialled(here) && can_dial.iter().any(|id| suspect.has_dialled(*id))
             });
         let questions: Vec<Probe> = vouched.iter().map(|suspect| suspect.probe(true)).collect();
-        let probed = self.probe(&questions).await;
+        let probed = self.probe_here(&questions).await;
         take_in(vouched.iter_mut(), here, probed);
         // A replica that could have dialled and does not say what it has found was not refused.
         for suspect in vouched.iter_mut().chain(&mut rest) {
@@ -215,6 +218,10 @@ impl NameService {
             }
         }
         clear.into_iter().chain(vouched).chain(rest).collect()
+    }
+
+    async fn probe_here(&self, probes: &[Probe]) -> Findings {
+        (self.probe(probes).await, Instant::now())
     }
 
     /// The epoch of a stock broker at this address, if it has no connection to any replica that answers. Then a new
@@ -316,11 +323,13 @@ impl NameService {
 fn take_in<'s>(
     suspects: impl Iterator<Item = &'s mut Suspect>,
     replica: NodeId,
-    probed: Vec<Probed>,
+    (probed, answered): Findings,
 ) {
     for (suspect, Probed { open_ms, heard_ms, address }) in suspects.zip(probed) {
         let (open, last) =
             (open_ms.map(Duration::from_millis), heard_ms.map(Duration::from_millis));
+        // Counted from this answer, and not from the end of the inquiry, which may wait for a silent member.
+        suspect.heard = suspect.heard.max(last.and_then(|ago| answered.checked_sub(ago)));
         let observation = suspect.observation(replica);
         observation.heard = LastHeard { open, last };
         observation.address = address;
