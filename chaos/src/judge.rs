@@ -11,6 +11,7 @@ use crate::checks::stock::{self, DepartureBounds};
 use crate::checks::{self, Evidence, harmless, sends};
 use crate::claims::{self, CLAIMS, Claim, NotMade, Row};
 use crate::coverage::{self, Failover};
+use crate::faults::kind::FaultKind;
 use crate::resources::{self, Growth};
 use crate::run::Run;
 use crate::steady::steady;
@@ -108,7 +109,9 @@ pub fn judge(run: &mut Run) -> Judgement {
     let mut departures = Vec::new();
     if is_made("dead_brokers") {
         let (refused, silent) = (REFUSED + COMMIT, SILENT + COMMIT + UNSEEN_BREAK);
-        let bounds = DepartureBounds { steady: steady(), refused, silent };
+        let kills = run.faults.iter().filter(|fault| fault.kind == FaultKind::KillAll);
+        let all_stopped = kills.map(|fault| fault.began).collect();
+        let bounds = DepartureBounds { steady: steady(), all_stopped, refused, silent };
         let late = stock::late(&run.operations, &run.lifetimes, &bounds);
         results.add("dead_brokers", Judged { violations: late.violations, judged: late.judged });
         departures = late.took;

@@ -306,7 +306,8 @@ impl Running {
         let mut violations = [judged.violations, judged.unknown].concat();
         violations.extend(self.wrong.into_iter().map(|why| Violation::new("run", why)));
         let refused = REFUSED.max(GRACE_AND_SYNCS + MESSAGES_UNTIL_GONE * self.latency);
-        let bounds = DepartureBounds { steady: self.steady.times(), refused, silent: SILENT };
+        let (steady, all_stopped) = (self.steady.times(), self.faults.power_cuts);
+        let bounds = DepartureBounds { steady, all_stopped, refused, silent: SILENT };
         let late = stock::late(&evidence.operations, &evidence.lifetimes, &bounds);
         violations.extend(checks::told(late.violations));
         let mut counters = self.counters;

@@ -3,7 +3,8 @@
 //!
 //! Never early: a broker whose process lives, and whose registration was acknowledged less than its ttl ago,
 //! is not removed, whatever became of its connections. Nor late: one whose process has ended is gone soon,
-//! while the cluster is steady: its port refuses. Where replicas may not dial that port the lease decides.
+//! while the cluster is steady: its port refuses. Where replicas may not dial that port the lease decides. They
+//! may dial it because of the broker's connections, so also after a restart of all, until it has registered again.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,7 +12,9 @@ use std::time::Duration;
 use signpost_namesrv::routes::command::{BrokerKey, RouteCommand, RouteOutcome};
 
 use super::findings::Violation;
-use super::leases::{LeaseRenewal, held, is_of, lists, missing, renewals, steady_time_of, told};
+use super::leases::{
+    LeaseRenewal, LeaseRenewals, held, is_of, lists, missing, renewals, steady_time_of, told,
+};
 use super::moments::Moments;
 use super::truth::Truth;
 use crate::history::{BrokerLifetime, Operation};
@@ -24,6 +27,8 @@ const LATE: &str = "dead_brokers";
 pub struct DepartureBounds {
     /// Times with one leader that a quorum hears (module `steady`), and without the mass-expiry brake.
     pub steady: Vec<Range<Duration>>,
+    /// When all replicas were stopped at once.
+    pub all_stopped: Vec<Duration>,
     /// After the end of its process, where its port may be dialled.
     pub refused: Duration,
     /// After the end of its lease, in any case.
@@ -86,11 +91,14 @@ pub fn late(
     bounds: &DepartureBounds,
 ) -> LateDepartures {
     let lists: Vec<_> = lists(operations).collect();
+    let renewals = renewals(operations, 0);
     let mut late = LateDepartures::default();
     for (at, life) in lifetimes.iter().enumerate() {
         let Some((closing, closed)) = life.ended else { continue };
         let mut after = lifetimes[at + 1..].iter().filter(|next| next.key == life.key);
         let back = after.next().map_or(Duration::MAX, |next| next.began);
+        let may_be_dialled =
+            life.may_be_dialled && is_known(&life.key, closing, &renewals, &bounds.all_stopped);
         let mut gone_at: Option<Duration> = None;
         let mut judged = false;
         for (read, list) in &lists {
@@ -98,7 +106,7 @@ pub fn late(
                 continue;
             }
             let Some(steady) = steady_time_of(read, &bounds.steady) else { continue };
-            let refused = steady.contains(&closing) && life.may_be_dialled;
+            let refused = steady.contains(&closing) && may_be_dialled;
             // A new leader gives every lease its full ttl again.
             let silent = closed.max(steady.start) + life.lease_ttl + bounds.silent;
             let gone_by = if refused { silent.min(closed + bounds.refused) } else { silent };
@@ -126,4 +134,18 @@ pub fn late(
         late.took.extend(gone_at.map(|at| at - closed));
     }
     late
+}
+
+/// Whether a replica knows this broker's host at this time: it has registered since all replicas were stopped last.
+fn is_known(
+    key: &BrokerKey,
+    at: Duration,
+    renewals: &LeaseRenewals<'_>,
+    all_stopped: &[Duration],
+) -> bool {
+    let Some(stopped) = all_stopped.iter().filter(|stopped| **stopped <= at).max() else {
+        return true;
+    };
+    let mut calls = renewals.get(key).into_iter().flatten().map(|renewal| renewal.operation);
+    calls.any(|call| *stopped <= call.began && call.ended <= at)
 }

@@ -63,7 +63,12 @@ fn live_brokers_that_are_taken_away_are_caught() {
 }
 
 fn bounds(from: u64, to: u64) -> DepartureBounds {
-    DepartureBounds { steady: vec![ms(from)..ms(to)], refused: ms(300), silent: ms(100) }
+    DepartureBounds {
+        steady: vec![ms(from)..ms(to)],
+        all_stopped: Vec::new(),
+        refused: ms(300),
+        silent: ms(100),
+    }
 }
 
 /// Violations, judged, and how long it took.
@@ -101,4 +106,13 @@ fn where_nobody_may_dial_and_after_a_change_of_leader_the_lease_decides() {
     assert_eq!(found(&[listed(true, 3, 1_500)], &died, &new_leader), (0, 0, vec![]));
     assert_eq!(found(&[listed(true, 3, 1_700)], &died, &new_leader).0, 1);
     assert_eq!(found(&[listed(true, 3, 1_700)], &died, &bounds(0, 1_705)), (0, 0, vec![]));
+}
+
+#[test]
+fn after_a_restart_of_all_the_lease_decides_until_the_broker_has_registered_again() {
+    let restarted = DepartureBounds { all_stopped: vec![ms(50), ms(5_000)], ..bounds(90, 4_000) };
+    let died = [life(0, Some(100))];
+    assert_eq!(found(&[renewed(0), listed(true, 3, 500)], &died, &restarted).0, 0);
+    assert_eq!(found(&[renewed(0), listed(true, 3, 1_300)], &died, &restarted).0, 1);
+    assert_eq!(found(&[renewed(60), listed(true, 3, 500)], &died, &restarted).0, 1);
 }

@@ -38,6 +38,7 @@ impl Faults {
             }
             FaultKind::MajorityKilled => self.kill(targets, majority),
             FaultKind::PowerCut => {
+                self.power_cuts.push(world.now());
                 let all = cluster.present();
                 all.iter().for_each(|id| cluster.crash(world, *id, Death::PowerCut, Loss::Lost));
                 Recovery::Start(all)

@@ -132,6 +132,8 @@ pub(crate) struct Faults {
     next: Duration,
     active: Option<Active>,
     half_open_until: Duration,
+    /// When the power of all replicas was cut.
+    pub(crate) power_cuts: Vec<Duration>,
     clocks: Clocks,
     stock: StockBrokers,
     pub(crate) group: Option<BrokerGroup>,
@@ -150,6 +152,7 @@ impl Faults {
             next: first,
             active: None,
             half_open_until: Duration::ZERO,
+            power_cuts: Vec::new(),
             clocks: Clocks::new(Random::fork(seed, 3), first_clock),
             stock: StockBrokers::new(seed, first),
             group: BrokerGroup::of(seed, first),
