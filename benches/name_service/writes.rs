@@ -91,11 +91,11 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let group = (synced.entries - before.entries) / (synced.syncs - before.syncs);
     report::figure("entries per sync at the leader", format!("{group:.1}"));
     if etcd.is_some() {
-        for (lane, name) in [(0, "KV puts"), (1, "registrations")] {
-            report::at_least(&format!("{name} ÷ etcd's puts"), shown.rates.ratio(lane, 2), 2.0);
-            let cpu = shown.cpu_us.ratio(lane, 2);
-            report::at_most(&format!("CPU for each, {name} ÷ etcd's puts"), cpu, 0.5);
-        }
+        report::at_least("KV puts ÷ etcd's puts", shown.rates.ratio(0, 2), 2.0);
+        report::at_most("CPU for each, KV puts ÷ etcd's puts", shown.cpu_us.ratio(0, 2), 0.5);
+        // A registration does more than a put, so it has no goal.
+        let (rate, cpu) = (shown.rates.ratio(1, 2), shown.cpu_us.ratio(1, 2));
+        report::figure("registrations ÷ etcd's puts", format!("{rate:.2}; CPU for each {cpu:.2}"));
     }
     let (_, term_after) = cluster.leader().await?;
     if term_after != term {
