@@ -5,7 +5,7 @@
 //!
 //! | files | hold |
 //! | --- | --- |
-//! | [`Broker`] (`broker.rs`), `running.rs` | start, work and end of one broker |
+//! | [`Broker`] (`broker.rs`), `running.rs`, `exit.rs` | start, work and end of one broker |
 //! | `requests/`, `delivery.rs`, `metrics_endpoint.rs` | answers to requests, by their codes; delivery of delayed messages; metrics over HTTP |
 //! | `replication/` | in a broker group: roles, the in-sync set, the HA port |
 //! | `service.rs` | the state of a running broker, which all of these use |
@@ -32,6 +32,7 @@ mod data_dir;
 mod deletions;
 mod delivery;
 mod durable;
+mod exit;
 mod gate;
 mod groups;
 mod held;
@@ -62,4 +63,4 @@ mod topics;
 pub use broker::{Broker, StartError};
 pub use config::{BrokerConfig, ConfigError, FlushMode, ReplicateMode};
 pub use data_dir::{DataDirError, log_id};
-pub use running::Exit;
+pub use exit::Exit;

@@ -3,7 +3,6 @@
 //! A stop: take no more messages, unregister, answer the requests that are under way, store what is queued, write the
 //! tables, exit.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,48 +17,12 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
+use crate::exit::Exit;
 use crate::metrics_endpoint;
 use crate::replication::Member;
 use crate::requests::{Requests, TopicsForSlaves, membership};
 use crate::service::Service;
 use crate::topic_reports::report_topics;
-
-/// Why a broker has ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Exit {
-    /// It was asked to.
-    Stopped {
-        /// Whether the name cluster acknowledged that the registration is gone; else it expires.
-        unregistered: bool,
-    },
-    /// Another process holds this broker's identity.
-    Superseded,
-    /// It cannot continue, for example because the commit log failed. A restart finds out what is stored.
-    Failed(String),
-}
-
-impl Exit {
-    /// Whether nothing went wrong.
-    pub fn is_clean(&self) -> bool {
-        matches!(self, Self::Stopped { .. })
-    }
-}
-
-impl fmt::Display for Exit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Stopped { unregistered: true } => f.write_str("stopped and unregistered"),
-            Self::Stopped { unregistered: false } => {
-                f.write_str("stopped; the name cluster was not reached, the registration expires")
-            }
-            Self::Superseded => f.write_str(
-                "another process with this cluster, name and id has registered with a higher \
-                 incarnation: stopped serving; only one of them may run",
-            ),
-            Self::Failed(reason) => f.write_str(reason),
-        }
-    }
-}
 
 /// How often the broker looks for silent clients and old messages. RocketMQ: 10 s both.
 const UPKEEP_EVERY: Duration = Duration::from_secs(10);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use signpost_client::{LeaseKeeper, LeaseStatus, TopicChange};
 use tokio::sync::{mpsc, watch};
 
-use crate::running::Exit;
+use crate::exit::Exit;
 use crate::service::Service;
 
 /// Reports the changes of topics until the lease is no longer kept. `as_master` has the epoch of a group's master, and

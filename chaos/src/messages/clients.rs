@@ -7,8 +7,8 @@ use signpost_mq::{Client, Error, MessageQueue, Options, Producer};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::consumer::{HandledFile, handled_event};
 use super::events::{Event, History, Place};
+use super::handled::{HandledFile, handled_event};
 use super::{GROUP, TOPIC};
 use crate::workload::sends::{SendFailure, send_one};
 

@@ -8,6 +8,7 @@
 //! | [`faults`] | which faults strike a process, and when |
 //! | `clients` | the producers, and the readers of progress |
 //! | [`consumer`] | the program of a consumer process |
+//! | `handled` | the file in which consumer processes write down what they have handled |
 //! | `phases` | the run from its start to the last kill |
 //! | [`judge`] | its verdict |
 
@@ -15,6 +16,7 @@ mod clients;
 pub mod consumer;
 pub mod events;
 pub mod faults;
+mod handled;
 pub mod judge;
 mod phases;
 mod processes;

@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::clients::{connect, pull, send, watch_group};
-use super::consumer::HandledFile;
 use super::events::{Entry, Event, History};
 use super::faults::{Injector, Struck};
+use super::handled::HandledFile;
 use super::processes::Processes;
 use super::{GROUP, MessageRun, MessageRunKind, TOPIC};
 use crate::checks::findings::Violation;

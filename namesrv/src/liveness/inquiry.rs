@@ -1,35 +1,24 @@
 //! The leader asks every member about brokers that have lost a connection, dials them, and ends the leases of those
 //! that are gone.
-//!
-//! Members of the first release know only one question: which connections of a broker they have
-//! ([`Request::ConnectionStates`]). So all members are asked that, and the list ends with a broker that cannot exist. A
-//! member that knows what this means says that this broker is connected, and can be asked to dial, too.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use futures_util::{StreamExt as _, stream};
 use signpost_raft::machine::{Index, NodeId};
 use tokio::time::{Instant, sleep_until};
 
-use super::address::{is_one_host, port_of, socket_of};
 use super::connections::LiveBroker;
 use super::evidence::{
-    ConnectionState, Dialled, Evidence, Judgement, LastHeard, Observation, Probe, Probed, nobody,
+    ConnectionState, Dialled, Evidence, Judgement, LastHeard, Observation, Probe, Probed,
 };
-use crate::answers::milliseconds;
 use crate::log::{Role, Round};
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
-use crate::service::request::Request;
 
 /// How many brokers are asked about at once. The others wait.
 const BROKERS_MAX: usize = 4_096;
-/// How many addresses are dialled at once.
-const DIALS_AT_ONCE: usize = 512;
 /// How long a member has to answer.
 const PATIENCE: Duration = Duration::from_millis(200);
 /// How long a quorum has to confirm this leader. Without it no lease can be ended.
@@ -241,81 +230,6 @@ impl NameService {
         let is_connected =
             answers.into_iter().flatten().any(|(of, _)| of == [ConnectionState::Open]);
         (!is_connected).then_some(epoch)
-    }
-
-    /// Asks a member which connections of these brokers it has. The second part of the answer says whether it can be
-    /// asked to dial them.
-    pub(super) async fn ask_connection_states(
-        &self,
-        member: NodeId,
-        keys: &[BrokerKey],
-        deadline: Instant,
-    ) -> Option<(Vec<ConnectionState>, bool)> {
-        if member == self.config.node_id {
-            return Some((self.connection_states(keys), true));
-        }
-        let asked = Request::ConnectionStates(keys.iter().cloned().chain([nobody()]).collect());
-        let mut states: Vec<ConnectionState> = self.ask(member, asked, deadline).await?;
-        let dials = states.pop() == Some(ConnectionState::Open);
-        (states.len() == keys.len()).then_some((states, dials))
-    }
-
-    pub(crate) async fn ask_to_probe(
-        &self,
-        member: NodeId,
-        probes: &[Probe],
-        deadline: Instant,
-    ) -> Option<Vec<Probed>> {
-        let probed: Vec<Probed> =
-            self.ask(member, Request::Probe(probes.to_vec()), deadline).await?;
-        (probed.len() == probes.len()).then_some(probed)
-    }
-
-    /// Which connections of these brokers this replica has.
-    pub(crate) fn connection_states(&self, keys: &[BrokerKey]) -> Vec<ConnectionState> {
-        let view = self.published.load();
-        let connections = self.liveness.connections();
-        let state = |key: &BrokerKey| match *key == nobody() {
-            true => ConnectionState::Open,
-            false => connections.state_of(key, LiveBroker::of(&view.tables, key)),
-        };
-        keys.iter().map(state).collect()
-    }
-
-    /// Finds out whether these brokers listen where they are registered, as far as this replica may dial there, and
-    /// when they were heard here.
-    pub(crate) async fn probe(&self, probes: &[Probe]) -> Vec<Probed> {
-        let found: Vec<(LastHeard, Option<SocketAddr>)> = {
-            let (view, status, now) = (self.published.load(), self.log.status(), Instant::now());
-            let find = |probe: &Probe| {
-                let live = LiveBroker::of(&view.tables, &probe.key);
-                let heard = self.liveness.connections().heard(&probe.key, live, now);
-                // Brokers that have registered over HTTP are dialled, too, when somebody changes their topics.
-                let meant = view.tables.registration(&probe.key);
-                let address =
-                    meant.filter(|live| live.epoch == probe.epoch).map(|live| &*live.address);
-                let may_dial = |socket: &SocketAddr| {
-                    probe.is_vouched || self.liveness.may_dial(&probe.key, socket.ip())
-                };
-                let registered = address.and_then(socket_of).filter(may_dial);
-                let at_home = || {
-                    let home = self.liveness.home(&probe.key, probe.epoch)?;
-                    Some(SocketAddr::new(home, port_of(address?)?))
-                };
-                let socket = registered.or_else(at_home);
-                (heard, socket.filter(|socket| is_one_host(socket.ip(), &status)))
-            };
-            probes.iter().map(find).collect()
-        };
-        let probed = found.into_iter().map(|(heard, socket)| async move {
-            let address = match socket {
-                Some(socket) => Some(self.liveness.dial(socket).await),
-                None => None,
-            };
-            let (open_ms, heard_ms) = (heard.open.map(milliseconds), heard.last.map(milliseconds));
-            Probed { open_ms, heard_ms, address }
-        });
-        stream::iter(probed).buffered(DIALS_AT_ONCE).collect().await
     }
 }
 

@@ -17,6 +17,7 @@
 //! | `report` | tells the leader which brokers have lost their connections |
 //! | `disconnected` | these brokers, and when the leader asks about them (pure) |
 //! | `inquiry` | the leader asks, dials and decides |
+//! | `questions` | what a replica is asked about brokers, and how it finds the answers |
 //! | `evidence` | what the replicas know of one broker, and what follows from it (pure) |
 //! | `address` | which addresses may be dialled (pure) |
 //! | `calls` | brokers are called over TLS if they speak it, and with a signature |
@@ -31,8 +32,9 @@ pub(crate) mod evidence;
 mod exchange;
 mod home;
 mod hosts;
-pub(crate) mod inquiry;
+mod inquiry;
 pub(crate) mod others;
+mod questions;
 mod report;
 
 use std::collections::BTreeMap;

@@ -17,7 +17,7 @@ use signpost_raft::machine::Index;
 use signpost_raft::planted::{Bug, planted};
 
 pub use self::change::{GroupChange, GroupRefusal};
-use super::command::ClusterName;
+use super::names::ClusterName;
 
 /// How many brokers a group may have. A broker that loses its disk comes back under a new id.
 const MEMBERS_MAX: usize = 64;

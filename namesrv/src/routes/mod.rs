@@ -2,7 +2,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`command`] | what is proposed, and what applying it answers |
+//! | [`command`], `names` | what is proposed, and what applying it answers; the types of names |
 //! | `apply` | **the one place where the tables change** |
 //! | `tables`, `row` | the tables and what can be asked of them; their rows |
 //! | `admission` | whether a write may be made, for `apply` and for the leader's check |
@@ -42,6 +42,7 @@ mod groups;
 mod history;
 mod known_brokers;
 mod kv;
+mod names;
 pub(crate) mod pace;
 mod queues;
 mod register;

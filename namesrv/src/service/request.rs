@@ -63,7 +63,7 @@ pub(crate) enum Request {
     Left(Vec<(BrokerKey, Index)>),
     /// Asks which connections of these brokers there are. Every replica answers this and the next two for itself.
     ConnectionStates(Vec<BrokerKey>),
-    /// Asks for more about these brokers. Replicas of the first release cannot read this: `liveness/inquiry.rs`
+    /// Asks for more about these brokers. Replicas of the first release cannot read this: `liveness/questions.rs`
     /// explains how they are recognized.
     Probe(Vec<Probe>),
     /// Asks which brokers have connected after this position.

@@ -6,13 +6,14 @@
 //! Openraft makes a client for each vote that it requests, and drops it when the time is up. The next client takes
 //! over the connection, even if it is still being dialled.
 
+mod snapshot;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::Stream;
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::base::{BoxFuture, BoxStream};
@@ -37,10 +38,6 @@ use super::message::{PeerRequest, PeerResponse};
 use crate::machine::{Index, NodeId};
 use crate::store::snapshot::SnapshotData;
 use crate::types::{Entry, EntryPayload, Peer, TypeConfig};
-
-/// How long a peer that receives a snapshot may be silent. While it works, it says so regularly. The time is short,
-/// because a connection that a partition has cut must be given up soon.
-const SNAPSHOT_SILENCE: Duration = Duration::from_secs(2);
 
 /// The timeout of an append grows by one second per this many bytes, because network and disk may be slow. An append
 /// that times out too early is sent again in full, which adds load to a machine that is already busy.
@@ -192,38 +189,6 @@ impl PeerClient {
     fn unexpected_response(&mut self) -> RpcError {
         self.connection.close();
         network_error(&io::Error::new(io::ErrorKind::InvalidData, "a peer answered something else"))
-    }
-
-    async fn send_snapshot(
-        &mut self,
-        vote: VoteOf<TypeConfig>,
-        snapshot: SnapshotOf<TypeConfig, SnapshotData>,
-    ) -> Result<SnapshotResponse<TypeConfig>, RpcError> {
-        let action = RPCTypes::InstallSnapshot;
-        let header = snapshot.snapshot.header();
-        let begin = PeerRequest::SnapshotBegin { vote, meta: snapshot.meta, header };
-        self.send_part(&begin).await?;
-        for number in 0..header.chunks {
-            let chunk = snapshot.snapshot.chunk(number).map_err(|error| network_error(&error))?;
-            self.send_part(&PeerRequest::SnapshotChunk(Bytes::from(chunk))).await?;
-        }
-        // The peer verifies and stores the whole snapshot, and answers `Pong` until that is done.
-        let mut response = self.call(action, &PeerRequest::SnapshotEnd, SNAPSHOT_SILENCE).await?;
-        while matches!(response, PeerResponse::Pong) {
-            let answered = timeout(SNAPSHOT_SILENCE, self.connection.response()).await;
-            response = self.check(action, answered, SNAPSHOT_SILENCE)?;
-        }
-        match response {
-            PeerResponse::Snapshot(response) => Ok(response),
-            _ => Err(self.unexpected_response()),
-        }
-    }
-
-    async fn send_part(&mut self, part: &PeerRequest) -> Result<(), RpcError> {
-        match self.call(RPCTypes::InstallSnapshot, part, SNAPSHOT_SILENCE).await? {
-            PeerResponse::Received => Ok(()),
-            _ => Err(self.unexpected_response()),
-        }
     }
 
     /// Notes what the peer has acknowledged, and warns when it lacks some of that. The lost entries are sent again

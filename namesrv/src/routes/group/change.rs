@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::ElectionCause;
-use crate::routes::command::ClusterName;
+use crate::routes::names::ClusterName;
 
 /// A change of a group. The log stores it: variants are only ever appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
