@@ -228,7 +228,8 @@ impl Client {
         if self.session.random.below(1000) < self.many_per_mille {
             let queues = self.session.queues();
             let many = (0..MANY_TOPICS).map(|topic| format!("one-of-many-{topic}"));
-            register.topics.extend(many.map(|topic| (topic, queues.clone())));
+            let own = register.topics.iter().map(|(topic, of)| (topic.to_owned(), of));
+            register.topics = own.chain(many.map(|topic| (topic, &queues))).collect();
         }
         register
     }

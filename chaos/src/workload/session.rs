@@ -231,7 +231,7 @@ pub fn registration(
         enable_acting_master: None,
         zone: None,
         base: None,
-        topics,
+        topics: topics.into_iter().collect(),
         gone: Vec::new(),
         takeover: false,
         mappings: BTreeMap::new(),

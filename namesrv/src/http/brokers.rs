@@ -199,11 +199,11 @@ fn claim(incarnation: Option<u64>, seq: Option<u64>) -> Result<Option<Claim>, Se
 }
 
 /// Checks the number of topics and their names, and converts what belongs to each.
-fn topics<T, U>(
+fn topics<T, U, C: FromIterator<(String, U)>>(
     topics: BTreeMap<String, T>,
     limits: &Limits,
     convert: impl Fn(&str, T) -> Result<U, ServiceError>,
-) -> Result<BTreeMap<String, U>, ServiceError> {
+) -> Result<C, ServiceError> {
     let max = limits.topics_per_registration;
     if topics.len() > max {
         let expected = format!("an object with at most {max} topics");

@@ -58,7 +58,7 @@ async fn a_higher_seq_always_writes_and_only_what_differs() {
 
     scene.register(registration("a", 3, &["A", "D", "C"])).await.expect("changed");
     let proposed = last_proposed(&scene);
-    assert_eq!(proposed.topics.keys().collect::<Vec<_>>(), ["D"]);
+    assert_eq!(proposed.topics.names().collect::<Vec<_>>(), ["D"]);
     assert_eq!(proposed.gone, ["B"]);
     assert_eq!(proposed.base.map(|base| base.epoch), Some(first.epoch));
 }

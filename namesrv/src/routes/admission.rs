@@ -60,9 +60,7 @@ impl Change<'_> {
             filter_servers: whole.filter_servers.clone(),
             zone: whole.zone.clone(),
             base: Some(self.base),
-            topics: topics
-                .map(|(topic, queues, _)| ((*topic).clone(), (*queues).clone()))
-                .collect(),
+            topics: topics.map(|(topic, queues, _)| (*topic, *queues)).collect(),
             gone: self.difference.gone.iter().map(|topic| topic.to_string()).collect(),
             protocol: whole.protocol,
             claim: whole.claim,

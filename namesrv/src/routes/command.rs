@@ -12,6 +12,7 @@ use signpost_raft::machine::Index;
 
 use super::group::{GroupChange, GroupRefusal};
 pub use super::names::{BrokerName, ClusterName, Name, Topic};
+pub use super::topic_list::{QueueConfig, TopicList};
 pub use crate::access::{
     AccessChange, AccessConflict, AccessMode, AccessRole, BrokerPattern, BrokersKey, Caller,
     Credential, Denial, Identity, KnownProof, Proof, SealedSecret,
@@ -36,21 +37,6 @@ pub struct DataVersion {
     pub counter: i64,
     /// 5.x: the controller's epoch.
     pub state_version: i64,
-}
-
-/// A broker's share of a topic: RocketMQ's `QueueData` without the broker's name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct QueueConfig {
-    /// Queues that consumers read.
-    pub read_queues: u32,
-    /// Queues that producers write.
-    pub write_queues: u32,
-    /// 4 read, 2 write, 1 inherit.
-    pub perm: u32,
-    /// RocketMQ's `topicSysFlag`.
-    pub sys_flag: u32,
-    /// Whether it is ordered, as its owner says. This is kept for tools, and is not in a route's queue data.
-    pub order: bool,
 }
 
 /// RocketMQ's `TopicQueueMappingInfo`: which queues of a static topic one broker owns (5.x). Clients get it as the
@@ -121,8 +107,7 @@ pub struct Register {
     /// None: `topics` is the whole content. Otherwise it is what differs from this base.
     pub base: Option<Base>,
     /// Topics that are new or changed.
-    #[serde(deserialize_with = "super::sorted_map::deserialize")]
-    pub topics: BTreeMap<Topic, QueueConfig>,
+    pub topics: TopicList,
     /// Topics that the broker no longer has.
     pub gone: Vec<Topic>,
     /// Whether it may replace a live process at another address.

@@ -11,7 +11,7 @@ use super::row::Registration;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference<'a> {
     /// New or changed topics, with their hashes.
-    pub topics: Vec<(&'a Topic, &'a QueueConfig, u64)>,
+    pub topics: Vec<(&'a str, &'a QueueConfig, u64)>,
     /// Topics that the broker no longer has.
     pub gone: Vec<Name>,
     /// The new hash of the rest.
@@ -46,9 +46,9 @@ impl<'a> Difference<'a> {
             |topic: &str| register.protocol == Protocol::Remoting && !has_its_queues(topic);
         let topics = changed_topics(content, register, known_stay, may_return, pace).await;
         let gone = if register.base.is_none() && register.protocol == Protocol::Http {
-            unlisted(content.iter().map(|(name, _)| name), register.topics.keys(), pace).await
+            unlisted(content.iter().map(|(name, _)| name), register.topics.names(), pace).await
         } else {
-            let listed = |topic: &&Topic| register.topics.contains_key(*topic);
+            let listed = |topic: &&Topic| register.topics.contains(topic);
             known(content, register.gone.iter().filter(|topic| !listed(topic)), pace).await
         };
         let rest_hash = rest_hash_of(register, filter_servers);
@@ -68,7 +68,7 @@ impl<'a> Difference<'a> {
             let Some(queues) = queues else { continue };
             let hash = topic_hash(queues, None);
             if live.content.get(topic) != Some(hash) {
-                topics.push((topic, queues, hash));
+                topics.push((topic.as_str(), queues, hash));
             }
         }
         let deleted = patch.topics.iter().filter(|(_, queues)| queues.is_none());
@@ -82,15 +82,15 @@ impl<'a> Difference<'a> {
 /// The `names` that are not in `listed`. Both are sorted.
 pub(super) async fn unlisted<'n>(
     names: impl Iterator<Item = &'n Name>,
-    listed: impl Iterator<Item = &'n Topic>,
+    listed: impl Iterator<Item = &'n str>,
     pace: &mut Pace,
 ) -> Vec<Name> {
     let mut listed = listed.peekable();
     let mut unlisted = Vec::new();
     for name in names {
         pace.row().await;
-        while listed.next_if(|topic| ***topic < **name).is_some() {}
-        if listed.peek().is_none_or(|topic| ***topic != **name) {
+        while listed.next_if(|topic| **topic < **name).is_some() {}
+        if listed.peek().is_none_or(|topic| **topic != **name) {
             unlisted.push(name.clone());
         }
     }
@@ -103,9 +103,9 @@ async fn changed_topics<'a>(
     known_stay: bool,
     may_return: impl Fn(&str) -> bool,
     pace: &mut Pace,
-) -> Vec<(&'a Topic, &'a QueueConfig, u64)> {
+) -> Vec<(&'a str, &'a QueueConfig, u64)> {
     let mut changed = Vec::new();
-    for (topic, queues) in &register.topics {
+    for (topic, queues) in register.topics.iter() {
         pace.row().await;
         let known = content.get(topic);
         if known_stay && known.is_some() {

@@ -65,7 +65,7 @@ impl RouteTables {
         match change {
             ChangeOfTopics::Began { perm_mask: None, .. } => {}
             ChangeOfTopics::Began { register, broker, perm_mask: Some(perm_mask) } => {
-                match register.topics.get(&**topic) {
+                match register.topics.get(topic) {
                     Some(queues) => {
                         let mapping = register.mappings.get(&**topic);
                         self.register_queue(index, topic, broker, (queues, mapping), *perm_mask);

@@ -19,7 +19,7 @@
 //! | `route` | the answer to "where is this topic?" |
 //! | `known_brokers` | whether anything has changed about brokers |
 //! | `snapshot`, `check` | the tables as sections and back; all invariants |
-//! | `sorted_map` | reads a large map fast |
+//! | `topic_list` | the topics of a registration, packed so that they are decoded fast |
 //! | `backup` | what backups and exports need of the tables |
 //! | `work` | counts hashes, for tests |
 
@@ -50,8 +50,8 @@ mod removal;
 mod route;
 mod row;
 mod snapshot;
-mod sorted_map;
 pub(crate) mod tables;
+mod topic_list;
 mod topics;
 mod work;
 mod write;

@@ -97,7 +97,7 @@ impl RouteTables {
         self.show_early_begin(index, register, claim, pace);
         let mut registration = self.registration_of(register, claim, index);
         let mut listing = TopicsOfRegistration { topics: Vec::new(), gone: Vec::new() };
-        for (topic, queues) in &register.topics {
+        for (topic, queues) in register.topics.iter() {
             pace.row().await;
             let name = self.topic_name(topic);
             let mapping = register.mappings.get(topic);
@@ -106,7 +106,7 @@ impl RouteTables {
         }
         if register.protocol == Protocol::Http {
             let all = self.topics_of(&register.key.name);
-            listing.gone = unlisted(all, register.topics.keys(), pace).await;
+            listing.gone = unlisted(all, register.topics.names(), pace).await;
         }
         let filter_servers = match &register.filter_servers {
             Some(filter_servers) => filter_servers,

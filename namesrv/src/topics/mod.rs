@@ -103,14 +103,15 @@ impl Topics {
         register: &'r Register,
         can_be_told: bool,
     ) -> Cow<'r, Register> {
-        let lists = |topic: &str| register.topics.contains_key(topic);
+        let lists = |topic: &str| register.topics.contains(topic);
         let deleted = self.deleted(tables, &register.key.name, can_be_told, lists);
         if deleted.is_empty() {
             return Cow::Borrowed(register);
         }
         self.note_listed(&register.key.name, &deleted);
         let mut register = register.clone();
-        register.topics.retain(|topic, _| !deleted.contains(topic));
+        register.topics =
+            register.topics.iter().filter(|(topic, _)| !deleted.contains(*topic)).collect();
         register.mappings.retain(|topic, _| !deleted.contains(topic));
         Cow::Owned(register)
     }

@@ -28,7 +28,8 @@ fn no_step_of_a_long_command_touches_more_rows_than_its_bound() {
     let whole = |name: &str, seq: u64, write_queues: u32| {
         let mut register = large(name, MANY);
         register.claim = Some(claim(1, seq));
-        register.topics.values_mut().for_each(|queues| queues.write_queues = write_queues);
+        let changed = QueueConfig { write_queues, ..queues(8) };
+        register.topics = register.topics.names().map(|topic| (topic, &changed)).collect();
         RouteCommand::Register(register)
     };
     let named = |number: usize| format!("broker-{number:05}");
@@ -38,7 +39,7 @@ fn no_step_of_a_long_command_touches_more_rows_than_its_bound() {
         let broker_name = "a".to_owned();
         RouteCommand::SetWritePermission { cluster: None, broker_name, writable }
     };
-    let deleted = large("a", MANY).topics.into_keys().map(|topic| (topic, None)).collect();
+    let deleted = large("a", MANY).topics.names().map(|topic| (topic.to_owned(), None)).collect();
     let patch = Patch {
         key: key("a", 0),
         claim: claim(1, 9),

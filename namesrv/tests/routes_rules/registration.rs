@@ -98,10 +98,10 @@ fn a_new_process_at_the_same_address_is_told_to_who_holds_leases_and_to_no_reade
 fn only_what_differs_is_proposed_and_only_against_its_base() {
     let mut log = Log::of(&broker("a", 0, &["T", "U", "V"]));
     let mut whole = with_claim(&broker("a", 0, &["T", "U"]), 1, 2);
-    whole.topics.insert("U".into(), queues(8));
+    whole.topics = [("T", queues(4)), ("U", queues(8))].into_iter().collect();
     let Admission::Change(change) = log.tables.admit(&whole) else { panic!("no change") };
     let narrow = change.narrow(&whole);
-    assert_eq!(narrow.topics.keys().collect::<Vec<_>>(), ["U"]);
+    assert_eq!(narrow.topics.names().collect::<Vec<_>>(), ["U"]);
     assert_eq!(narrow.gone, ["V"]);
     log.change(&narrow);
     assert_eq!(log.route("T").modified, 1);

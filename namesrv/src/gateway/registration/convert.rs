@@ -146,8 +146,8 @@ mod tests {
             ..RegisterBody::default()
         };
         let register = convert(&stock().header, body).expect("taken");
-        assert_eq!(register.topics.keys().collect::<Vec<_>>(), ["T"]);
-        let queues = &register.topics["T"];
+        assert_eq!(register.topics.names().collect::<Vec<_>>(), ["T"]);
+        let queues = register.topics.get("T").expect("listed");
         assert_eq!((queues.read_queues, queues.write_queues, queues.perm), (0, 16, 7));
         assert!(register.mappings.is_empty(), "a mapping without its topic");
         assert_eq!((register.protocol, register.claim), (Protocol::Remoting, None));

@@ -43,7 +43,7 @@ impl Model {
             protocol: r.protocol,
             acting: r.enable_acting_master,
             zone: r.zone.clone(),
-            topics: r.topics.clone(),
+            topics: r.topics.iter().map(|(topic, of)| (topic.to_owned(), of.clone())).collect(),
         };
         let filters_before = self.filters.get(&r.key).cloned().unwrap_or_default();
         let filters = r.filter_servers.clone().unwrap_or(filters_before.clone());
@@ -55,12 +55,12 @@ impl Model {
                 after.epoch = live.epoch;
                 if r.base.is_some() || r.protocol == Protocol::Remoting {
                     after.topics = live.topics.clone();
-                    after.topics.retain(|t, _| r.topics.contains_key(t) || !r.gone.contains(t));
-                    for (topic, config) in &r.topics {
+                    after.topics.retain(|t, _| r.topics.contains(t) || !r.gone.contains(t));
+                    for (topic, config) in r.topics.iter() {
                         let same_version =
                             r.protocol == Protocol::Remoting && r.data_version == live.version;
                         if !(same_version && live.topics.contains_key(topic)) {
-                            after.topics.insert(topic.clone(), config.clone());
+                            after.topics.insert(topic.to_owned(), config.clone());
                         }
                     }
                 }
@@ -90,7 +90,7 @@ impl Model {
                     // A topic that is gone was made anew, though it may be just what it was.
                     let row = |topic: &String| self.topics.get(topic)?.get(&r.key.name);
                     let is_its = |topic: &String| row(topic).is_some_and(|row| row.1);
-                    before.retain(|t, _| !r.topics.contains_key(t) || is_its(t));
+                    before.retain(|t, _| !r.topics.contains(t) || is_its(t));
                 }
                 self.settle(index, r, after, &before);
                 self.ok(&r.key, false, true)
@@ -138,7 +138,7 @@ impl Model {
                 // ones that stand there as registered go unless listed.
                 let mut stand = BTreeMap::new();
                 if r.protocol == Protocol::Http {
-                    for topic in self.topics.keys().filter(|t| !r.topics.contains_key(*t)) {
+                    for topic in self.topics.keys().filter(|t| !r.topics.contains(t)) {
                         stand.insert(topic.clone(), any_config());
                     }
                 }
