@@ -2,9 +2,12 @@
 //! run itself starts and ends.
 //!
 //! Never early: a broker whose process lives, and whose registration was acknowledged less than its ttl ago,
-//! is not removed, whatever became of its connections. Nor late: one whose process has ended is gone soon,
-//! while the cluster is steady: its port refuses. Where replicas may not dial that port the lease decides. They
-//! may dial it because of the broker's connections, so also after a restart of all, until it has registered again.
+//! is not removed, whatever became of its connections. The exception is one that no replica may dial, and that has
+//! closed a connection itself.
+//!
+//! Nor late: one whose process has ended is gone soon, while the cluster is steady, because its port refuses. Where
+//! replicas may not dial that port, only the end of its lease is promised. The same holds after all replicas were
+//! stopped at once, until the broker has registered again.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -17,7 +20,7 @@ use super::leases::{
 };
 use super::moments::Moments;
 use super::truth::Truth;
-use crate::history::{BrokerLifetime, Operation};
+use crate::history::{BrokerLifetime, Call, Operation, Outcome};
 
 const EARLY: &str = "live_brokers";
 const LATE: &str = "dead_brokers";
@@ -61,6 +64,7 @@ pub fn early(
                 life.key == *key
                     && life.began <= renewal.operation.began
                     && life.ended.is_none_or(|(closing, _)| seen.ended < closing)
+                    && (life.may_be_dialled || !gave_up(operations, key, renewal.operation, seen))
             })
     };
     let mut violations = missing(EARLY, operations, &renewals, lived);
@@ -81,6 +85,15 @@ pub fn early(
         }
     }
     violations
+}
+
+/// Whether a registration of this broker got no answer between these two calls. It closes that connection then.
+fn gave_up(operations: &[Operation], key: &BrokerKey, from: &Operation, to: &Operation) -> bool {
+    operations.iter().any(|call| {
+        matches!(&call.call, Call::Renewal(renewal) if renewal.key == *key)
+            && matches!(call.outcome, Outcome::Unknown(_))
+            && (from.began..=to.ended).contains(&call.ended)
+    })
 }
 
 /// Claim 8.
@@ -136,7 +149,8 @@ pub fn late(
     late
 }
 
-/// Whether a replica knows this broker's host at this time: it has registered since all replicas were stopped last.
+/// Whether some replica knows this broker's host at this time. After a stop of all replicas, that needs an acknowledged
+/// registration.
 fn is_known(
     key: &BrokerKey,
     at: Duration,

@@ -116,3 +116,17 @@ fn after_a_restart_of_all_the_lease_decides_until_the_broker_has_registered_agai
     assert_eq!(found(&[renewed(0), listed(true, 3, 1_300)], &died, &restarted).0, 1);
     assert_eq!(found(&[renewed(60), listed(true, 3, 500)], &died, &restarted).0, 1);
 }
+
+#[test]
+fn only_a_hidden_broker_that_gave_up_a_connection_may_be_missed_while_it_lives() {
+    let failed = |outcome| Operation { outcome, ..renewed(100) };
+    let (unknown, not_sent) =
+        (Outcome::Unknown("no answer".into()), Outcome::Refused("not sent".into()));
+    for (may_be_dialled, outcome, violations) in
+        [(false, unknown.clone(), 0), (false, not_sent, 1), (true, unknown, 1)]
+    {
+        let history = [renewed(0), failed(outcome), listed(false, 4, 500)];
+        let lifetimes = [BrokerLifetime { may_be_dialled, ..life(0, None) }];
+        assert_eq!(early(&history, &lifetimes, None).len(), violations);
+    }
+}

@@ -2,12 +2,14 @@
 //! when each broker was heard last. The functions are pure: `now` is an argument.
 //!
 //! This file takes in what happens on the connections. `knowledge` says what follows for a broker, and what the leader
-//! and the other replicas must be told. `homes` says where a broker listens.
+//! and the other replicas must be told. `homes` says where a broker listens, and `witnesses` whether a load balancer
+//! may have closed its connection.
 
 mod homes;
 mod knowledge;
+mod witnesses;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -15,6 +17,7 @@ use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
 pub(crate) use self::knowledge::LiveBroker;
+use self::witnesses::Origins;
 use super::address::host_of;
 use super::others::Position;
 use crate::routes::command::BrokerKey;
@@ -26,17 +29,14 @@ pub(crate) type ConnectionId = u64;
 /// follows it. It does not live longer than this after that.
 const ENDING: Duration = Duration::from_secs(10);
 
-/// How many ended connections are remembered with their hosts. A registration may be acknowledged after its connection
-/// has ended.
-const ENDED_MAX: usize = 1_024;
-
 /// All connections of brokers to one replica, open and ended.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionTable {
     connections: BTreeMap<ConnectionId, BrokerConnection>,
     brokers: BTreeMap<BrokerKey, ConnectionHistory>,
-    /// The hosts that the latest ended connections came from.
-    ended: VecDeque<(ConnectionId, IpAddr)>,
+    /// The hosts of open connections and of the latest ended ones. A registration may be acknowledged after its
+    /// connection has ended.
+    origins: Origins,
     /// This replica has seen every renewal of an epoch that began after this index.
     since: Option<Index>,
     /// Brokers that have lost a connection since the leader was told last.
@@ -49,6 +49,8 @@ pub(crate) struct ConnectionTable {
 #[derive(Debug)]
 struct BrokerConnection {
     host: IpAddr,
+    /// When its first request arrived.
+    opened: Instant,
     brokers: BTreeMap<BrokerKey, BrokerOnConnection>,
 }
 
@@ -89,6 +91,8 @@ struct ConnectionHistory {
 
 #[derive(Debug, Clone, Copy)]
 struct EndedConnections {
+    /// The one that ended last.
+    last: ConnectionId,
     epoch: Index,
     /// Whether the broker itself closed all of them, and no answer was missing.
     by_broker: bool,
@@ -118,10 +122,10 @@ impl ConnectionTable {
     ) -> Option<Index> {
         let history = self.brokers.entry(key.clone()).or_default();
         history.open.insert(id);
-        let connection = self
-            .connections
-            .entry(id)
-            .or_insert_with(|| BrokerConnection { host, brokers: BTreeMap::new() });
+        let connection = self.connections.entry(id).or_insert_with(|| {
+            self.origins.open(id, host, now);
+            BrokerConnection { host, opened: now, brokers: BTreeMap::new() }
+        });
         if let Some(broker) = connection.brokers.get_mut(key) {
             broker.heard = now;
             return None;
@@ -145,7 +149,7 @@ impl ConnectionTable {
         let is_next_epoch = history.latest < Some(epoch);
         history.latest = history.latest.max(Some(epoch));
         let Some(connection) = self.connections.get_mut(&id) else {
-            history.end(EndedConnections { epoch, by_broker: false, heard: now });
+            history.end(EndedConnections { last: id, epoch, by_broker: false, heard: now });
             self.unreported.insert(key.clone());
             return true;
         };
@@ -245,12 +249,9 @@ impl ConnectionTable {
 
     /// A connection has ended. `by_broker`: its peer has closed it, and no answer was missing. Returns whether the
     /// leader may have to be told of a broker.
-    pub(crate) fn ended(&mut self, id: ConnectionId, by_broker: bool) -> bool {
+    pub(crate) fn ended(&mut self, id: ConnectionId, by_broker: bool, now: Instant) -> bool {
         let Some(connection) = self.connections.remove(&id) else { return false };
-        if self.ended.len() == ENDED_MAX {
-            self.ended.pop_front();
-        }
-        self.ended.push_back((id, connection.host));
+        self.origins.end(id, connection.host, connection.opened, now);
         for (key, broker) in connection.brokers {
             let Some(history) = self.brokers.get_mut(&key) else { continue };
             history.open.remove(&id);
@@ -258,7 +259,7 @@ impl ConnectionTable {
                 // If the broker has not closed it, the end counts for the epoch that the connection had joined, too.
                 let joined = history.joined.filter(|_| !by_broker);
                 let epoch = joined.map_or(renewed, |joined| joined.max(renewed));
-                history.end(EndedConnections { epoch, by_broker, heard: broker.heard });
+                history.end(EndedConnections { last: id, epoch, by_broker, heard: broker.heard });
             }
             if history.open.is_empty() && history.epoch() <= history.over {
                 self.brokers.remove(&key);
@@ -295,6 +296,7 @@ impl ConnectionHistory {
         self.ended = match self.ended {
             Some(known) if known.epoch > ended.epoch => Some(known),
             Some(known) if known.epoch == ended.epoch => Some(EndedConnections {
+                last: ended.last,
                 epoch: known.epoch,
                 by_broker: known.by_broker && ended.by_broker,
                 heard: known.heard.max(ended.heard),

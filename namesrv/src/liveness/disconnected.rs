@@ -22,6 +22,8 @@ struct DisconnectedBroker {
     epoch: Index,
     /// When the leader was told last.
     told: Instant,
+    /// The same without hearsay about replicas that have ended.
+    closed: Instant,
     /// Its lease does not end before this.
     due: Instant,
     /// Whether the members are being asked about it.
@@ -62,11 +64,18 @@ impl Disconnected {
         let is_asked_about = known.as_ref().is_some_and(|of| of.is_asked_about);
         match known {
             Some(of) if of.epoch == epoch && (is_asked_about || of.found_gone.is_some()) => {
-                of.told = now
+                (of.told, of.closed) = (now, now);
             }
             _ => {
                 let (told, due, found_gone) = (now, now + self.grace, None);
-                let entry = DisconnectedBroker { epoch, told, due, is_asked_about, found_gone };
+                let entry = DisconnectedBroker {
+                    epoch,
+                    told,
+                    closed: now,
+                    due,
+                    is_asked_about,
+                    found_gone,
+                };
                 self.brokers.insert(key.clone(), entry);
             }
         }
@@ -137,11 +146,11 @@ impl Disconnected {
     }
 
     /// A replica has heard this broker at this time. If that was after it was found gone, it may be alive behind a
-    /// firewall that rejects. Then it gets its whole grace, counted from that time or from the last report.
+    /// firewall that rejects. Then its grace counts from that time or from the last closed connection, whichever is later.
     pub(crate) fn heard(&mut self, key: &BrokerKey, heard: Instant) {
         let Some(entry) = self.brokers.get_mut(key) else { return };
         if entry.found_gone.take_if(|found_gone| *found_gone < heard).is_some() {
-            entry.due = entry.due.max(entry.told.max(heard) + self.grace);
+            entry.due = entry.due.max(entry.closed.max(heard) + self.grace);
         }
     }
 
@@ -256,6 +265,7 @@ mod tests {
             lost.take(9, asked);
             lost.keep_gone(&key, EPOCH, asked);
             lost.add(&key, EPOCH, told);
+            lost.add_hearsay(&key, EPOCH, start + GRACE);
             lost.take(9, start + GRACE);
             lost.heard(&key, spoke);
             assert!(!lost.is_due(&key, EPOCH, start + GRACE));

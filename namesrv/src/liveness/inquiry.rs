@@ -32,7 +32,7 @@ struct Suspect {
     heard: Option<Instant>,
 }
 
-/// What one replica has found out about some suspects, and when that answer was there.
+/// What one replica has found out about some suspects, and when its answer arrived.
 type Findings = (Vec<Probed>, Instant);
 
 impl NameService {
@@ -239,14 +239,14 @@ fn take_in<'s>(
     replica: NodeId,
     (probed, answered): Findings,
 ) {
-    for (suspect, Probed { open_ms, heard_ms, address }) in suspects.zip(probed) {
+    for (suspect, Probed { open_ms, heard_ms, address, is_end_witnessed }) in suspects.zip(probed) {
         let (open, last) =
             (open_ms.map(Duration::from_millis), heard_ms.map(Duration::from_millis));
-        // Counted from this answer, and not from the end of the inquiry, which may wait for a silent member.
+        // The age counts from this answer, and not from the end of the inquiry, which may wait for a silent member.
         suspect.heard = suspect.heard.max(last.and_then(|ago| answered.checked_sub(ago)));
         let observation = suspect.observation(replica);
         observation.heard = LastHeard { open, last };
-        observation.address = address;
+        (observation.address, observation.is_end_witnessed) = (address, is_end_witnessed);
     }
 }
 

@@ -64,7 +64,7 @@ impl NameService {
     /// Finds out whether these brokers listen where they are registered, as far as this replica may dial there, and
     /// when they were heard here.
     pub(crate) async fn probe(&self, probes: &[Probe]) -> Vec<Probed> {
-        let found: Vec<(LastHeard, Option<SocketAddr>)> = {
+        let found: Vec<(LastHeard, bool, Option<SocketAddr>)> = {
             let (view, status, now) = (self.published.load(), self.log.status(), Instant::now());
             let find = |probe: &Probe| {
                 let live = LiveBroker::of(&view.tables, &probe.key);
@@ -82,17 +82,20 @@ impl NameService {
                     Some(SocketAddr::new(home, port_of(address?)?))
                 };
                 let socket = registered.or_else(at_home);
-                (heard, socket.filter(|socket| is_one_host(socket.ip(), &status)))
+                let socket = socket.filter(|socket| is_one_host(socket.ip(), &status));
+                let is_witnessed =
+                    socket.is_none() && self.liveness.connections().is_end_witnessed(&probe.key);
+                (heard, is_witnessed, socket)
             };
             probes.iter().map(find).collect()
         };
-        let probed = found.into_iter().map(|(heard, socket)| async move {
+        let probed = found.into_iter().map(|(heard, is_end_witnessed, socket)| async move {
             let address = match socket {
                 Some(socket) => Some(self.liveness.dial(socket).await),
                 None => None,
             };
             let (open_ms, heard_ms) = (heard.open.map(milliseconds), heard.last.map(milliseconds));
-            Probed { open_ms, heard_ms, address }
+            Probed { open_ms, heard_ms, address, is_end_witnessed }
         });
         stream::iter(probed).buffered(DIALS_AT_ONCE).collect().await
     }

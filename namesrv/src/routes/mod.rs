@@ -19,7 +19,7 @@
 //! | `route` | the answer to "where is this topic?" |
 //! | `known_brokers` | whether anything has changed about brokers |
 //! | `snapshot`, `check` | the tables as sections and back; all invariants |
-//! | `topic_list` | the topics of a registration, packed so that they are decoded fast |
+//! | `topic_list` | the topics of a registration and their queues, packed so that they are decoded fast |
 //! | `backup` | what backups and exports need of the tables |
 //! | `work` | counts hashes, for tests |
 

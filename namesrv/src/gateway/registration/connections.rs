@@ -88,7 +88,8 @@ impl BrokerConnections {
     /// A connection has ended.
     pub(super) fn ended(&self, id: u64, ended: &Ended) {
         self.history().end(id);
-        if self.service.liveness.connections().ended(id, ended.is_clean_close_by_peer()) {
+        let by_broker = ended.is_clean_close_by_peer();
+        if self.service.liveness.connections().ended(id, by_broker, Instant::now()) {
             self.service.liveness.tell_leader();
         }
     }

@@ -28,8 +28,7 @@ impl ConnectionTable {
     /// The broker has registered this address on a connection that has ended. If the connection came from the same
     /// host, the broker listens there.
     pub(super) fn find_home_of_ended(&mut self, id: ConnectionId, key: &BrokerKey, address: &str) {
-        let ended = self.ended.iter().find(|(ended, _)| *ended == id);
-        let host = ended.map(|(_, host)| *host);
+        let host = self.origins.of_ended(id).map(|(host, _)| host);
         if let Some(history) = self.brokers.get_mut(key)
             && host.is_some()
             && host == host_of(address)

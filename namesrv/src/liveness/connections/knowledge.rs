@@ -72,6 +72,14 @@ impl ConnectionTable {
         }
     }
 
+    /// Whether this broker's last connection came from a host where it is not known to listen, and other connections
+    /// from there show that no load balancer has restarted.
+    pub(crate) fn is_end_witnessed(&self, key: &BrokerKey) -> bool {
+        let history = self.brokers.get(key).filter(|history| history.home.is_none());
+        let ended = history.and_then(|history| history.ended);
+        ended.is_some_and(|ended| self.origins.is_witnessed(ended.last))
+    }
+
     /// How long ago this broker was heard here.
     pub(crate) fn heard(
         &self,

@@ -91,6 +91,31 @@ async fn a_replica_that_goes_down_shortly_before_or_after_a_broker_gives_that_no
     }
 }
 
+/// The inquiry about the other broker also asks about this one, before its grace has passed, and waits for the replica
+/// that is down. That must not make the last heartbeat look like one that came after the question.
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_dies_just_after_a_heartbeat_and_is_asked_about_early_gets_one_grace() {
+    for killed_ms in (0..1_500).step_by(50) {
+        let scene = Scene::new();
+        let mut other = stock().at(&format!("{HOST}:10921"));
+        other.header.broker_name = "other".into();
+        let mut of_other = scene.broker_at(&[1, 3], &other).await;
+        let mut wires = registered_at(&scene, &[1, 3]).await;
+        scene.take_down(2);
+        sleep(2 * SOON).await;
+        of_other.close(3);
+        sleep(Duration::from_millis(killed_ms)).await;
+        wires.0.get_mut(&1).expect("connected").ask_ok(stock().heartbeat()).await;
+        scene.kill(wires);
+        let killed = Instant::now();
+        while scene.is_alive("a") {
+            assert!(killed.elapsed() < SOON, "killed after {killed_ms} ms");
+            sleep(Duration::from_millis(10)).await;
+        }
+        assert!(killed.elapsed() >= Duration::from_secs(1), "killed after {killed_ms} ms");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_broker_whose_only_replica_was_restarted_is_gone_when_it_is_killed_before_it_is_back() {
     let mut scene = Scene::new();
@@ -229,6 +254,30 @@ async fn behind_a_load_balancer_that_hides_them_brokers_live_until_their_leases_
         // It restarts.
         drop(wires);
         scene.lives_on().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hidden_broker_is_gone_if_it_alone_has_closed_its_connections_and_all_replicas_answer() {
+    for replicas in [&[1, 2, 3][..], &[2]] {
+        for (others_stay, is_down) in [(true, false), (false, false), (true, true)] {
+            let scene = Scene::new();
+            let mut other = at("192.0.2.3");
+            other.header.broker_name = "other".into();
+            let wires = scene.broker_at(replicas, &at("broker.test")).await;
+            let of_other = scene.broker_at(replicas, &other).await;
+            scene.replicate().await;
+            sleep(Duration::from_secs(5)).await;
+            if is_down {
+                scene.take_down(3);
+            }
+            let _open = others_stay.then_some(of_other);
+            drop(wires);
+            match others_stay && !is_down {
+                true => scene.is_gone_within(SOON).await,
+                false => scene.lives_on().await,
+            }
+        }
     }
 }
 
