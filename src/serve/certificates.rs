@@ -1,4 +1,4 @@
-//! Says in good time that certificates end. Nobody can connect with one that has ended.
+//! Says in good time that certificates end, or that they are not valid yet. Nobody can connect with such a one.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -24,7 +24,9 @@ pub(super) async fn tell_before_the_end(
 ) {
     let mut told = None;
     loop {
-        let problem = problem(&owner, keys.ends(), SystemTime::now());
+        let now = SystemTime::now();
+        let problem =
+            too_early(&owner, keys.begins(), now).or_else(|| problem(&owner, keys.ends(), now));
         if problem != told {
             if let Some(problem) = &problem {
                 tracing::warn!("{problem}");
@@ -39,14 +41,27 @@ pub(super) async fn tell_before_the_end(
 /// What is wrong with certificates of which the first one ends at this time.
 fn problem(owner: &str, ends: Option<SystemTime>, now: SystemTime) -> Option<String> {
     let ends = ends.filter(|ends| *ends <= now + NOTICE)?;
-    let since_1970 = ends.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let time = utc_time(i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX));
+    let time = shown(ends);
     let day = time.get(..DATE_LENGTH).unwrap_or(&time);
     let verb = if ends <= now { "has ended" } else { "ends" };
     let what = format!("a certificate of {owner} or of its authority {verb} on {day}");
     Some(format!(
         "{what}: replace the files by new ones (`signpost certs`), which are read without a restart"
     ))
+}
+
+/// What is wrong with certificates of which the last one begins at this time.
+fn too_early(owner: &str, begins: Option<SystemTime>, now: SystemTime) -> Option<String> {
+    let begins = shown(begins.filter(|begins| *begins > now)?);
+    Some(format!(
+        "a certificate of {owner} or of its authority is not valid before {begins}: check the clocks of this machine \
+         and of the one that has issued it"
+    ))
+}
+
+fn shown(time: SystemTime) -> String {
+    let since_1970 = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    utc_time(i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX))
 }
 
 #[cfg(test)]
@@ -69,6 +84,18 @@ mod tests {
         let ended = told(Duration::ZERO).expect("a notice");
         assert!(ended.contains("has ended on 2027-01-15"), "{ended}");
         assert_eq!(problem(owner, None, end), None, "there are no certificates");
+    }
+
+    #[test]
+    fn a_certificate_that_is_not_valid_yet_is_told_with_its_time() {
+        let begins = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
+        let told = |now| too_early("replica 2", Some(begins), now);
+        let early = told(begins - Duration::from_secs(1)).expect("a notice");
+        assert!(
+            early.contains("not valid before 2027-01-15") && early.contains("08:00"),
+            "{early}"
+        );
+        assert_eq!(told(begins), None);
     }
 
     #[tokio::test(start_paused = true)]

@@ -13,7 +13,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::files::{TlsError, TlsFiles, certificates, read_all, wrong};
-use crate::names::end_of;
+use crate::names::validity_of;
 use crate::verify::{AnyClient, ServerAnywhere, ServerCheck, provider};
 
 /// How often the files are looked at.
@@ -44,6 +44,7 @@ pub(crate) struct Loaded {
     /// The settings of outgoing connections for each [`ServerCheck`], made when they are first needed. Connections that
     /// share them can resume each other's sessions.
     outgoing: [OnceLock<Arc<ClientConfig>>; 3],
+    begins: Option<SystemTime>,
     ends: Option<SystemTime>,
 }
 
@@ -101,6 +102,12 @@ impl TlsKeys {
         }
     }
 
+    /// From when on all certificates are valid, the authority's too. None: there are none.
+    #[must_use]
+    pub fn begins(&self) -> Option<SystemTime> {
+        self.0.loaded.load().begins
+    }
+
     /// When the first of the certificates ends, the authority's too. None: there are none.
     #[must_use]
     pub fn ends(&self) -> Option<SystemTime> {
@@ -133,18 +140,18 @@ impl std::fmt::Debug for TlsKeys {
 impl Loaded {
     fn parse(files: &TlsFiles, bytes: [Vec<u8>; 3]) -> Result<Self, TlsError> {
         let [certificate, key, authority] = &bytes;
-        let mut ends = Vec::new();
+        let mut validities = Vec::new();
         let (mut roots, mut clients, mut own) = (None, None, None);
         if let Some(path) = &files.authority {
             let trusted = certificates(path, authority)?;
-            ends.extend(trusted.iter().filter_map(end_of));
+            validities.extend(trusted.iter().filter_map(validity_of));
             let trusted = Arc::new(root_store(path, trusted)?);
             clients = Some(client_verifier(&trusted)?);
             roots = Some(trusted);
         }
         if let (Some(path), Some(key_path)) = (&files.certificate, &files.key) {
             let chain = certificates(path, certificate)?;
-            ends.extend(chain.iter().filter_map(end_of));
+            validities.extend(chain.iter().filter_map(validity_of));
             own = Some(Arc::new(certified_key(path, chain, key_path, key)?));
         }
         let server = match &own {
@@ -152,7 +159,9 @@ impl Loaded {
             Some(own) => Some(Arc::new(server_config(own, clients.as_ref())?)),
         };
         let outgoing = Default::default();
-        Ok(Self { bytes, server, clients, roots, own, outgoing, ends: ends.into_iter().min() })
+        let begins = validities.iter().map(|valid| valid.start).max();
+        let ends = validities.iter().map(|valid| valid.end).min();
+        Ok(Self { bytes, server, clients, roots, own, outgoing, begins, ends })
     }
 
     /// The settings of outgoing connections.

@@ -1,5 +1,6 @@
 //! The names in a certificate, and how replicas are named in theirs.
 
+use std::ops::Range;
 use std::time::SystemTime;
 
 use rustls::pki_types::CertificateDer;
@@ -35,8 +36,9 @@ pub(crate) fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
     names.into_iter().filter_map(dns_name).collect()
 }
 
-/// Until when a certificate is valid. `None`: it cannot be read.
-pub(crate) fn end_of(certificate: &CertificateDer<'_>) -> Option<SystemTime> {
+/// From when until when a certificate is valid. `None`: it cannot be read.
+pub(crate) fn validity_of(certificate: &CertificateDer<'_>) -> Option<Range<SystemTime>> {
     let certificate = Certificate::from_der(certificate).ok()?;
-    Some(certificate.tbs_certificate.validity.not_after.to_system_time())
+    let validity = certificate.tbs_certificate.validity;
+    Some(validity.not_before.to_system_time()..validity.not_after.to_system_time())
 }

@@ -103,7 +103,7 @@ impl Denial {
             Self::Role { needs, .. } if *identity == Identity::Anonymous => format!(
                 "{call} needs the role {needs}, and nothing has proved who asks for it; use a signing key, a token \
                  or a client certificate of a credential (`signpost access`); one that is unknown or revoked \
-                 proves nothing"
+                 proves nothing, nor does a certificate that has expired or is not valid yet"
             ),
             Self::Role { has, needs } => {
                 format!("{identity} has the role {has}, and {call} needs the role {needs}")

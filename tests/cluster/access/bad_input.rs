@@ -125,7 +125,11 @@ async fn a_certificate_that_has_ended_proves_nothing_and_is_named() {
         // Each client reads the files anew.
         let late = cluster.encrypted_client(&certificates.dir(OPS), Options::default());
         match register(&late, "broker", &[], (1, 2)).await {
-            Err(refused) if refused.status() == Some(401) => Ok(()),
+            Err(refused)
+                if refused.status() == Some(401) && refused.to_string().contains("has expired") =>
+            {
+                Ok(())
+            }
             other => Err(other),
         }
     })

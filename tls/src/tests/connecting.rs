@@ -36,6 +36,20 @@ async fn each_check_accepts_its_own_servers() {
 }
 
 #[tokio::test]
+async fn a_certificate_outside_its_dates_is_refused_with_that_reason() {
+    let (authority, now) = (TestAuthority::new(), SystemTime::now());
+    for (valid, reason) in
+        [(now - 2 * DAY..now - DAY, "expired"), (now + DAY..now + 2 * DAY, "not valid yet")]
+    {
+        let server = authority.keys_for("server.example", valid.clone());
+        assert_eq!(server.begins().expect("a certificate") > now, valid.start > now);
+        let (greeted, _) = meet(&server, authority.trust(), ServerCheck::Host).await;
+        let error = greeted.expect_err(reason).to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn a_server_of_plain_text_is_told_from_one_that_is_not_trusted() {
     let (authority, foreign) = (TestAuthority::new(), TestAuthority::new());
     let client = TlsClient::new(authority.trust(), ServerCheck::Host);
