@@ -9,9 +9,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper::Method;
 use signpost_client::types::BrokerEntry;
-use signpost_client::{BrokerIdentity, CallError, Client, Options, ReadMode};
-use signpost_local::{Error, http};
+use signpost_client::{BrokerIdentity, CallError, Client, ReadMode};
+use signpost_local::Error;
+use signpost_local::http::{Answer, Request};
 use signpost_raft::machine::NodeId;
 use tokio::net::lookup_host;
 use tokio::sync::watch;
@@ -27,6 +29,7 @@ use crate::scenario::Scenario;
 use crate::watch::Watch;
 use crate::workload::Replicas;
 use crate::workload::client::{ClientSettings, Workers};
+use crate::workload::dialer::ReplicaDialer;
 use crate::workload::names::Names;
 
 /// Fewer brokers than the mass-expiry brake needs to trip, should this process die: they would fall
@@ -44,10 +47,12 @@ const CLEANING: Duration = Duration::from_secs(60);
 const STRAGGLERS: Duration = Duration::from_secs(2);
 
 /// What is to be observed, and how.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct ObserveRequest {
-    /// Where its replicas serve HTTP: `http://host:port`, or `host:port`.
+    /// Where its replicas serve HTTP: `http://host:port`, `https://host:port`, or `host:port`.
     pub urls: Vec<String>,
+    /// How they are reached. Where access control is enforced, it must prove an administrator.
+    pub dialer: ReplicaDialer,
     /// For how long, and how many clients.
     pub scenario: Scenario,
     /// Names the clients' choices, and what they call things.
@@ -77,18 +82,24 @@ fn gentle(scenario: &Scenario) -> Scenario {
 /// Observes until time is up or it is stopped; then cleans up.
 ///
 /// # Errors
-/// When a replica cannot be reached, or they are not of one cluster. What it finds is no error.
+/// When a replica cannot be reached or refuses writes, or they are not of one cluster. What it finds is no error.
 pub async fn observe(
     request: ObserveRequest,
     live: &watch::Sender<Option<Live>>,
     stop: CancellationToken,
 ) -> Result<Run, Error> {
-    let named = find(&request.urls).await?;
+    let mut dialer = request.dialer;
+    let named = find(&request.urls, &mut dialer).await?;
+    let prefix = format!("chaos-observe-{:x}", request.seed);
+    for (node, address) in &named {
+        let may_write = check_may_write(&dialer, *address, &prefix).await;
+        may_write.map_err(|why| Error::new(format!("replica {node}: {why}")))?;
+    }
     let scenario = Scenario { replicas: named.len() as u64, ..gentle(&request.scenario) };
     let mut run = Run::begin(scenario, request.seed);
     let replicas: Replicas = Arc::new(move || named.clone());
-    let prefix = format!("chaos-observe-{:x}", request.seed);
     let clients = ClientSettings::new(&run.scenario, replicas, prefix, ClientProof::Nothing);
+    let clients = clients.with_dialer(dialer);
     let recorder = &clients.recorder;
     let watch = Watch::new(&clients);
     let seen = Live { recorder: recorder.clone(), watch: watch.clone(), testbed: None };
@@ -136,18 +147,25 @@ fn not_made() -> NotMade {
     .into()
 }
 
-/// Finds out which replica is where.
-async fn find(urls: &[String]) -> Result<Vec<(NodeId, SocketAddr)>, Error> {
+/// Finds out which replica is where, and tells the dialer their hosts.
+async fn find(
+    urls: &[String],
+    dialer: &mut ReplicaDialer,
+) -> Result<Vec<(NodeId, SocketAddr)>, Error> {
     let (mut named, mut cluster) = (BTreeMap::new(), None);
     for url in urls {
         let refuse = |why: &dyn std::fmt::Display| Error::new(format!("{url}: {why}"));
-        let host = url.strip_prefix("http://").unwrap_or(url).trim_end_matches('/');
+        let host = url.strip_prefix(dialer.scheme()).unwrap_or(url).trim_end_matches('/');
         if host.contains("://") || host.contains('/') {
-            return Err(refuse(&"give http://host:port, where a replica serves HTTP"));
+            return Err(refuse(&format!(
+                "give {}host:port, where a replica serves HTTP",
+                dialer.scheme()
+            )));
         }
         let mut found = lookup_host(host).await.map_err(|error| refuse(&error))?;
         let address = found.next().ok_or_else(|| refuse(&"this name has no address"))?;
-        let said = http::status(address, GREETING).await.map_err(|why| refuse(&why))?;
+        dialer.add_host(address, host);
+        let said = dialer.status(address, GREETING).await.map_err(|why| refuse(&why))?;
         if said.cluster.is_none() || cluster.as_ref().is_some_and(|known| *known != said.cluster) {
             return Err(refuse(
                 &"it belongs to no cluster, or to another one than those before it",
@@ -164,13 +182,29 @@ async fn find(urls: &[String]) -> Result<Vec<(NodeId, SocketAddr)>, Error> {
     Ok(named.into_iter().collect())
 }
 
+/// Deletes a key that does not exist. A run whose writes are all refused would judge nothing.
+async fn check_may_write(
+    dialer: &ReplicaDialer,
+    address: SocketAddr,
+    prefix: &str,
+) -> Result<(), String> {
+    let deletion = Request::new(Method::DELETE, format!("/v1/kv/{prefix}/none"), None);
+    match dialer.caller().send(address, &deletion, GREETING).await {
+        Ok(Answer { status: 401 | 403, .. }) => Err(
+            "access control refuses the writes of this run: give --token-file or --tls-dir of a credential with the \
+             role admin; the file admin-token of a replica holds at that replica alone".to_owned(),
+        ),
+        // Any other trouble is for the run to see.
+        _ => Ok(()),
+    }
+}
+
 /// Removes everything that has the run's names. Returns what could not be removed.
 async fn clean(clients: &ClientSettings) -> Option<Violation> {
     let (begun, names) = (Instant::now(), &clients.names);
-    let replicas = (clients.replicas)().into_iter().map(|(_, address)| address.to_string());
-    let client = match Client::new(replicas, Options::default()) {
+    let client = match clients.dialer.client() {
         Ok(client) => client,
-        Err(error) => return Some(Violation::new("cleaning", error.to_string())),
+        Err(error) => return Some(Violation::new("cleaning", error)),
     };
     loop {
         sleep(STRAGGLERS).await;
@@ -231,9 +265,11 @@ mod tests {
     #[tokio::test]
     async fn what_is_no_replica_is_refused_by_name() {
         for url in ["https://x:1", "http://127.0.0.1:1", "127.0.0.1:1/v1"] {
-            let refused = find(&[url.to_owned()]).await.expect_err("nobody is there");
+            let refused = find(&[url.to_owned()], &mut ReplicaDialer::default())
+                .await
+                .expect_err("nobody is there");
             assert!(refused.to_string().starts_with(url), "{refused}");
         }
-        assert!(find(&[]).await.is_err());
+        assert!(find(&[], &mut ReplicaDialer::default()).await.is_err());
     }
 }

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use signpost_client::types::ClusterStatus;
-use signpost_local::http;
 use signpost_raft::machine::{Index, NodeId};
 use tokio::task::JoinSet;
 use tokio::time::interval;
@@ -18,6 +17,7 @@ use crate::lock;
 use crate::roles::{GONE, Leadership, RoleChange};
 use crate::workload::Replicas;
 use crate::workload::client::ClientSettings;
+use crate::workload::dialer::ReplicaDialer;
 use crate::workload::recorder::Recorder;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -49,6 +49,7 @@ pub(crate) struct Seen {
 #[derive(Clone)]
 pub(crate) struct Watch {
     replicas: Replicas,
+    dialer: ReplicaDialer,
     recorder: Recorder,
     seen: Arc<Mutex<Seen>>,
 }
@@ -57,7 +58,7 @@ impl Watch {
     /// Observes the replicas that these clients ask, by their clock.
     pub(crate) fn new(clients: &ClientSettings) -> Watch {
         let (replicas, recorder) = (Arc::clone(&clients.replicas), clients.recorder.clone());
-        Watch { replicas, recorder, seen: Arc::default() }
+        Watch { replicas, dialer: clients.dialer.clone(), recorder, seen: Arc::default() }
     }
 
     /// Looks until it is stopped.
@@ -84,7 +85,7 @@ impl Watch {
 
     async fn look(self, node: NodeId, address: SocketAddr) -> NodeId {
         let at = self.recorder.now();
-        let status = http::status(address, PATIENCE).await.ok();
+        let status = self.dialer.status(address, PATIENCE).await.ok();
         let leads = status.as_ref().is_some_and(|said| said.role == "leader");
         lock(&self.seen).note(node, at, status);
         if leads && lock(&self.seen).is_led_due(node, self.recorder.now()) {
@@ -95,7 +96,9 @@ impl Watch {
 
     async fn look_at_leader(&self, node: NodeId, address: SocketAddr) {
         let asked = self.recorder.now();
-        let Ok(metrics) = http::get(address, "/metrics", PATIENCE).await else { return };
+        let Ok(metrics) = self.dialer.caller().get(address, "/metrics", PATIENCE).await else {
+            return;
+        };
         let of = |name| metrics.metric(name);
         if let (Some(1), Some(term), Some(rounds_missed)) =
             (of("signpost_is_leader"), of("signpost_raft_term"), of("signpost_rounds_missed_total"))

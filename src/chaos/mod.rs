@@ -19,10 +19,12 @@ use signpost_chaos::run::Run;
 use signpost_chaos::scenario::{BUILT_IN, Scenario};
 use signpost_chaos::summary::{departures, line, quantile};
 use signpost_chaos::verdict::Verdict;
+use signpost_chaos::workload::dialer::ReplicaDialer;
 use signpost_chaos::{messages, report, runner};
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::chaos::Options;
+use crate::cli::cluster_access::dialer;
 use crate::failure::{FAILED, Failure, OK, UNKNOWN};
 use crate::local::data_dir::DataDir;
 use crate::output::{self, Format};
@@ -49,7 +51,11 @@ pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure
         return inside(&words).await;
     }
     if !options.observe.is_empty() {
-        let request = observe::ObserveRequest { urls: options.observe.clone(), scenario, seed };
+        let (urls, access) = (options.observe.clone(), &options.observer);
+        let dial =
+            access.tls.load().and_then(|keys| dialer(keys, &urls)).map_err(Failure::usage)?;
+        let dialer = ReplicaDialer::new(dial, access.token().map_err(Failure::usage)?);
+        let request = observe::ObserveRequest { urls, dialer, scenario, seed };
         let duration = request.scenario.duration();
         let made = live::shown(duration, async |live| observe(request, live, stop).await).await;
         return finish(options, format, &judged(options, made?)?);

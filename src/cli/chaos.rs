@@ -6,6 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use signpost_options::parse_duration;
 
+use super::cluster_access::ClusterAccess;
+
 /// No series is longer.
 const SEEDS_MAX: u64 = 100_000;
 
@@ -24,6 +26,7 @@ const SEEDS_MAX: u64 = 100_000;
 ///
 /// With --observe nothing is started or broken: clients work on a running cluster, under names of
 /// their own that they take away again, and the checks that can be made from outside are made.
+/// Where access control is enforced, that needs the token or the certificate of an administrator.
 ///
 /// Exit codes: 0 every check held; 1 a promise was broken, or the run could not be made; 2 not enough
 /// is known to say.
@@ -44,6 +47,8 @@ pub(crate) struct Options {
     /// A running cluster to be observed, by its replicas' HTTP addresses: nothing is broken
     #[arg(long, value_name = "URL,…", value_delimiter = ',', conflicts_with_all = ["faults", "scenario", "replicas", "brokers", "producers", "access", "data_dir"])]
     pub(crate) observe: Vec<String>,
+    #[command(flatten)]
+    pub(crate) observer: ClusterAccess,
     /// Replicas of the name service: 3 or 5 [default: the scenario's, 3]
     #[arg(long, value_name = "N")]
     pub(crate) replicas: Option<u64>,

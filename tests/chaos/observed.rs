@@ -38,7 +38,7 @@ async fn work_and_look(cluster: &LocalCluster) -> Result<(), String> {
     let scenario = Scenario { duration_s: DURATION_S, ..Scenario::default() };
     let first = urls[0].trim_start_matches("http://").to_owned();
     let (live, _seen) = watch::channel(None);
-    let request = ObserveRequest { urls, scenario, seed: 1 };
+    let request = ObserveRequest { urls, dialer: Default::default(), scenario, seed: 1 };
     let observed = observe(request, &live, CancellationToken::new()).await;
     let mut run = observed.map_err(|error| error.to_string())?;
     let judgement = judge(&mut run);

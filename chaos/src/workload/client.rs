@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use signpost_client::types::BrokerList;
-use signpost_local::http::{Caller, Tcp};
 use signpost_namesrv::routes::command::{BrokerKey, RouteCommand};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Replicas;
+use super::dialer::ReplicaDialer;
 use super::names::Names;
 use super::recorder::Recorder;
 use super::session::{ClientIdentity, ClientSession};
@@ -37,6 +37,7 @@ const INTRUDER_PAUSE_MS: u64 = 1_000;
 #[derive(Clone)]
 pub(crate) struct ClientSettings {
     pub(crate) replicas: Replicas,
+    pub(crate) dialer: ReplicaDialer,
     pub(crate) recorder: Recorder,
     pub(crate) names: Names,
     /// What they show with their calls.
@@ -59,6 +60,7 @@ impl ClientSettings {
     ) -> ClientSettings {
         ClientSettings {
             replicas,
+            dialer: ReplicaDialer::default(),
             recorder: Recorder::new(scenario.operations_max),
             names: Names { prefix },
             proof,
@@ -66,6 +68,11 @@ impl ClientSettings {
             silences_per_mille: scenario.silences_per_mille,
             pause_ms: scenario.pause_ms,
         }
+    }
+
+    /// The same settings, with another way to the replicas.
+    pub(crate) fn with_dialer(self, dialer: ReplicaDialer) -> ClientSettings {
+        ClientSettings { dialer, ..self }
     }
 
     /// The topics that clients use at this moment.
@@ -115,7 +122,7 @@ impl Workers {
 
 pub(crate) struct Client {
     settings: ClientSettings,
-    session: ClientSession<Tcp>,
+    session: ClientSession<ReplicaDialer>,
     next_heartbeat: Duration,
     /// Until then the client's broker sends no heartbeats.
     silent_until: Duration,
@@ -136,7 +143,13 @@ impl Client {
         let incarnation = clock.map_or(1, |since| since.as_millis() as u64);
         let (recorder, random) = (settings.recorder.clone(), Random::fork(seed, 100 + id));
         Client {
-            session: ClientSession::new(identity, Caller::new(Tcp), recorder, random, incarnation),
+            session: ClientSession::new(
+                identity,
+                settings.dialer.caller(),
+                recorder,
+                random,
+                incarnation,
+            ),
             settings,
             next_heartbeat: Duration::ZERO,
             silent_until: Duration::ZERO,

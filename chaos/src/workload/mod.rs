@@ -7,6 +7,7 @@
 //! | [`recorder`] | the history, as it grows |
 //! | [`session`] | what every client does, also in simulations: calls, records, remembers |
 //! | [`client`] | one client: shares topics and keys, writes and reads at any replica |
+//! | [`dialer`] | how clients connect to replicas, and which token they show |
 //! | [`fleet`] | a crowd of brokers that only keep their leases |
 //! | [`sends`] | producers, which send messages to the embedded brokers |
 //! | [`storm`] | hundreds of brokers that register at once |
@@ -16,6 +17,7 @@
 //! | [`remoting`] | a connection that speaks RocketMQ's protocol |
 
 pub(crate) mod client;
+pub mod dialer;
 pub(crate) mod fleet;
 pub mod intruder;
 pub(crate) mod large;

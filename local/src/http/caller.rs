@@ -9,6 +9,7 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
+use signpost_client::Secret;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -49,6 +50,7 @@ impl Connect for Tcp {
 #[derive(Debug, Default)]
 pub struct Caller<C = Tcp> {
     connect: C,
+    token: Option<Secret>,
     open: BTreeMap<String, SendRequest<Full<Bytes>>>,
 }
 
@@ -56,7 +58,13 @@ impl<C: Connect> Caller<C> {
     /// A caller whose connections are opened by `connect`.
     #[must_use]
     pub fn new(connect: C) -> Caller<C> {
-        Caller { connect, open: BTreeMap::new() }
+        Caller { connect, token: None, open: BTreeMap::new() }
+    }
+
+    /// The same caller, which shows this token with requests that have none of their own.
+    #[must_use]
+    pub fn with_token(self, token: Option<Secret>) -> Caller<C> {
+        Caller { token, ..self }
     }
 
     /// Makes a request, which the replica must answer within `deadline`.
@@ -67,7 +75,7 @@ impl<C: Connect> Caller<C> {
         deadline: Duration,
     ) -> Reply {
         let address = address.to_string();
-        let built = match request.build(&address, Some(deadline)) {
+        let built = match request.build(&address, Some(deadline), self.token.as_ref()) {
             Ok(built) => built,
             Err(why) => return Reply::NotSent(why),
         };
@@ -109,7 +117,8 @@ impl<C: Connect> Caller<C> {
             loop {
                 let is_new = !self.open.contains_key(&address);
                 let mut sender = self.connection(&address).await?;
-                match exchange(&mut sender, request.build(&address, None)?).await {
+                let built = request.build(&address, None, self.token.as_ref())?;
+                match exchange(&mut sender, built).await {
                     Ok(answer) => {
                         self.open.insert(address.clone(), sender);
                         return Ok(answer);

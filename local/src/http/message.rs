@@ -7,6 +7,7 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::{HeaderMap, Method, header};
 use serde_json::Value;
+use signpost_client::Secret;
 use signpost_client::types::headers;
 
 /// A request.
@@ -39,6 +40,7 @@ impl Request {
         &self,
         address: &str,
         deadline: Option<Duration>,
+        default_token: Option<&Secret>,
     ) -> Result<hyper::Request<Full<Bytes>>, String> {
         let mut request = hyper::Request::builder()
             .method(&self.method)
@@ -47,7 +49,7 @@ impl Request {
         if let Some(deadline) = deadline {
             request = request.header(headers::DEADLINE_MS, deadline.as_millis().to_string());
         }
-        if let Some(token) = &self.token {
+        if let Some(token) = self.token.as_deref().or(default_token.map(Secret::reveal)) {
             request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
         }
         if self.body.is_some() {
