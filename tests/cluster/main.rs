@@ -52,4 +52,5 @@ mod roles;
 mod rollout;
 mod topics;
 mod when_brokers_leave;
+mod when_our_brokers_leave;
 mod wiped_replica;

@@ -1,6 +1,6 @@
-//! Stock brokers, 4.9.7 and 5.5.0, stay in the routes of all replicas while they live, though a load balancer
-//! closes all their connections; and leave about a second after their process has ended. The same for
-//! scripted brokers, and quicker: `tests/cluster/closed_by_others.rs`.
+//! Stock brokers, 4.9.7 and 5.5.0, that know one address before all replicas. They stay in the routes while they
+//! live, though that load balancer closes all their connections. They leave when they are killed, stopped or frozen,
+//! also while a replica is down. The same for scripted brokers, and quicker: `tests/cluster/when_brokers_leave.rs`.
 
 use std::time::Duration;
 
@@ -14,24 +14,43 @@ use crate::support::stock::{Version, start_cluster};
 
 /// The time that a stock 4.9 broker needs to come back is up to ten seconds here: its shortest period.
 const SPAN: Duration = Duration::from_secs(15);
+/// Longer than two such periods, so that only the frozen broker leaves because of its lease.
+const TTL: Duration = Duration::from_secs(25);
 
 #[tokio::test]
-async fn a_load_balancer_that_closes_every_connection_takes_nobody_away() {
-    let Some(mut cluster) = start_cluster(Settings::default()).await else { return };
+async fn behind_a_load_balancer_brokers_leave_when_they_are_gone_and_only_then() {
+    let Some(mut cluster) = start_cluster(Settings::ttl(TTL)).await else { return };
     let proxy = Proxy::start(&cluster.name_servers()).await;
-    let mut brokers = [(Version::Four, "four"), (Version::Five, "five")].map(|(version, name)| {
+    let [mut killed, mut killed_later, mut stopped, mut frozen] = [
+        (Version::Five, "killed"),
+        (Version::Four, "killed-later"),
+        (Version::Five, "stopped"),
+        (Version::Four, "frozen"),
+    ]
+    .map(|(version, name)| {
         let broker = Broker::prepare(&mut cluster, version, name, 0);
         broker.with_name_servers(proxy.address.to_string())
     });
-    let [four, five] = &mut brokers;
-    tokio::join!(four.run(), five.run());
-    cluster.until_routed("four", true).await;
-    cluster.until_routed("five", true).await;
-    proxy.close_all().await;
-    cluster.stay_routed(SPAN, &["four", "five"]).await;
-    for broker in &mut brokers {
-        let at = Instant::now();
-        broker.kill();
-        cluster.until_gone(&broker.name, at, GONE_WITHIN).await;
+    tokio::join!(killed.run(), killed_later.run(), stopped.run(), frozen.run());
+    for broker in [&killed, &killed_later, &stopped, &frozen] {
+        cluster.until_routed(&broker.name, true).await;
     }
+    let froze = Instant::now();
+    frozen.pause().await;
+    proxy.close_all().await;
+    cluster.stay_routed(SPAN, &["killed", "killed-later", "stopped"]).await;
+
+    let at = Instant::now();
+    killed.kill();
+    cluster.until_gone(&killed.name, at, GONE_WITHIN).await;
+
+    cluster.kill(cluster.follower().await);
+    let at = Instant::now();
+    killed_later.kill();
+    cluster.until_gone(&killed_later.name, at, GONE_WITHIN).await;
+    cluster.until_gone(&frozen.name, froze, TTL + GONE_WITHIN).await;
+
+    cluster.until_routed(&stopped.name, true).await;
+    stopped.stop().await;
+    cluster.until_gone(&stopped.name, Instant::now(), GONE_WITHIN).await;
 }

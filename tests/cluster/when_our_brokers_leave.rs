@@ -1,0 +1,63 @@
+//! When embedded brokers leave the routes of all replicas. They register over HTTP, so their lease decides unless they
+//! unregister. Each row runs for brokers that know every replica and for those that know one address before them.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::support::cluster::{Cluster, Settings};
+use crate::support::process::Process;
+use crate::support::proxy::Proxy;
+use crate::support::scripted::GONE_WITHIN;
+
+const TTL: Duration = Duration::from_secs(8);
+
+#[tokio::test]
+async fn while_all_replicas_are_up() {
+    row_by_row(false).await;
+}
+
+#[tokio::test]
+async fn while_one_replica_is_down() {
+    row_by_row(true).await;
+}
+
+async fn row_by_row(one_dies: bool) {
+    let mut cluster = Cluster::start(Settings::ttl(TTL)).await;
+    let replicas: Vec<_> = cluster.ids().into_iter().map(|id| cluster.http(id)).collect();
+    let proxy = Proxy::start(&replicas).await;
+    let mut rows = Vec::new();
+    for (way, namesrv) in [("direct", cluster.namesrv()), ("proxied", proxy.address.to_string())] {
+        let row = ["killed", "stopped", "frozen", "living"].map(|row| {
+            let (name, address) = (format!("{row}-{way}"), cluster.port());
+            let process = cluster.start_broker(&name, address, &[("namesrv", &namesrv)]);
+            (name, process)
+        });
+        for (name, _) in &row {
+            cluster.until_routed(name, true).await;
+        }
+        rows.push(row);
+    }
+    proxy.close_all().await;
+    if one_dies {
+        cluster.kill(cluster.follower().await);
+    }
+    let [direct, proxied] = &mut rows[..] else { unreachable!("there are two ways") };
+    let leaving = async { tokio::join!(leave(&cluster, direct), leave(&cluster, proxied)) };
+    tokio::select! {
+        _ = leaving => {}
+        () = cluster.stay_routed(10 * TTL, &["living-direct", "living-proxied"]) => {}
+    }
+}
+
+async fn leave(cluster: &Cluster, [killed, stopped, frozen, _living]: &mut [(String, Process); 4]) {
+    let at = Instant::now();
+    killed.1.kill();
+    frozen.1.pause().await;
+    stopped.1.stop().await;
+    // Its lease lasts longer than this, so it has unregistered.
+    cluster.until_gone(&stopped.0, at, GONE_WITHIN).await;
+    for name in [&killed.0, &frozen.0] {
+        cluster.until_gone(name, at, TTL + GONE_WITHIN).await;
+    }
+}
