@@ -1,14 +1,19 @@
 //! Stock brokers prove who they are: 5.5.0 by a signing key, 4.9.7, which cannot sign, by a client certificate. With the
-//! same proofs, other brokers cannot take their places. The leader dies meanwhile, and no route ever lacks a broker.
+//! same proofs, other brokers cannot take their places. Access control goes from `open` to `enforced` and back, and the
+//! leader dies meanwhile. No route ever lacks a broker, and no send of a stock producer fails.
 
 use std::path::Path;
 use std::time::Duration;
 
+use signpost_client::ReadMode;
 use signpost_client::types::RefusedCalls;
+use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request, response};
 use signpost_testkit::wait::until;
 
+use super::clients::{TOPIC, Traffic, signed_reads_pass_where_anonymous_ones_do_not};
 use super::{start, tls};
 use crate::routes::{Watch, of, shown};
+use crate::support::calls::{ask, done};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::security::signing_key;
 use crate::support::stock::broker::Broker;
@@ -27,7 +32,6 @@ async fn brokers_register_under_their_own_names_and_no_other() {
         let add = format!("add {name} --role broker --brokers {CLUSTER}/{name} {proof}");
         cluster.access(&add).await.ok();
     }
-    cluster.access("mode observe").await.ok();
 
     let with_certificate = java_options(&advice, &certificates.dir("broker four"));
     let five = Broker::prepare(&mut cluster, Version::Five, "five", 0);
@@ -39,9 +43,22 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     for broker in [&five, &four] {
         shown(&servers, &broker.name, &of([broker]), SHOWN_WITHIN).await;
     }
+    for broker in [&five, &four] {
+        broker.create_topic(TOPIC, 2).await;
+    }
+    let both = of([&five, &four]);
+    shown(&servers, TOPIC, &both, SHOWN_WITHIN).await;
+    let watch = Watch::start(&servers, TOPIC, &both);
+    let traffic = Traffic::start(&cluster).await;
+
+    cluster.access("mode observe").await.ok();
+    // A new topic makes a broker register at once.
+    for broker in [&five, &four] {
+        broker.create_topic("observed", 1).await;
+    }
+    shown(&servers, "observed", &both, SHOWN_WITHIN).await;
     assert_eq!(refused(&cluster).await, [], "they prove who they are in all that they do");
     cluster.access("mode enforced").await.ok();
-    let watches = [&five, &four].map(|broker| Watch::start(&servers, &broker.name, &of([broker])));
     let leader = cluster.kill_leader().await;
     cluster.leader().await;
 
@@ -65,12 +82,28 @@ async fn brokers_register_under_their_own_names_and_no_other() {
         })
         .await;
     }
-    for broker in [&five, &four] {
-        shown(&servers, &broker.name, &of([broker]), SHOWN_WITHIN).await;
+    as_four.kill();
+    as_five.kill();
+    let (stranger, key) = (Client::new(ClientOptions::default()), "written-by-a-stranger");
+    let write = || RemotingCommand::request(request::PUT_KV_CONFIG).with_ext(kv_header(key));
+    for server in &servers {
+        let answer = until("an answer", || ask(&stranger, *server, write())).await;
+        assert_eq!(answer.code, response::NO_PERMISSION);
     }
-    for watch in watches {
-        watch.stop().await;
-    }
+    let written =
+        async || cluster.client().kv("n", key, ReadMode::Linearizable).await.expect("read").value;
+    assert_eq!(written().await, None);
+
+    cluster.access("mode open").await.ok();
+    until("a stranger may write again", || done(&stranger, servers[0], write())).await;
+    assert!(written().await.is_some());
+    traffic.end().await;
+    watch.stop().await;
+    signed_reads_pass_where_anonymous_ones_do_not(&cluster).await;
+}
+
+fn kv_header(key: &str) -> ExtFields {
+    [("namespace", "n"), ("key", key), ("value", "v")].into_iter().collect()
 }
 
 /// The settings with which a broker of 5.3 and later signs what it sends.

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
+use signpost_client::types::SigningKey;
 use signpost_testkit::wait::{PATIENCE, until, until_within};
 use tokio::process::{Child, ChildStdin};
 use tokio::sync::watch;
@@ -20,6 +22,8 @@ use super::program::{Program, tell};
 /// `sendHeartbeatToAllBrokerWithLock`, 4.9 and 5.x). Then its pulls are refused (25) until the next,
 /// 30 s later, and tried again 3 s after that.
 pub(crate) const RECEIVED_WITHIN: Duration = Duration::from_secs(60);
+
+const MEMORY: Memory = Memory { heap_mib: 128, direct_mib: 128 };
 
 /// A message that a consumer was given, with when that was heard.
 #[derive(Debug, Clone)]
@@ -115,11 +119,28 @@ impl Clients {
         Self::run(version, "signpost.stock.Traffic", &args, home).await
     }
 
+    /// The same as [`Clients::start_pair`], but both sign their requests with this key.
+    pub(crate) async fn start_signing_pair(
+        version: Version,
+        name_servers: &str,
+        topic: &str,
+        (name, key): (&str, &SigningKey),
+        home: &Path,
+    ) -> Self {
+        let mut command = java(version, home, MEMORY, "signpost.stock.Traffic").await;
+        command.args([name_servers, topic, name, "1000"]);
+        command.env("ACCESS_KEY", &key.access_key).env("SECRET_KEY", key.secret_key.reveal());
+        Self::launch(version, command, home).await
+    }
+
     /// Runs a class of `java/` with these words.
     pub(crate) async fn run(version: Version, main: &str, args: &[&str], home: &Path) -> Self {
-        let memory = Memory { heap_mib: 128, direct_mib: 128 };
-        let mut command = java(version, home, memory, main).await;
+        let mut command = java(version, home, MEMORY, main).await;
         command.args(args);
+        Self::launch(version, command, home).await
+    }
+
+    async fn launch(version: Version, command: Command, home: &Path) -> Self {
         let title = format!("stock clients {}", version.number());
         let program = Program::start(&title, command, &home.join("clients.log")).await;
         let Program { stdin, mut output, child } = program;

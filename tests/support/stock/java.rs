@@ -63,7 +63,8 @@ pub(crate) async fn java(version: Version, home: &Path, memory: Memory, main: &s
         .arg("-Drocketmq.client.rebalance.waitInterval=1000")
         .args(["-cp", class_path, main])
         .env("ROCKETMQ_HOME", home)
-        .env_remove("NAMESRV_ADDR");
+        .env_remove("NAMESRV_ADDR")
+        .env_remove("ACCESS_KEY");
     command
 }
 

@@ -8,14 +8,18 @@ import java.util.List;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
 
+import org.apache.rocketmq.acl.common.AclClientRPCHook;
+import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
+import org.apache.rocketmq.remoting.RPCHook;
 
 /**
  * A stock producer and a stock push consumer of one topic, with the clients' own defaults but for
@@ -23,7 +27,8 @@ import org.apache.rocketmq.common.message.MessageExt;
  *
  * <p>Words: name servers (or http://HOST:PORT of an address server that knows them), topic, a name for both groups, milliseconds between two looks at the
  * route. A fifth word makes it one of several that take over these groups from each other, and
- * stands for NAME below. On stdin, words separated by tabs:
+ * stands for NAME below. With ACCESS_KEY and SECRET_KEY in the environment both sign their requests.
+ * On stdin, words separated by tabs:
  *
  * <pre>
  * send N PREFIX     sends N messages PREFIX-0, PREFIX-1, … one after the other
@@ -61,7 +66,12 @@ public final class Traffic {
         System.setProperty(
             isAddressServer ? "rocketmq.namesrv.domain" : "rocketmq.namesrv.addr",
             nameServers.replace("http://", ""));
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(name + "-consumers");
+        String accessKey = System.getenv("ACCESS_KEY");
+        RPCHook signing = accessKey == null
+            ? null
+            : new AclClientRPCHook(new SessionCredentials(accessKey, System.getenv("SECRET_KEY")));
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(
+            name + "-consumers", signing, new AllocateMessageQueueAveragely());
         consumer.setPollNameServerInterval(pollInterval);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(topic, "*");
@@ -73,7 +83,7 @@ public final class Traffic {
             }
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
-        DefaultMQProducer producer = new DefaultMQProducer(name + "-producers");
+        DefaultMQProducer producer = new DefaultMQProducer(name + "-producers", signing);
         producer.setPollNameServerInterval(pollInterval);
         boolean takesOver = words.length > 4;
         if (takesOver) {
