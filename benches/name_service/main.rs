@@ -18,6 +18,7 @@
 //! | [`memory`] | resident memory with 10,000 topics on four brokers |
 //! | [`wake`] | kill -9 of a broker → a waiting producer holds the new route |
 //! | [`neighbours`] | an honest client's p99 beside large registrations, removals, wakes, snapshots and restarts |
+//! | [`steps`] | the longest step in which a long command is applied |
 //! | [`failover`] | kill -9 of the leader → first acknowledged write; nothing lost |
 //! | [`groups`] | heartbeats of a thousand broker groups; a master ends → its slave is told |
 //! | [`steady`] | full write load for minutes: no election |
@@ -57,6 +58,7 @@ mod registrations;
 mod repeats;
 mod server;
 mod steady;
+mod steps;
 mod stock;
 mod wake;
 mod writes;
@@ -107,6 +109,8 @@ enum Scenario {
     Wake(wake::Options),
     /// What an honest client notices of large neighbours
     Neighbours(neighbours::Options),
+    /// Processor time of the longest step of long commands
+    Steps(steps::Options),
     /// From the leader's death to the first acknowledged write
     Failover(failover::Options),
     /// Heartbeats of many broker groups, and from a master's end to the notice to its slave
@@ -176,6 +180,7 @@ async fn measure(scenario: Scenario) -> Result<()> {
         Scenario::Memory(options) => memory::run(&options).await,
         Scenario::Wake(options) => wake::run(&options).await,
         Scenario::Neighbours(options) => neighbours::run(&options).await,
+        Scenario::Steps(options) => steps::run(&options),
         Scenario::Failover(options) => failover::run(&options).await,
         Scenario::Steady(options) => steady::run(&options).await,
         Scenario::All | Scenario::Bare(_) | Scenario::Echo(_) | Scenario::Crowd(_) => Ok(()),
