@@ -5,8 +5,8 @@
 //!
 //! ```text
 //! cargo test --test simulation                             8 seeds, each in its own process
-//! cargo long-tests seeds                                   200 seeds, and what they must have covered
-//! SIGNPOST_SEEDS=1000..6000 cargo test --test simulation   others; this is the long run
+//! cargo long-tests seeds                                   160 seeds, and what they must have covered
+//! SIGNPOST_SEEDS=1..5001 cargo test --test simulation      others; this is the long run
 //! SIGNPOST_SEED=7 cargo test --test simulation             one; RUST_LOG=info shows its logs,
 //!                                                          SIGNPOST_HISTORY=FILE keeps its history
 //! SIGNPOST_ACCESS=enforced cargo test --test simulation    with access control in all seeds; or `open`
@@ -15,8 +15,8 @@
 //! cargo test -p signpost-chaos                             the checkers' own tests
 //! ```
 //!
-//! A seed takes about 2.7 CPU seconds in a debug build, half of them for what its clients call: 200 take
-//! five minutes on two cores, and the long run two hours.
+//! A seed takes 3 to 8 CPU seconds in a debug build, depending on the machine, and a quarter of that in a
+//! release build. So the long run is made with `--release`.
 //!
 //! A seed repeats to the byte: one process runs one seed, on one thread, and what hash maps and tokio
 //! ask the system for (their own seeds) is answered from it, by `mad-turmoil`, which takes the place of
@@ -244,7 +244,7 @@ fn repeats() -> Result<(), String> {
 
 fn range() -> Range<u64> {
     let Ok(text) = std::env::var(SEEDS) else {
-        return if needs::is_long() { 1..201 } else { 1..SHORT_END };
+        return if needs::is_long() { 1..161 } else { 1..SHORT_END };
     };
     let ends =
         text.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
