@@ -79,6 +79,17 @@ impl Shared {
         admitted.map_err(|error| sender.explain(error))
     }
 
+    /// Whether the rules allow a request, whatever the mode. Nothing is counted or logged.
+    pub(super) fn is_allowed(
+        &self,
+        connection: &Connection,
+        request: &RemotingCommand,
+        need: &Need<'_>,
+    ) -> bool {
+        let sender = self.sender_of(connection, request, need);
+        self.service.reads().peek().tables.judge(&sender.identity, sender.need(need)).is_ok()
+    }
+
     fn sender_of(
         &self,
         connection: &Connection,

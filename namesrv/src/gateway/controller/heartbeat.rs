@@ -8,7 +8,7 @@ use signpost_remoting::controller::HeaderError;
 use signpost_remoting::namesrv::BrokerHeartbeatHeader;
 use signpost_remoting::{Connection, ExtFields, Prepared, Ready, RemotingCommand, Reply};
 
-use crate::access::AccessMode;
+use crate::access::{AccessMode, Need};
 use crate::controller::{Beat, Progress, RepeatedBeat};
 use crate::errors::ServiceError;
 use crate::gateway::registration::{check_address, key_of};
@@ -42,18 +42,24 @@ pub(in crate::gateway) fn heartbeat(
     Ok(Reply::Now(done()))
 }
 
-/// Notes a heartbeat without an allocation, if [`heartbeat`] has lately accepted one of the same broker on this connection.
-/// None: it must go that way. So must all heartbeats while callers are judged, for a credential may have been removed.
+/// Notes a heartbeat on a short way, if [`heartbeat`] has lately accepted one of the same broker on this connection.
+/// None: it must go the long way. Each one is judged anew, because a credential may have been removed.
 pub(in crate::gateway) fn ready_heartbeat(
     shared: &Shared,
     connection: &Connection,
     request: &RemotingCommand,
 ) -> Option<Ready<'static>> {
-    let is_open = shared.service.reads().peek().tables.access().mode() == AccessMode::Open;
-    if !is_open || !is_meant(request) || !request.body.is_empty() {
+    if !is_meant(request) || !request.body.is_empty() {
         return None;
     }
-    let is_noted = shared.service.controller.hear_again(connection.id(), &repeated(&request.ext)?);
+    let beat = repeated(&request.ext)?;
+    let is_open = shared.service.reads().peek().tables.access().mode() == AccessMode::Open;
+    if !is_open
+        && !shared.is_allowed(connection, request, &Need::group(Some(beat.cluster), beat.name))
+    {
+        return None;
+    }
+    let is_noted = shared.service.controller.hear_again(connection.id(), &beat);
     is_noted.then(|| Ready { answer: &DONE, body: Bytes::new() })
 }
 

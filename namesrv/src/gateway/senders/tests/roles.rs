@@ -62,3 +62,30 @@ async fn everybody_reads_unless_that_is_switched_off() {
         }
     }
 }
+
+/// The second heartbeat on a connection takes a short way. All callers here share one connection.
+#[tokio::test]
+async fn a_repeated_heartbeat_for_the_controller_is_judged_like_the_first() {
+    let replica = SecuredReplica::trusting().await;
+    replica.set_mode(AccessMode::Enforced, true).await;
+    let fields = [
+        ("clusterName", "C"),
+        ("brokerName", "a"),
+        ("brokerAddr", "a:10911"),
+        ("brokerId", "1"),
+        ("maxOffset", "0"),
+    ];
+    let beat = || request(code::BROKER_HEARTBEAT, &fields);
+    for (caller, may) in CALLERS.into_iter().zip(OF_A) {
+        assert_eq!(replica.ask("of-a", beat()).await.code, response::SUCCESS);
+        let expected = if may { response::SUCCESS } else { response::NO_PERMISSION };
+        assert_eq!(replica.ask(caller, beat()).await.code, expected, "{caller:?}");
+    }
+    let wrongly = replica.signing("of-a", "another-secret");
+    assert_eq!(replica.send(&wrongly, beat()).await.code, response::NO_PERMISSION);
+    let (operator, deadline) = (replica.service.by_operator(), replica.service.deadline());
+    let demoted = operator.put_credential("of-a".to_owned(), AccessRole::Reader, &[], deadline);
+    demoted.await.expect("changed");
+    assert_eq!(replica.ask("of-a", beat()).await.code, response::NO_PERMISSION);
+    replica.end().await;
+}
