@@ -2,12 +2,12 @@
 //! when each broker was heard last. The functions are pure: `now` is an argument.
 //!
 //! This file takes in what happens on the connections. `knowledge` says what follows for a broker, and what the leader
-//! and the other replicas must be told. `homes` says where a broker listens, and `witnesses` whether a load balancer
+//! and the other replicas must be told. `homes` says where a broker listens, and `origins` whether a load balancer
 //! may have closed its connection.
 
 mod homes;
 mod knowledge;
-mod witnesses;
+mod origins;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -17,7 +17,7 @@ use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
 pub(crate) use self::knowledge::LiveBroker;
-use self::witnesses::Origins;
+use self::origins::Origins;
 use super::address::host_of;
 use super::others::Position;
 use crate::routes::command::BrokerKey;
@@ -247,11 +247,16 @@ impl ConnectionTable {
         }
     }
 
-    /// A connection has ended. `by_broker`: its peer has closed it, and no answer was missing. Returns whether the
-    /// leader may have to be told of a broker.
-    pub(crate) fn ended(&mut self, id: ConnectionId, by_broker: bool, now: Instant) -> bool {
+    /// A connection has ended. `by_broker`: its peer has closed it, and no answer was missing. `fin`: when
+    /// the peer has closed it, unless that was by a reset. Returns whether the leader may have to be told of a broker.
+    pub(crate) fn ended(
+        &mut self,
+        id: ConnectionId,
+        by_broker: bool,
+        fin: Option<Instant>,
+    ) -> bool {
         let Some(connection) = self.connections.remove(&id) else { return false };
-        self.origins.end(id, connection.host, connection.opened, now);
+        self.origins.end(id, connection.host, connection.opened, fin);
         for (key, broker) in connection.brokers {
             let Some(history) = self.brokers.get_mut(&key) else { continue };
             history.open.remove(&id);

@@ -22,7 +22,7 @@ struct DisconnectedBroker {
     epoch: Index,
     /// When the leader was told last.
     told: Instant,
-    /// The same without hearsay about replicas that have ended.
+    /// When a replica last reported the end of a connection to itself. Hearsay does not change this.
     closed: Instant,
     /// Its lease does not end before this.
     due: Instant,

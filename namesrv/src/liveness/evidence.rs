@@ -11,7 +11,7 @@
 //! | its address refuses the leader and one other replica | its process is gone, even if other replicas are silent |
 //! | the same in a cluster of one replica, which has no other to ask | its process is gone |
 //! | only one replica could dial its address, and was refused | the connections decide: every member must answer, and none may speak against it |
-//! | no replica may dial its address | the connections decide in the same way, but only if others witness that no load balancer has restarted (`connections/witnesses.rs`) |
+//! | no replica may dial its address | the connections decide in the same way, but only if they were closed alone, and not with all of a load balancer (`connections/origins.rs`) |
 //! | anything else | its lease decides |
 //!
 //! Where the connections decide, these speak against it: a connection that the broker has not closed itself (a
@@ -76,7 +76,7 @@ pub(crate) struct Probed {
     /// None: this replica may not dial there.
     pub(crate) address: Option<Dialled>,
     /// Whether connections of other brokers show that no load balancer has restarted when this broker's one ended.
-    pub(crate) is_end_witnessed: bool,
+    pub(crate) is_closed_alone: bool,
 }
 
 /// The broker without a name, which nobody can register. In a list of brokers it asks whether a replica knows
@@ -103,8 +103,8 @@ pub(crate) struct Observation {
     pub(crate) heard: LastHeard,
     /// None: the replica may not dial there, or does not know how.
     pub(crate) address: Option<Dialled>,
-    /// See [`Probed::is_end_witnessed`].
-    pub(crate) is_end_witnessed: bool,
+    /// See [`Probed::is_closed_alone`].
+    pub(crate) is_closed_alone: bool,
 }
 
 /// What all replicas know of one registration.
@@ -147,7 +147,7 @@ impl Evidence {
             (0, _) if is_refused => true,
             (0, 0) => {
                 self.has_left_everywhere()
-                    && (self.count(Dialled::Refused) > 0 || self.are_ends_witnessed())
+                    && (self.count(Dialled::Refused) > 0 || self.are_all_closed_alone())
             }
             _ => false,
         };
@@ -185,10 +185,10 @@ impl Evidence {
         })
     }
 
-    /// Whether every replica that the broker has left in this epoch has witnesses for that.
-    fn are_ends_witnessed(&self) -> bool {
+    /// Whether its connection was closed alone at every replica that the broker has left in this epoch.
+    fn are_all_closed_alone(&self) -> bool {
         let left = Some(ConnectionState::Left { epoch: self.epoch });
-        self.by_replica.values().all(|of| of.state != left || of.is_end_witnessed)
+        self.by_replica.values().all(|of| of.state != left || of.is_closed_alone)
     }
 
     fn has_left_somewhere(&self) -> bool {

@@ -239,14 +239,14 @@ fn take_in<'s>(
     replica: NodeId,
     (probed, answered): Findings,
 ) {
-    for (suspect, Probed { open_ms, heard_ms, address, is_end_witnessed }) in suspects.zip(probed) {
+    for (suspect, Probed { open_ms, heard_ms, address, is_closed_alone }) in suspects.zip(probed) {
         let (open, last) =
             (open_ms.map(Duration::from_millis), heard_ms.map(Duration::from_millis));
         // The age counts from this answer, and not from the end of the inquiry, which may wait for a silent member.
         suspect.heard = suspect.heard.max(last.and_then(|ago| answered.checked_sub(ago)));
         let observation = suspect.observation(replica);
         observation.heard = LastHeard { open, last };
-        (observation.address, observation.is_end_witnessed) = (address, is_end_witnessed);
+        (observation.address, observation.is_closed_alone) = (address, is_closed_alone);
     }
 }
 

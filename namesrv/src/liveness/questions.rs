@@ -83,19 +83,19 @@ impl NameService {
                 };
                 let socket = registered.or_else(at_home);
                 let socket = socket.filter(|socket| is_one_host(socket.ip(), &status));
-                let is_witnessed =
-                    socket.is_none() && self.liveness.connections().is_end_witnessed(&probe.key);
-                (heard, is_witnessed, socket)
+                let is_closed_alone = socket.is_none()
+                    && self.liveness.connections().is_closed_alone(&probe.key, now);
+                (heard, is_closed_alone, socket)
             };
             probes.iter().map(find).collect()
         };
-        let probed = found.into_iter().map(|(heard, is_end_witnessed, socket)| async move {
+        let probed = found.into_iter().map(|(heard, is_closed_alone, socket)| async move {
             let address = match socket {
                 Some(socket) => Some(self.liveness.dial(socket).await),
                 None => None,
             };
             let (open_ms, heard_ms) = (heard.open.map(milliseconds), heard.last.map(milliseconds));
-            Probed { open_ms, heard_ms, address, is_end_witnessed }
+            Probed { open_ms, heard_ms, address, is_closed_alone }
         });
         stream::iter(probed).buffered(DIALS_AT_ONCE).collect().await
     }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use signpost_raft::machine::Index;
 use signpost_remoting::Connection;
+use signpost_remoting::connection::CloseReason;
 use signpost_remoting::connection::Ended;
 use tokio::time::Instant;
 
@@ -89,7 +90,8 @@ impl BrokerConnections {
     pub(super) fn ended(&self, id: u64, ended: &Ended) {
         self.history().end(id);
         let by_broker = ended.is_clean_close_by_peer();
-        if self.service.liveness.connections().ended(id, by_broker, Instant::now()) {
+        let fin = (ended.reason == CloseReason::ByPeer).then(Instant::now);
+        if self.service.liveness.connections().ended(id, by_broker, fin) {
             self.service.liveness.tell_leader();
         }
     }

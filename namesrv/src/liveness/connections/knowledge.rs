@@ -72,12 +72,15 @@ impl ConnectionTable {
         }
     }
 
-    /// Whether this broker's last connection came from a host where it is not known to listen, and other connections
-    /// from there show that no load balancer has restarted.
-    pub(crate) fn is_end_witnessed(&self, key: &BrokerKey) -> bool {
-        let history = self.brokers.get(key).filter(|history| history.home.is_none());
-        let ended = history.and_then(|history| history.ended);
-        ended.is_some_and(|ended| self.origins.is_witnessed(ended.last))
+    /// Whether this broker may be behind a load balancer, and its last connection was closed alone (module `origins`).
+    pub(crate) fn is_closed_alone(&self, key: &BrokerKey, now: Instant) -> bool {
+        let without_home = |key: &BrokerKey| self.brokers.get(key).filter(|of| of.home.is_none());
+        let is_passed_on = |id: ConnectionId| {
+            let open = self.connections.get(&id);
+            open.is_some_and(|open| open.brokers.keys().all(|key| without_home(key).is_some()))
+        };
+        let ended = without_home(key).and_then(|history| history.ended);
+        ended.is_some_and(|ended| self.origins.is_closed_alone(ended.last, now, is_passed_on))
     }
 
     /// How long ago this broker was heard here.

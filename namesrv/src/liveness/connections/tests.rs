@@ -75,7 +75,7 @@ fn a_connection_is_open_before_anything_was_acknowledged_and_leaves_nothing_then
     let mut scene = Scene::new();
     scene.arrive(1);
     assert_eq!(scene.state(), ConnectionState::Open);
-    scene.table.ended(1, true, Instant::now());
+    scene.table.ended(1, true, None);
     assert_eq!(scene.state(), UNSEEN);
     assert!(scene.unreported().is_empty());
 }
@@ -85,7 +85,7 @@ fn a_lost_connection_is_reported_once_and_to_each_new_leader_however_it_ended() 
     for by_broker in [true, false] {
         let mut scene = Scene::new();
         scene.join(1, 50);
-        assert!(scene.table.ended(1, by_broker, Instant::now()));
+        assert!(scene.table.ended(1, by_broker, None));
         let ended = match by_broker {
             true => ConnectionState::Left { epoch: 50 },
             false => ConnectionState::Lost { epoch: 50 },
@@ -108,12 +108,12 @@ fn a_lost_connection_is_reported_once_and_to_each_new_leader_however_it_ended() 
 fn who_comes_back_before_the_leader_was_told_is_connected() {
     let mut scene = Scene::new();
     scene.join(1, 50);
-    scene.table.ended(1, true, Instant::now());
+    scene.table.ended(1, true, None);
     scene.arrive(2);
     assert!(scene.unreported().is_empty());
     assert_eq!(scene.state(), ConnectionState::Open);
     // It goes again without having been heard: what the former connection left stands.
-    scene.table.ended(2, true, Instant::now());
+    scene.table.ended(2, true, None);
     assert_eq!(scene.state(), ConnectionState::Left { epoch: 50 });
     assert_eq!(scene.unreported(), [50]);
 }
@@ -124,17 +124,17 @@ fn the_broker_must_have_closed_all_connections_that_renewed_an_epoch_in_any_orde
         let mut scene = Scene::new();
         scene.join(1, 50);
         scene.join(2, 50);
-        scene.table.ended(1, first, Instant::now());
+        scene.table.ended(1, first, None);
         assert_eq!(scene.state(), ConnectionState::Open);
-        scene.table.ended(2, !first, Instant::now());
+        scene.table.ended(2, !first, None);
         assert_eq!(scene.state(), ConnectionState::Lost { epoch: 50 });
     }
     // One of an earlier epoch has no say in a later one.
     let mut scene = Scene::new();
     scene.join(1, 50);
-    scene.table.ended(1, false, Instant::now());
+    scene.table.ended(1, false, None);
     scene.join(2, 60);
-    scene.table.ended(2, true, Instant::now());
+    scene.table.ended(2, true, None);
     assert_eq!(scene.state(), ConnectionState::Left { epoch: 60 });
 }
 
@@ -143,7 +143,7 @@ fn a_new_connection_learns_once_what_former_ones_renewed() {
     let mut scene = Scene::new();
     assert_eq!(scene.arrive(1), None);
     scene.join(1, 50);
-    scene.table.ended(1, true, Instant::now());
+    scene.table.ended(1, true, None);
     assert_eq!((scene.arrive(2), scene.arrive(2)), (Some(50), None));
     assert_eq!(scene.table.latest(2, &master("a")), None);
     scene.table.renewed(2, &master("a"), 50, scene.now);
@@ -155,7 +155,7 @@ fn a_new_connection_learns_once_what_former_ones_renewed() {
 fn what_is_acknowledged_after_its_connection_ended_is_reported_too() {
     let mut scene = Scene::new();
     scene.arrive(1);
-    scene.table.ended(1, false, Instant::now());
+    scene.table.ended(1, false, None);
     assert!(scene.table.registered(1, &master("a"), ADDRESS, 50, scene.now));
     assert_eq!(scene.state(), ConnectionState::Lost { epoch: 50 });
     assert!(scene.table.is_home(&master("a"), HOST), "so that it can be dialled");
@@ -168,7 +168,7 @@ fn unregistering_leaves_nothing_to_report() {
     let mut scene = Scene::new();
     scene.join(1, 50);
     scene.table.unregistered(1, &master("a"));
-    scene.table.ended(1, true, Instant::now());
+    scene.table.ended(1, true, None);
     assert!(scene.unreported().is_empty());
     assert_eq!(scene.state(), UNSEEN);
 }
@@ -190,7 +190,7 @@ fn connections_that_outlive_their_epoch_leave_nothing_unless_they_began_another(
         scene.join(1, 50);
         scene.table.forget(&master("a"), 50);
         assert_eq!(scene.state(), ConnectionState::Open);
-        scene.table.ended(1, by_broker, Instant::now());
+        scene.table.ended(1, by_broker, None);
         assert_eq!(scene.state(), UNSEEN);
         assert!(scene.unreported().is_empty());
     }
@@ -198,7 +198,7 @@ fn connections_that_outlive_their_epoch_leave_nothing_unless_they_began_another(
     scene.join(1, 50);
     scene.table.forget(&master("a"), 50);
     scene.join(1, 60);
-    scene.table.ended(1, true, Instant::now());
+    scene.table.ended(1, true, None);
     assert_eq!(scene.unreported(), [60]);
 }
 
@@ -215,7 +215,7 @@ fn a_connection_joins_what_begins_at_its_address_elsewhere_and_its_end_is_report
         let told = scene.table.connected(known, 9).brokers;
         assert_eq!(told.iter().map(|of| of.epoch).collect::<Vec<_>>(), [60], "others know it");
         scene.table.sweep(|_, epoch| epoch == 60);
-        scene.table.ended(1, by_broker, Instant::now());
+        scene.table.ended(1, by_broker, None);
         let (ended, epoch) = match by_broker {
             true => (ConnectionState::Left { epoch: 50 }, 50),
             false => (ConnectionState::Lost { epoch: 60 }, 60),
@@ -231,7 +231,7 @@ fn a_connection_joins_what_begins_at_its_address_elsewhere_and_its_end_is_report
 fn a_sweep_forgets_the_past_of_epochs_that_have_ended() {
     let mut scene = Scene::new();
     scene.join(1, 50);
-    scene.table.ended(1, true, Instant::now());
+    scene.table.ended(1, true, None);
     scene.table.sweep(|_, epoch| epoch == 50);
     assert_eq!(scene.state(), ConnectionState::Left { epoch: 50 });
     scene.table.sweep(|_, _| false);
@@ -270,7 +270,7 @@ fn a_former_master_does_not_speak_for_the_new_one() {
     scene.table.begun(&master("a"), 60, elsewhere);
     let new = scene.table.own(2, &master("a"), elsewhere, scene.now);
     assert_eq!((scene.own(1), new), (None, Some(60)));
-    scene.table.ended(2, true, Instant::now());
+    scene.table.ended(2, true, None);
     assert_eq!(scene.state(), ConnectionState::Left { epoch: 60 });
     assert_eq!(scene.unreported(), [60]);
     // It is the master again.
@@ -293,7 +293,7 @@ fn tables_that_lag_do_not_make_a_former_master_speak_for_the_new_one() {
     let mut scene = Scene::new();
     scene.join(1, 20);
     scene.begin(2, "10.0.0.2:10911", 60);
-    scene.table.ended(2, true, Instant::now());
+    scene.table.ended(2, true, None);
     for live in [Some(LiveBroker { epoch: 20, address: ADDRESS }), None] {
         assert_eq!(scene.table.state_of(&master("a"), live), ConnectionState::Left { epoch: 60 });
     }
@@ -310,9 +310,9 @@ async fn a_broker_was_heard_when_its_last_request_came() {
     scene.join(1, 50);
     scene.now += seconds(10);
     scene.join(2, 50);
-    scene.table.ended(2, true, Instant::now());
+    scene.table.ended(2, true, None);
     let (open, last) = (Some(seconds(12)), Some(seconds(2)));
     assert_eq!(heard(&scene, 2), LastHeard { open, last });
-    scene.table.ended(1, true, Instant::now());
+    scene.table.ended(1, true, None);
     assert_eq!(heard(&scene, 2), LastHeard { open: None, last });
 }

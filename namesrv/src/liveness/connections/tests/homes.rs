@@ -15,7 +15,7 @@ fn its_home_is_the_host_that_it_registered_and_came_from() {
     assert!(
         scene.table.is_home(&master("a"), HOST) && !scene.table.is_home(&master("a"), elsewhere)
     );
-    scene.table.ended(1, true, Instant::now());
+    scene.table.ended(1, true, None);
     assert!(scene.table.is_home(&master("a"), HOST), "as long as its epoch lives");
     scene.table.forget(&master("a"), 50);
     assert!(!scene.table.is_home(&master("a"), HOST));
