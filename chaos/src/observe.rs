@@ -158,7 +158,7 @@ async fn find(
         let host = url.strip_prefix(dialer.scheme()).unwrap_or(url).trim_end_matches('/');
         if host.contains("://") || host.contains('/') {
             return Err(refuse(&format!(
-                "give {}host:port, where a replica serves HTTP",
+                "give {}host:port, where a replica serves HTTP; https goes with --tls-ca or --tls-dir, and http without them",
                 dialer.scheme()
             )));
         }
@@ -192,7 +192,7 @@ async fn check_may_write(
     match dialer.caller().send(address, &deletion, GREETING).await {
         Ok(Answer { status: 401 | 403, .. }) => Err(
             "access control refuses the writes of this run: give --token-file or --tls-dir of a credential with the \
-             role admin; the file admin-token of a replica holds at that replica alone".to_owned(),
+             role admin; the file admin-token of a replica is valid only at that replica".to_owned(),
         ),
         // Any other trouble is for the run to see.
         _ => Ok(()),

@@ -26,7 +26,8 @@ const SEEDS_MAX: u64 = 100_000;
 ///
 /// With --observe nothing is started or broken: clients work on a running cluster, under names of
 /// their own that they take away again, and the checks that can be made from outside are made.
-/// Where access control is enforced, that needs the token or the certificate of an administrator.
+/// Where access control is enforced, that needs the token or the certificate of a credential
+/// with the role admin; the admin token of a replica does not do here.
 ///
 /// Exit codes: 0 every check held; 1 a promise was broken, or the run could not be made; 2 not enough
 /// is known to say.

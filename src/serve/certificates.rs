@@ -1,4 +1,4 @@
-//! Says in good time that certificates end, or that they are not valid yet. Nobody can connect with such a one.
+//! Says in good time that certificates end, or that they are not valid yet. Outside its dates a certificate is refused.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use signpost_client::ReadMode;
+use tokio::time::{Instant, sleep};
 
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
@@ -23,7 +24,9 @@ async fn while_one_replica_is_down() {
 }
 
 async fn row_by_row(one_dies: bool) {
-    let mut cluster = Cluster::start(Settings::ttl(TTL)).await;
+    // Half of the brokers go, so one that is slow would be enough for the brake.
+    let settings = Settings::ttl(TTL).option("brake-share", "1.0");
+    let mut cluster = Cluster::start(settings).await;
     let replicas: Vec<_> = cluster.ids().into_iter().map(|id| cluster.http(id)).collect();
     let proxy = Proxy::start(&replicas).await;
     let mut rows = Vec::new();
@@ -43,9 +46,13 @@ async fn row_by_row(one_dies: bool) {
         cluster.kill(cluster.follower().await);
     }
     let [direct, proxied] = &mut rows[..] else { unreachable!("there are two ways") };
-    let leaving = async { tokio::join!(leave(&cluster, direct), leave(&cluster, proxied)) };
+    let leaving = async {
+        tokio::join!(leave(&cluster, direct), leave(&cluster, proxied));
+        // A living broker that had stopped renewing with the others would be gone by then.
+        sleep(TTL / 4).await;
+    };
     tokio::select! {
-        _ = leaving => {}
+        () = leaving => {}
         () = cluster.stay_routed(10 * TTL, &["living-direct", "living-proxied"]) => {}
     }
 }
@@ -55,9 +62,10 @@ async fn leave(cluster: &Cluster, [killed, stopped, frozen, _living]: &mut [(Str
     killed.1.kill();
     frozen.1.pause().await;
     stopped.1.stop().await;
-    // Its lease lasts longer than this, so it has unregistered.
-    cluster.until_gone(&stopped.0, at, GONE_WITHIN).await;
+    let route = cluster.client().route(&stopped.0, ReadMode::Linearizable).await;
+    assert_eq!(route.expect("an answer").value, None, "it has unregistered before its end");
     for name in [&killed.0, &frozen.0] {
-        cluster.until_gone(name, at, TTL + GONE_WITHIN).await;
+        // A leader that has stalled gives every lease its full ttl again.
+        cluster.until_gone(name, at, 2 * TTL + GONE_WITHIN).await;
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::support::brokers::listed;
 use crate::support::cluster::Settings;
 use crate::support::proxy::Proxy;
 use crate::support::scripted::GONE_WITHIN;
@@ -50,7 +51,12 @@ async fn behind_a_load_balancer_brokers_leave_when_they_are_gone_and_only_then()
     cluster.until_gone(&killed_later.name, at, GONE_WITHIN).await;
     cluster.until_gone(&frozen.name, froze, TTL + GONE_WITHIN).await;
 
-    cluster.until_routed(&stopped.name, true).await;
+    let registration = async || {
+        let listed = listed(&cluster.client()).await;
+        listed.into_iter().find(|broker| broker.name == "stopped")
+    };
+    assert!(registration().await.is_some(), "it lives");
     stopped.stop().await;
-    cluster.until_gone(&stopped.name, Instant::now(), GONE_WITHIN).await;
+    // Its port refuses now, too, but the grace has not passed.
+    assert_eq!(registration().await, None, "it has unregistered before its end");
 }

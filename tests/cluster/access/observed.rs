@@ -8,6 +8,8 @@ use super::{OPS, administered};
 use crate::support::cluster::Settings;
 use crate::support::program::signpost;
 
+const NOT_ENOUGH_IS_KNOWN: i32 = 2;
+
 #[tokio::test]
 async fn an_administrator_observes_over_tls_and_others_are_told_what_they_lack() {
     let (certificates, cluster, ops) = administered(Settings::default().allow_refusals()).await;
@@ -28,10 +30,24 @@ async fn an_administrator_observes_over_tls_and_others_are_told_what_they_lack()
     observe("").await.exits(64, &["--tls-ca"]);
     observe(&trusting).await.exits(1, &["--token-file", "admin"]);
 
-    observe(&format!("--tls-dir {}", certificates.dir(OPS).display())).await.ok();
-    observe(&format!("{trusting} --token-file {}", token.display())).await.ok();
-    let (secret, report) = (fs::read_to_string(token), fs::read_to_string(report));
-    assert!(!report.expect("a report").contains(secret.expect("a token").trim()));
+    let secret = fs::read_to_string(&token).expect("a token");
+    for proof in [
+        format!("--tls-dir {}", certificates.dir(OPS).display()),
+        format!("{trusting} --token-file {}", token.display()),
+    ] {
+        let mut ended = observe(&proof).await;
+        if ended.code == NOT_ENOUGH_IS_KNOWN {
+            // The machine may have stalled for most of so short a run.
+            ended = observe(&proof).await;
+        }
+        let report = fs::read_to_string(&report).expect("a report");
+        assert!(
+            [&report, &ended.stdout, &ended.stderr]
+                .iter()
+                .all(|text| !text.contains(secret.trim()))
+        );
+        ended.ok();
+    }
     let left = ops.brokers(ReadMode::Linearizable).await.expect("a list").value.brokers;
     assert_eq!(left, [], "the runs have taken their brokers away");
 }

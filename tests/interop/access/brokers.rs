@@ -87,8 +87,13 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     let (stranger, key) = (Client::new(ClientOptions::default()), "written-by-a-stranger");
     let write = || RemotingCommand::request(request::PUT_KV_CONFIG).with_ext(kv_header(key));
     for server in &servers {
-        let answer = until("an answer", || ask(&stranger, *server, write())).await;
-        assert_eq!(answer.code, response::NO_PERMISSION);
+        // The replica that has just started may not be ready to say it yet.
+        until("a stranger's write is refused", || async {
+            let code = ask(&stranger, *server, write()).await?.code;
+            assert_ne!(code, response::SUCCESS);
+            if code == response::NO_PERMISSION { Ok(()) } else { Err(format!("code {code}")) }
+        })
+        .await;
     }
     let written =
         async || cluster.client().kv("n", key, ReadMode::Linearizable).await.expect("read").value;
