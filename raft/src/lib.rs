@@ -24,6 +24,7 @@
 //! | [`disk`] | the interface to a disk, with sled and with a simulated disk |
 //! | [`network`] | the interface to the network, with TCP |
 //! | [`codec`] | the encoding for disk and peers |
+//! | `large` | how long large entries may keep the followers silent |
 //! | [`apart`] | runs long work without blocking other tasks |
 //! | `quorum`, `types` | what a quorum is, and the types of openraft |
 //! | [`planted`] | bugs for tests, in no release |
@@ -36,6 +37,7 @@ pub mod config;
 mod contact;
 pub mod disk;
 mod failover;
+mod large;
 mod leadership;
 mod lifecycle;
 pub mod machine;

@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 use std::future::Future;
+use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,6 +18,9 @@ pub type NodeId = u64;
 
 /// A part of a snapshot, of limited size. Only the machine knows its content.
 pub type Section = Vec<u8>;
+
+/// Says whether a command would take long to apply. It may be wrong: that costs only time.
+pub type TakesLong<C> = Arc<dyn Fn(&C) -> bool + Send + Sync>;
 
 /// A deterministic state machine, which only the log drives.
 ///
@@ -40,6 +44,12 @@ pub trait Machine: Send + Sync + 'static {
         command: Self::Command,
     ) -> impl Future<Output = Self::Outcome> + Send {
         async move { self.apply(index, command) }
+    }
+
+    /// Tells the commands that take long. The leader holds later commands back until it has applied such a
+    /// command, for five seconds at most.
+    fn long_commands(&self) -> TakesLong<Self::Command> {
+        Arc::new(|_| false)
     }
 
     /// The cluster has these members from `index` on. This must not change the digest.

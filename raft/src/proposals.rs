@@ -2,6 +2,10 @@
 //!
 //! While one batch is being committed, later commands wait and form the next. This adds little latency, because a
 //! follower gets only one append at a time anyway. In return, the leader syncs, replicates and publishes once per batch.
+//!
+//! A command that takes long to apply ends its batch, and the next batch waits until it is applied. Later commands could
+//! not be answered sooner anyway. But once they were committed, every linearizable read would have to wait for them,
+//! although the machine can show the long command's result early.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +13,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::raft::WriteResult;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use crate::machine::{Index, NodeId};
+use crate::rounds;
 use crate::shared::Core;
 use crate::types::{Payload, TypeConfig};
 
@@ -24,13 +31,20 @@ const ATTEMPTS_MAX: u32 = 3;
 /// The largest number of commands in one batch. It is also the capacity of the queue for the next batch.
 pub(crate) const BATCH_MAX: usize = 256;
 
-/// The longest time that a batch waits for the previous one. It limits the delay from a slow network or a long command.
+/// The longest time that a batch waits for the previous one. It limits the delay from a slow network.
 const HOLD_MAX: Duration = Duration::from_millis(2);
+
+/// The same if the previous batch ends with a command that takes long.
+const LONG_HOLD_MAX: Duration = Duration::from_secs(5);
 
 type Written = WriteResult<TypeConfig>;
 
-/// A command that waits for its batch, and where its result goes.
-pub(crate) type Proposal = (Payload, oneshot::Sender<Written>);
+/// A command that waits for its batch.
+pub(crate) struct Proposal {
+    command: Payload,
+    takes_long: bool,
+    answer: oneshot::Sender<Written>,
+}
 
 /// An applied command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,10 +89,11 @@ impl Core {
     pub(crate) fn propose(
         &self,
         command: Vec<u8>,
+        takes_long: bool,
     ) -> BoxFuture<'_, Result<Applied<Bytes>, ProposeError>> {
         Box::pin(async move {
             let _permit = self.proposals.try_acquire().map_err(|_| ProposeError::Overloaded)?;
-            match self.write_confirmed(Payload(Bytes::from(command))).await {
+            match self.write_confirmed(Payload(Bytes::from(command)), takes_long).await {
                 Some(Ok(written)) => {
                     Ok(Applied { index: written.log_id.index(), outcome: written.response.0 })
                 }
@@ -94,11 +109,12 @@ impl Core {
     /// Proposes a command. If openraft refuses it because no quorum has confirmed the leader lately, this waits for a
     /// read-index round and tries again. That happens if the leader is new, was cut off briefly, or is far away.
     /// None: this replica has stopped.
-    async fn write_confirmed(&self, command: Payload) -> Option<Written> {
+    async fn write_confirmed(&self, command: Payload, takes_long: bool) -> Option<Written> {
         let mut attempts = 0;
         loop {
             let (answer, answered) = oneshot::channel();
-            self.next_batch.send((command.clone(), answer)).await.ok()?;
+            let proposal = Proposal { command: command.clone(), takes_long, answer };
+            self.next_batch.send(proposal).await.ok()?;
             let written = answered.await.ok()?;
             attempts += 1;
             let is_unconfirmed = matches!(
@@ -109,7 +125,9 @@ impl Core {
             if !is_unconfirmed || attempts == ATTEMPTS_MAX {
                 return Some(written);
             }
-            if self.rounds.confirm(Instant::now() + self.round_timeout()).await.is_err() {
+            let is_busy = self.store.log.large_entries().are_in_flight();
+            let patience = if is_busy { LONG_HOLD_MAX } else { self.round_timeout() };
+            if rounds::confirm_patiently(self, Instant::now() + patience).await.is_err() {
                 return Some(written);
             }
         }
@@ -119,8 +137,16 @@ impl Core {
 /// Hands the waiting commands to openraft, batch after batch.
 pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<Proposal>) {
     let mut batch = Vec::new();
-    while waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
-        let (commands, answers): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
+    while !batch.is_empty() || waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
+        // A long command is dropped if its proposer has given up. Otherwise repeated ones would pile up here.
+        batch.retain(|proposal| !(proposal.takes_long && proposal.answer.is_closed()));
+        if batch.is_empty() {
+            continue;
+        }
+        let long = batch.iter().position(|proposal| proposal.takes_long);
+        let proposals = batch.drain(..long.map_or(batch.len(), |at| at + 1));
+        let (commands, answers): (Vec<_>, Vec<_>) =
+            proposals.map(|proposal| (proposal.command, proposal.answer)).unzip();
         let Ok(mut results) = core.raft.client_write_many(commands).await else { return };
         let mut answering = Box::pin(async move {
             for answer in answers {
@@ -129,8 +155,32 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
                 answer.send(written).ok();
             }
         });
-        if timeout(HOLD_MAX, &mut answering).await.is_err() {
+        let is_answered = match long {
+            None => timeout(HOLD_MAX, &mut answering).await.is_ok(),
+            Some(_) => tokio::select! {
+                biased;
+                answered = timeout(LONG_HOLD_MAX, &mut answering) => answered.is_ok(),
+                () = leadership_ends(&core) => false,
+            },
+        };
+        if !is_answered {
             core.spawn(answering);
+        }
+    }
+}
+
+/// Waits until this replica does not lead any more. Commands that are held back must then be refused: if it led again
+/// later, they would be decisions of a former term.
+async fn leadership_ends(core: &Core) {
+    let mut metrics = core.raft.server_metrics();
+    let vote = metrics.borrow_watched().vote;
+    loop {
+        let leads = {
+            let now = metrics.borrow_watched();
+            now.state == ServerState::Leader && now.vote == vote
+        };
+        if !leads || metrics.changed().await.is_err() {
+            return;
         }
     }
 }

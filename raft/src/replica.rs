@@ -1,7 +1,6 @@
 //! Opens a replica of a machine on its disk, and starts its tasks.
 
 use std::io;
-use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
@@ -21,7 +20,7 @@ use crate::disk::Disk;
 use crate::failover;
 use crate::leadership;
 use crate::lifecycle;
-use crate::machine::Machine;
+use crate::machine::{Machine, TakesLong};
 use crate::network::{Listener, Network};
 use crate::peer::calls::PeerCalls;
 pub use crate::peer::calls::{CallError, CallFuture, CallHandler};
@@ -54,12 +53,12 @@ use crate::types::{Runtime, TypeConfig};
 /// It adds the types of the machine's commands and outcomes to a [`RunningReplica`], which does everything else.
 pub struct Replica<M: Machine> {
     running: RunningReplica,
-    machine: PhantomData<fn() -> M>,
+    takes_long: TakesLong<M::Command>,
 }
 
 impl<M: Machine> Clone for Replica<M> {
     fn clone(&self) -> Self {
-        Replica { running: self.running.clone(), machine: PhantomData }
+        Replica { running: self.running.clone(), takes_long: Arc::clone(&self.takes_long) }
     }
 }
 
@@ -106,9 +105,10 @@ impl<M: Machine> Replica<M> {
             Some(path) => Some(Box::new(FileJournal::append_to(path)?) as Box<dyn Journal>),
             None => None,
         };
+        let takes_long = machine.long_commands();
         let machine = MachineStore::new(machine, store.snapshots.clone(), journal);
         let running = start(config, store, network, listener, machine).await?;
-        Ok(Replica { running, machine: PhantomData })
+        Ok(Replica { running, takes_long })
     }
 
     /// Proposes a command. Returns when it is applied and published on this replica.
@@ -132,7 +132,8 @@ impl<M: Machine> Replica<M> {
     ) -> Result<Applied<M::Outcome>, ProposeError> {
         let encoded =
             codec::encode(&command).map_err(|error| ProposeError::TooLarge(error.to_string()))?;
-        let Applied { index, outcome } = self.core.propose(encoded).await?;
+        let takes_long = (self.takes_long)(&command);
+        let Applied { index, outcome } = self.core.propose(encoded, takes_long).await?;
         let outcome = codec::decode(&outcome).map_err(|error| {
             tracing::error!(%error, "an outcome cannot be decoded");
             ProposeError::Unknown

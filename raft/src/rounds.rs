@@ -20,7 +20,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use self::queue::Waiter;
 pub use self::queue::{ReadError, Round};
@@ -34,6 +34,25 @@ use crate::types::{LogId, Vote};
 
 /// How many times to yield before a round, so that more reads can join it.
 const YIELDS_MAX: usize = 8;
+
+/// The pause after a round that has failed beside a large entry.
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+/// Waits for a round that begins after this call. If one fails while the followers may be syncing a large entry, this
+/// waits for another.
+pub(crate) async fn confirm_patiently(core: &Core, deadline: Instant) -> Result<Round, ReadError> {
+    loop {
+        match core.rounds.confirm(deadline).await {
+            Err(ReadError::NoQuorum)
+                if core.store.log.large_entries().are_in_flight()
+                    && Instant::now() + RETRY_PAUSE < deadline =>
+            {
+                sleep(RETRY_PAUSE).await;
+            }
+            confirmed => return confirmed,
+        }
+    }
+}
 
 /// Makes rounds for the reads that wait.
 pub(crate) async fn run(core: Arc<Core>, mut waiting: mpsc::Receiver<Waiter>) {

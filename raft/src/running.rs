@@ -15,7 +15,7 @@ use crate::machine::{Index, NodeId};
 use crate::peer::calls::{CallError, CallHandler};
 use crate::peer::message::{PeerRequest, PeerResponse};
 use crate::planted;
-use crate::rounds::queue::{ReadError, Round};
+use crate::rounds::{self, ReadError, Round};
 use crate::shared::Core;
 use crate::status::types::{Status, StopReason};
 use crate::store::log::LogCounters;
@@ -55,7 +55,7 @@ impl RunningReplica {
             if self.core.status.borrow().removed {
                 return Err(ReadError::Removed);
             }
-            let round = self.core.rounds.confirm(deadline).await?;
+            let round = rounds::confirm_patiently(&self.core, deadline).await?;
             let index = planted::index_to_apply(round.index);
             self.core.wait_until_applied(index, early, deadline).await?;
             self.core.note_caught_up();
@@ -117,6 +117,10 @@ impl RunningReplica {
         let Some(peer) = self.core.peer(to) else {
             return not_sent(format!("replica {to} is no member"));
         };
+        if self.core.status.borrow().leader == Some(to) {
+            // Requests for a read index share the connection, and wait behind a large call.
+            self.core.store.log.large_entries().note(request.len());
+        }
         let request = PeerRequest::Call(Bytes::from(request));
         match self.core.calls.request(to, &peer, &request, deadline).await? {
             PeerResponse::Call(answer) => Ok(answer.into()),

@@ -94,7 +94,7 @@ impl StatusUpdater {
 
     /// Whether the leader that openraft names has shown lately that it leads. It may be dead for a long time: a
     /// restarted follower names the leader of its vote, a follower without a quorum names the leader that it had, and
-    /// a leader that has lost its quorum goes on naming itself.
+    /// a leader that has lost its quorum goes on naming itself. A leader gives its followers the time to sync a large entry.
     fn leader_is_alive(&mut self, core: &Core) -> bool {
         let silence_max = core.config.election_timeout_max * LEADER_SILENCE;
         let metrics = core.raft.metrics();
@@ -112,7 +112,9 @@ impl StatusUpdater {
             None => elected.elapsed(),
         };
         let mut voters = metrics.membership_config.membership().voter_ids();
-        unconfirmed < silence_max || voters.all(|voter| voter == core.node_id())
+        unconfirmed < silence_max
+            || core.store.log.large_entries().are_in_flight()
+            || voters.all(|voter| voter == core.node_id())
     }
 
     /// Why there is no leader, or why there may soon be none.

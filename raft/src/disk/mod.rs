@@ -72,6 +72,12 @@ pub trait Disk: Send + Sync + 'static {
     /// what was written, and the replica must stop: a second attempt proves nothing.
     fn sync(&self) -> DiskFuture<()>;
 
+    /// Whether the disk is busy with earlier writes, so that many more would delay the next sync. Writers that are in no
+    /// hurry should slow down.
+    fn is_behind(&self) -> bool {
+        false
+    }
+
     /// The mark, if there ever was one.
     fn mark(&self) -> Option<Vec<u8>>;
 

@@ -35,6 +35,7 @@ use self::errors::{panic_text, refused_or_damaged};
 use self::rows::SledDiskRows;
 use super::mark::MarkFile;
 use super::{Disk, DiskFuture, Row, Table, check_mark, check_value};
+use crate::apart::apart;
 use crate::planted::{Bug, planted};
 
 /// See [`SledOptions::flush_bytes`]. Small log entries take less space than this between two snapshots, so most of them
@@ -141,8 +142,9 @@ impl SledDisk {
             overlay.change(table, key, value);
             overlay.unwritten.len()
         };
-        if unwritten >= UNWRITTEN_BYTES_MAX {
-            SledDiskRows::write_out(&self.rows)?;
+        // Writing may wait for sled. Removals and single records are small, and their callers hold locks that others need.
+        if unwritten >= UNWRITTEN_BYTES_MAX && value.is_some() && table != Table::Meta {
+            apart(true, || SledDiskRows::write_out(&self.rows))?;
         }
         Ok(())
     }
@@ -247,6 +249,10 @@ impl Disk for SledDisk {
         })
     }
 
+    fn is_behind(&self) -> bool {
+        self.rows.is_behind()
+    }
+
     fn mark(&self) -> Option<Vec<u8>> {
         self.mark.get()
     }
@@ -267,7 +273,8 @@ impl Disk for SledDisk {
     fn size_bytes(&self) -> u64 {
         // Nothing is decided by this number, so a failure to read it is told as zero.
         let in_sled = self.rows.sled.database.size_on_disk().unwrap_or(0);
-        in_sled + lock(&self.rows.wal).file_bytes()
+        // A writer holds this lock while it waits for sled.
+        in_sled + apart(true, || lock(&self.rows.wal).file_bytes())
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::io;
 
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::AppendEntriesResponse;
 
 use super::frame::Frames;
-use super::message::{PeerRequest, PeerResponse};
+use super::message::{PeerRequest, PeerResponse, command_bytes};
 use super::version::ProcessId;
 use super::{ANSWER_TIMEOUT, unexpected_request};
 use crate::shared::Core;
@@ -22,11 +23,33 @@ pub(super) async fn serve(
     let connection = core.contact.connected(process);
     let raft = &core.raft;
     let mut answered = Ok(());
-    while let Some((id, request)) = frames.receive::<PeerRequest>().await? {
+    let mut received_early = None;
+    loop {
+        let received = match received_early.take() {
+            Some(received) => received,
+            None => frames.receive::<PeerRequest>().await,
+        };
+        let Some((id, request)) = received? else { return answered };
         let response = match request {
             PeerRequest::Append(append) => {
                 let vote = append.vote;
-                let appended = raft.append_entries(append).await;
+                // Openraft answers a heartbeat only when all entries are durable, and a large one may take longer than
+                // an election timeout. The leader then gives up and sends the next heartbeat. That one must reach
+                // openraft, so the earlier one is left without an answer.
+                let large_entries = core.store.log.large_entries();
+                large_entries.note(command_bytes(&append));
+                let may_be_abandoned = append.entries.is_empty() && large_entries.are_in_flight();
+                let appended = tokio::select! {
+                    biased;
+                    appended = raft.append_entries(append) => appended,
+                    next = frames.receive(), if may_be_abandoned => {
+                        if raft.server_metrics().borrow_watched().vote == vote {
+                            connection.heard(vote);
+                        }
+                        received_early = Some(next);
+                        continue;
+                    }
+                };
                 // An append from a deposed leader does not count as contact with the leader.
                 if !matches!(appended, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
                     connection.heard(vote);
@@ -55,5 +78,4 @@ pub(super) async fn serve(
             return answered;
         }
     }
-    answered
 }

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
+use crate::apart::{LARGE_BYTES, apart, polled_apart};
 use crate::codec;
 use crate::network::Stream;
 
@@ -64,10 +65,13 @@ impl Frames {
     }
 
     pub(crate) async fn send_encoded(&mut self, id: CallId, message: &[u8]) -> io::Result<()> {
-        let mut frame = BytesMut::with_capacity(8 + message.len());
-        frame.put_u64(id);
-        frame.put_slice(message);
-        self.framed.send(frame.freeze()).await
+        let sending = async {
+            let mut frame = BytesMut::with_capacity(8 + message.len());
+            frame.put_u64(id);
+            frame.put_slice(message);
+            self.framed.send(frame.freeze()).await
+        };
+        polled_apart(message.len() >= LARGE_BYTES, sending).await
     }
 
     /// Receives the next message without decoding it. `None` means that the other end has closed the connection.
@@ -93,7 +97,8 @@ pub(crate) fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    codec::decode(bytes).map_err(|error| invalid(&format!("a peer's message: {error}")))
+    let decoded = apart(bytes.len() >= LARGE_BYTES, || codec::decode(bytes));
+    decoded.map_err(|error| invalid(&format!("a peer's message: {error}")))
 }
 
 fn invalid(what: &str) -> io::Error {

@@ -34,14 +34,12 @@ use super::commit_updates::{self, IsBatchWaiting};
 use super::connection::{Connection, Target};
 use super::dial::{DialError, Dialer};
 use super::hello::Purpose;
-use super::message::{PeerRequest, PeerResponse};
+use super::message::{PeerRequest, PeerResponse, command_bytes};
+use crate::apart::{LARGE_BYTES, polled_apart};
+use crate::large;
 use crate::machine::{Index, NodeId};
 use crate::store::snapshot::SnapshotData;
-use crate::types::{Entry, EntryPayload, Peer, TypeConfig};
-
-/// The timeout of an append grows by one second per this many bytes, because network and disk may be slow. An append
-/// that times out too early is sent again in full, which adds load to a machine that is already busy.
-const APPEND_BYTES_PER_SECOND: usize = 4 * 1024 * 1024;
+use crate::types::{Peer, TypeConfig};
 
 /// A connection that has been unused for longer is not taken over.
 const UNUSED_MAX: Duration = Duration::from_secs(2);
@@ -222,16 +220,6 @@ impl PeerClient {
     }
 }
 
-/// The additional time for the entries of an append.
-fn time_for_entries(append: &AppendEntriesRequest<TypeConfig>) -> Duration {
-    let command_bytes = |entry: &Entry| match &entry.payload {
-        EntryPayload::Normal(command) => command.0.len(),
-        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-    };
-    let bytes: usize = append.entries.iter().map(command_bytes).sum();
-    Duration::from_secs_f64(bytes as f64 / APPEND_BYTES_PER_SECOND as f64)
-}
-
 fn network_error(error: &io::Error) -> RpcError {
     RPCError::Network(NetworkError::new(error))
 }
@@ -244,13 +232,17 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+        let bytes = command_bytes(&rpc);
+        // An append that times out too early is sent again in full, which adds load to a machine that is already busy.
         let within = match self.target.purpose {
             Purpose::Heartbeat => option.hard_ttl(),
-            _ => option.hard_ttl().max(self.target.silence_max) + time_for_entries(&rpc),
+            _ => option.hard_ttl().max(self.target.silence_max) + large::time_for(bytes),
         };
         let previous = rpc.prev_log_id.as_ref().map(|id| id.index);
         let last = rpc.entries.last().map(|entry| entry.log_id.index).or(previous);
-        match self.call(RPCTypes::AppendEntries, &PeerRequest::Append(rpc), within).await? {
+        let request = PeerRequest::Append(rpc);
+        let call = self.call(RPCTypes::AppendEntries, &request, within);
+        match polled_apart(bytes >= LARGE_BYTES, call).await? {
             PeerResponse::Append(response) => {
                 self.note_acknowledged(previous, last, &response);
                 Ok(response)

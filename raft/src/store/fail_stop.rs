@@ -96,6 +96,10 @@ impl Disk for FailStopDisk {
         self.checked_later(|disk| disk.sync())
     }
 
+    fn is_behind(&self) -> bool {
+        self.disk.is_behind()
+    }
+
     fn mark(&self) -> Option<Vec<u8>> {
         self.disk.mark()
     }

@@ -22,7 +22,10 @@ use super::flusher::Flusher;
 use super::index_of;
 use super::record::{Meta, put_meta};
 use super::sweeper::Sweeper;
-use crate::disk::Table;
+use crate::apart::apart;
+use crate::codec::RECORD_BYTES_MAX;
+use crate::disk::{Disk as _, Table};
+use crate::large::LargeEntries;
 use crate::machine::Index;
 use crate::planted::{Bug, planted};
 use crate::types::{Entry, IoFlushed, LeaderId, LogId, LogState, TypeConfig, Vote};
@@ -31,6 +34,10 @@ pub(in crate::store) use contents::RaftLog;
 /// One read for a peer or for the machine ends after this many entries, or after this many bytes.
 const READ_ENTRIES_MAX: u64 = 512;
 const READ_BYTES_MAX: u64 = 1024 * 1024;
+
+/// An append waits for the disk if more than this is unwritten. The followers can commit without their leader's disk, so
+/// nothing else would limit the memory of a leader whose disk hangs.
+const UNWRITTEN_BYTES_MAX: u64 = 2 * RECORD_BYTES_MAX;
 
 /// The log on a disk. Clones share it; each is also a reader.
 #[derive(Clone)]
@@ -97,6 +104,11 @@ impl LogStore {
         }
     }
 
+    /// The large entries that this replica has appended, or is about to.
+    pub(crate) fn large_entries(&self) -> &LargeEntries {
+        &self.log.large_entries
+    }
+
     /// The entries of the log with `first ≤ index < end`. With `limited`, it may return only a prefix of them.
     fn read(&self, first: Index, end: Index, limited: bool) -> io::Result<Vec<Entry>> {
         let _whole_entries = self.sweeper.hold_off();
@@ -113,14 +125,16 @@ impl LogStore {
         let mut read = Vec::new();
         let mut bytes = 0;
         if first < uncached_end {
-            let mut on_disk = Entries::new(&*self.log.disk, first, uncached_end - 1)?;
-            while let Some((entry, entry_bytes)) = on_disk.next()? {
-                read.push(entry);
-                bytes += entry_bytes;
-                if limited && bytes >= READ_BYTES_MAX {
-                    break;
+            apart(true, || {
+                let mut on_disk = Entries::new(&*self.log.disk, first, uncached_end - 1)?;
+                while !(limited && bytes >= READ_BYTES_MAX)
+                    && let Some((entry, entry_bytes)) = on_disk.next()?
+                {
+                    read.push(entry);
+                    bytes += entry_bytes;
                 }
-            }
+                io::Result::Ok(())
+            })?;
         }
         for entry in cached {
             if limited && bytes >= READ_BYTES_MAX {
@@ -230,6 +244,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     /// Durable when it returns (Raft paper, figure 2: votes are persisted before answering).
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.log.write_out()?;
         {
             let mut contents = self.log.contents();
             // If a vote went back, one term could have two leaders. Votes of one term for two candidates compare as
@@ -239,7 +254,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             {
                 return Err(refused(format!("a vote must not go back from {current} to {vote}")));
             }
-            self.log.write_entries(&mut contents)?;
             put_meta(&*self.log.disk, Meta::Vote, &DiskVote::from(vote))?;
             contents.vote = Some(*vote);
         }
@@ -277,16 +291,19 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                     entry.log_id
                 )));
             }
-            self.log.append(entry)?;
+            self.log.append(entry);
         }
         self.flusher.complete(appended);
+        if self.log.contents().unwritten_bytes > UNWRITTEN_BYTES_MAX {
+            self.flusher.sync().await?;
+        }
         Ok(())
     }
 
     async fn truncate_after(&mut self, kept: Option<LogId>) -> io::Result<()> {
         let first = next_index(kept.as_ref());
         {
-            let mut contents = self.log.contents();
+            let contents = self.log.contents();
             if first >= next_index(contents.last.as_ref()) {
                 return Ok(());
             }
@@ -297,7 +314,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                     "entry {first} must not be truncated: the log is committed up to {committed}"
                 )));
             }
-            self.log.write_entries(&mut contents)?;
+        }
+        self.log.write_out()?;
+        {
+            let mut contents = self.log.contents();
             contents.tail.truncate(first);
             contents.last = kept.or(contents.purged);
         }
@@ -314,16 +334,21 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        {
-            let mut contents = self.log.contents();
-            if contents.purged.is_some_and(|purged| purged >= upto) {
-                return Ok(());
-            }
-            self.log.write_entries(&mut contents)?;
-            // First this record is synced. The purged rows are removed later.
-            put_meta(&*self.log.disk, Meta::Purged, &DiskLogId::from(&upto))?;
+        if self.log.contents().purged.is_some_and(|purged| purged >= upto) {
+            return Ok(());
         }
-        self.flusher.sync().await?;
+        // First this record is written. The purged rows are removed later.
+        let record = || put_meta(&*self.log.disk, Meta::Purged, &DiskLogId::from(&upto));
+        let is_busy = self.large_entries().are_in_flight() || self.log.disk.is_behind();
+        if is_busy && self.log.contents().is_written(upto) {
+            // Waiting for the sync would hold up the heartbeats. A crash that loses the record loses the removals, too.
+            record()?;
+            self.flusher.sync_lazily();
+        } else {
+            self.log.write_out()?;
+            record()?;
+            self.flusher.sync().await?;
+        }
         {
             let mut contents = self.log.contents();
             contents.purged = Some(upto);

@@ -144,12 +144,13 @@ impl MachineStore {
         let wanted = wanted || self.journal.is_some();
         let outcome = self.machine.apply_encoded(index, encoded, wanted).await?;
         if let Some(journal) = &mut self.journal {
-            let recorded = journal.record(&JournalRecord {
+            let record = JournalRecord {
                 index,
                 command: encoded.clone(),
                 outcome: outcome.clone(),
                 digest: self.machine.digest(),
-            });
+            };
+            let recorded = apart(encoded.len() >= LARGE_BYTES, || journal.record(&record));
             self.end_journal_after(recorded);
         }
         Ok(outcome)

@@ -14,6 +14,7 @@ mod stream;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3Default;
@@ -39,6 +40,10 @@ const SECTION_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The largest snapshot that is taken from a peer.
 const SNAPSHOT_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
+
+/// The pause after each chunk of a new snapshot while the disk is behind. Otherwise a large snapshot would fill the
+/// write-ahead log, and log entries would wait for sled.
+const CHUNK_PAUSE: Duration = Duration::from_millis(10);
 
 /// What a snapshot's stream is: enough to know when all of it has arrived unharmed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -240,7 +245,11 @@ impl SnapshotStore {
         for section in sections {
             packer.add(&section)?;
             while packer.put_chunk()? {
-                tokio::task::yield_now().await;
+                if self.inner.disk.is_behind() {
+                    tokio::time::sleep(CHUNK_PAUSE).await;
+                } else {
+                    tokio::task::yield_now().await;
+                }
             }
         }
         packer.into_writer()?.finish(tables_digest).await

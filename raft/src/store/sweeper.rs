@@ -9,6 +9,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::mpsc;
 
 use super::fail_stop::FailStopDisk;
+use crate::apart::apart;
 use crate::disk::{Disk, Table};
 
 /// Rows that are removed before others get their turn.
@@ -44,7 +45,8 @@ impl Sweeper {
 
     /// Holds off removals of log entries, so that an entry of several rows is read whole.
     pub(super) fn hold_off(&self) -> RwLockReadGuard<'_, ()> {
-        self.removal.read().unwrap_or_else(PoisonError::into_inner)
+        let wait = || self.removal.read().unwrap_or_else(PoisonError::into_inner);
+        self.removal.try_read().unwrap_or_else(|_| apart(true, wait))
     }
 
     /// Waits for readers of log entries, and holds them off.
@@ -61,10 +63,11 @@ async fn sweep(
     while let Some(Sweep { table, first, last }) = received.recv().await {
         let mut next = Some(first);
         while let Some(first) = next {
-            let removed = {
+            // This may wait for a reader of a large entry, and for sled.
+            let removed = apart(true, || {
                 let _removing = removal.write().unwrap_or_else(PoisonError::into_inner);
                 remove_step(&disk, table, first, last.clone())
-            };
+            });
             // The disk remembers the error, and the next opening does this again.
             let Ok(left) = removed else { return };
             next = left;

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use signpost_raft::codec;
-use signpost_raft::machine::{Index, Machine, Section};
+use signpost_raft::machine::{Index, Machine, Section, TakesLong};
 
 /// The machine panics when it is to apply this.
 pub(crate) const PANIC: &str = "panic";
+
+/// The machine says that this takes long to apply.
+pub(crate) const LONG: &str = "long";
 
 /// What readers see: every word with the log index that brought it, and how far is applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,6 +33,10 @@ impl Machine for WordMachine {
         assert_ne!(command, PANIC, "this test's own panic");
         self.words.insert(index, command);
         self.words.len() as u64
+    }
+
+    fn long_commands(&self) -> TakesLong<String> {
+        Arc::new(|word| word == LONG)
     }
 
     fn publish(&mut self, applied: Index) {

@@ -4,6 +4,7 @@ mod addresses;
 mod batches;
 mod cluster;
 mod dead_leader;
+mod large_entries;
 mod machine;
 mod membership;
 mod network;

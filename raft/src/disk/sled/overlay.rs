@@ -59,6 +59,8 @@ impl FromIterator<Change> for Tables {
 pub(super) struct Overlay {
     /// The rows of the write-ahead log's current generation.
     current: Tables,
+    /// Their bytes in the write-ahead log.
+    pub(super) current_bytes: u64,
     /// The rows before, on their way into sled.
     pub(super) flushing: Option<Arc<Tables>>,
     /// Changes that are not in the write-ahead log yet, encoded for it.
@@ -68,13 +70,16 @@ pub(super) struct Overlay {
 impl Overlay {
     /// Puts a row, or removes it.
     pub(super) fn change(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) {
+        let before = self.unwritten.len();
         super::wal::add(&mut self.unwritten, table, key, value);
+        self.current_bytes += (self.unwritten.len() - before) as u64;
         self.current.rows_mut(table).insert(key.to_vec(), value.map(<[u8]>::to_vec));
     }
 
     /// Begins a generation; what there is goes into sled.
     pub(super) fn rotate(&mut self) {
         self.flushing = Some(Arc::new(std::mem::take(&mut self.current)));
+        self.current_bytes = 0;
     }
 
     /// The row under `key` if it is here: a value, or None for a removed one.

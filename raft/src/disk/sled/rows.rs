@@ -71,6 +71,12 @@ impl SledDiskRows {
         }
     }
 
+    /// Whether the next flush is due although the last one has not ended.
+    pub(super) fn is_behind(&self) -> bool {
+        let overlay = lock(&self.overlay);
+        overlay.flushing.is_some() && overlay.current_bytes >= self.flush_bytes
+    }
+
     /// Appends all pending changes to the write-ahead log, and returns the file that the caller must sync. If the log has
     /// reached `flush_bytes`, this starts flushing its rows into sled.
     pub(super) fn write_out(this: &Arc<SledDiskRows>) -> io::Result<WalFile> {

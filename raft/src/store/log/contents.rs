@@ -3,12 +3,17 @@
 //! An appended entry can be read at once, from memory. When the next sync begins, all entries that wait are written
 //! together. So a sync writes one row, however many appends wait for it. They are also written before a vote, a purge
 //! or a truncation, so that the disk keeps the order of the calls.
+//!
+//! Writing a large entry takes longer than an election timeout. So the contents are not locked meanwhile, and openraft's
+//! task, which also sends and receives the heartbeats, goes on.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::tail::{self, Tail};
+use crate::apart::{LARGE_BYTES, apart};
+use crate::large::LargeEntries;
 use crate::machine::Index;
 use crate::store::entries;
 use crate::store::fail_stop::FailStopDisk;
@@ -16,16 +21,14 @@ use crate::store::lock;
 use crate::store::mark::Mark;
 use crate::types::{Entry, LogId, Vote};
 
-/// So many entries or bytes are written without waiting for a sync. The tail, from which unwritten entries are read,
-/// holds far more.
-const UNWRITTEN_ENTRIES_MAX: usize = 1024;
-const UNWRITTEN_BYTES_MAX: u64 = 256 * 1024;
-
 /// See the module's text.
 pub(in crate::store) struct RaftLog {
     pub(super) disk: Arc<FailStopDisk>,
     contents: Mutex<LogContents>,
+    /// Held while entries are written. Code that needs both locks takes this one before `contents`.
+    writing: Mutex<()>,
     pub(super) counters: Counters,
+    pub(super) large_entries: LargeEntries,
 }
 
 #[derive(Debug, Default)]
@@ -38,6 +41,7 @@ pub(super) struct LogContents {
     /// The last entry, or `purged` if there is none.
     pub(super) last: Option<LogId>,
     pub(super) tail: Tail,
+    /// The last entries, which are not completely written yet. They are in the tail, too.
     pub(super) unwritten: Vec<Entry>,
     pub(super) unwritten_bytes: u64,
 }
@@ -50,7 +54,14 @@ pub(super) struct Counters {
 
 impl RaftLog {
     pub(super) fn new(disk: Arc<FailStopDisk>, contents: LogContents) -> RaftLog {
-        RaftLog { disk, contents: Mutex::new(contents), counters: Counters::default() }
+        let contents = Mutex::new(contents);
+        RaftLog {
+            disk,
+            contents,
+            writing: Mutex::default(),
+            counters: Counters::default(),
+            large_entries: LargeEntries::default(),
+        }
     }
 
     pub(super) fn contents(&self) -> MutexGuard<'_, LogContents> {
@@ -62,45 +73,46 @@ impl RaftLog {
         &self.disk
     }
 
-    /// Appends an entry that follows the last one.
-    pub(super) fn append(&self, entry: Entry) -> io::Result<()> {
+    /// Appends an entry that follows the last one. This never waits for the disk.
+    pub(super) fn append(&self, entry: Entry) {
         let mut contents = self.contents();
         if contents.last.is_none() {
             contents.first = entry.log_id.index;
         }
         contents.last = Some(entry.log_id);
-        contents.unwritten_bytes += tail::entry_bytes(&entry);
+        let bytes = tail::entry_bytes(&entry);
+        self.large_entries.note(bytes as usize);
+        contents.unwritten_bytes += bytes;
         contents.unwritten.push(entry.clone());
-        if contents.unwritten.len() >= UNWRITTEN_ENTRIES_MAX
-            || contents.unwritten_bytes >= UNWRITTEN_BYTES_MAX
-        {
-            // This must come before the tail drops any.
-            self.write_entries(&mut contents)?;
-        }
-        contents.tail.push(entry);
-        Ok(())
-    }
-
-    /// Writes the entries that are not written yet.
-    pub(super) fn write_entries(&self, contents: &mut LogContents) -> io::Result<()> {
-        if contents.unwritten.is_empty() {
-            return Ok(());
-        }
-        let bytes = entries::put(&*self.disk, &contents.unwritten)?;
-        self.counters
-            .appended_entries
-            .fetch_add(contents.unwritten.len() as u64, Ordering::Relaxed);
-        self.counters.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
-        contents.unwritten.clear();
-        contents.unwritten_bytes = 0;
-        Ok(())
+        let unwritten = contents.unwritten.len();
+        contents.tail.push(entry, unwritten);
     }
 
     /// Writes all entries that wait, and returns what the disk will hold after a sync.
     pub(in crate::store) fn write_out(&self) -> io::Result<Mark> {
+        let _writing =
+            self.writing.try_lock().unwrap_or_else(|_| apart(true, || lock(&self.writing)));
+        let (unwritten, mark) = {
+            let contents = self.contents();
+            let LogContents { vote, committed, last, .. } = *contents;
+            (contents.unwritten.clone(), Mark { vote, last, committed: committed.min(last) })
+        };
+        let in_memory: u64 = unwritten.iter().map(tail::entry_bytes).sum();
+        let is_long = in_memory >= LARGE_BYTES as u64;
+        let bytes = apart(is_long, || entries::put(&*self.disk, &unwritten))?;
         let mut contents = self.contents();
-        self.write_entries(&mut contents)?;
-        let LogContents { vote, committed, last, .. } = *contents;
-        Ok(Mark { vote, last, committed: committed.min(last) })
+        contents.unwritten.drain(..unwritten.len());
+        contents.unwritten_bytes -= in_memory;
+        self.counters.appended_entries.fetch_add(unwritten.len() as u64, Ordering::Relaxed);
+        self.counters.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(mark)
+    }
+}
+
+impl LogContents {
+    /// Whether the log has this entry, and it is written.
+    pub(super) fn is_written(&self, entry: LogId) -> bool {
+        self.last >= Some(entry)
+            && self.unwritten.first().is_none_or(|first| first.log_id.index > entry.index)
     }
 }

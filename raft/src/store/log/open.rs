@@ -87,7 +87,7 @@ fn read_entries(disk: &Arc<FailStopDisk>, contents: &mut LogContents) -> io::Res
             return Err(damaged(Table::Log, &head_key(wanted), what));
         }
         contents.last = Some(entry.log_id);
-        contents.tail.push(entry);
+        contents.tail.push(entry, 0);
     }
     let orphans = entries.orphans();
     for key in &orphans {

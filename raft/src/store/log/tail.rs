@@ -7,6 +7,9 @@ use crate::types::{Entry, EntryPayload};
 
 const ENTRIES_MAX: usize = 8192;
 const BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// A larger entry counts as this size, so that the tail holds one entry of any size. Otherwise the largest entries would
+/// be read from the disk again, for each follower and for the machine.
+const COUNTED_BYTES_MAX: u64 = BYTES_MAX / 4 * 3;
 
 /// A run of entries without holes that ends with the log's last one.
 #[derive(Debug, Default)]
@@ -25,14 +28,22 @@ pub(super) fn entry_bytes(entry: &Entry) -> u64 {
     (payload + size_of::<Entry>()) as u64
 }
 
+fn counted_bytes(entry: &Entry) -> u64 {
+    entry_bytes(entry).min(COUNTED_BYTES_MAX)
+}
+
 impl Tail {
-    pub(super) fn push(&mut self, entry: Entry) {
+    /// Adds an entry, and forgets old ones if the tail is full. The last `unwritten` entries stay in any case, because
+    /// they cannot be read from the disk.
+    pub(super) fn push(&mut self, entry: Entry, unwritten: usize) {
         debug_assert!(
             self.entries.back().is_none_or(|last| last.log_id.index + 1 == entry.log_id.index)
         );
-        self.bytes += entry_bytes(&entry);
+        self.bytes += counted_bytes(&entry);
         self.entries.push_back(entry);
-        while self.entries.len() > ENTRIES_MAX || self.bytes > BYTES_MAX {
+        while (self.entries.len() > ENTRIES_MAX || self.bytes > BYTES_MAX)
+            && self.entries.len() > unwritten
+        {
             self.forget_first();
         }
     }
@@ -58,7 +69,7 @@ impl Tail {
     pub(super) fn truncate(&mut self, first: Index) {
         while self.entries.back().is_some_and(|entry| entry.log_id.index >= first) {
             if let Some(entry) = self.entries.pop_back() {
-                self.bytes -= entry_bytes(&entry);
+                self.bytes -= counted_bytes(&entry);
             }
         }
     }
@@ -72,7 +83,7 @@ impl Tail {
 
     fn forget_first(&mut self) {
         if let Some(entry) = self.entries.pop_front() {
-            self.bytes -= entry_bytes(&entry);
+            self.bytes -= counted_bytes(&entry);
         }
     }
 }
@@ -96,7 +107,7 @@ mod tests {
         let mut tail = Tail::default();
         assert!(indices(&tail, 0, 10).is_empty());
         for index in 5..10 {
-            tail.push(entry(index, 1));
+            tail.push(entry(index, 1), 0);
         }
         assert_eq!(indices(&tail, 0, 8), [5, 6, 7]);
         assert_eq!(indices(&tail, 7, 100), [7, 8, 9]);
@@ -113,12 +124,28 @@ mod tests {
     fn it_is_bounded_by_count_and_by_bytes() {
         let mut tail = Tail::default();
         for index in 0..ENTRIES_MAX as Index + 10 {
-            tail.push(entry(index, 1));
+            tail.push(entry(index, 1), 0);
         }
         assert_eq!(tail.entries.len(), ENTRIES_MAX);
         for index in 0..20 {
-            tail.push(entry(ENTRIES_MAX as Index + 10 + index, 1 << 20));
+            tail.push(entry(ENTRIES_MAX as Index + 10 + index, 1 << 20), 0);
         }
         assert!(tail.bytes <= BYTES_MAX && tail.entries.len() == 15, "{}", tail.entries.len());
+    }
+
+    #[test]
+    fn it_holds_one_entry_of_any_size_and_all_that_are_unwritten() {
+        let huge = 2 * BYTES_MAX as usize;
+        let mut tail = Tail::default();
+        for (index, bytes, unwritten, held) in [
+            (0, huge, 0, 0..1),
+            (1, 100, 0, 0..2),
+            (2, huge, 0, 1..3),
+            (3, huge, 2, 2..4),
+            (4, 100, 1, 3..5),
+        ] {
+            tail.push(entry(index, bytes), unwritten);
+            assert_eq!(indices(&tail, 0, 10), Vec::from_iter(held), "after entry {index}");
+        }
     }
 }

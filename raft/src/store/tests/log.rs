@@ -3,11 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::StreamExt;
-use openraft::storage::{IOFlushed, LeaderBoundedStreamError, RaftLogReader, RaftLogStorage};
+use openraft::storage::{
+    IOFlushed, LeaderBoundedStreamError, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder,
+    RaftStateMachine,
+};
 use openraft::type_config::TypeConfigExt;
+use tokio::time::Instant;
 
 use super::toy::{self, append, count_rows, entry, refusal, until};
+use crate::apart::LARGE_BYTES;
 use crate::disk::simulated::{Loss, SimulatedDisk};
 use crate::disk::{Disk, Table, VALUE_BYTES_MAX};
 use crate::store::Store;
@@ -276,4 +282,41 @@ async fn a_log_that_holds_less_than_was_acknowledged_is_refused() {
     assert!(error.contains("has acknowledged") && error.contains("new node id"), "{error}");
 
     toy::open(disk.image()).await.expect("undamaged, it opens");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_does_not_wait_for_a_large_entry_and_survives_with_it() {
+    let (disk, mut store) = toy::fresh().await;
+    append(&mut store.log, entries(0..5, 10)).await.expect("appended");
+    let (mut machine, _) = toy::machine(&store);
+    toy::apply(&mut machine, entries(0..5, 10)).await.expect("applied");
+    machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
+    let latency = Duration::from_secs(1);
+    disk.set_sync_latency(Some(latency..=latency));
+    let (flushed, synced) = TypeConfig::oneshot();
+    let large = entries(5..6, LARGE_BYTES);
+    store.log.append(large.clone(), IOFlushed::signal(flushed)).await.expect("appended");
+    let begun = Instant::now();
+    store.log.purge(log_id(1, 4)).await.expect("purged");
+    assert_eq!(begun.elapsed(), Duration::ZERO);
+    assert_eq!(toy::read_all(&store.log).await.expect("read"), large);
+    synced.await.expect("answered").expect("synced");
+    let mut again = toy::open(disk.crash(Loss::Lost)).await.expect("opens");
+    assert_eq!(toy::read_all(&again.log).await.expect("read"), large);
+    let state = again.log.get_log_state().await.expect("read");
+    assert_eq!(state.last_purged_log_id, Some(log_id(1, 4)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_append_waits_for_the_disk_only_when_very_much_is_unwritten() {
+    let (disk, mut store) = toy::fresh().await;
+    let latency = Duration::from_secs(1);
+    disk.set_sync_latency(Some(latency..=latency));
+    let begun = Instant::now();
+    let command = Bytes::from(vec![0; 50 << 20]);
+    for (index, waits) in [(0, false), (1, false), (2, true)] {
+        let entry = toy::command_entry(1, index, command.clone());
+        store.log.append([entry], IOFlushed::noop()).await.expect("appended");
+        assert_eq!(begun.elapsed() >= latency, waits, "entry {index}");
+    }
 }

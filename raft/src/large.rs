@@ -1,0 +1,60 @@
+//! A large entry takes longer to send and to sync than the election timeout, and a follower answers no heartbeat while it
+//! syncs. For that time a silence of the followers does not mean that the quorum is lost.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::apart::LARGE_BYTES;
+use crate::lock;
+
+/// Network and disk may be this slow.
+const BYTES_PER_SECOND: f64 = 4.0 * 1024.0 * 1024.0;
+
+/// The time that any large entry gets in addition.
+const MARGIN: Duration = Duration::from_millis(500);
+
+/// The additional time that it may take to send and to sync so many bytes.
+pub(crate) fn time_for(bytes: usize) -> Duration {
+    Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND)
+}
+
+/// Until when large entries may be on their way to the disks.
+#[derive(Debug, Default)]
+pub(crate) struct LargeEntries(Mutex<Option<Instant>>);
+
+impl LargeEntries {
+    /// Notes that so many bytes begin their way. Small ones are ignored.
+    pub(crate) fn note(&self, bytes: usize) {
+        if bytes >= LARGE_BYTES {
+            let mut until = lock(&self.0);
+            *until = (*until).max(Some(Instant::now() + MARGIN + time_for(bytes)));
+        }
+    }
+
+    /// Whether one may still be on its way.
+    pub(crate) fn are_in_flight(&self) -> bool {
+        lock(&self.0).is_some_and(|until| Instant::now() < until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_time_depends_on_the_size_and_a_smaller_entry_does_not_shorten_it() {
+        let large = LargeEntries::default();
+        large.note(LARGE_BYTES - 1);
+        assert!(!large.are_in_flight());
+        large.note(8 << 20);
+        large.note(LARGE_BYTES);
+        advance(Duration::from_millis(2_499)).await;
+        assert!(large.are_in_flight());
+        advance(Duration::from_millis(1)).await;
+        assert!(!large.are_in_flight());
+    }
+}
