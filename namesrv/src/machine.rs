@@ -9,7 +9,7 @@ use std::time::SystemTime;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use signpost_raft::apart::drop_apart;
-use signpost_raft::machine::{Index, Machine, NodeId, Section};
+use signpost_raft::machine::{Index, Machine, NodeId, Section, TakesLong};
 use tokio::sync::watch;
 
 use crate::answers::milliseconds;
@@ -146,6 +146,11 @@ impl Machine for RouteMachine {
     async fn apply_in_steps(&mut self, index: Index, command: RouteCommand) -> RouteOutcome {
         let (tables, pace) = self.tables_now();
         tables.apply_in_steps(index, command, pace).await
+    }
+
+    fn long_commands(&self) -> TakesLong<RouteCommand> {
+        let published = self.published();
+        Arc::new(move |command| published.peek().tables.takes_long(command))
     }
 
     fn note_members(&mut self, index: Index, voters: &[NodeId], learners: &[NodeId]) {

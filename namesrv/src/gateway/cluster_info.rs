@@ -23,7 +23,7 @@ struct CachedAnswers {
 /// Answers 106, for every version with integer keys without quotes, as stock name servers do.
 pub(super) fn answer(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
     let is_former = request.version < STANDARD_JSON_VERSION;
-    shared.read(move |shared, view| {
+    shared.read_without_topics(move |shared, view| {
         done().with_body(shared.cluster_info.answer(&view.tables, is_former))
     })
 }

@@ -61,7 +61,7 @@ pub(super) fn delete(
 
 /// 101.
 pub(super) fn get(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
-    shared.read(move |_, view| {
+    shared.read_without_topics(move |_, view| {
         let field = |name: &str| request.ext.get(name).unwrap_or("null");
         let (namespace, key) = (field("namespace"), field("key"));
         match view.tables.kv(namespace, key) {
@@ -79,7 +79,7 @@ pub(super) fn get(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
 
 /// 219.
 pub(super) fn namespace(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
-    shared.read(move |_, view| {
+    shared.read_without_topics(move |_, view| {
         let namespace = request.ext.get("namespace").unwrap_or("null");
         match table(&view.tables, namespace) {
             Some(body) => done().with_body(body),

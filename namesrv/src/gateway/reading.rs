@@ -16,19 +16,34 @@ use crate::routes::command::Topic;
 /// The field that marks an answer that was not read linearizably.
 const CONSISTENCY_FIELD: &str = "signpostConsistency";
 
+/// Which topics a request reads. Only a request that reads all must wait until a long command is fully applied.
+pub(super) enum Needed {
+    NoTopic,
+    Topic(Topic),
+    AllTopics,
+}
+
 impl Shared {
     /// Answers from the tables: at once if that needs no wait, without a task or a timer.
     pub(super) fn read(
         self: &Arc<Self>,
         look: impl FnOnce(&Self, &View) -> RemotingCommand + Send + 'static,
     ) -> Reply {
-        self.read_for(None, look)
+        self.read_for(Needed::AllTopics, look)
     }
 
-    /// The same for a request that reads only this topic.
+    /// The same for a request that reads no topic.
+    pub(super) fn read_without_topics(
+        self: &Arc<Self>,
+        look: impl FnOnce(&Self, &View) -> RemotingCommand + Send + 'static,
+    ) -> Reply {
+        self.read_for(Needed::NoTopic, look)
+    }
+
+    /// The same for a request that reads these topics.
     pub(super) fn read_for(
         self: &Arc<Self>,
-        topic: Option<Topic>,
+        needed: Needed,
         look: impl FnOnce(&Self, &View) -> RemotingCommand + Send + 'static,
     ) -> Reply {
         if self.answers_locally() {
@@ -39,9 +54,10 @@ impl Shared {
             let deadline = Instant::now() + shared.config.read_patience;
             let read = Read { consistency: Consistency::Linearizable, min_index: None, deadline };
             let reads = shared.service.reads();
-            let view = match &topic {
-                Some(topic) => reads.read_for(std::slice::from_ref(topic), &read).await,
-                None => reads.read(&read).await.map(|reading| reading.view),
+            let view = match &needed {
+                Needed::NoTopic => reads.read_for(&[], &read).await,
+                Needed::Topic(topic) => reads.read_for(std::slice::from_ref(topic), &read).await,
+                Needed::AllTopics => reads.read(&read).await.map(|reading| reading.view),
             };
             match view {
                 Ok(view) => look(&shared, &view),

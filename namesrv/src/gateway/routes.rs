@@ -6,6 +6,7 @@ use bytes::Bytes;
 use signpost_remoting::body::{STANDARD_JSON_VERSION, json};
 use signpost_remoting::{Ready, RemotingCommand, Reply};
 
+use super::reading::Needed;
 use super::senders::may_everybody_read;
 use super::{Shared, done, failed, is_true};
 use crate::errors::{Missing, ServiceError};
@@ -36,7 +37,7 @@ pub(super) fn ready<'s>(shared: &'s Shared, request: &RemotingCommand) -> Option
 /// Answers 105.
 pub(super) fn route(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
     let topic = topic_of(&request).to_owned();
-    shared.read_for(Some(topic), move |shared, view| answer(shared, &request, view))
+    shared.read_for(Needed::Topic(topic), move |shared, view| answer(shared, &request, view))
 }
 
 fn answer(shared: &Shared, request: &RemotingCommand, view: &View) -> RemotingCommand {

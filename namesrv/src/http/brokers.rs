@@ -115,13 +115,11 @@ pub(super) async fn list(request: ApiRequest) -> HttpResult {
 
 /// `GET /v1/clusters`: broker names by RocketMQ cluster.
 pub(super) async fn clusters(request: ApiRequest) -> HttpResult {
-    let list = |tables: &RouteTables| {
-        let clusters = tables.clusters().map(|(cluster, names)| {
-            (cluster.to_string(), names.map(|name| name.to_string()).collect())
-        });
-        types::ClusterList { clusters: clusters.collect() }
-    };
-    request.read(list).await
+    let (view, headers) = request.view_without_topics().await?;
+    let clusters = view.tables.clusters().map(|(cluster, names)| {
+        (cluster.to_string(), names.map(|name| name.to_string()).collect())
+    });
+    Ok(headers.json(types::ClusterList { clusters: clusters.collect() }))
 }
 
 fn register_of(

@@ -20,7 +20,7 @@ fn names_of<S>(request: &ApiRequest<KvPath, S>) -> Result<KvPath, ServiceError> 
 pub(super) async fn namespace(request: ApiRequest<String>) -> HttpResult {
     let namespace = request.path.clone();
     names::kv_name("namespace", &namespace)?;
-    let (view, headers) = request.view().await?;
+    let (view, headers) = request.view_without_topics().await?;
     let rows = view.tables.kv_namespace_rows(&namespace).into_iter().flatten();
     let values = rows.map(|(key, row)| (key.to_string(), row.value.to_string())).collect();
     Ok(headers.json(types::KvNamespace { values }))
@@ -29,7 +29,7 @@ pub(super) async fn namespace(request: ApiRequest<String>) -> HttpResult {
 /// `GET /v1/kv/{namespace}/{key}`: one value and its `modified`.
 pub(super) async fn get(request: ApiRequest<KvPath>) -> HttpResult {
     let (namespace, key) = names_of(&request)?;
-    let (view, headers) = request.view().await?;
+    let (view, headers) = request.view_without_topics().await?;
     let Some(row) = view.tables.kv(&namespace, &key) else {
         let missing = ServiceError::NotFound(Missing::KvKey { namespace, key });
         return Ok(headers.added_to(HttpError::from(missing)));

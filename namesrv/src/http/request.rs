@@ -26,6 +26,7 @@ use crate::machine::View;
 use crate::reads::{Consistency, Read};
 use crate::routes::RouteTables;
 use crate::routes::command::BrokerKey;
+use crate::routes::command::Topic;
 use crate::service::caller::AdmittedCaller;
 
 /// An admitted request. `P` holds the decoded variables of its path. `S` is the admitted caller, or `()` for a call that
@@ -170,12 +171,25 @@ impl<P, S> ApiRequest<P, S> {
 
     /// The tables at one index, as fresh as the parameters ask for, and the headers of an answer from them.
     pub(super) async fn view(self) -> Result<(Arc<View>, AnswerHeaders), HttpError> {
+        self.view_of(None).await
+    }
+
+    /// The same for an answer that does not depend on topics. It need not wait until a long command is fully applied.
+    pub(super) async fn view_without_topics(self) -> Result<(Arc<View>, AnswerHeaders), HttpError> {
+        self.view_of(Some(&[])).await
+    }
+
+    async fn view_of(
+        self,
+        topics: Option<&[Topic]>,
+    ) -> Result<(Arc<View>, AnswerHeaders), HttpError> {
         let (api, _, deadline, query) = self.into_read();
         let query = Query::parse(query.as_deref(), &["consistency", "min_index"])?;
         let read = read_options(&query, &deadline)?;
-        let reading = api.service.reads().read(&read).await?;
-        let (freshness, consistency) = (reading.freshness, read.consistency);
-        Ok((reading.view, AnswerHeaders { freshness, consistency, modified: None }))
+        let reads = api.service.reads();
+        let view = reads.view(topics, &read).await?;
+        let (freshness, consistency) = (reads.rounds().freshness(view.applied), read.consistency);
+        Ok((view, AnswerHeaders { freshness, consistency, modified: None }))
     }
 
     /// Answers with what `look` finds in these tables.

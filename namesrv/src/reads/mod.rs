@@ -4,7 +4,7 @@
 //! round's index, and answers from the published tables. A local read answers from the tables as they are. Both may ask
 //! for a `min_index`, and a read of routes may wait for a change.
 //!
-//! A linearizable read of routes need not wait until a long command is fully applied. It uses early tables
+//! A linearizable read of routes, keys or clusters need not wait until a long command is fully applied. It uses early tables
 //! (`routes::early`), which show the command's result for the requested topics.
 //!
 //! | file | holds |
@@ -141,8 +141,8 @@ impl Reads {
         Ok(Reading { view, freshness })
     }
 
-    /// Like [`Reads::read`], for a caller that needs only the routes of `topics`. In the returned view, other topics
-    /// may be older than the view's index.
+    /// Like [`Reads::read`], for a caller that needs no topics other than `topics`. In the returned view, other topics
+    /// may be older than the view's index, and so may the content of a registration.
     ///
     /// # Errors
     /// As [`Reads::read`].
@@ -264,7 +264,11 @@ impl Reads {
     }
 
     /// Tables as fresh as the read asks for. With `topics`, only these topics need to be up to date.
-    async fn view(&self, topics: Option<&[Topic]>, read: &Read) -> Result<Arc<View>, ServiceError> {
+    pub(crate) async fn view(
+        &self,
+        topics: Option<&[Topic]>,
+        read: &Read,
+    ) -> Result<Arc<View>, ServiceError> {
         self.rounds.may_answer()?;
         let mut index = 0;
         if read.consistency == Consistency::Linearizable {

@@ -63,8 +63,8 @@ impl Changes {
     pub(super) fn add_topic(&mut self, topic: Name) {
         if self.topics.len() < ROUTES_MAX {
             self.topics.insert(topic);
-        } else {
-            self.more_topics |= !self.topics.contains(&topic);
+        } else if !self.more_topics {
+            self.more_topics = !self.topics.contains(&topic);
         }
     }
 }

@@ -4,13 +4,17 @@
 //! command's changes except those of topics, and a topic is updated only when a reader asks for it. The same functions
 //! update the final tables, so both give the same answers at one index.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use signpost_raft::machine::Index;
 
-use super::command::{Protocol, Register};
+use super::command::{Protocol, QueueMapping, Register, RouteCommand, Topic, TopicList};
 use super::row::Name;
 use super::tables::RouteTables;
+
+/// A command with more topics than this takes long: more than a tenth of a second.
+const LONG_TOPICS: usize = 32 * 1024;
 
 /// Tables at an index that is still being applied.
 pub struct EarlyTables {
@@ -24,6 +28,14 @@ pub struct EarlyTables {
 pub(super) enum ChangeOfTopics {
     /// A registration has begun. Without `perm_mask` it brings no queues.
     Began { register: Arc<Register>, broker: Name, perm_mask: Option<u32> },
+    /// A live registration has changed in these topics. `gone` is sorted.
+    Changed {
+        topics: TopicList,
+        mappings: BTreeMap<Topic, QueueMapping>,
+        gone: Vec<Name>,
+        broker: Name,
+        perm_mask: Option<u32>,
+    },
     /// The queues of a broker name change in all its topics.
     Name { broker: Name, change: NameChange },
 }
@@ -49,7 +61,8 @@ impl EarlyTables {
         self.index
     }
 
-    /// Tables in which these topics, and all data other than topics, are up to date. Other topics may be old.
+    /// Tables in which these topics, and all data other than topics, are up to date. Other topics may be old, and so may
+    /// the content of the registration that is being changed.
     pub fn with<'t>(&self, topics: impl IntoIterator<Item = &'t str>) -> RouteTables {
         let mut tables = self.tables.clone();
         for topic in topics {
@@ -61,9 +74,31 @@ impl EarlyTables {
 }
 
 impl RouteTables {
+    /// Whether this command would take long to apply to these tables. Early tables are of use only while it is the last
+    /// committed one, so the leader holds later commands back.
+    pub(crate) fn takes_long(&self, command: &RouteCommand) -> bool {
+        let topics = match command {
+            RouteCommand::By { command, .. } => return self.takes_long(command),
+            RouteCommand::Register(register) if register.base.is_none() => {
+                register.topics.len().max(self.topics_of_len(&register.key.name))
+            }
+            RouteCommand::Register(change) => change.topics.len() + change.gone.len(),
+            RouteCommand::Patch(patch) => patch.topics.len(),
+            RouteCommand::Unregister(unregister) => self.topics_of_len(&unregister.key.name),
+            RouteCommand::Expire(expire) | RouteCommand::ExpireAt { expire, .. } => {
+                self.topics_of_len(&expire.key.name)
+            }
+            RouteCommand::SetWritePermission { broker_name: name, .. }
+            | RouteCommand::ChangeGroup { name, .. } => self.topics_of_len(name),
+            _ => 0,
+        };
+        topics > LONG_TOPICS
+    }
+
     fn change_topic(&mut self, index: Index, topic: &Name, change: &ChangeOfTopics) {
         match change {
-            ChangeOfTopics::Began { perm_mask: None, .. } => {}
+            ChangeOfTopics::Began { perm_mask: None, .. }
+            | ChangeOfTopics::Changed { perm_mask: None, .. } => {}
             ChangeOfTopics::Began { register, broker, perm_mask: Some(perm_mask) } => {
                 match register.topics.get(topic) {
                     Some(queues) => {
@@ -76,6 +111,20 @@ impl RouteTables {
                     None => {}
                 }
             }
+            ChangeOfTopics::Changed {
+                topics,
+                mappings,
+                gone,
+                broker,
+                perm_mask: Some(perm_mask),
+            } => {
+                if let Some(queues) = topics.get(topic) {
+                    let mapping = mappings.get(&**topic);
+                    self.register_queue(index, topic, broker, (queues, mapping), *perm_mask);
+                } else if gone.binary_search(topic).is_ok() {
+                    self.unregister_queue(index, topic, broker);
+                }
+            }
             ChangeOfTopics::Name { broker, change: NameChange::Removed } => {
                 self.take_queue(index, topic, broker);
             }
@@ -83,5 +132,34 @@ impl RouteTables {
                 self.set_write_bit(index, topic, broker, *change == NameChange::Writable);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake_log::{by, expiry, master, put_kv, registration, unregistration};
+    use crate::routes::command::Identity;
+
+    #[test]
+    fn commands_take_long_if_their_broker_has_many_topics() {
+        let names: Vec<String> = (0..=LONG_TOPICS).map(|number| format!("t{number}")).collect();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let mut tables = RouteTables::new();
+        for (index, name, topics, is_long) in
+            [(1, "large", &names[..], true), (2, "small", &names[..9], false)]
+        {
+            let register = RouteCommand::Register(registration(name, 1, topics));
+            assert_eq!(tables.takes_long(&register), is_long, "{name}");
+            tables.apply(index, register);
+            for command in [
+                by(Identity::Anonymous, unregistration(master(name))),
+                expiry(master(name), index),
+                RouteCommand::Register(registration(name, 2, &[])),
+            ] {
+                assert_eq!(tables.takes_long(&command), is_long, "{command:?}");
+            }
+        }
+        assert!(!tables.takes_long(&put_kv("n", "k", "v")));
     }
 }

@@ -92,11 +92,8 @@ impl RouteTables {
             group.has_replaced(&live.address, live.data_version.state_version)
         });
         self.put_group(self.name(name), after);
-        if is_deposed
-            && let Some((broker, change)) =
-                self.remove(index, &key, None, RegistrationEvent::Deposed)
-        {
-            self.change_queues(index, &broker, change, pace).await;
+        if is_deposed {
+            self.remove_alone(index, &key, None, RegistrationEvent::Deposed, pace).await;
         }
         RouteOutcome::Written { changed: 1 }
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use signpost_raft::apart::apart;
 use signpost_raft::machine::Index;
 
 use super::admission::{Admission, Change};
@@ -14,7 +15,7 @@ use super::command::{
     BrokerKey, Claim, Patch, Protocol, QueueConfig, QueueMapping, Register, RouteOutcome,
 };
 use super::content::{Content, topic_hash};
-use super::difference::{rest_hash_of, unlisted};
+use super::difference::{Difference, rest_hash_of, unlisted};
 use super::early::{ChangeOfTopics, EarlyTables};
 use super::pace::Pace;
 use super::row::{BrokerRow, Name, Registration, Slot};
@@ -61,6 +62,9 @@ impl RouteTables {
         let mut registration = Registration::clone(live);
         registration.claim = change.claim;
         registration.data_version = patch.data_version.unwrap_or(registration.data_version);
+        self.show_early_change(index, &registration, &change, pace, |tables| {
+            tables.put_live(registration.clone());
+        });
         let listing = self.update_content(&mut registration, &change, pace).await;
         self.put_live(registration.clone());
         self.contribute(index, &registration, listing, pace).await;
@@ -79,6 +83,11 @@ impl RouteTables {
         let before = live.clone();
         let mut registration = self.registration_of(register, change.claim, before.epoch);
         registration.content = before.content.clone();
+        if self.others_at_address(&registration).next().is_none() {
+            self.show_early_change(index, &registration, change, pace, |tables| {
+                tables.put_registration(index, register, &registration);
+            });
+        }
         let listing = self.update_content(&mut registration, change, pace).await;
         self.put_registration(index, register, &registration);
         self.drop_others_at_address(index, &registration, pace).await;
@@ -141,6 +150,32 @@ impl RouteTables {
         let perm_mask = tables.queue_permissions(&registration);
         let broker = tables.name(&register.key.name);
         let change = ChangeOfTopics::Began { register: Arc::clone(register), broker, perm_mask };
+        show(EarlyTables::new(index, tables, change));
+    }
+
+    /// The same for a change of a live registration. `put` does what the command does to the other tables.
+    fn show_early_change(
+        &self,
+        index: Index,
+        registration: &Registration,
+        change: &Change<'_>,
+        pace: &Pace,
+        put: impl FnOnce(&mut RouteTables),
+    ) {
+        let Difference { topics, gone, .. } = &change.difference;
+        let Some(show) = pace.early_reader(topics.len() + gone.len()) else { return };
+        let mut tables = self.clone();
+        put(&mut tables);
+        let (perm_mask, mut gone) = (tables.queue_permissions(registration), gone.clone());
+        gone.sort_unstable();
+        // Steps would let other tasks run, but the readers would wait even longer.
+        let change = apart(true, || ChangeOfTopics::Changed {
+            topics: topics.iter().map(|(topic, queues, _)| (topic, *queues)).collect(),
+            mappings: change.mappings.cloned().unwrap_or_default(),
+            gone,
+            broker: tables.name(&registration.key.name),
+            perm_mask,
+        });
         show(EarlyTables::new(index, tables, change));
     }
 

@@ -60,8 +60,8 @@ impl RouteTables {
         RouteOutcome::Expired
     }
 
-    /// Removes a registration in a command that does nothing else.
-    async fn remove_alone(
+    /// Removes a registration as the last thing that a command does.
+    pub(super) async fn remove_alone(
         &mut self,
         index: Index,
         key: &BrokerKey,

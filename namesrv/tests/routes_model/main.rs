@@ -192,6 +192,17 @@ fn check_early(
         live.map(|live| (live.key.clone(), live.claim, live.epoch, live.lease_ttl_ms)).collect()
     };
     assert_eq!(living(&all), living(after), "early registrations, {}", at());
+    // Keys and the clusters' brokers are read from tables in which no topic is up to date.
+    let none = early.with([]);
+    let groups = |tables: &RouteTables| -> Vec<_> {
+        tables.brokers().map(|(name, row)| (name.clone(), row.clone())).collect()
+    };
+    let clusters = |tables: &RouteTables| -> Vec<(_, Vec<_>)> {
+        let clusters = tables.clusters();
+        clusters.map(|(cluster, names)| (cluster.clone(), names.cloned().collect())).collect()
+    };
+    assert_eq!(groups(&none), groups(after), "early addresses, {}", at());
+    assert_eq!(clusters(&none), clusters(after), "early clusters, {}", at());
     assert_eq!(all.fences_len(), after.fences_len(), "early fences, {}", at());
 }
 

@@ -2,6 +2,7 @@
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use signpost_remoting::body::{BodyError, RegisterBody};
@@ -20,6 +21,9 @@ const LARGEST_AT_ONCE: u32 = 4;
 /// requests. This many bytes take about a millisecond.
 const SMALL_BYTES: usize = 256 * 1024;
 
+/// A registration gets one more second for so many bytes. A stock broker waits 24 s for its answer.
+const BYTES_PER_SECOND: usize = 4 * 1024 * 1024;
+
 /// Reads registrations.
 pub(super) struct RegistrationDecoder {
     /// Memory for registrations that are being read and compared.
@@ -34,6 +38,8 @@ pub(super) struct RegistrationDecoder {
 pub(super) struct ReadPermit<'d> {
     /// Whether it takes long to read and to compare the registration.
     pub(super) is_large: bool,
+    /// How much longer than other writes it may take to read, to replicate and to apply.
+    pub(super) more_time: Duration,
     _permits: SemaphorePermit<'d>,
 }
 
@@ -63,7 +69,8 @@ impl RegistrationDecoder {
         let permits = permits_for(bytes).min(self.permits_max);
         let permits =
             self.permits.acquire_many(permits).await.expect("the semaphore is never closed");
-        Ok(ReadPermit { is_large: bytes > SMALL_BYTES, _permits: permits })
+        let more_time = Duration::from_secs((bytes / BYTES_PER_SECOND) as u64);
+        Ok(ReadPermit { is_large: bytes > SMALL_BYTES, more_time, _permits: permits })
     }
 
     /// How many bytes have to be read.

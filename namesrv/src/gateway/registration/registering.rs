@@ -113,6 +113,7 @@ impl Registrations {
             Ok(Err(error)) => return unreadable(&error),
             Err(_elapsed) => return failed(&ServiceError::overloaded("registrations")),
         };
+        let deadline = deadline + permit.more_time;
         self.compared.fetch_add(1, Ordering::Relaxed);
         let compared = retry(deadline, Refused::is_temporary, || async {
             let read = timeout_at(deadline, self.read(&arrived, &permit)).await;
