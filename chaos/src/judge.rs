@@ -123,7 +123,8 @@ pub fn judge(run: &mut Run) -> Judgement {
     if run.scenario.enforces_access(run.seed) && results.is_idle("access") {
         results.doubt("access", "no call of an intruder was refused");
     }
-    results.add("calm", harmless::check(&run.faults, &run.seen.role_changes, &run.operations));
+    let (role_changes, large_bytes) = (&run.seen.role_changes, run.scenario.large_bytes);
+    results.add("calm", harmless::check(&run.faults, role_changes, &run.operations, large_bytes));
     if is_made("sends") {
         let judged = run.operations.iter().filter(|one| one.is_send()).count() as u64;
         results.add(

@@ -4,24 +4,33 @@
 use std::time::Duration;
 
 use super::findings::{Judged, Violation};
+use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
-use crate::history::Operation;
+use crate::history::{Call, Operation, Read, ReadTarget};
 use crate::roles::RoleChange;
 
 const CHECK: &str = "calm";
 
 /// How long it may take until the next write goes through, on a busy machine.
 const GAP_MAX: Duration = Duration::from_secs(2);
+/// Writes wait while a large registration is replicated and applied, and all replicas share one machine here. So the
+/// gap may be a second longer for so many of its bytes.
+const BYTES_PER_SECOND: u64 = 16 * 1024 * 1024;
+/// A read must take less than this beside a large registration.
+const READ_MAX: Duration = Duration::from_secs(1);
+/// Reads are judged beside registrations of at least this size. Beside smaller ones they would only show a busy machine.
+pub const READS_JUDGED_FROM_BYTES: u64 = 32 * 1024 * 1024;
 /// How long the cluster may take to recover after a fault of another kind.
 const RECOVERY: Duration = Duration::from_secs(3);
 
 /// Judges each of these faults, if no fault of another kind went on or had just ended: the leader must not be lost,
-/// and no write may wait.
+/// no write may wait, and a large registration of `large_bytes` must not hold up reads.
 #[must_use]
 pub fn check(
     faults: &[FaultRecord],
     role_changes: &[RoleChange],
     operations: &[Operation],
+    large_bytes: u64,
 ) -> Judged {
     let written = operations.iter().filter(|one| one.is_acknowledged_write());
     let mut written: Vec<Duration> = written.map(|one| one.ended).collect();
@@ -53,11 +62,33 @@ pub fn check(
             complain(format!("replica {} came to term {}", newer.node, newer.term));
         }
         let (gap, at) = longest_gap(&written, from, until);
-        if gap > GAP_MAX {
+        let is_beside_large = faults.iter().any(|other| {
+            other.kind == FaultKind::LargeRegistration
+                && other.began <= at + gap
+                && other.ended.is_none_or(|ended| at <= ended)
+        });
+        let more_s = if is_beside_large { large_bytes / BYTES_PER_SECOND } else { 0 };
+        if gap > GAP_MAX + Duration::from_secs(more_s) {
             complain(format!("no write went through for {gap:?} from {at:?} on"));
+        }
+        let reads = operations.iter().filter(|one| is_prompt_read(&one.call));
+        let reads = reads.filter(|one| (from..until).contains(&one.began));
+        if record.kind == FaultKind::LargeRegistration
+            && large_bytes >= READS_JUDGED_FROM_BYTES
+            && let Some(read) = reads.max_by_key(|one| one.ended - one.began)
+            && read.ended - read.began >= READ_MAX
+        {
+            let Operation { replica, began, ended, .. } = read;
+            complain(format!("replica {replica} held a read from {began:?} until {ended:?}"));
         }
     }
     found
+}
+
+/// Whether this is a read that need not wait for a large registration. The list of brokers must, for it counts their topics.
+fn is_prompt_read(call: &Call) -> bool {
+    let Call::Read(Read { what, min_index: None, after: None, .. }) = call else { return false };
+    *what != ReadTarget::Brokers
 }
 
 /// The longest time in which nothing was acknowledged, and when it began.

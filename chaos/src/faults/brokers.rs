@@ -63,8 +63,10 @@ async fn register_much(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (clients, replicas) = (&testbed.clients, testbed.cluster.remoting());
     let (number, bytes) = (testbed.next_storm(), testbed.large_bytes);
     let serves_at = testbed.cluster.network.own_address()?;
-    let what = large::register(clients, number, serves_at, &replicas, bytes, LARGE_TIMEOUT).await?;
-    fault.lasts([], what).await;
+    let readers = large::start_readers(clients, number, bytes);
+    let what = large::register(clients, number, serves_at, &replicas, bytes, LARGE_TIMEOUT).await;
+    readers.finish().await;
+    fault.lasts([], what?).await;
     Ok(())
 }
 

@@ -231,6 +231,22 @@ impl Client {
         false
     }
 
+    /// Reads a route and a key again and again, and writes nothing: a write would wait for a large registration.
+    pub(crate) async fn keep_reading(mut self, stop: CancellationToken) {
+        while !stop.is_cancelled() {
+            let (topics, keys) = (self.settings.topics(), self.settings.keys());
+            let random = &mut self.session.random;
+            let what = match random.percent(75) {
+                true => ReadTarget::Route(random.pick(&topics).clone()),
+                false => {
+                    ReadTarget::Kv(self.settings.names.namespace(), random.pick(&keys).clone())
+                }
+            };
+            self.call(Call::Read(Read::linearizable(what)), 2 * PATIENCE).await;
+            sleep(LOOK_INTERVAL).await;
+        }
+    }
+
     fn choose(&mut self) -> Call {
         let (now, lease_ttl) = (self.settings.recorder.now(), self.settings.lease_ttl);
         let session = &mut self.session;

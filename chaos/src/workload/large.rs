@@ -11,14 +11,29 @@ use signpost_remoting::{RemotingCommand, request};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
-use super::client::ClientSettings;
+use super::client::{Client, ClientSettings, Workers};
 use super::remoting::RemotingConnection;
 use super::stock::registration;
+use crate::checks::harmless::READS_JUDGED_FROM_BYTES;
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The length of each topic's name, and how many bytes it takes in a registration.
 const TOPIC_CHARS: usize = 100;
 const TOPIC_BYTES: u64 = 350;
+/// Clients of other kinds have lower numbers, or those of a storm.
+const FIRST_READER: u64 = 1_900_000;
+const READERS: u64 = 3;
+
+/// Starts clients that only read. They show whether reads go on while a broker with so many bytes comes and goes.
+pub(crate) fn start_readers(clients: &ClientSettings, number: u64, bytes: u64) -> Workers {
+    let mut readers = Workers::start(0, number, clients);
+    let count = if bytes >= READS_JUDGED_FROM_BYTES { READERS } else { 0 };
+    for id in (0..count).map(|reader| FIRST_READER + number * READERS + reader) {
+        let reader = Client::new(id, number, clients.clone());
+        readers.tasks.spawn(reader.keep_reading(readers.stop.clone()));
+    }
+    readers
+}
 
 /// Registers one broker, which serves at this address, with some `bytes` of topics at one of the replicas, and
 /// takes it away again. The `number` distinguishes it from others. Returns what came of it, in words.

@@ -4,7 +4,7 @@ use signpost_chaos::faults::record::FaultRecord;
 use signpost_chaos::history::Operation;
 use signpost_chaos::roles::RoleChange;
 
-use crate::story::{ms, put, wrote};
+use crate::story::{listed, ms, put, read, wrote};
 
 fn fault(kind: FaultKind, began: u64, ended: u64) -> FaultRecord {
     FaultRecord {
@@ -34,7 +34,7 @@ fn found(
     role_changes: &[RoleChange],
     operations: &[Operation],
 ) -> (usize, u64) {
-    let calm = check(faults, role_changes, operations);
+    let calm = check(faults, role_changes, operations, 32 << 20);
     (calm.violations.len(), calm.judged)
 }
 
@@ -52,7 +52,26 @@ fn a_steady_leader_and_steady_writes_are_fine() {
 fn a_lost_leader_and_writes_that_wait_are_caught() {
     let large = [fault(FaultKind::LargeRegistration, 5_000, 9_000)];
     assert_eq!(found(&large, &[role_changes(0, 1), role_changes(6_000, 2)], &writes(0..0)), (1, 1));
-    assert_eq!(found(&large, &[role_changes(0, 1)], &writes(5_500..8_500)), (1, 1));
+    let restart = [fault(FaultKind::BalancerRestart, 5_000, 9_000)];
+    assert_eq!(found(&restart, &[role_changes(0, 1)], &writes(5_500..8_500)), (1, 1));
+    // Beside a registration of this size they may wait for two more seconds.
+    let large = [fault(FaultKind::LargeRegistration, 5_000, 12_000)];
+    assert_eq!(found(&large, &[role_changes(0, 1)], &writes(5_500..8_500)), (0, 1));
+    assert_eq!(found(&large, &[role_changes(0, 1)], &writes(5_500..9_500)), (1, 1));
+}
+
+#[test]
+fn a_read_that_a_large_registration_holds_up_for_a_second_is_caught() {
+    let large = [fault(FaultKind::LargeRegistration, 5_000, 9_000)];
+    for (operation, violations) in [
+        (read(None, 1, 6_000, 6_999), 0),
+        (read(None, 1, 6_000, 7_000), 1),
+        (read(None, 1, 9_000, 11_000), 0),
+        (listed(None, 1, 6_000, 7_500), 0),
+    ] {
+        let operations = [writes(0..0), vec![operation]].concat();
+        assert_eq!(found(&large, &[role_changes(0, 1)], &operations), (violations, 1));
+    }
 }
 
 #[test]
