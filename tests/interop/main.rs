@@ -16,6 +16,7 @@
 //! | [`controller`] | a pair in controller mode changes its master; requests and `mqadmin` are answered as by a stock controller |
 //! | [`replication`] | the embedded broker and a stock one are each other's master and slave, and their logs are equal |
 //! | [`promotion`] | a slave that comes back as master takes the master's place at one index |
+//! | [`roles`] | after random changes of role, crashes and stops, a stock name server and the replicas list the same addresses |
 //! | [`failovers`] | leaders die, replicas restart, the quorum is lost: no send fails, no live broker leaves; programs find the cluster by its address server, too |
 //! | [`deaths`] | a killed broker leaves at once, though a replica is down, and a frozen one in time; a replica's end, or a cut wire to it, takes nobody away |
 //! | [`leaving`] | a load balancer that closes all connections takes nobody away; brokers behind it leave when they are gone |
@@ -43,6 +44,7 @@ mod migration;
 mod our_broker;
 mod promotion;
 mod replication;
+mod roles;
 mod routes;
 mod topic_changes;
 

@@ -6,6 +6,7 @@
 //! | [`cluster`] | replicas of the name service for one test, and what they must not do; [`waits`] waits for them |
 //! | [`brokers`] | registrations, made by hand and kept alive |
 //! | [`scripted`] | brokers that speak as stock ones do |
+//! | [`roles`] | random changes of their roles, and what a name server must then list |
 //! | [`consumers`] | users of `signpost-mq` |
 //! | [`load`] | what is done again and again beside a test |
 //! | [`proxy`] | passes connections on, and can hold them up or close them |
@@ -27,6 +28,7 @@ pub(crate) mod logs;
 pub(crate) mod process;
 pub(crate) mod program;
 pub(crate) mod proxy;
+pub(crate) mod roles;
 pub(crate) mod scripted;
 pub(crate) mod security;
 mod settings;
