@@ -13,7 +13,7 @@
 //! | [`java_producer`] | a stock client, which learns of a new master much later |
 //!
 //! The stock systems need a JDK and Maven, as the interop suite does. `SIGNPOST_PROGRAM` names another `signpost` than the one
-//! that was built with this. A missed goal does not fail the run. A round that does not end does: its system is started
+//! that was built with this. `SIGNPOST_ACCESS=enforced` enforces access control in the name cluster. A missed goal does not fail the run. A round that does not end does: its system is started
 //! anew, and the other rounds go on.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to whoever runs it")]

@@ -8,6 +8,7 @@ use signpost_client::{Client, Options};
 use signpost_local::cluster::LocalCluster;
 use signpost_local::log::tail;
 use signpost_local::plan::{CommandOptions, ReplicaPlan};
+use signpost_testkit::credentials::{self, TOKEN};
 use signpost_testkit::wait::until;
 use tokio::time::{Instant, sleep_until};
 
@@ -191,6 +192,11 @@ impl Pair {
             ("disk-refuse-above", "1"),
         ];
         options.extend(self.is_short.then_some(("lease-ttl", "3s")));
+        let token_file = self.place.path("brokers-token").display().to_string();
+        if let Some(token) = *TOKEN {
+            std::fs::write(&token_file, token).expect("the token is written");
+            options.push(("token-file", &token_file));
+        }
         let options = options.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
         let address = self.probe.brokers[broker];
         self.local.start_broker(MEMBERS[broker], address, options.collect()).expect("it starts");
@@ -224,4 +230,7 @@ async fn start_name_cluster(local: &LocalCluster) {
     let names = Client::new([first], Options::default()).expect("an address");
     names.set_token(Some(token.trim().into()));
     until("the upgrade is finished", || names.finish_upgrade()).await;
+    if TOKEN.is_some() {
+        until("access control is enforced", || credentials::enforce(&names)).await;
+    }
 }

@@ -14,11 +14,11 @@ use signpost_local::http::Request;
 use signpost_local::plan::{ProcessName, ReplicaPlan};
 use signpost_local::ports::Ports;
 use signpost_local::{http, usage};
+use signpost_testkit::credentials::{self, TOKEN};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
 use crate::Result;
-use crate::credentials::{self, TOKEN};
 
 /// The program that is measured: the one that was built with this, or another release's, which the environment names
 /// so that both can be compared on one machine.

@@ -5,11 +5,11 @@ use std::io;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use signpost_testkit::credentials::TOKEN;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::Result;
-use crate::credentials::TOKEN;
 use crate::load::{ClientConnection, connect};
 
 const READ_BYTES: usize = 16 * 1024;

@@ -23,7 +23,6 @@
 //! | [`groups`] | heartbeats of a thousand broker groups; a master ends → its slave is told |
 //! | [`steady`] | full write load for minutes: no election |
 //! | [`cluster`], [`etcd`], [`stock`], [`bare`], [`echo`] | what is measured, started and stopped |
-//! | [`credentials`] | every scenario with access control enforced |
 //! | [`server`] | a server in a process of its own |
 //! | [`crowd`] | clients that wait, in a process of their own |
 //! | [`compare`] | several kinds of callers, measured in turn |
@@ -39,7 +38,6 @@ mod access;
 mod bare;
 mod cluster;
 mod compare;
-mod credentials;
 mod crowd;
 mod echo;
 mod etcd;

@@ -8,12 +8,12 @@ use clap::Args;
 use signpost_client::types::TopicConfig;
 use signpost_client::{Client, RouteWatch, WatchOptions};
 use signpost_local::log::tail;
+use signpost_testkit::credentials::TOKEN;
 use signpost_testkit::report;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Result;
 use crate::cluster::{Cluster, until};
-use crate::credentials::TOKEN;
 
 const TOPIC: &str = "wake";
 /// Longer than any step takes.

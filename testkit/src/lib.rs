@@ -3,6 +3,7 @@
 //! | module | holds |
 //! | --- | --- |
 //! | [`certificates`] | an authority, and keys that it has certified |
+//! | [`credentials`] | enforces access control in the cluster of a benchmark |
 //! | [`group_broker`] | brokers that speak to a controller |
 //! | [`harness`] | runs the tests of a program that cannot have the usual harness |
 //! | [`logs`] | what a test's own thread logs |
@@ -21,6 +22,7 @@
 #![allow(clippy::print_stderr, clippy::print_stdout, reason = "tests report to whoever runs them")]
 
 pub mod certificates;
+pub mod credentials;
 pub mod group_broker;
 pub mod harness;
 pub mod logs;

@@ -1,22 +1,23 @@
-//! Access control in the cluster that is measured. With `SIGNPOST_ACCESS=enforced` every scenario runs under it: writes
+//! Access control in the cluster that a benchmark measures. With `SIGNPOST_ACCESS=enforced` every scenario runs under it: writes
 //! over HTTP show a token, brokers on port 9876 are known by their network, and everybody may read.
 
 use std::sync::LazyLock;
 
 use ring::digest::{SHA256, digest};
-use signpost_client::Client;
 use signpost_client::types::{AccessMode, AccessRole, NewProof, PutAccessMode, PutCredential};
-
-use crate::Result;
+use signpost_client::{CallError, Client};
 
 /// The token of those who write. None: access is open.
-pub(crate) static TOKEN: LazyLock<Option<&str>> = LazyLock::new(|| {
+pub static TOKEN: LazyLock<Option<&str>> = LazyLock::new(|| {
     let is_enforced = std::env::var_os("SIGNPOST_ACCESS").is_some_and(|mode| mode == "enforced");
     is_enforced.then_some("a-token-for-benchmarks-and-nothing-else")
 });
 
 /// Adds the credentials that the scenarios need, and enforces access control.
-pub(crate) async fn enforce(admin: &Client) -> Result<()> {
+///
+/// # Errors
+/// What the cluster answers.
+pub async fn enforce(admin: &Client) -> Result<(), CallError> {
     if let Some(token) = *TOKEN {
         let hash = digest(&SHA256, token.as_bytes());
         let hash = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
