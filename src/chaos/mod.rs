@@ -206,6 +206,7 @@ fn command_of(options: &Options, seed: u64, scenario: &Scenario) -> String {
     let mut command = vec!["signpost chaos".to_owned(), format!("--seed {seed}")];
     if !options.observe.is_empty() {
         command.push(format!("--observe {}", options.observe.join(",")));
+        command.extend(options.observer.words());
     }
     if options.scenario.is_none() && options.duration.is_none() {
         command.push(format!("--duration {}s", scenario.duration_s));

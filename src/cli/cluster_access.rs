@@ -30,6 +30,12 @@ pub(crate) struct ClusterAccess {
 }
 
 impl ClusterAccess {
+    /// The options that were given, as words of a command line.
+    pub(crate) fn words(&self) -> impl Iterator<Item = String> {
+        let files = self.tls.options().into_iter().chain([("--token-file", &self.token_file)]);
+        files.filter_map(|(name, file)| Some(format!("{name} {}", file.as_ref()?.display())))
+    }
+
     /// Whether a caller has a token or a certificate.
     pub(crate) fn has_proof(&self) -> bool {
         self.token_file.is_some() || self.tls.has_certificate()

@@ -35,6 +35,16 @@ pub(crate) enum PortProtocol {
 }
 
 impl TlsOptions {
+    /// The options with their files.
+    pub(crate) fn options(&self) -> [(&'static str, &Option<PathBuf>); 4] {
+        [
+            ("--tls-dir", &self.tls_dir),
+            ("--tls-ca", &self.tls_ca),
+            ("--tls-cert", &self.tls_cert),
+            ("--tls-key", &self.tls_key),
+        ]
+    }
+
     /// Whether any file is named.
     pub(crate) fn is_given(&self) -> bool {
         self.files() != TlsFiles::default()

@@ -97,10 +97,7 @@ pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
 
     let end = tokio::select! {
         () = stop.cancelled() => Ok(OK),
-        why = replica.failed() => Err(match why {
-            StopReason::DiskFailed(_) | StopReason::Panicked => Failure::failed(why),
-            StopReason::CannotGoOn(_) => Failure::cannot_go_on(why),
-        }),
+        why = replica.failed() => Err(failure_of(&why)),
         why = not_opened(&mut gateway) => {
             Err(Failure::failed(format!("--remoting-addr {}: {why}", options.remoting_addr)))
         }
@@ -134,6 +131,14 @@ async fn bind(option: &str, address: &str) -> Result<TcpListener, Failure> {
         .map_err(|error| Failure::failed(format!("--{option} {address}: {error}")))
 }
 
+/// How the process ends. The exit code tells a supervisor whether it may start the replica again.
+fn failure_of(why: &StopReason) -> Failure {
+    match why {
+        StopReason::DiskFailed(_) | StopReason::Panicked => Failure::failed(why),
+        StopReason::CannotGoOn(_) => Failure::cannot_go_on(why),
+    }
+}
+
 /// Takes the address of RocketMQ's protocol, without listening yet.
 async fn remoting_address(address: &str) -> Result<ReservedAddress, Failure> {
     let failed = |error| Failure::failed(format!("--remoting-addr {address}: {error}"));
@@ -163,4 +168,20 @@ async fn open_disk(dir: &Path, cache_bytes: u64) -> Result<Arc<dyn Disk>, Failur
 
 fn in_dir(dir: &Path, error: std::io::Error) -> Failure {
     Failure::failed(format!("data directory {}: {error}", dir.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_may_be_started_again_after_a_panic_or_a_failed_disk() {
+        for (why, code) in [
+            (StopReason::Panicked, 1),
+            (StopReason::DiskFailed("it is full".into()), 1),
+            (StopReason::CannotGoOn("it was wiped".into()), 3),
+        ] {
+            assert_eq!(failure_of(&why).code, code, "{why}");
+        }
+    }
 }
