@@ -101,10 +101,8 @@ impl<M: Machine> Replica<M> {
         let disk_id = planted::disk_id(config.fresh_disk_id, config.node_id);
         let store = Store::open(disk, disk_id).await?;
         check_owner(&config, &store.identity.get()).map_err(OpenError::Config)?;
-        let journal = match &config.journal {
-            Some(path) => Some(Box::new(FileJournal::append_to(path)?) as Box<dyn Journal>),
-            None => None,
-        };
+        let journal = config.journal.as_deref().map(FileJournal::open).transpose()?.flatten();
+        let journal = journal.map(|journal| Box::new(journal) as Box<dyn Journal>);
         let takes_long = machine.long_commands();
         let machine = MachineStore::new(machine, store.snapshots.clone(), journal);
         let running = start(config, store, network, listener, machine).await?;

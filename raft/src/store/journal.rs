@@ -40,6 +40,25 @@ pub(crate) struct FileJournal {
 }
 
 impl FileJournal {
+    /// Opens a replica's journal. None: the file is damaged, or its disk is full. That must not keep the replica down,
+    /// because only checkers need the journal, and a power cut may damage it: it is never synced.
+    ///
+    /// # Errors
+    /// The path cannot be that of a journal.
+    pub(crate) fn open(path: &Path) -> io::Result<Option<FileJournal>> {
+        use io::ErrorKind::{InvalidData, StorageFull};
+        match Self::append_to(path) {
+            Err(error) if matches!(error.kind(), InvalidData | StorageFull) => {
+                tracing::error!(
+                    path = %path.display(), %error,
+                    "the replica runs without its journal; to begin another one, move the file away and start again"
+                );
+                Ok(None)
+            }
+            opened => opened.map(Some),
+        }
+    }
+
     /// Opens a file to append to; a record that a crash has cut short is cut off.
     ///
     /// # Errors
@@ -133,6 +152,18 @@ mod tests {
         std::fs::write(&path, damaged).expect("damaged");
         let error = read_journal(&path).expect_err("it is damaged").to_string();
         assert!(error.contains("at byte 0"), "{error}");
+    }
+
+    #[test]
+    fn a_damaged_journal_is_left_as_it_is_and_keeps_no_replica_down() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("journal");
+        assert!(FileJournal::open(&path).expect("opened").is_some());
+        // After a power cut a file may end in zeros.
+        std::fs::write(&path, [0; 4096]).expect("written");
+        assert!(FileJournal::open(&path).expect("no reason to stop").is_none());
+        assert_eq!(std::fs::read(&path).expect("read"), [0; 4096]);
+        assert!(FileJournal::open(dir.path()).is_err(), "a wrong option is still refused");
     }
 
     #[test]
