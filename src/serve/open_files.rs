@@ -32,7 +32,7 @@ pub(crate) fn provide_for<const N: usize>(connections: [(&str, usize); N]) -> [u
             wanted + KEPT
         );
         // A few less than asked for is nothing to worry about.
-        if limit < wanted / 2 { tracing::warn!("{told}") } else { tracing::debug!("{told}") }
+        if limit < wanted / 2 { tracing::warn!("{told}") } else { tracing::info!("{told}") }
     }
     tokio::spawn(watch());
     shares

@@ -167,6 +167,14 @@ fn parse<T: DeserializeOwned>(bytes: &[u8], is_secret: bool) -> Result<T, HttpEr
     let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
     // serde would also accept an array that holds the fields in their order.
     let expected = match bytes.trim_ascii_start().first() {
+        // A byte-order mark, or the zero byte that goes with the first character.
+        _ if matches!(
+            bytes,
+            [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [b'{', 0, ..] | [0, b'{', ..]
+        ) =>
+        {
+            Some("JSON in UTF-8; this is UTF-16")
+        }
         Some(b'{') => None,
         Some(_) => Some("a JSON object"),
         None => Some("a JSON object; the body is empty"),

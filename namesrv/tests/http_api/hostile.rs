@@ -116,6 +116,21 @@ async fn parameters() {
     .await;
 }
 
+/// Windows PowerShell saves text in this way.
+#[tokio::test(start_paused = true)]
+async fn a_body_in_utf_16_is_named_as_such() {
+    let api = TestApi::start();
+    for mark in ["", "\u{feff}"] {
+        for bytes_of in [u16::to_le_bytes, u16::to_be_bytes] {
+            let text = format!(r#"{mark}{{"value":"v"}}"#);
+            let bytes: Vec<u8> = text.encode_utf16().flat_map(bytes_of).collect();
+            let put = api.ask(Method::PUT, "/v1/kv/N/K").header("content-type", "application/json");
+            let reply = put.body(Body::from(bytes)).send().await;
+            assert!(reply.status == 400 && reply.text.contains("this is UTF-16"), "{reply:?}");
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn registrations() {
     let bodies = [
