@@ -1,6 +1,5 @@
 //! What all replicas have heard of a group, and whether its master is dead. The functions are pure.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -30,14 +29,14 @@ pub(super) struct Watched {
 impl GroupEvidence {
     /// From the reports of several replicas.
     pub(super) fn new(group: &Group, reports: impl IntoIterator<Item = Heard>) -> Self {
-        let mut by_broker: BTreeMap<(u64, String), Vec<Heard>> = BTreeMap::new();
-        for heard in reports.into_iter().filter(|heard| heard.beat.cluster == group.cluster) {
-            by_broker.entry((heard.beat.id, heard.beat.address.clone())).or_default().push(heard);
+        fn broker(heard: &Heard) -> (u64, &str) {
+            (heard.beat.id, &heard.beat.address)
         }
-        Self {
-            heard: by_broker.into_values().filter_map(|all| best_of(&all)).collect(),
-            master_end: None,
-        }
+        let reports = reports.into_iter().filter(|heard| heard.beat.cluster == group.cluster);
+        let mut reports: Vec<Heard> = reports.collect();
+        reports.sort_by(|one, other| broker(one).cmp(&broker(other)));
+        let by_broker = reports.chunk_by(|one, other| broker(one) == broker(other));
+        Self { heard: by_broker.filter_map(best_of).collect(), master_end: None }
     }
 
     /// What is known of this member, at the address that the group has for it.

@@ -2,6 +2,7 @@
 //! argument.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::BuildHasher as _;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -103,46 +104,45 @@ struct Entry {
     unregistered_at: Option<Duration>,
 }
 
+/// Stands for a broker's name, cluster, id and address: their hash, with a key that is this process's secret.
+type Fingerprint = u64;
+
 /// The last heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats {
-    /// One entry for each id and address. Each heartbeat looks here with cold caches, where a tree is slow.
-    by_name: HashMap<BrokerName, Vec<Entry>>,
-    by_connection: BTreeMap<u64, BTreeSet<BrokerName>>,
-    count: usize,
+    /// Each heartbeat looks here with cold caches, where each text that is compared costs as much as the search.
+    entries: HashMap<Fingerprint, Entry>,
+    by_name: HashMap<BrokerName, Vec<Fingerprint>>,
+    by_connection: BTreeMap<u64, BTreeSet<Fingerprint>>,
 }
 
 impl Heartbeats {
+    fn fingerprint(&self, name: &str, cluster: &str, id: u64, address: &str) -> Fingerprint {
+        self.entries.hasher().hash_one((name, cluster, id, address))
+    }
+
     pub(super) fn hear(&mut self, connection: u64, name: &str, beat: Beat, now: Duration) {
-        let is_same = |entry: &&mut Entry| {
-            let Beat { cluster, id, address, .. } = &entry.beat;
-            (cluster, id, address) == (&beat.cluster, &beat.id, &beat.address)
-        };
-        let known = self.by_name.get_mut(name).and_then(|all| all.iter_mut().find(is_same));
-        let new = |beat| Entry {
-            beat,
-            at: now,
-            checked_at: now,
-            connection: Some((connection, now)),
-            unregistered_at: None,
-        };
-        match known {
+        let broker = self.fingerprint(name, &beat.cluster, beat.id, &beat.address);
+        let is_full = self.entries.len() >= BROKERS_MAX;
+        match self.entries.get_mut(&broker) {
             Some(entry) if entry.connection.is_some_and(|(id, _)| id == connection) => {
                 (entry.beat, entry.at, entry.checked_at) = (beat, now, now);
                 return;
             }
-            Some(entry) => *entry = new(beat),
-            None if self.count >= BROKERS_MAX => return,
+            Some(_) => {}
+            None if is_full => return,
             None => {
-                let all = self.by_name.entry(name.to_owned()).or_default();
-                if all.len() >= OF_NAME_MAX {
+                let of_name = self.by_name.entry(name.to_owned()).or_default();
+                if of_name.len() >= OF_NAME_MAX {
                     return;
                 }
-                all.push(new(beat));
-                self.count += 1;
+                of_name.push(broker);
             }
         }
-        self.by_connection.entry(connection).or_default().insert(name.to_owned());
+        self.by_connection.entry(connection).or_default().insert(broker);
+        let connection = Some((connection, now));
+        let entry = Entry { beat, at: now, checked_at: now, connection, unregistered_at: None };
+        self.entries.insert(broker, entry);
     }
 
     /// Notes a heartbeat if this connection has lately brought one of the same broker, which may be dialled. Returns
@@ -153,14 +153,12 @@ impl Heartbeats {
         again: &RepeatedBeat<'_>,
         now: Duration,
     ) -> bool {
-        let mut all = self.by_name.get_mut(again.name).into_iter().flatten();
-        let known = all.find(|Entry { beat, checked_at, connection: last, .. }| {
-            last.is_some_and(|(id, _)| id == connection)
-                && (beat.id, &*beat.address, &*beat.cluster)
-                    == (again.id, again.address, again.cluster)
-                && beat.progress.is_some()
-                && beat.is_callable
-                && now < *checked_at + CHECK_HOLDS_FOR
+        let broker = self.fingerprint(again.name, again.cluster, again.id, again.address);
+        let known = self.entries.get_mut(&broker).filter(|entry| {
+            entry.connection.is_some_and(|(id, _)| id == connection)
+                && entry.beat.progress.is_some()
+                && entry.beat.is_callable
+                && now < entry.checked_at + CHECK_HOLDS_FOR
         });
         let Some(Entry { beat, at, .. }) = known else { return false };
         (beat.timeout, beat.progress, beat.priority) =
@@ -171,9 +169,9 @@ impl Heartbeats {
 
     /// A connection has ended. Returns whether it has brought heartbeats.
     pub(super) fn ended(&mut self, connection: u64) -> bool {
-        let Some(names) = self.by_connection.remove(&connection) else { return false };
-        for name in names {
-            for entry in self.by_name.get_mut(&name).into_iter().flatten() {
+        let Some(brokers) = self.by_connection.remove(&connection) else { return false };
+        for broker in brokers {
+            if let Some(entry) = self.entries.get_mut(&broker) {
                 entry.connection.take_if(|(id, _)| *id == connection);
             }
         }
@@ -188,14 +186,21 @@ impl Heartbeats {
         address: &str,
         at: Option<Duration>,
     ) -> bool {
-        let all = self.by_name.get_mut(name).into_iter().flatten();
-        let there = all.filter(|entry| entry.beat.address == address);
-        there.map(|entry| entry.unregistered_at = at).count() > 0
+        let mut is_known = false;
+        for broker in self.by_name.get(name).into_iter().flatten() {
+            if let Some(entry) = self.entries.get_mut(broker)
+                && entry.beat.address == address
+            {
+                (entry.unregistered_at, is_known) = (at, true);
+            }
+        }
+        is_known
     }
 
     /// The brokers of this name.
     pub(super) fn of(&self, name: &str, now: Duration) -> impl Iterator<Item = Heard> {
-        self.by_name.get(name).into_iter().flatten().map(move |entry| Heard {
+        let brokers = self.by_name.get(name).into_iter().flatten();
+        brokers.filter_map(|broker| self.entries.get(broker)).map(move |entry| Heard {
             beat: entry.beat.clone(),
             age: now.saturating_sub(entry.at),
             open_for: entry.connection.map(|(_, since)| now.saturating_sub(since)),
@@ -205,13 +210,14 @@ impl Heartbeats {
 
     /// Forgets the brokers that have long been silent.
     pub(super) fn sweep(&mut self, now: Duration) {
-        self.by_name.retain(|_, all| {
-            all.retain(|entry| now <= entry.at + KEPT_FOR);
-            !all.is_empty()
+        self.entries.retain(|_, entry| now <= entry.at + KEPT_FOR);
+        let is_kept = |broker: &Fingerprint| self.entries.contains_key(broker);
+        self.by_name.retain(|_, brokers| {
+            brokers.retain(is_kept);
+            !brokers.is_empty()
         });
-        self.count = self.by_name.values().map(Vec::len).sum();
-        for names in self.by_connection.values_mut() {
-            names.retain(|name| self.by_name.contains_key(name));
+        for brokers in self.by_connection.values_mut() {
+            brokers.retain(is_kept);
         }
     }
 }

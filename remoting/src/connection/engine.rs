@@ -5,6 +5,7 @@
 //! buffer has a limit, at which the step that fills it is skipped. So we stop reading requests from a peer
 //! that does not read its answers.
 
+use std::cell::Cell;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -32,13 +33,17 @@ use crate::{FrameCodec, FrameError, HeaderKind, RemotingCommand, response};
 const READ_MIN_BYTES: usize = 1024;
 const READ_MAX_BYTES: usize = 64 * 1024;
 
+thread_local! {
+    /// The last command that this thread has received. Its memory is used for the next one, unless the handler took it. With
+    /// thousands of connections, memory that each one kept for itself would no longer be in the processor's cache.
+    static RECEIVED: Cell<Option<Box<RemotingCommand>>> = const { Cell::new(None) };
+}
+
 /// The state of that task.
 pub(super) struct Engine<Io> {
     pub(super) io: Io,
     codec: FrameCodec,
     inbox: BytesMut,
-    /// The last command that was received. Its memory is used for the next one, unless the handler takes it.
-    received: RemotingCommand,
     /// How many bytes the next read asks for.
     read_bytes: usize,
     outbox: Outbox,
@@ -83,7 +88,6 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
             outbox: Outbox::new(codec.clone()),
             codec,
             inbox: opening.inbox,
-            received: RemotingCommand::request(0),
             read_bytes: READ_MIN_BYTES,
             answers: FuturesUnordered::new(),
             outgoing,
@@ -193,12 +197,11 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
     /// Handles the frames that have arrived. Returns whether there was one.
     fn handle_frames(&mut self) -> bool {
         let (mut is_active, mut is_incomplete) = (false, false);
+        let mut received = RECEIVED.take().unwrap_or_else(|| Box::new(RemotingCommand::request(0)));
         while self.may_begin_request() {
-            match self.codec.decode_into(&mut self.inbox, &mut self.received) {
-                Ok(true) if self.received.is_response() => {
-                    self.calls.complete(self.received.take());
-                }
-                Ok(true) => self.begin_request(),
+            match self.codec.decode_into(&mut self.inbox, &mut received) {
+                Ok(true) if received.is_response() => self.calls.complete(received.take()),
+                Ok(true) => self.begin_request(&mut received),
                 Ok(false) => {
                     is_incomplete = !self.inbox.is_empty();
                     break;
@@ -213,16 +216,17 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
             }
             is_active = true;
         }
+        RECEIVED.set(Some(received));
         self.time_limits.frame_is_incomplete(is_incomplete, is_active);
         is_active
     }
 
     /// Hands the received request to the handler.
-    fn begin_request(&mut self) {
-        let RemotingCommand { opaque, header, .. } = self.received;
-        let request = RequestId { opaque, header, oneway: self.received.is_oneway() };
+    fn begin_request(&mut self, received: &mut RemotingCommand) {
+        let RemotingCommand { opaque, header, .. } = *received;
+        let request = RequestId { opaque, header, oneway: received.is_oneway() };
         self.unanswered += usize::from(!request.oneway);
-        if let Some(ready) = self.handler.ready(&self.connection, &self.received) {
+        if let Some(ready) = self.handler.ready(&self.connection, received) {
             if !request.oneway {
                 let (code, put) =
                     (ready.answer.code(), self.outbox.put_ready(&ready, opaque, header));
@@ -230,7 +234,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
             }
             return;
         }
-        match self.handler.request(&self.connection, self.received.take()) {
+        match self.handler.request(&self.connection, received.take()) {
             Reply::Now(answer) => self.answer(request, answer),
             Reply::Later(future) => self.answers.push(PendingAnswer { request, future }),
             Reply::Nothing => {}
