@@ -11,7 +11,7 @@ mod proof;
 mod shown;
 
 use signpost_client::types::{
-    AccessMode, AccessStatus, CredentialEntry, PutAccessMode, PutCredential,
+    AccessMode, AccessStatus, CredentialEntry, NewProof, PutAccessMode, PutCredential, SigningKey,
 };
 use signpost_client::{Client, ReadMode};
 
@@ -168,8 +168,17 @@ async fn rotate(client: &Client, options: &Rotate, format: Format) -> Result<(),
         }
     };
     let prepared = PreparedProof::prepare(name, proof, usual)?;
-    give(client, name, &prepared, format).await?;
     let old: Vec<&str> = credential.proofs.iter().map(|proof| &*proof.label).collect();
+    // An AccessKey has one secret, so the old one would end at once.
+    if let NewProof::SigningKey(SigningKey { access_key, .. }) = &prepared.proof
+        && old.contains(&&*format!("key:{access_key}"))
+    {
+        return Err(Failure::failed(format!(
+            "{name} has the AccessKey {access_key} already: give the new key another one, so that both are valid \
+             side by side; or end the old one first, by `revoke {name} --proof key:{access_key}`"
+        )));
+    }
+    give(client, name, &prepared, format).await?;
     if format == Format::Table && !old.is_empty() {
         output::text(&format!(
             "still valid: {}; when nobody uses it any more: `revoke {name} --proof LABEL`\n",

@@ -266,3 +266,16 @@ fn no_option_takes_a_secret_itself() {
     look(&Cli::command(), &mut found);
     assert!(found > 10, "the options have other names now");
 }
+
+#[tokio::test]
+async fn a_rotation_does_not_replace_the_secret_of_a_key_that_is_in_use() {
+    let stage = Stage::new().await;
+    let key = "accessKey: ops\nsecretKey: another-secret\n";
+    std::fs::write(stage.file("tools.yml"), key).expect("written");
+    let line = "rotate ops --import DIR/tools.yml";
+    let failure = stage.run(line, [status(&[("ops", &["key:ops"])])]).await.expect_err("refused");
+    assert!(failure.message.contains("has the AccessKey ops already"), "{failure}");
+    assert_eq!(stage.last().path, "/v1/access", "nothing was sent");
+    let ended = stage.run(line, [status(&[("ops", &["key:former"])]), added()]).await;
+    assert_eq!(ended, Ok(OK));
+}

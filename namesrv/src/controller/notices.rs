@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use signpost_remoting::controller::{InSyncSet, MasterHeader};
-use signpost_remoting::{Client, RemotingCommand, request};
+use signpost_remoting::{Client, RemotingCommand, request, response};
 use tokio::time::Instant;
 
 use super::calls::GroupState;
@@ -129,8 +129,18 @@ impl Notice {
     /// Sends it, and waits for the answer, which a stock broker gives when it has taken its role.
     pub(super) async fn send_and_wait(&self, address: &str) {
         let Some(socket) = socket_of(address).map(|socket| socket.to_string()) else { return };
-        if let Err(error) = self.client.invoke(&socket, self.request.clone(), ROLE_WITHIN).await {
-            tracing::debug!(broker = address, %error, "a broker has not confirmed its role");
+        match self.client.invoke(&socket, self.request.clone(), ROLE_WITHIN).await {
+            Ok(answer) if answer.code == response::SUCCESS => {}
+            Ok(RemotingCommand { code, remark, .. }) => tracing::warn!(
+                broker = address,
+                code,
+                ?remark,
+                "a broker has refused the notice of its role, and learns it when it asks; if it has access control, \
+                 `signpost access broker-key` gives the replicas its key"
+            ),
+            Err(error) => {
+                tracing::debug!(broker = address, %error, "a broker has not confirmed its role");
+            }
         }
     }
 }

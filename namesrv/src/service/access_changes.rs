@@ -68,6 +68,14 @@ impl NameService {
                 return Err(Unavailable::Refused(why).into());
             }
         }
+        let is_enforced = mode.unwrap_or(self.access.mode()) == AccessMode::Enforced;
+        let closes_reads = anonymous_reads == Some(false)
+            && self.published.peek().tables.access().settings().anonymous_reads;
+        if is_enforced && closes_reads && !force {
+            let why = "not changed: reads without a credential were not observed, and clients may lose their routes; \
+                       run `signpost access mode observe --anonymous-reads off` first, or use --force";
+            return Err(Unavailable::Refused(why.into()).into());
+        }
         let change = AccessChange::SetMode { mode, anonymous_reads };
         self.lead_access_change(caller, change, deadline).await
     }

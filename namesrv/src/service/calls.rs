@@ -71,7 +71,8 @@ impl NameService {
     ) -> Reply {
         let write = |command| self.proposals.write(caller, command, deadline);
         let written = |index: Index| Answer::Written(Written { index, changed: 1 });
-        Ok(match request {
+        let operation = operation_of(&request);
+        let answer = match request {
             Request::Register(register) => {
                 let can_be_told = self.callable_host(&register).is_some();
                 let compared =
@@ -183,7 +184,13 @@ impl NameService {
             Request::By { .. } => {
                 return Err(Unavailable::Refused("the call names its caller twice".into()).into());
             }
-        })
+        };
+        if let Some(operation) = operation {
+            let Caller { identity, role, address, call } = caller;
+            let from = address.map(tracing::field::display);
+            tracing::info!(by = %identity, %role, from, %call, operation, "the cluster was changed");
+        }
+        Ok(answer)
     }
 
     /// Renews the leases of the brokers whose callers still have the right to do so. The other brokers are told to
@@ -210,4 +217,16 @@ impl NameService {
 /// Whether a replica may make this request by itself, without a caller.
 fn is_of_replica(request: &Request) -> bool {
     request.need().is_none() || matches!(request, Request::AddMember { .. })
+}
+
+/// What a request does, if it changes the cluster without a log entry that could name its caller.
+fn operation_of(request: &Request) -> Option<String> {
+    Some(match request {
+        Request::AddMember { id, peer } => format!("add replica {id} at {peer}"),
+        Request::PromoteMember(id) => format!("promote replica {id}"),
+        Request::RemoveMember(id) => format!("remove replica {id}"),
+        Request::TransferLeadership(to) => format!("transfer the leadership to replica {to}"),
+        Request::ReleaseAlarm(kind) => format!("release the alarm {kind}"),
+        _ => return None,
+    })
 }

@@ -74,6 +74,48 @@ async fn a_wrong_token_is_not_repeated_however_long() {
     assert_eq!(log.lines(SECRET), [""; 0]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn all_refusals_are_counted_and_few_are_logged() {
+    let (log, _guard) = listen();
+    let api = TestApi::secured().await;
+    api.enforce().await;
+    for lines in 1..=2 {
+        for _ in 0..50 {
+            assert_eq!(api.delete("/v1/topics/T").await.status, 401);
+        }
+        assert_eq!(log.lines("a call was refused").len(), lines);
+        tokio::time::sleep(Duration::from_secs(60)).await;
+    }
+    assert!(api.get("/metrics").await.text.contains("\nsignpost_access_denied_total 100\n"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn anonymous_reads_are_refused_only_after_they_were_observed_or_by_force() {
+    let api = TestApi::secured().await;
+    let close = r#"PUT /v1/access/mode {"mode":"enforced","anonymousReads":false}"#;
+    for mode in ["observe", "enforced"] {
+        api.operate(&format!(r#"PUT /v1/access/mode {{"mode":"{mode}"}}"#)).await;
+        let reply = api.request(close).token().send().await;
+        assert!(reply.status == 503 && reply.text.contains("were not observed"), "{reply:?}");
+        assert_eq!(api.get("/v1/routes/T").await.status, 200);
+    }
+    api.operate(r#"PUT /v1/access/mode {"mode":"observe","anonymousReads":false}"#).await;
+    api.operate(close).await;
+    assert_eq!(api.get("/v1/routes/T").await.status, 401);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_names_who_has_changed_the_members() {
+    let (log, _guard) = listen();
+    let api = TestApi::secured().await;
+    let add = api.request(r#"POST /v1/cluster/members {"id":4,"peer":"peer-4:7876"}"#);
+    assert_eq!(add.bearer(&token_of("admin")).send().await.status, 200);
+    let [line] = &log.lines("the cluster was changed")[..] else { panic!("one line is expected") };
+    for part in ["role=admin", "POST /v1/cluster/members", "add replica 4 at peer-4:7876"] {
+        assert!(line.contains(part), "{part}: {line}");
+    }
+}
+
 #[tokio::test]
 async fn a_revoked_token_is_refused_on_an_open_connection() {
     let api = TestApi::secured().await;

@@ -110,7 +110,8 @@ impl TestApi {
 
     /// Enforces access control, also for reads.
     pub(crate) async fn enforce(&self) {
-        self.operate(r#"PUT /v1/access/mode {"mode":"enforced","anonymousReads":false}"#).await;
+        self.operate(r#"PUT /v1/access/mode {"mode":"observe","anonymousReads":false}"#).await;
+        self.operate(r#"PUT /v1/access/mode {"mode":"enforced"}"#).await;
     }
 
     /// An operator makes a call, which succeeds.

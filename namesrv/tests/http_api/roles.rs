@@ -85,7 +85,8 @@ impl Scene {
         api.add_groups();
         // This raises an alarm.
         api.put("/v1/brokers/D/broker-a/1", r#"{"address":"b:1"}"#).await;
-        let body = format!(r#"{{"mode":"{mode}","anonymousReads":{anonymous_reads}}}"#);
+        let body =
+            format!(r#"{{"mode":"{mode}","anonymousReads":{anonymous_reads},"force":true}}"#);
         api.operate(&format!("PUT /v1/access/mode {body}")).await;
         Self { api, epoch: epoch.expect("registered") }
     }

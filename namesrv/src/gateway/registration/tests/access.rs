@@ -43,6 +43,19 @@ async fn is_refused(wire: &mut Wire, request: RemotingCommand, words: &str) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_broker_that_is_known_by_its_network_reads_where_anonymous_callers_may_not() {
+    let (scene, operator) = enforced().await;
+    let deadline = operator.service().deadline();
+    let change = ModeChange { mode: None, anonymous_reads: Some(false), force: true };
+    operator.change_access_mode(change, deadline).await.expect("changed");
+    let (mut wire, read) =
+        (scene.leader().connect(), RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO));
+    wire.ask_ok(read.clone()).await;
+    operator.remove_credential("of-a".to_owned(), deadline).await.expect("removed");
+    is_refused(&mut wire, read, "needs the role reader").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_broker_does_not_speak_for_another_one() {
     let (scene, operator) = enforced().await;
     let deadline = operator.service().deadline();
