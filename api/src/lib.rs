@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | [`access`] | credentials, modes, refusals |
 //! | [`headers`] | header names, the media type of problems, the encoding of names in paths |
-//! | [`registration`] | register, patch, heartbeat, write permission |
+//! | [`registration`] | register, patch, heartbeat, presence, write permission |
 //! | [`route`] | one route, many routes: RocketMQ's own field names |
 //! | [`lists`] | brokers, clusters, topics |
 //! | [`kv`] | KV configuration |
@@ -53,8 +53,8 @@ pub use lists::{BrokerEntry, BrokerList, ClusterList, TopicList};
 pub use problem::{Conflict, Problem};
 pub use registration::{
     ChangeTopic, DataVersion, Heartbeat, MissingBroker, Patch, Patched, PermissionChanged,
-    PutTopic, Registered, Registration, Renewed, TopicChanged, TopicConfig, TopicSettings,
-    WritePermission,
+    Presence, PresenceHeld, PutTopic, Registered, Registration, Renewed, TopicChanged, TopicConfig,
+    TopicSettings, WritePermission,
 };
 pub use route::{BrokerData, QueueData, Route, Routes};
 pub use secret::Secret;

@@ -145,6 +145,21 @@ pub struct Renewed {
     pub lease_ttl_ms: u64,
 }
 
+/// Body of `POST /v1/brokers/{cluster}/{name}/{id}/presence`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Presence {
+    /// Epoch of the registration whose process holds the request open.
+    pub epoch: u64,
+}
+
+/// Answer to a [`Presence`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PresenceHeld {
+    /// Whether the replica could connect to the broker's port. If not, a killed broker stays until its lease ends.
+    pub reachable: bool,
+}
+
 /// Body of `POST /v1/brokers/{cluster}/{name}/write-permission`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]

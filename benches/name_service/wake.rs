@@ -41,7 +41,13 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
          ms, scans every {scan_ms} ms, {rounds} rounds"
     ));
     let (ttl, scan) = (format!("{ttl_ms}ms"), format!("{scan_ms}ms"));
-    let timings = [("lease-ttl", &*ttl), ("scan-interval", &*scan), ("first-scan", &*scan)];
+    // Without a grace closed connections are ignored, so that the lease alone is measured.
+    let timings = [
+        ("lease-ttl", &*ttl),
+        ("scan-interval", &*scan),
+        ("first-scan", &*scan),
+        ("close-grace", "0s"),
+    ];
     let mut cluster = Cluster::start(&timings).await?;
     cluster.leader().await?;
     let client = cluster.client()?;

@@ -169,7 +169,8 @@ impl Broker {
             registration.topics = table.topics.clone();
             let identity = BrokerIdentity { cluster, name, id };
             let options = LeaseOptions { incarnation, takeover, seed: None };
-            let keeper = LeaseKeeper::start_on(processes, client, identity, registration, options);
+            let keeper = LeaseKeeper::start_on(processes, client, identity, registration, options)
+                .with_presence();
             service.names.lease = keeper.status();
             Standing::Alone(keeper)
         };

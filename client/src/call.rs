@@ -295,7 +295,9 @@ impl Shared {
     fn note(&self, request: &Request, at: usize, verdict: &Verdict) {
         match verdict {
             Verdict::Done(_, freshness) => {
-                self.replicas().succeeded(at);
+                if request.chooses_replica {
+                    self.replicas().succeeded(at);
+                }
                 if request.floor != Floor::NotIndexed {
                     self.session().raise(freshness.index, freshness.cluster.as_deref());
                 }

@@ -5,26 +5,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 pub use self::driver::LeaseStatus;
 use self::driver::{Command, Driver};
+use self::presence::Presence;
 use crate::client::{BrokerIdentity, Client};
 use crate::incarnations::Incarnations;
 use crate::lease::{Lease, StopCause, TopicChange};
 use crate::types::Registration;
 
 mod driver;
+mod presence;
 
 /// Registers a broker, renews its lease, reports changes of its topics, and unregisters it at the end. If the registration
 /// is lost, it registers the broker again. It continues through any outage, and stops only if a process with a higher
-/// incarnation registers the same broker.
+/// incarnation registers the same broker. If it is dropped, the renewals stop, and the registration expires after its ttl.
 #[derive(Debug)]
 pub struct LeaseKeeper {
     commands: mpsc::UnboundedSender<Command>,
     tell: Arc<watch::Sender<LeaseStatus>>,
-    task: JoinHandle<()>,
+    /// It waits for [`LeaseKeeper::with_presence`].
+    presence: Option<Presence>,
+    /// They end when the keeper is dropped.
+    tasks: JoinSet<()>,
 }
 
 /// How a [`LeaseKeeper`] registers.
@@ -81,9 +86,23 @@ impl LeaseKeeper {
         let lease = Lease::new(registration, options.incarnation, options.takeover, options.seed);
         let origin = Instant::now();
         let told = Arc::clone(&tell);
+        let presence =
+            Presence { client: client.clone(), broker: broker.clone(), commands: commands.clone() };
         let driver =
             Driver { client, broker, disk, lease, registered_in: None, origin, inbox, tell: told };
-        Self { commands, tell, task: tokio::spawn(driver.run()) }
+        let mut tasks = JoinSet::new();
+        tasks.spawn(driver.run());
+        Self { commands, tell, presence: Some(presence), tasks }
+    }
+
+    /// Also keeps a request open at a replica ([`Client::show_presence`]). So a broker that is killed leaves the routes
+    /// within 1.5 s, and not only when its lease ends. Use it only in the process that listens at the registered address.
+    #[must_use]
+    pub fn with_presence(mut self) -> Self {
+        if let Some(presence) = self.presence.take() {
+            self.tasks.spawn(presence.run(self.status()));
+        }
+        self
     }
 
     /// The state of the registration, and its changes.
@@ -112,12 +131,5 @@ impl LeaseKeeper {
             Ok(Err(_)) | Err(_) => None,
         };
         cause.unwrap_or(StopCause::Asked { unregistered: false })
-    }
-}
-
-impl Drop for LeaseKeeper {
-    /// Stops the renewals. The registration expires after its ttl.
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }

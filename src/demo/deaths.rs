@@ -21,7 +21,7 @@ use crate::units::{exact_duration, readable_duration};
 /// How long traffic flows before and after a kill.
 const BEFORE_KILL: Duration = Duration::from_millis(1000);
 const AFTER_KILL: Duration = Duration::from_millis(2000);
-/// What a busy machine may add to the time in which a silent broker is gone.
+/// What a busy machine may add to the time in which a killed broker is gone.
 const EXPIRY_SLACK: Duration = Duration::from_secs(1);
 
 impl Story<'_> {
@@ -130,7 +130,7 @@ impl Story<'_> {
     pub(super) async fn a_broker_dies(&mut self, producer: &Producer) -> Result<(), Failure> {
         let victim = BROKERS[1];
         let (ttl, scan) = (self.cluster.plan.lease_ttl, self.cluster.plan.scan_interval);
-        self.act(&format!("{victim} is killed (-9). Its lease of {} ends.", exact_duration(ttl)));
+        self.act(&format!("{victim} is killed (-9). Its port refuses the replicas."));
         let traffic = Traffic::send(TOPIC, producer, 3);
         let watches = REPLICAS.map(|id| {
             let address = self.cluster.plan.http(id);
@@ -178,7 +178,7 @@ impl Story<'_> {
             tally.done, tally.retried
         ));
         self.verdict.find(
-            "a silent broker is gone everywhere within its lease and two scans",
+            "a killed broker is gone everywhere, within its lease and two scans at the latest",
             last <= limit && told.is_some_and(|after| after <= limit),
             format!(
                 "{} at the last replica, {} at the producer; lease {}, scan {}",

@@ -215,7 +215,7 @@ fn suggestions(cluster: &DevCluster, now: &Picture) -> String {
         (leader.map(kill), "the leader: watch who takes over"),
         (Some(format!("{signpost} produce --topic demo --count 10000{at}")), "messages, meanwhile"),
         (Some(format!("{signpost} route demo --watch{at}")), "its route, as it changes"),
-        (broker.map(kill), "a broker: its routes go when its lease ends"),
+        (broker.map(kill), "a broker: its routes go within 1.5 s"),
         (master.map(kill), "a master: watch its slave take over, with every message"),
         (master.map(|_| format!("{signpost} groups{at}")), "who is master, and who is in sync"),
         (Some(format!("{signpost} cluster status{at}")), "the replicas: equal digests everywhere"),

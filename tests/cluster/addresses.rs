@@ -132,7 +132,7 @@ async fn brokers_and_clients_outlive_all_replicas_that_they_were_given() {
 
 #[tokio::test]
 async fn a_killed_broker_comes_back_at_another_address_at_once() {
-    let mut cluster = Cluster::start(Settings::default()).await;
+    let mut cluster = Cluster::start(Settings::default().leases_alone()).await;
     cluster.registered_broker("broker-a").await.kill();
     let second = cluster.port();
     let back = cluster.start_broker("broker-a", second, &[]);

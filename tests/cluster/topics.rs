@@ -12,7 +12,7 @@ use crate::support::brokers::{claimed, identity, path, register};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
 
-/// A broker that is killed stays registered for the whole test.
+/// No lease ends during a test.
 const TTL: Duration = Duration::from_secs(120);
 
 #[tokio::test]
@@ -35,7 +35,7 @@ async fn after_a_deletion_only_new_messages_are_there_and_all_of_them() {
 
 #[tokio::test]
 async fn a_broker_that_is_down_is_named_and_deletes_the_topic_when_it_is_back() {
-    let (mut cluster, _a) = Cluster::with_broker(Settings::ttl(TTL)).await;
+    let (mut cluster, _a) = Cluster::with_broker(Settings::ttl(TTL).leases_alone()).await;
     let mut b = cluster.registered_broker("broker-b").await;
     let both = ["broker-a", "broker-b"];
     let on_both = both.map(|name| (name.to_owned(), TopicSettings::default())).into();

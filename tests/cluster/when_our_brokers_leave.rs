@@ -1,5 +1,5 @@
-//! When embedded brokers leave the routes of all replicas. They register over HTTP, so their lease decides unless they
-//! unregister. Each row runs for brokers that know every replica and for those that know one address before them.
+//! When embedded brokers leave the routes of all replicas: the table of docs/GUARANTEES.md, "Closed connections". Each
+//! row runs for brokers that know every replica and for those that know one address before them.
 
 use std::time::Duration;
 
@@ -11,7 +11,10 @@ use crate::support::process::Process;
 use crate::support::proxy::Proxy;
 use crate::support::scripted::GONE_WITHIN;
 
-const TTL: Duration = Duration::from_secs(8);
+/// A killed broker that is gone within [`GONE_WITHIN`] has not waited for this lease.
+const TTL: Duration = Duration::from_secs(10);
+/// Long enough for the leader to ask about a closed connection, and for the replicas to tell each other of new ones.
+const QUIET: Duration = Duration::from_secs(2);
 
 #[tokio::test]
 async fn while_all_replicas_are_up() {
@@ -41,7 +44,9 @@ async fn row_by_row(one_dies: bool) {
         }
         rows.push(row);
     }
+    let names: Vec<&str> = rows.iter().flatten().map(|(name, _)| &**name).collect();
     proxy.close_all().await;
+    cluster.stay_routed(QUIET, &names).await;
     if one_dies {
         cluster.kill(cluster.follower().await);
     }
@@ -64,8 +69,7 @@ async fn leave(cluster: &Cluster, [killed, stopped, frozen, _living]: &mut [(Str
     stopped.1.stop().await;
     let route = cluster.client().route(&stopped.0, ReadMode::Linearizable).await;
     assert_eq!(route.expect("an answer").value, None, "it has unregistered before its end");
-    for name in [&killed.0, &frozen.0] {
-        // A leader that has stalled gives every lease its full ttl again.
-        cluster.until_gone(name, at, 2 * TTL + GONE_WITHIN).await;
-    }
+    cluster.until_gone(&killed.0, at, GONE_WITHIN).await;
+    // A leader that has stalled gives every lease its full ttl again.
+    cluster.until_gone(&frozen.0, at, 2 * TTL + GONE_WITHIN).await;
 }

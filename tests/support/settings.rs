@@ -57,6 +57,11 @@ impl Settings {
         self
     }
 
+    /// A killed broker stays registered until its lease ends, as one does that the replicas cannot dial.
+    pub(crate) fn leases_alone(self) -> Self {
+        self.option("close-grace", "0s")
+    }
+
     /// With a certificate for each replica. Their ports serve TLS and plain text then.
     pub(crate) fn certified(self, certificates: &Certificates) -> Self {
         Self { certificates: Some(certificates.clone()), ..self }

@@ -276,6 +276,7 @@ impl Member {
         let identity = BrokerIdentity { id, ..self.controller.member() };
         let options = LeaseOptions { incarnation, takeover: true, seed: None };
         LeaseKeeper::start_on(processes.clone(), client.clone(), identity, registration, options)
+            .with_presence()
     }
 }
 

@@ -124,6 +124,8 @@ async fn answer(State(asked): State<Arc<Mutex<Asked>>>, request: Request) -> Res
                 (200, format!(r#"{{"epoch":{epoch},"index":{epoch},"leaseTtlMs":400}}"#))
             }
         }
+        // As a replica of the first release answers.
+        ("POST", path) if path.ends_with("/presence") => (404, "{}".to_owned()),
         ("POST", _) => match asked.refuse_heartbeats {
             Some((status, reason)) => (
                 status,

@@ -56,6 +56,8 @@ pub(crate) struct Request {
     /// What a replica refuses stays refused until an operator does something else. Other refusals may pass, for example
     /// because a new member catches up.
     pub(crate) refused_for_good: bool,
+    /// Whether the replica that answers is asked first from then on. Not if one without a quorum answers just as well.
+    pub(crate) chooses_replica: bool,
 }
 
 impl Request {
@@ -73,6 +75,7 @@ impl Request {
             also_an_answer: None,
             admin: false,
             refused_for_good: false,
+            chooses_replica: true,
         }
     }
 

@@ -10,7 +10,7 @@ use crate::call::{Floor, Request, RequestKind};
 use crate::types::headers::encode_name;
 use crate::types::{
     GroupRoles, Heartbeat, Join, Joined, MemberProgress, Patch, Patched, PermissionChanged,
-    PutInSync, Registered, Registration, Renewed, WritePermission, Written,
+    Presence, PresenceHeld, PutInSync, Registered, Registration, Renewed, WritePermission, Written,
 };
 
 /// The identity of a broker.
@@ -84,6 +84,25 @@ impl Client {
     pub async fn heartbeat(&self, broker: &BrokerIdentity, beat: Heartbeat) -> CallResult<Renewed> {
         let request = Request::write(Method::POST, broker.path("/heartbeat")).body(&beat)?;
         self.json(&Request { kind: RequestKind::Idempotent, history_bound: true, ..request }).await
+    }
+
+    /// `POST /v1/brokers/…/presence`: stays open for `wait`, at most a minute. If it ends and no other one follows, the name
+    /// cluster dials the broker's port, and removes the broker if nobody listens there any more.
+    ///
+    /// # Errors
+    /// 410: this registration has ended.
+    pub async fn show_presence(
+        &self,
+        broker: &BrokerIdentity,
+        epoch: u64,
+        wait: Duration,
+    ) -> CallResult<PresenceHeld> {
+        let request = Request::write(Method::POST, broker.path("/presence"))
+            .idempotent_if(true)
+            .query("wait", format!("{}ms", wait.as_millis()))
+            .body(&Presence { epoch })?;
+        let (floor, history_bound, chooses_replica) = (Floor::NotIndexed, true, false);
+        self.json(&Request { floor, wait, history_bound, chooses_replica, ..request }).await
     }
 
     /// `DELETE /v1/brokers/…`: unregisters a broker. Without a claim it removes the registration of any process.

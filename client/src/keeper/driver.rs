@@ -44,6 +44,8 @@ pub struct LeaseStatus {
 #[derive(Debug)]
 pub(super) enum Command {
     Change(TopicChange),
+    /// The registration may have ended.
+    Renew,
     Leave,
 }
 
@@ -118,7 +120,7 @@ impl Driver {
                 outcome = &mut call => break outcome,
                 command = self.inbox.recv() => {
                     let gives_up = match command {
-                        Some(Command::Change(_)) => false,
+                        Some(Command::Change(_) | Command::Renew) => false,
                         Some(Command::Leave) => !matches!(outgoing, Outgoing::Register { .. }),
                         None => true,
                     };
@@ -155,6 +157,7 @@ impl Driver {
     fn obey(&mut self, command: Option<Command>) {
         match command {
             Some(Command::Change(change)) => self.lease.change(change),
+            Some(Command::Renew) => self.lease.renew_at_once(),
             Some(Command::Leave) => self.lease.leave(),
             None => self.lease.abandon(),
         }

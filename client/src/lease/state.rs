@@ -139,6 +139,11 @@ impl Lease {
         self.content_sent = false;
     }
 
+    /// Makes the next heartbeat due now.
+    pub(crate) fn renew_at_once(&mut self) {
+        self.renew.at = Duration::ZERO;
+    }
+
     /// Unregisters, and stops. If a registration is in flight, its reply is waited for. The replies to other requests are
     /// ignored: the unregistration has a higher seq and undoes them.
     ///

@@ -80,6 +80,28 @@ async fn registers_again_after_its_lease_was_lost_and_keeps_its_topics() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_refused_presence_makes_it_register_again_before_the_next_heartbeat_is_due() {
+    let (fake, keeper) = registered(1).await;
+    assert_eq!(fake.count(&Method::POST, "/presence"), 0, "it was not asked for");
+    fake.state().tables.expire();
+    fake.script(0, [Scripted::problem(410, r#","reason":"expired""#)]);
+    let (keeper, begun) = (keeper.with_presence(), tokio::time::Instant::now());
+    until(&keeper, |status| status.registrations == 2).await;
+    assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_knows_no_presence_is_seldom_asked_and_the_lease_is_kept() {
+    let (fake, keeper) = registered(1).await;
+    fake.script(0, [Scripted::status(404)]);
+    let keeper = keeper.with_presence();
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(fake.count(&Method::POST, "/presence"), 1);
+    let status = until(&keeper, |_| true).await;
+    assert_eq!((status.registrations, status.last_error), (1, None));
+}
+
+#[tokio::test(start_paused = true)]
 async fn keeps_on_through_an_outage_and_starts_without_any_replica() {
     let fake = FakeCluster::new(3);
     (0..3).for_each(|n| fake.set_mode(n, Mode::Dead));

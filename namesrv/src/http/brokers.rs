@@ -74,6 +74,20 @@ pub(super) async fn heartbeat(mut request: CallerRequest<BrokerPath>) -> HttpRes
     Ok(request.api.answer(renewed.index, body))
 }
 
+/// `POST /v1/brokers/{cluster}/{name}/{id}/presence`: stays open for `wait`, as a sign that the broker's process lives.
+pub(super) async fn presence(mut request: CallerRequest<BrokerPath>) -> HttpResult {
+    let key = broker_key(&request.path)?;
+    let until = match request.query(&["wait"])?.text("wait") {
+        Some(wait) => request.api.wait_until(wait, &request.deadline)?,
+        None => request.deadline.begun,
+    };
+    let (types::Presence { epoch }, _) = request.json().await?;
+    names::within("epoch", epoch, 1, EXACT_MAX)?;
+    let (api, host) = (&request.api, request.connection.host());
+    let reachable = api.service.hold_presence((&key, epoch), host, until).await?;
+    Ok(api.status_answer(types::PresenceHeld { reachable }))
+}
+
 /// `DELETE /v1/brokers/{cluster}/{name}/{id}`: unregisters. Succeeds also when the broker is not registered.
 pub(super) async fn unregister(mut request: CallerRequest<BrokerPath>) -> HttpResult {
     let key = broker_key(&request.path)?;

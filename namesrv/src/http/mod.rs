@@ -91,6 +91,7 @@ fn route_table() -> Vec<Endpoint> {
         delete("/v1/brokers/{cluster}/{name}/{id}", Broker, brokers::unregister),
         patch("/v1/brokers/{cluster}/{name}/{id}/topics", Broker, brokers::patch),
         post("/v1/brokers/{cluster}/{name}/{id}/heartbeat", Broker, brokers::heartbeat),
+        post("/v1/brokers/{cluster}/{name}/{id}/presence", Broker, brokers::presence),
         post("/v1/brokers/{cluster}/{name}/{id}/join", Broker, members::join),
         post("/v1/brokers/{cluster}/{name}/{id}/progress", Broker, members::progress),
         put("/v1/brokers/{cluster}/{name}/{id}/in-sync", Broker, members::set_in_sync),

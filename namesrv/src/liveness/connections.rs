@@ -25,6 +25,9 @@ use crate::routes::command::BrokerKey;
 /// A connection's number, unique within its replica.
 pub(crate) type ConnectionId = u64;
 
+/// The numbers of presences (`liveness/presence.rs`) begin here. Those of connections to 9876 are lower.
+const FIRST_PRESENCE: ConnectionId = 1 << 63;
+
 /// A process that is about to end may repeat its registration once more, and so join the epoch of the process that
 /// follows it. It does not live longer than this after that.
 const ENDING: Duration = Duration::from_secs(10);
@@ -43,6 +46,8 @@ pub(crate) struct ConnectionTable {
     unreported: BTreeSet<BrokerKey>,
     /// The latest change that other replicas can learn of.
     position: Position,
+    /// How many presences there have been.
+    presences: u64,
 }
 
 /// An open connection, and the brokers that have sent requests on it.
@@ -135,6 +140,23 @@ impl ConnectionTable {
             BrokerOnConnection { address, first: None, latest: None, heard: now, looked: None };
         connection.brokers.insert(key.clone(), broker);
         history.latest
+    }
+
+    /// A presence of this broker has arrived from this host. Returns the number under which it counts as a connection.
+    pub(crate) fn present(
+        &mut self,
+        host: IpAddr,
+        key: &BrokerKey,
+        address: &str,
+        now: Instant,
+    ) -> ConnectionId {
+        let id = FIRST_PRESENCE + self.presences;
+        self.presences += 1;
+        // It stays out of the origins: it says nothing about a load balancer before port 9876.
+        let connection = BrokerConnection { host, opened: now, brokers: BTreeMap::new() };
+        self.connections.insert(id, connection);
+        self.arrived(id, host, key, address, now);
+        id
     }
 
     /// A renewal was acknowledged. True: its connection has ended meanwhile, and the leader must be told.
@@ -256,7 +278,9 @@ impl ConnectionTable {
         fin: Option<Instant>,
     ) -> bool {
         let Some(connection) = self.connections.remove(&id) else { return false };
-        self.origins.end(id, connection.host, connection.opened, fin);
+        if id < FIRST_PRESENCE {
+            self.origins.end(id, connection.host, connection.opened, fin);
+        }
         for (key, broker) in connection.brokers {
             let Some(history) = self.brokers.get_mut(&key) else { continue };
             history.open.remove(&id);

@@ -219,7 +219,7 @@ impl NameService {
     pub(crate) async fn abandoned(&self, key: &BrokerKey, address: &str) -> Option<Index> {
         let epoch = {
             let view = self.published.load();
-            LiveBroker::of(&view.tables, key).filter(|live| *live.address == *address)?.epoch
+            LiveBroker::stock(&view.tables, key).filter(|live| *live.address == *address)?.epoch
         };
         let deadline = Instant::now() + PATIENCE;
         let members = self.log.status().members;

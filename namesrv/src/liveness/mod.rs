@@ -22,6 +22,7 @@
 //! | `address` | which addresses may be dialled (pure) |
 //! | `calls` | brokers are called over TLS if they speak it, and with a signature |
 //! | `home` | whether a broker listens at the host that its connection comes from |
+//! | `presence` | the open request by which a broker that registers over HTTP has a connection |
 //! | `hosts` | the hosts that brokers which register over HTTP have called from |
 
 pub(crate) mod address;
@@ -34,6 +35,7 @@ mod home;
 mod hosts;
 mod inquiry;
 pub(crate) mod others;
+mod presence;
 mod questions;
 mod report;
 

@@ -69,10 +69,7 @@ impl NameService {
             let find = |probe: &Probe| {
                 let live = LiveBroker::of(&view.tables, &probe.key);
                 let heard = self.liveness.connections().heard(&probe.key, live, now);
-                // Brokers that have registered over HTTP are dialled, too, when somebody changes their topics.
-                let meant = view.tables.registration(&probe.key);
-                let address =
-                    meant.filter(|live| live.epoch == probe.epoch).map(|live| &*live.address);
+                let address = live.filter(|of| of.epoch == probe.epoch).map(|of| of.address);
                 let may_dial = |socket: &SocketAddr| {
                     probe.is_vouched || self.liveness.may_dial(&probe.key, socket.ip())
                 };

@@ -105,10 +105,11 @@ impl NameService {
             let mut is_hearsay = false;
             for (key, renewed) in brokers {
                 is_hearsay |= *key == nobody();
-                // The renewed epoch may be an earlier one: the connection that began the live epoch may have been to a
-                // replica that is down.
-                let live = LiveBroker::of(&view.tables, key);
-                if let Some(live) = live.filter(|live| live.epoch >= *renewed) {
+                // A stock broker's connection may have renewed an earlier epoch: the one that began the live epoch may
+                // have been to a replica that is down. A registration over HTTP is judged by its own presence alone.
+                let stock = LiveBroker::stock(&view.tables, key);
+                let own = LiveBroker::of(&view.tables, key).filter(|live| live.epoch == *renewed);
+                if let Some(live) = stock.filter(|live| live.epoch >= *renewed).or(own) {
                     match is_hearsay {
                         true => disconnected.add_hearsay(key, live.epoch, now),
                         false => disconnected.add(key, live.epoch, now),

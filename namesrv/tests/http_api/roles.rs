@@ -19,6 +19,9 @@ fn example(method: &str, path: &'static str) -> &'static str {
         ("POST", "/v1/brokers/{cluster}/{name}/{id}/heartbeat") => {
             r#"/v1/brokers/C/broker-a/0/heartbeat {"epoch":EPOCH}"#
         }
+        ("POST", "/v1/brokers/{cluster}/{name}/{id}/presence") => {
+            r#"/v1/brokers/C/broker-a/0/presence {"epoch":EPOCH}"#
+        }
         ("POST", "/v1/brokers/{cluster}/{name}/{id}/join") => {
             r#"/v1/brokers/C/broker-a/0/join {"store":"s","log":{"address":"broker-a:10911","logEpoch":-1,"maxOffset":0}}"#
         }

@@ -112,7 +112,7 @@ async fn brokers_and_clients_of_the_former_cluster_bring_back_what_the_backup_la
 #[tokio::test]
 async fn a_deletion_that_was_pending_in_the_backup_destroys_no_later_messages() {
     let one = Settings { replicas: 1, ..Settings::ttl(Duration::from_secs(120)) };
-    let (mut cluster, mut broker) = Cluster::with_broker(one).await;
+    let (mut cluster, mut broker) = Cluster::with_broker(one.leases_alone()).await;
     cluster.signpost("topic create orders").await.ok();
     broker.kill();
     cluster.signpost("topic delete orders").await.says(&["not yet on broker-a"]);

@@ -10,7 +10,7 @@ use crate::support::process::Process;
 
 #[tokio::test]
 async fn a_file_with_an_order_key_keeps_its_order_however_it_is_sent() {
-    let (cluster, mut broker) = Cluster::with_broker(Settings::default()).await;
+    let (cluster, mut broker) = Cluster::with_broker(Settings::default().leases_alone()).await;
     let lines: Vec<String> = (1..=3000).map(|number| number.to_string()).collect();
     let input = cluster.path("input.txt");
     fs::write(&input, lines.join("\n")).expect("written");

@@ -8,7 +8,8 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::connections::BrokerConnections;
-use crate::routes::command::{BrokerKey, ExpiryCause};
+use crate::liveness::connections::LiveBroker;
+use crate::routes::command::{BrokerKey, ExpiryCause, Protocol};
 use crate::routes::{RegistrationChange, RegistrationEvent};
 use crate::service::NameService;
 
@@ -40,8 +41,11 @@ async fn follow(
         match changes.recv().await {
             Ok(change) => match change.what {
                 RegistrationEvent::Began => {
-                    let mut known = service.liveness.connections();
-                    known.begun(&change.key, change.epoch, &change.address);
+                    // A registration over HTTP takes over no connection: it has none until it shows its presence.
+                    if LiveBroker::stock(&service.reads().peek().tables, &change.key).is_some() {
+                        let mut known = service.liveness.connections();
+                        known.begun(&change.key, change.epoch, &change.address);
+                    }
                 }
                 RegistrationEvent::Expired(cause) => {
                     service.liveness.others().forget(&change.key, change.epoch);
@@ -66,7 +70,8 @@ async fn follow(
                 service.liveness.others().sweep(is_live);
                 let ended = {
                     let mut known = service.liveness.connections();
-                    for live in view.tables.registrations() {
+                    let all = view.tables.registrations();
+                    for live in all.filter(|live| live.protocol == Protocol::Remoting) {
                         known.begun(&live.key, live.epoch, &live.address);
                     }
                     known.sweep(is_live)

@@ -13,7 +13,7 @@ use crate::liveness::others::{Connected, ConnectedBroker, Position};
 use crate::routes::RouteTables;
 use crate::routes::command::{BrokerKey, Protocol};
 
-/// The registration of a stock broker, as this replica's tables hold it.
+/// The registration of a broker, as this replica's tables hold it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LiveBroker<'a> {
     pub(crate) epoch: Index,
@@ -21,8 +21,13 @@ pub(crate) struct LiveBroker<'a> {
 }
 
 impl<'a> LiveBroker<'a> {
-    /// None also if the broker has registered over HTTP since: then its connections here mean nothing.
     pub(crate) fn of(tables: &'a RouteTables, key: &BrokerKey) -> Option<Self> {
+        let live = tables.registration(key)?;
+        Some(Self { epoch: live.epoch, address: &live.address })
+    }
+
+    /// The same, unless the broker has registered over HTTP.
+    pub(crate) fn stock(tables: &'a RouteTables, key: &BrokerKey) -> Option<Self> {
         let live = tables.registration(key).filter(|live| live.protocol == Protocol::Remoting)?;
         Some(Self { epoch: live.epoch, address: &live.address })
     }

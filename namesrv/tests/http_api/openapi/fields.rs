@@ -65,7 +65,7 @@ fn each_schema_has_the_fields_of_the_type_with_its_name() {
         Problem ProofAdded ProofEntry PutAccessMode PutCredential PutDrain PutKv QueueData Refusals RefusedCalls
         Registered Registration Renewed Routes SigningKey TopicChanged TopicConfig TopicList TopicSettings
         TransferLeader UpgradeFinished WritePermission Written ElectMaster Election GroupEntry GroupList GroupMember
-        PreferMaster GroupRoles Join Joined MemberLog MemberProgress PutInSync
+        PreferMaster GroupRoles Join Joined MemberLog MemberProgress PutInSync Presence PresenceHeld
     };
     known.extend([
         ("EventKind", &types::EVENT_KINDS[..]),

@@ -1,0 +1,154 @@
+//! Brokers that register over HTTP, and hold a request open. They are judged by the same evidence as stock brokers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use signpost_raft::machine::{Index, NodeId};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+use super::scene::{HOST, Port, Scene};
+use crate::errors::ServiceError;
+use crate::fake_log::{master, registration};
+use crate::gateway::stock_broker::stock;
+use crate::routes::command::{Claim, Register};
+
+const SOON: Duration = Duration::from_millis(1_500);
+const WAIT: Duration = Duration::from_secs(25);
+
+/// Registers this process of broker `a`, which listens, and returns its epoch.
+async fn register(scene: &Scene, incarnation: u64, host: &str) -> Index {
+    scene.hosts.set(Port::Accepts);
+    let (address, claim) = (format!("{host}:10911"), Some(Claim { incarnation, seq: 1 }));
+    let register = Register { address, claim, takeover: true, ..registration("a", 1, &["T"]) };
+    let service = &scene.leader().service;
+    let registered = service.by_operator().register(register, service.deadline()).await;
+    scene.replicate().await;
+    registered.expect("registered").epoch
+}
+
+/// Holds one request after the other at a replica, until the task is aborted.
+async fn present(scene: &Scene, replica: NodeId, epoch: Index) -> JoinHandle<()> {
+    let service = Arc::clone(&scene.replica(replica).service);
+    let task = tokio::spawn(async move {
+        let (key, host) = (master("a"), HOST.parse().ok());
+        while service.hold_presence((&key, epoch), host, Instant::now() + WAIT).await.is_ok() {}
+    });
+    // The other replicas have heard of it by then.
+    sleep(Duration::from_secs(2)).await;
+    task
+}
+
+async fn kill_until_gone(scene: &Scene, presence: &JoinHandle<()>, case: &str) {
+    scene.hosts.set(Port::Refuses);
+    presence.abort();
+    let killed = Instant::now();
+    while scene.is_alive("a") {
+        assert!(killed.elapsed() < SOON, "{case}");
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_killed_broker_is_gone_whichever_replica_had_its_request_and_whichever_is_down() {
+    // A name is never resolved: the host of the request is dialled instead.
+    for host in [HOST, "broker.example"] {
+        for replica in 1..=3 {
+            for down in [None, Some(2), Some(3)] {
+                let scene = Scene::new();
+                let presence = present(&scene, replica, register(&scene, 1, host).await).await;
+                if let Some(down) = down {
+                    scene.take_down(down);
+                    sleep(Duration::from_secs(10)).await;
+                    assert!(scene.is_alive("a"), "it listens");
+                }
+                let case = format!("{host} at {replica}, {down:?} is down");
+                kill_until_gone(&scene, &presence, &case).await;
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn between_two_requests_nobody_is_asked_and_a_death_is_still_seen() {
+    let scene = Scene::new();
+    let presence = present(&scene, 2, register(&scene, 1, HOST).await).await;
+    sleep(2 * WAIT - Duration::from_millis(1_950)).await;
+    assert_eq!(scene.hosts.dialled().len(), 3, "once for each request");
+    kill_until_gone(&scene, &presence, "while the answered request still counts").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_dial_that_is_lost_is_made_again() {
+    let scene = Scene::new();
+    let epoch = register(&scene, 1, HOST).await;
+    scene.hosts.set(Port::Silent);
+    let answers_later = async {
+        sleep(Duration::from_millis(200)).await;
+        scene.hosts.set(Port::Accepts);
+    };
+    let (presence, ()) = tokio::join!(present(&scene, 2, epoch), answers_later);
+    kill_until_gone(&scene, &presence, "the third dial was accepted").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_ends_removes_no_broker_whose_port_does_not_refuse() {
+    for port in [Port::Accepts, Port::Silent] {
+        let scene = Scene::new();
+        let presence = present(&scene, 2, register(&scene, 1, HOST).await).await;
+        scene.hosts.set(port);
+        presence.abort();
+        scene.lives_on().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_firewall_that_has_always_rejected_removes_nobody() {
+    let scene = Scene::new();
+    let epoch = register(&scene, 1, HOST).await;
+    scene.hosts.set(Port::Refuses);
+    present(&scene, 2, epoch).await.abort();
+    scene.lives_on().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_firewall_that_begins_to_reject_removes_no_broker_that_is_present() {
+    let scene = Scene::new();
+    let epoch = register(&scene, 1, HOST).await;
+    let first = present(&scene, 2, epoch).await;
+    scene.hosts.set(Port::Refuses);
+    first.abort();
+    let _second = present(&scene, 3, epoch).await;
+    scene.lives_on().await;
+}
+
+/// A registration by hand, or by the first release, may name an address where nobody listens.
+#[tokio::test(start_paused = true)]
+async fn connections_of_earlier_registrations_remove_none_that_has_shown_no_presence() {
+    let scene = Scene::new();
+    let earlier = present(&scene, 2, register(&scene, 1, HOST).await).await;
+    register(&scene, 2, HOST).await;
+    scene.hosts.set(Port::Refuses);
+    earlier.abort();
+    scene.lives_on().await;
+
+    let scene = Scene::new();
+    let wires = scene.broker(&stock().at(&format!("{HOST}:10911"))).await;
+    scene.replicate().await;
+    register(&scene, 2, HOST).await;
+    sleep(Duration::from_secs(2)).await;
+    scene.take_down(3);
+    scene.kill(wires);
+    scene.lives_on().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_presence_of_an_ended_registration_is_refused_and_dials_nobody() {
+    let scene = Scene::new();
+    let ended = register(&scene, 1, HOST).await;
+    register(&scene, 2, HOST).await;
+    let (service, key) = (&scene.replica(2).service, master("a"));
+    let held = service.hold_presence((&key, ended), HOST.parse().ok(), Instant::now()).await;
+    assert!(matches!(held, Err(ServiceError::Expired)), "{held:?}");
+    assert_eq!(scene.hosts.dialled(), [""; 0]);
+}
