@@ -1,0 +1,164 @@
+//! Reads entries for peers and for the machine: the last ones from memory, and older ones from the disk.
+
+use std::fmt::Debug;
+use std::future::ready;
+use std::io;
+use std::ops::{Bound, RangeBounds};
+
+use futures_util::{Stream, stream};
+use openraft::OptionalSend;
+use openraft::errors::LeaderChanged;
+use openraft::storage::{LeaderBoundedStreamError, RaftLogReader};
+
+use super::{LogStore, next_index, tail};
+use crate::apart::apart;
+use crate::disk::Table;
+use crate::machine::Index;
+use crate::store::damaged;
+use crate::store::entries::{self, Entries};
+use crate::types::{Entry, LeaderId, TypeConfig, Vote};
+
+/// One read for a peer or for the machine ends after this many entries, or after this many bytes.
+const READ_ENTRIES_MAX: u64 = 512;
+const READ_BYTES_MAX: u64 = 1024 * 1024;
+
+impl LogStore {
+    /// The entries of the log with `first ≤ index < end`. With `limited`, it may return only a prefix of them.
+    fn read(&self, first: Index, end: Index, limited: bool) -> io::Result<Vec<Entry>> {
+        let _whole_entries = self.sweeper.hold_off();
+        let (first, end, cached) = {
+            let contents = self.log.contents();
+            let first = first.max(contents.first);
+            let mut end = end.min(next_index(contents.last.as_ref()));
+            if limited {
+                end = end.min(first.saturating_add(READ_ENTRIES_MAX));
+            }
+            (first, end, contents.tail.range(first, end))
+        };
+        let uncached_end = cached.first().map_or(end, |entry| entry.log_id.index);
+        let mut read = Vec::new();
+        let mut bytes = 0;
+        if first < uncached_end {
+            apart(true, || {
+                let mut on_disk = Entries::new(&*self.log.disk, first, uncached_end - 1)?;
+                while !(limited && bytes >= READ_BYTES_MAX)
+                    && let Some((entry, entry_bytes)) = on_disk.next()?
+                {
+                    read.push(entry);
+                    bytes += entry_bytes;
+                }
+                io::Result::Ok(())
+            })?;
+        }
+        for entry in cached {
+            if limited && bytes >= READ_BYTES_MAX {
+                break;
+            }
+            bytes += tail::entry_bytes(&entry);
+            read.push(entry);
+        }
+        // No entry may be missing, neither at the beginning nor in between.
+        for (wanted, entry) in (first..).zip(&read) {
+            if entry.log_id.index != wanted {
+                return Err(missing(wanted));
+            }
+        }
+        let read_end = first + read.len() as u64;
+        let may_stop_early = limited && !read.is_empty();
+        if first < end && read_end < end && !may_stop_early {
+            return Err(missing(read_end));
+        }
+        Ok(read)
+    }
+
+    /// The entries of `first ≤ index < end`, read in steps of bounded size. `check` is called after each step is read.
+    /// If it fails, the stream ends with its error instead of these entries.
+    fn read_stream<E, F>(
+        &self,
+        (first, end): (Index, Index),
+        check: F,
+    ) -> impl Stream<Item = Result<Entry, E>> + Send + use<E, F>
+    where
+        E: From<io::Error> + Send,
+        F: Fn(&LogStore) -> Result<(), E> + Send,
+    {
+        let steps = stream::unfold(Some((self.clone(), first)), move |step| {
+            ready(step.map(|(log, first)| {
+                let read = log.read(first, end, true);
+                match check(&log).and_then(|()| Ok(read?)) {
+                    Ok(entries) => {
+                        let next = entries.last().map(|entry| (log, entry.log_id.index + 1));
+                        (stream::iter(entries.into_iter().map(Ok).collect::<Vec<_>>()), next)
+                    }
+                    Err(error) => (stream::iter(vec![Err(error)]), None),
+                }
+            }))
+        });
+        futures_util::StreamExt::flatten(steps)
+    }
+}
+
+impl RaftLogReader<TypeConfig> for LogStore {
+    async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
+    where
+        R: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let (first, end) = bounds(&range);
+        self.read(first, end, false)
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.read(start, end, true)
+    }
+
+    async fn entries_stream<R>(
+        &mut self,
+        range: R,
+    ) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
+    where
+        R: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        Box::pin(self.read_stream(bounds(&range), |_| Ok(())))
+    }
+
+    /// Ends with an error as soon as the vote is no longer this leader's: another one may truncate this log.
+    async fn leader_bounded_stream<R>(
+        &mut self,
+        leader: LeaderId,
+        range: R,
+    ) -> impl Stream<Item = Result<Entry, LeaderBoundedStreamError<TypeConfig>>> + OptionalSend
+    where
+        R: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        Box::pin(self.read_stream(bounds(&range), move |log| {
+            let vote = log.log.contents().vote;
+            if vote.is_some_and(|vote| vote.committed && vote.leader_id == leader) {
+                return Ok(());
+            }
+            Err(LeaderChanged::new(leader, vote).into())
+        }))
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.log.contents().vote)
+    }
+}
+
+/// A range of indices as `first..end`.
+fn bounds(range: &impl RangeBounds<u64>) -> (Index, Index) {
+    let first = match range.start_bound() {
+        Bound::Included(first) => *first,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => Index::MAX,
+    };
+    (first, end)
+}
+
+fn missing(index: Index) -> io::Error {
+    damaged(Table::Log, &entries::head_key(index), "it is missing")
+}
