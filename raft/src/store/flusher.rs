@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use super::log::RaftLog;
+use super::log::contents::RaftLog;
 use super::mark::Mark;
 use crate::disk::Disk;
 use crate::planted::{Bug, planted};

@@ -1,6 +1,6 @@
 //! openraft's log storage: entries, vote, and how far the log is committed and purged.
 
-mod contents;
+pub(super) mod contents;
 mod open;
 mod reading;
 mod tail;
@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use openraft::OptionalSend;
 use openraft::storage::RaftLogStorage;
 
+use self::contents::RaftLog;
 use super::convert::{DiskLogId, DiskVote};
 use super::entries;
 use super::flusher::Flusher;
@@ -24,7 +25,6 @@ use crate::large::LargeEntries;
 use crate::machine::Index;
 use crate::planted::{Bug, planted};
 use crate::types::{Entry, IoFlushed, LogId, LogState, TypeConfig, Vote};
-pub(in crate::store) use contents::RaftLog;
 
 /// An append waits for the disk if more than this is unwritten. The followers can commit without their leader's disk, so
 /// nothing else would limit the memory of a leader whose disk hangs.

@@ -43,7 +43,8 @@ use crate::types::LogId;
 use fail_stop::FailStopDisk;
 use flusher::Flusher;
 use identity::IdentityStore;
-use log::{LogStore, RaftLog};
+use log::LogStore;
+use log::contents::RaftLog;
 use snapshot::SnapshotStore;
 use sweeper::Sweeper;
 
