@@ -1,4 +1,7 @@
+use std::io;
+
 use super::*;
+use crate::disk::Disk;
 
 fn keys(disk: &SimulatedDisk) -> Vec<u8> {
     disk.rows().into_iter().map(|(_, key, _)| key[0]).collect()
