@@ -1,0 +1,111 @@
+//! A broker that joins a group with a log of its own keeps that log, cuts it, or copies the master's anew.
+
+use signpost_broker::{log_id, store};
+use signpost_client::BrokerIdentity;
+use signpost_remoting::{RemotingCommand, request};
+
+use super::members::{
+    Member, NAME, STEP_WITHIN, TOPIC, done, equal_logs, insist, led_by, send, settings, until,
+    upgrade,
+};
+use super::{client, pair, serves};
+use crate::support::cluster::Cluster;
+
+#[tokio::test]
+async fn a_former_master_cuts_off_what_nobody_was_told_and_no_consumer_has_seen() {
+    let ((cluster, mut master, mut slave), client) = (pair("").await, client());
+    insist(&client, master.address, send(TOPIC, "", "before")).await;
+    slave.process().pause().await;
+    let address = master.address.to_string();
+    let tail = client.invoke(&address, send(TOPIC, "", "tail"), STEP_WITHIN);
+    let is_stored = until("the master has stored it", || async {
+        let all = store::read_all(&master.data_dir, log_id(&master.data_dir).unwrap())
+            .map_err(|e| e.to_string())?;
+        all.iter().find(|message| message.body == "tail").map(drop).ok_or(String::new())
+    });
+    tokio::select! {
+        answer = tail => panic!("answered without the slave: {answer:?}"),
+        () = is_stored => {}
+    }
+    serves(&client, master.address, TOPIC, &["before"]).await;
+    master.kill();
+    // What waits in its socket is gone with it.
+    slave.kill();
+    slave.start("");
+    led_by(&cluster, slave.address, 1).await;
+    insist(&client, slave.address, send(TOPIC, "", "after")).await;
+    master.start("");
+    led_by(&cluster, slave.address, 2).await;
+    master.process().says("cut the part of the log").await;
+    equal_logs(&master.data_dir, &slave.data_dir).await;
+    serves(&client, master.address, TOPIC, &["before", "after"]).await;
+}
+
+#[tokio::test]
+async fn a_slave_that_was_away_for_longer_than_the_retention_copies_the_log_anew() {
+    let options =
+        "--message-size-max 64KiB --segment-size 128KiB --retention 2ms --delay-levels 1ms";
+    let ((cluster, master, mut slave), client) = (pair(options).await, client());
+    insist(&client, master.address, send(TOPIC, "", "old")).await;
+    slave.stop().await;
+    for _ in 0..8 {
+        insist(&client, master.address, send(TOPIC, "", vec![7; 60_000])).await;
+    }
+    until("the master has removed its first segments", || async {
+        done(&client, master.address, RemotingCommand::request(request::DELETE_EXPIRED_COMMITLOG))
+            .await?;
+        let left = std::fs::read_dir(master.data_dir.join("commitlog")).unwrap().count();
+        if left == 1 { Ok(()) } else { Err(format!("{left} are left")) }
+    })
+    .await;
+    slave.start(options);
+    led_by(&cluster, master.address, 2).await;
+    equal_logs(&master.data_dir, &slave.data_dir).await;
+}
+
+/// A stop gives up on a name cluster that is slow. A new group would then wait for the master that is still registered.
+async fn stop_and_unregister(cluster: &Cluster, master: &mut Member) {
+    master.stop().await;
+    let broker = BrokerIdentity { cluster: "DefaultCluster".into(), name: NAME.into(), id: 0 };
+    let names = cluster.client();
+    until("it is unregistered", || names.unregister(&broker, None, None)).await;
+}
+
+#[tokio::test]
+async fn an_old_store_may_begin_a_group_and_is_never_cut_as_a_slave() {
+    let (mut cluster, client) = (Cluster::start(settings()).await, client());
+    upgrade(&cluster).await;
+    let [mut first, mut empty, mut other] = [(); 3].map(|()| Member::prepare(&mut cluster));
+    for (member, body) in [(&mut other, "other"), (&mut first, "old")] {
+        member.start_alone("");
+        insist(&client, member.address, send(TOPIC, "", body)).await;
+        stop_and_unregister(&cluster, member).await;
+    }
+    first.start("");
+    led_by(&cluster, first.address, 1).await;
+    empty.start("");
+    other.start("");
+    led_by(&cluster, first.address, 2).await;
+    serves(&client, empty.address, TOPIC, &["old"]).await;
+    other
+        .process()
+        .says("this store holds messages that the master's log does not begin with")
+        .await;
+    other.stop().await;
+    let kept = store::read_all(&other.data_dir, log_id(&other.data_dir).unwrap()).unwrap();
+    assert!(!kept.is_empty() && kept.iter().all(|message| message.body == "other"));
+
+    // A later group of the same name has an epoch 1 at the offset 0, too.
+    empty.stop().await;
+    stop_and_unregister(&cluster, &mut first).await;
+    until("the group is forgotten", || async {
+        let ended = cluster.signpost(&format!("groups clean {NAME} --force")).await;
+        if ended.code == 0 { Ok(()) } else { Err(ended.stderr) }
+    })
+    .await;
+    let mut new = Member::prepare(&mut cluster);
+    new.start("");
+    insist(&client, new.address, send(TOPIC, "", "new")).await;
+    empty.start("");
+    empty.process().says("so nothing is cut and nothing copied").await;
+}
