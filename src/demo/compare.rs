@@ -6,7 +6,8 @@ use signpost_local::http::{self, Answer};
 use tokio::time::{Instant, sleep};
 
 use crate::failure::Failure;
-use crate::local::plan::{Plan, REPLICAS};
+use crate::local::REPLICAS;
+use crate::local::plan::Plan;
 
 /// One replica may take this long to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

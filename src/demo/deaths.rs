@@ -15,7 +15,7 @@ use super::story::{Story, TOPIC};
 use super::traffic::{Counts, Traffic, lost_writes};
 use super::{LOOK_INTERVAL, PATIENCE};
 use crate::failure::Failure;
-use crate::local::plan::{BROKERS, REPLICAS};
+use crate::local::{BROKERS, REPLICAS};
 use crate::units::{exact_duration, readable_duration};
 
 /// How long traffic flows before and after a kill.

@@ -17,7 +17,8 @@ use super::verdict::Verdict;
 use super::{LOOK_INTERVAL, PATIENCE, compare};
 use crate::failure::Failure;
 use crate::local::cluster::DevCluster;
-use crate::local::plan::{BROKERS, REPLICAS, SINGLES};
+use crate::local::plan::SINGLES;
+use crate::local::{BROKERS, REPLICAS};
 use crate::output;
 use crate::units::{exact_duration, readable_duration};
 

@@ -12,3 +12,6 @@ pub(crate) mod cluster;
 pub(crate) mod data_dir;
 pub(crate) mod plan;
 pub(crate) mod security;
+
+pub(crate) const REPLICAS: [u64; 3] = [1, 2, 3];
+pub(crate) const BROKERS: [&str; 2] = ["broker-a", "broker-b"];

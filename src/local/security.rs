@@ -15,7 +15,7 @@ use signpost_local::retry;
 use signpost_options::defaults;
 use signpost_tls::{ServerCheck, TlsClient, TlsFiles, TlsKeys};
 
-use super::plan::{BROKERS, REPLICAS};
+use super::{BROKERS, REPLICAS};
 use crate::access::PreparedProof;
 use crate::certs::{make_files, own_name};
 use crate::cli::access::{ProofOptions, SecretKind};
