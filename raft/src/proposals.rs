@@ -7,6 +7,8 @@
 //! not be answered sooner anyway. But once they were committed, every linearizable read would have to wait for them,
 //! although the machine can show the long command's result early.
 
+pub(crate) mod queue;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,14 +18,14 @@ use futures_util::future::BoxFuture;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardReason};
-use openraft::raft::WriteResult;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
+use self::queue::{Proposal, Written};
 use crate::machine::{Index, NodeId};
 use crate::rounds;
 use crate::shared::Core;
-use crate::types::{Payload, TypeConfig};
+use crate::types::Payload;
 
 /// The largest number of attempts to propose a command while openraft refuses it because the leader is unconfirmed.
 const ATTEMPTS_MAX: u32 = 3;
@@ -36,15 +38,6 @@ const HOLD_MAX: Duration = Duration::from_millis(2);
 
 /// The same if the previous batch ends with a command that takes long.
 const LONG_HOLD_MAX: Duration = Duration::from_secs(5);
-
-type Written = WriteResult<TypeConfig>;
-
-/// A command that waits for its batch.
-pub(crate) struct Proposal {
-    command: Payload,
-    takes_long: bool,
-    answer: oneshot::Sender<Written>,
-}
 
 /// An applied command.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -23,7 +23,7 @@ use crate::peer::calls::{CallHandler, PeerCalls};
 use crate::peer::dial::Dialer;
 use crate::peer::identity::LocalIdentity;
 use crate::peer::refusals::RefusalLog;
-use crate::proposals::Proposal;
+use crate::proposals::queue::Proposal;
 use crate::reach::Reachability;
 use crate::rounds::queue::{ReadError, RoundQueue};
 use crate::status::types::{Member, Status, StopReason, members_of};
