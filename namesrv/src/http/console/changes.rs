@@ -16,8 +16,8 @@ use tokio::time::{Instant, sleep};
 use super::super::admission::CallRole;
 use super::super::state::Api;
 use super::Console;
-use super::layout::Refusal;
 use super::logins::Login;
+use super::refusal::Refusal;
 use super::visit::Visit;
 use crate::access::Identity;
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
-use super::layout::Refusal;
+use super::refusal::Refusal;
 use super::visit::Visit;
 
 /// Nothing is loaded from elsewhere, nothing inline is run, and no other page may frame ours.

@@ -4,20 +4,16 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use maud::{DOCTYPE, Markup, html};
 
-use super::super::problem::HttpError;
 use super::fields::url;
-use super::pages::Section;
 use super::parts::sentence;
+use super::refusal::Refusal;
+use super::section::Section;
 use super::visit::Visit;
 use super::{CHANGES, ICON, LOGIN, LOGOUT, SCRIPT, STYLE};
 use crate::access::Identity;
-use crate::errors::ServiceError;
 
 /// The script sends this header when it refreshes a page.
 const REFRESH: &str = "signpost-refresh";
-
-/// The outcome of an action, for the page that follows it.
-pub(super) type Notice = Markup;
 
 pub(super) struct Page {
     title: String,
@@ -124,26 +120,7 @@ fn login_address(visit: &Visit) -> String {
     url(LOGIN, &[("next", back.unwrap_or_default())])
 }
 
-/// Why a request was not served.
-#[derive(Debug)]
-pub(super) struct Refusal {
-    pub(super) status: StatusCode,
-    title: String,
-    pub(super) detail: String,
-}
-
 impl Refusal {
-    pub(super) fn forbidden(why: &str) -> Self {
-        let title = "This is not allowed".to_owned();
-        Self { status: StatusCode::FORBIDDEN, title, detail: why.to_owned() }
-    }
-
-    pub(super) fn no_login() -> Self {
-        let title = "You are not logged in".to_owned();
-        let detail = "Nothing was done. Log in, and try again.".to_owned();
-        Self { status: StatusCode::UNAUTHORIZED, title, detail }
-    }
-
     pub(super) fn answer(self, visit: &Visit) -> Response {
         // A browser would follow the redirection of the stream, and get a page instead of events.
         if self.status == StatusCode::UNAUTHORIZED && !visit.is_post() && visit.path != CHANGES {
@@ -152,24 +129,5 @@ impl Refusal {
         let body =
             html! { h1 { (self.title) } p.note.bad role="alert" { (sentence(&self.detail)) } };
         Page::still(self.title, body).with_status(self.status).answer(visit)
-    }
-}
-
-impl From<HttpError> for Refusal {
-    fn from(error: HttpError) -> Self {
-        let problem = error.problem();
-        let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_REQUEST);
-        // The problem's own detail has letters beyond ASCII escaped, for terminals.
-        let detail = match error {
-            HttpError::Service(error) => error.to_string(),
-            _ => problem.detail,
-        };
-        Self { status, title: problem.title, detail }
-    }
-}
-
-impl From<ServiceError> for Refusal {
-    fn from(error: ServiceError) -> Self {
-        HttpError::from(error).into()
     }
 }

@@ -8,19 +8,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
+use maud::Markup;
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::super::admission::holder_of_token;
 use super::super::state::ApiState;
-use super::layout::Notice;
 use crate::access::{Identity, token_hash};
 
 /// How long a login lasts.
 pub(super) const LOGIN_LASTS: Duration = Duration::from_secs(8 * 3_600);
 /// How many logins one token has at most. A further one ends the oldest of them, and never that of somebody else.
 pub(super) const LOGINS_OF_TOKEN_MAX: usize = 32;
+
+/// The outcome of an action, for the page that follows it.
+pub(super) type Notice = Markup;
 
 /// One browser that has shown a token.
 pub(super) struct Login {

@@ -6,7 +6,8 @@
 //! | `visit`, `fields` | who visits a page, and what the request says |
 //! | `guards` | what keeps other sites out: the checks of `Host` and `Origin`, and the headers of answers |
 //! | `logins`, `login_page` | who is logged in; the pages to log in and out |
-//! | `pages` | what can be looked at |
+//! | `refusal` | why a request was not served |
+//! | `section`, `pages` | what can be looked at: the names and paths; the pages themselves |
 //! | `actions` | what can be changed, after a preview |
 //! | `changes` | the stream that tells open pages to refresh themselves |
 //! | `layout`, `parts` | the frame of all pages; tables, charts and other parts |
@@ -23,6 +24,8 @@ mod login_page;
 mod logins;
 mod pages;
 mod parts;
+mod refusal;
+mod section;
 #[cfg(test)]
 mod tests;
 mod visit;
@@ -36,9 +39,9 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 
 use self::actions::Action;
-use self::layout::Refusal;
 use self::logins::Logins;
-use self::pages::Section;
+use self::refusal::Refusal;
+use self::section::Section;
 use self::visit::Visit;
 use super::admission::CallRole;
 use super::problem::HttpError;

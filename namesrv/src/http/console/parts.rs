@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use maud::{Markup, html};
 
 use super::fields::{Fields, url};
-use super::pages::Section;
+use super::section::Section;
 use crate::errors::ServiceError;
 use crate::routes::span;
 

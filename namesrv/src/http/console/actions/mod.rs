@@ -16,9 +16,11 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::layout::{Notice, Page, Refusal};
-use super::pages::Section;
+use super::layout::Page;
+use super::logins::Notice;
 use super::parts::{self, name, sentence};
+use super::refusal::Refusal;
+use super::section::Section;
 use super::visit::Visit;
 use crate::answers::TopicChange;
 use crate::errors::ServiceError;

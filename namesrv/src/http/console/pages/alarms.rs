@@ -4,10 +4,11 @@ use maud::html;
 
 use super::super::actions::Action;
 use super::super::fields::url;
-use super::super::layout::{Page, Refusal};
+use super::super::layout::Page;
 use super::super::parts::{duration, row_action, sentence, table};
+use super::super::refusal::Refusal;
+use super::super::section::Section;
 use super::super::visit::Visit;
-use super::Section;
 use crate::service::caller::AdmittedCaller;
 
 pub(super) async fn page(visit: &Visit, caller: &AdmittedCaller) -> Result<Page, Refusal> {

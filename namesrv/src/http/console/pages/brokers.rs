@@ -4,12 +4,13 @@ use maud::{Markup, html};
 
 use super::super::actions::Action;
 use super::super::fields::url;
-use super::super::layout::{Page, Refusal};
+use super::super::layout::Page;
 use super::super::parts::{
     Paged, ROWS, bar, count, duration, is_found, name, row_action, search, table,
 };
+use super::super::refusal::Refusal;
+use super::super::section::Section;
 use super::super::visit::Visit;
-use super::Section;
 use crate::history::author;
 use crate::routes::command::BrokerKey;
 use crate::routes::{Registration, RouteTables, span};

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 
 use maud::html;
 
-use super::super::layout::{Page, Refusal};
+use super::super::layout::Page;
 use super::super::parts::{
     Paged, bar, count, counted, is_found, name, search, sentence, some_names, table, topic_link,
 };
+use super::super::refusal::Refusal;
+use super::super::section::Section;
 use super::super::visit::Visit;
-use super::Section;
 use crate::topics::lag::{BROKERS_MAX, ROWS_MAX};
 
 /// How many rows are shown: those that are furthest behind.

@@ -4,12 +4,13 @@ use maud::{Markup, html};
 use signpost_api::{Author, EVENT_KINDS, Event};
 use signpost_raft::apart::apart;
 
-use super::super::layout::{Page, Refusal};
+use super::super::layout::Page;
 use super::super::parts::{
     Paged, ROWS, count, name, sentence, some_names, table, time, topic_link,
 };
+use super::super::refusal::Refusal;
+use super::super::section::Section;
 use super::super::visit::Visit;
-use super::Section;
 use crate::history::{self, Filter};
 use crate::http::names;
 use crate::routes::RouteTables;

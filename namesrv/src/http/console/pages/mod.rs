@@ -8,46 +8,13 @@ mod groups;
 mod history;
 mod topics;
 
-use super::layout::{Page, Refusal};
+use super::layout::Page;
+use super::refusal::Refusal;
+use super::section::Section;
 use super::visit::Visit;
 use crate::service::caller::AdmittedCaller;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Section {
-    Cluster,
-    Brokers,
-    Topics,
-    Topic,
-    Groups,
-    Alarms,
-    History,
-    Explain,
-}
-
 impl Section {
-    pub(super) const NAVIGATION: [(Self, &str); 7] = [
-        (Self::Cluster, "Cluster"),
-        (Self::Brokers, "Brokers"),
-        (Self::Topics, "Topics"),
-        (Self::Groups, "Consumers"),
-        (Self::Alarms, "Alarms"),
-        (Self::History, "History"),
-        (Self::Explain, "Explain"),
-    ];
-
-    pub(super) const fn path(self) -> &'static str {
-        match self {
-            Self::Cluster => "/",
-            Self::Brokers => "/console/brokers",
-            Self::Topics => "/console/topics",
-            Self::Topic => "/console/topic",
-            Self::Groups => "/console/consumers",
-            Self::Alarms => "/console/alarms",
-            Self::History => "/console/history",
-            Self::Explain => "/console/explain",
-        }
-    }
-
     pub(super) async fn show(
         self,
         visit: &Visit,

@@ -5,12 +5,13 @@ use signpost_raft::apart::apart;
 
 use super::super::actions::Action;
 use super::super::fields::url;
-use super::super::layout::{Page, Refusal};
+use super::super::layout::Page;
 use super::super::parts::{
     Paged, ROWS, bar, count, is_found, name, permission, search, some_names, table, topic_link,
 };
+use super::super::refusal::Refusal;
+use super::super::section::Section;
 use super::super::visit::Visit;
-use super::Section;
 use crate::http::names;
 use crate::routes::{Name, RouteTables, RouteView};
 
