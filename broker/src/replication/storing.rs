@@ -1,0 +1,70 @@
+//! Records are handed to the store here, and wait until the in-sync set has them.
+
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::refused::Refused;
+use crate::service::Service;
+use crate::store::{Appending, Confirmed, Placed, Store, StoreError};
+
+/// A message waits for its copies this much longer than a slave may lag. In this time the in-sync set can shrink.
+const CONFIRM_GRACE: Duration = Duration::from_secs(5);
+
+/// Records that have been handed to the store, and in a group to the slaves.
+pub(crate) struct Storing {
+    appending: Appending,
+    /// In a group: the epoch in which they must be confirmed, and how long that may take.
+    copies: Option<(watch::Receiver<Confirmed>, i32, Duration)>,
+}
+
+impl Storing {
+    /// Removes the timeout, so that the wait for the slaves lasts until the epoch ends. This is for callers that would
+    /// store the records again after a timeout.
+    pub(crate) fn without_time_limit(self) -> Self {
+        let copies =
+            self.copies.map(|(confirmations, epoch, _)| (confirmations, epoch, Duration::MAX));
+        Self { copies, ..self }
+    }
+
+    /// Waits until the records may be acknowledged, and returns their offsets.
+    pub(crate) async fn confirmed(self) -> Result<Vec<Placed>, StoreError> {
+        let (placed, end) = self.appending.with_end().await?;
+        let Some((mut confirmations, epoch, patience)) = self.copies else { return Ok(placed) };
+        // In another epoch other records may have come to these offsets.
+        let decided =
+            confirmations.wait_for(|confirmed| confirmed.epoch != epoch || confirmed.offset >= end);
+        match timeout(patience, decided).await {
+            Ok(Ok(confirmed)) if confirmed.epoch == epoch => Ok(placed),
+            _ => Err(StoreError::NotConfirmed),
+        }
+    }
+}
+
+impl Service {
+    /// Calls `append` to hand records to the store. Every record that the broker acknowledges passes through here.
+    pub(crate) fn storing(
+        &self,
+        append: impl FnOnce(&Store) -> Result<Appending, StoreError>,
+    ) -> Result<Storing, StoreError> {
+        let mut copies = None;
+        if let Some(replication) = &self.replication {
+            let epoch = replication.mastership().ok_or(StoreError::NotMaster)?.epoch;
+            copies = Some((
+                self.reader.confirmations(),
+                epoch,
+                self.config.slave_lag_max + CONFIRM_GRACE,
+            ));
+        }
+        Ok(Storing { appending: append(&self.store)?, copies })
+    }
+}
+
+/// Waits until the slaves have a change of the tables.
+pub(crate) async fn shared(change: Option<Storing>) -> Result<(), Refused> {
+    if let Some(change) = change {
+        change.confirmed().await?;
+    }
+    Ok(())
+}
