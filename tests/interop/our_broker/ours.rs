@@ -84,7 +84,9 @@ impl Ours {
     /// The first message of a topic of one queue, once it is there.
     pub(super) async fn first(&self, topic: &str) -> StoredMessage {
         until(&format!("a message comes to {topic}"), || async {
-            self.queue(topic, 0).await.into_iter().next().ok_or("none yet")
+            // The topic may be created with its first message.
+            let messages = calls::messages(&self.client, self.address, topic, 0).await?;
+            messages.into_iter().next().ok_or("none yet".to_owned())
         })
         .await
     }
