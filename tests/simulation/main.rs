@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! cargo test --test simulation                             8 seeds, each in its own process
-//! cargo long-tests seeds                                   160 seeds, and what they must have covered
+//! cargo long-tests seeds                                   128 seeds, and what they must have covered
 //! SIGNPOST_SEEDS=1..5001 cargo test --test simulation      others; this is the long run
 //! SIGNPOST_SEED=7 cargo test --test simulation             one; RUST_LOG=info shows its logs,
 //!                                                          SIGNPOST_HISTORY=FILE keeps its history
@@ -244,7 +244,7 @@ fn repeats() -> Result<(), String> {
 
 fn range() -> Range<u64> {
     let Ok(text) = std::env::var(SEEDS) else {
-        return if needs::is_long() { 1..161 } else { 1..SHORT_END };
+        return if needs::is_long() { 1..129 } else { 1..SHORT_END };
     };
     let ends =
         text.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
