@@ -26,6 +26,8 @@ struct DisconnectedBroker {
     closed: Instant,
     /// Its lease does not end before this.
     due: Instant,
+    /// When it was due before another report came. That one may have been late, so the members are asked then all the same.
+    due_before: Option<Instant>,
     /// Whether the members are being asked about it.
     is_asked_about: bool,
     /// If the last answers have shown that its process has ended: when that was asked first.
@@ -55,7 +57,7 @@ impl Disconnected {
     }
 
     /// A replica reports that this broker has lost its connection to it. Its grace begins again, unless the answers
-    /// that are awaited, or were given last, show that it is gone: a replica that has just started reports late.
+    /// that are awaited, or were given last, show that it is gone: a replica that was out of contact reports late.
     pub(crate) fn add(&mut self, key: &BrokerKey, epoch: Index, now: Instant) {
         if self.grace.is_zero() {
             return;
@@ -66,13 +68,16 @@ impl Disconnected {
             Some(of) if of.epoch == epoch && (is_asked_about || of.found_gone.is_some()) => {
                 (of.told, of.closed) = (now, now);
             }
-            _ => {
+            known => {
+                let known = known.filter(|of| of.epoch == epoch);
+                let due_before = known.map(|of| of.due_before.unwrap_or(of.due));
                 let (told, due, found_gone) = (now, now + self.grace, None);
                 let entry = DisconnectedBroker {
                     epoch,
                     told,
                     closed: now,
                     due,
+                    due_before,
                     is_asked_about,
                     found_gone,
                 };
@@ -93,7 +98,7 @@ impl Disconnected {
     /// When the members must be asked next.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         let waiting = self.brokers.values().filter(|entry| !entry.is_asked_about);
-        waiting.map(|entry| entry.due).min()
+        waiting.map(|entry| entry.due.min(entry.due_before.unwrap_or(entry.due))).min()
     }
 
     /// The brokers to ask about now, at most `max`, in the order in which they are due. The grace of some has not
@@ -105,7 +110,7 @@ impl Disconnected {
         let mut waiting: Vec<_> = waiting.collect();
         waiting.sort_by_key(|(_, entry)| entry.due);
         let taken = waiting.into_iter().take(max).map(|(key, entry)| {
-            entry.is_asked_about = true;
+            (entry.is_asked_about, entry.due_before) = (true, None);
             (key.clone(), entry.epoch)
         });
         taken.collect()
@@ -151,6 +156,16 @@ impl Disconnected {
         let Some(entry) = self.brokers.get_mut(key) else { return };
         if entry.found_gone.take_if(|found_gone| *found_gone < heard).is_some() {
             entry.due = entry.due.max(entry.closed.max(heard) + self.grace);
+        }
+    }
+
+    /// The broker is gone, and all members agree that its last connection was closed at this time. Its grace counts from
+    /// then, however late the reports came.
+    pub(crate) fn closed(&mut self, key: &BrokerKey, epoch: Index, closed: Instant) {
+        let is_first_look =
+            |of: &&mut DisconnectedBroker| of.epoch == epoch && of.found_gone.is_none();
+        if let Some(entry) = self.brokers.get_mut(key).filter(is_first_look) {
+            entry.due = entry.due.min(closed + self.grace);
         }
     }
 
@@ -200,7 +215,7 @@ mod tests {
         lost.add(&master("b"), EPOCH, start + GRACE / 2);
         assert_eq!(lost.next_due(), Some(start + GRACE));
         lost.add(&master("a"), EPOCH, start + GRACE * 3 / 4);
-        assert_eq!(lost.next_due(), Some(start + GRACE * 3 / 2));
+        assert_eq!(lost.next_due(), Some(start + GRACE), "that report may have been late");
         assert_eq!(lost.take(9, start + GRACE), [(master("b"), EPOCH), (master("a"), EPOCH)]);
         let again = lost.take(9, start + GRACE);
         assert_eq!((lost.next_due(), again), (None, vec![]), "they are asked about");
@@ -211,6 +226,22 @@ mod tests {
         lost.keep(&master("b"), now);
         assert!(!lost.is_due(&master("b"), EPOCH, now), "another one");
         assert_eq!(lost.take(1, now), [(master("a"), EPOCH)]);
+    }
+
+    #[test]
+    fn the_grace_counts_from_the_closed_connection_and_not_from_its_late_report() {
+        let start = Instant::now();
+        let (reported, asked) = (start + GRACE * 7 / 10, start + GRACE);
+        for closed in [start, reported] {
+            let (mut lost, key) = (Disconnected::new(GRACE), master("a"));
+            lost.add(&key, EPOCH, start);
+            lost.add(&key, EPOCH, reported);
+            assert_eq!(lost.next_due(), Some(asked));
+            lost.take(9, asked);
+            lost.closed(&key, EPOCH, closed);
+            assert_eq!(lost.is_due(&key, EPOCH, asked), closed == start);
+            assert!(lost.is_due(&key, EPOCH, closed + GRACE));
+        }
     }
 
     #[test]

@@ -73,6 +73,8 @@ pub(crate) struct Probed {
     pub(crate) open_ms: Option<u64>,
     /// How long ago it was heard on any connection.
     pub(crate) heard_ms: Option<u64>,
+    /// How long ago the peer has closed its last connection. None: that is not known.
+    pub(crate) closed_ms: Option<u64>,
     /// None: this replica may not dial there.
     pub(crate) address: Option<Dialled>,
     /// Whether connections of other brokers show that no load balancer has restarted when this broker's one ended.

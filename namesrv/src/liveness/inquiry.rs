@@ -30,6 +30,8 @@ struct Suspect {
     evidence: Evidence,
     /// When any replica has heard it last. This is never earlier than the true time.
     heard: Option<Instant>,
+    /// When its last connection to each replica was closed. These are never earlier than the true times, either.
+    closed: BTreeMap<NodeId, Instant>,
 }
 
 /// What one replica has found out about some suspects, and when its answer arrived.
@@ -95,6 +97,9 @@ impl NameService {
                 self.liveness.disconnected().heard(&suspect.key, heard);
             }
             let judgement = suspect.evidence.judge();
+            if let Some(closed) = suspect.last_closed().filter(|_| judgement == Judgement::Gone) {
+                self.liveness.disconnected().closed(&suspect.key, suspect.evidence.epoch, closed);
+            }
             tracing::debug!(
                 broker = %suspect.key.name, cluster = %suspect.key.cluster, id = suspect.key.id,
                 ?judgement, evidence = ?suspect.evidence, "a broker has lost a connection"
@@ -139,7 +144,7 @@ impl NameService {
             LiveBroker::of(&view.tables, key).filter(|live| live.epoch == *epoch)?;
             let members = status.members.iter().map(|member| member.id);
             let evidence = Evidence::new(*epoch, self.config.node_id, members);
-            Some(Suspect { key: key.clone(), evidence, heard: None })
+            Some(Suspect { key: key.clone(), evidence, heard: None, closed: BTreeMap::new() })
         };
         brokers.iter().filter_map(suspect).collect()
     }
@@ -239,7 +244,10 @@ fn take_in<'s>(
     replica: NodeId,
     (probed, answered): Findings,
 ) {
-    for (suspect, Probed { open_ms, heard_ms, address, is_closed_alone }) in suspects.zip(probed) {
+    for (suspect, probed) in suspects.zip(probed) {
+        let Probed { open_ms, heard_ms, closed_ms, address, is_closed_alone } = probed;
+        let closed = closed_ms.and_then(|ago| answered.checked_sub(Duration::from_millis(ago)));
+        suspect.closed.extend(closed.map(|at| (replica, at)));
         let (open, last) =
             (open_ms.map(Duration::from_millis), heard_ms.map(Duration::from_millis));
         // The age counts from this answer, and not from the end of the inquiry, which may wait for a silent member.
@@ -257,6 +265,21 @@ impl Suspect {
 
     fn observation(&mut self, replica: NodeId) -> &mut Observation {
         self.evidence.by_replica.entry(replica).or_default()
+    }
+
+    /// When the last of its connections was closed. None: a member has not said it.
+    fn last_closed(&self) -> Option<Instant> {
+        let mut last = None;
+        for (replica, observation) in &self.evidence.by_replica {
+            match observation.state? {
+                ConnectionState::Unseen { .. } => {}
+                ConnectionState::Open => return None,
+                ConnectionState::Left { .. } | ConnectionState::Lost { .. } => {
+                    last = last.max(Some(*self.closed.get(replica)?));
+                }
+            }
+        }
+        last
     }
 
     fn has_dialled(&self, replica: NodeId) -> bool {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::address::{is_one_host, port_of, socket_of};
 use super::connections::LiveBroker;
-use super::evidence::{ConnectionState, LastHeard, Probe, Probed, nobody};
+use super::evidence::{ConnectionState, Probe, Probed, nobody};
 use crate::answers::milliseconds;
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
@@ -64,7 +64,7 @@ impl NameService {
     /// Finds out whether these brokers listen where they are registered, as far as this replica may dial there, and
     /// when they were heard here.
     pub(crate) async fn probe(&self, probes: &[Probe]) -> Vec<Probed> {
-        let found: Vec<(LastHeard, bool, Option<SocketAddr>)> = {
+        let found: Vec<(Probed, Option<SocketAddr>)> = {
             let (view, status, now) = (self.published.load(), self.log.status(), Instant::now());
             let find = |probe: &Probe| {
                 let live = LiveBroker::of(&view.tables, &probe.key);
@@ -82,17 +82,20 @@ impl NameService {
                 let socket = socket.filter(|socket| is_one_host(socket.ip(), &status));
                 let is_closed_alone = socket.is_none()
                     && self.liveness.connections().is_closed_alone(&probe.key, now);
-                (heard, is_closed_alone, socket)
+                let closed = self.liveness.connections().closed_at(&probe.key);
+                let closed_ms = closed.map(|at| milliseconds(now.saturating_duration_since(at)));
+                let (open_ms, heard_ms) =
+                    (heard.open.map(milliseconds), heard.last.map(milliseconds));
+                (Probed { open_ms, heard_ms, closed_ms, address: None, is_closed_alone }, socket)
             };
             probes.iter().map(find).collect()
         };
-        let probed = found.into_iter().map(|(heard, is_closed_alone, socket)| async move {
+        let probed = found.into_iter().map(|(probed, socket)| async move {
             let address = match socket {
                 Some(socket) => Some(self.liveness.dial(socket).await),
                 None => None,
             };
-            let (open_ms, heard_ms) = (heard.open.map(milliseconds), heard.last.map(milliseconds));
-            Probed { open_ms, heard_ms, address, is_closed_alone }
+            Probed { address, ..probed }
         });
         stream::iter(probed).buffered(DIALS_AT_ONCE).collect().await
     }

@@ -88,6 +88,11 @@ impl ConnectionTable {
         ended.is_some_and(|ended| self.origins.is_closed_alone(ended.last, now, is_passed_on))
     }
 
+    /// When the peer has closed this broker's last connection. None: it has ended in another way, or that is forgotten.
+    pub(crate) fn closed_at(&self, key: &BrokerKey) -> Option<Instant> {
+        self.origins.of_ended(self.brokers.get(key)?.ended?.last)?.1
+    }
+
     /// How long ago this broker was heard here.
     pub(crate) fn heard(
         &self,

@@ -4,6 +4,7 @@ mod access;
 mod closing;
 mod dialled;
 mod epochs;
+mod late;
 mod load;
 mod presence;
 mod repeats;
