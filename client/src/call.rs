@@ -135,7 +135,10 @@ impl Shared {
                     Verdict::Done(raw, freshness) => return Ok((raw, freshness)),
                     Verdict::Stop(error) => return Err(failures.stopped(error)),
                     Verdict::Retry { cause, maybe_done, pause: asked } => {
-                        failures.add(cause, maybe_done);
+                        match Instant::now() < deadline {
+                            true => failures.add(cause, maybe_done),
+                            false => failures.add_cut_short(cause, maybe_done),
+                        }
                         if failures.maybe_done() && request.kind == RequestKind::Once {
                             return Err(failures.given_up());
                         }

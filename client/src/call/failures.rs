@@ -42,6 +42,14 @@ impl Failures {
         }
     }
 
+    /// Adds an attempt that the call's deadline has cut short. If it was not even sent, an earlier one explains more: its
+    /// replica may have refused the connection, or shown a certificate that has expired.
+    pub(super) fn add_cut_short(&mut self, cause: Cause, maybe_done: bool) {
+        if self.silence.is_none() || !matches!(cause, Cause::Unreachable(_)) {
+            self.add(cause, maybe_done);
+        }
+    }
+
     /// Whether any of the requests may have been executed.
     pub(super) fn maybe_done(&self) -> bool {
         self.unknown.is_some()
@@ -110,6 +118,18 @@ mod tests {
         let mut failures = Failures::new(kind);
         attempts.iter().for_each(|(cause, maybe_done)| failures.add(cause.clone(), *maybe_done));
         failures.given_up()
+    }
+
+    #[test]
+    fn the_end_of_the_time_does_not_hide_why_earlier_attempts_failed() {
+        let [expired, late] = ["expired", "not in time"].map(|why| Cause::Unreachable(why.into()));
+        let (mut only, mut last) =
+            (Failures::new(RequestKind::Read), Failures::new(RequestKind::Read));
+        last.add(expired.clone(), false);
+        only.add_cut_short(late.clone(), false);
+        last.add_cut_short(late.clone(), false);
+        assert_eq!(only.given_up(), CallError::Failed(late));
+        assert_eq!(last.given_up(), CallError::Failed(expired));
     }
 
     #[test]
