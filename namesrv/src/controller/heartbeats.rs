@@ -6,6 +6,7 @@ use std::hash::BuildHasher as _;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use signpost_raft::machine::Index;
 
 use crate::routes::command::{BrokerName, ClusterName};
 
@@ -45,6 +46,15 @@ pub(crate) struct RepeatedBeat<'r> {
     pub(crate) timeout: Duration,
     pub(crate) progress: Progress,
     pub(crate) priority: i32,
+}
+
+/// Why a repeated heartbeat is allowed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Permission {
+    /// It was just judged, or the cluster is open. With an index: its connection alone proves this, in the tables of that index.
+    Judged(Option<Index>),
+    /// Only if its connection was found to prove this in the tables of this index.
+    AsBefore(Index),
 }
 
 /// Where a broker's log ends. A later epoch counts more than a greater length.
@@ -102,6 +112,8 @@ struct Entry {
     /// The connection of the last heartbeat, and since when it brings them. The end of an earlier one means nothing.
     connection: Option<(u64, Duration)>,
     unregistered_at: Option<Duration>,
+    /// The index of the tables by which that connection may speak for this broker.
+    allowed_at: Option<Index>,
 }
 
 /// Stands for a broker's name, cluster, id and address: their hash, with a key that is this process's secret.
@@ -141,7 +153,14 @@ impl Heartbeats {
         }
         self.by_connection.entry(connection).or_default().insert(broker);
         let connection = Some((connection, now));
-        let entry = Entry { beat, at: now, checked_at: now, connection, unregistered_at: None };
+        let entry = Entry {
+            beat,
+            at: now,
+            checked_at: now,
+            connection,
+            unregistered_at: None,
+            allowed_at: None,
+        };
         self.entries.insert(broker, entry);
     }
 
@@ -151,6 +170,7 @@ impl Heartbeats {
         &mut self,
         connection: u64,
         again: &RepeatedBeat<'_>,
+        permission: Permission,
         now: Duration,
     ) -> bool {
         let broker = self.fingerprint(again.name, again.cluster, again.id, again.address);
@@ -160,7 +180,12 @@ impl Heartbeats {
                 && entry.beat.is_callable
                 && now < entry.checked_at + CHECK_HOLDS_FOR
         });
-        let Some(Entry { beat, at, .. }) = known else { return false };
+        let Some(Entry { beat, at, allowed_at, .. }) = known else { return false };
+        match permission {
+            Permission::Judged(index) => *allowed_at = index,
+            Permission::AsBefore(index) if *allowed_at == Some(index) => {}
+            Permission::AsBefore(_) => return false,
+        }
         (beat.timeout, beat.progress, beat.priority) =
             (again.timeout, Some(again.progress), again.priority);
         *at = now;

@@ -50,7 +50,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::calls::{GroupCall, GroupState};
 use self::heartbeats::Heartbeats;
-pub(crate) use self::heartbeats::{Beat, Heard, Progress, RepeatedBeat};
+pub(crate) use self::heartbeats::{Beat, Heard, Permission, Progress, RepeatedBeat};
 pub(crate) use self::notices::{in_sync_body, master_header};
 use self::roles::RoleWaiters;
 pub(crate) use self::roles::roles_of;
@@ -135,9 +135,14 @@ impl Controller {
     }
 
     /// The same for a heartbeat that has not been checked. Returns whether it needs no check, and was noted.
-    pub(crate) fn hear_again(&self, connection: u64, beat: &RepeatedBeat<'_>) -> bool {
+    pub(crate) fn hear_again(
+        &self,
+        connection: u64,
+        beat: &RepeatedBeat<'_>,
+        permission: Permission,
+    ) -> bool {
         let now = self.now();
-        self.heartbeats().hear_again(connection, beat, now)
+        self.heartbeats().hear_again(connection, beat, permission, now)
     }
 
     /// A connection has ended, whoever it belonged to.

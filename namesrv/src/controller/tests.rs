@@ -175,6 +175,7 @@ fn only_the_same_broker_on_the_same_connection_is_heard_without_a_check() {
     let again =
         RepeatedBeat { cluster, name, id: 1, address, timeout: SECOND, progress, priority: 3 };
     let mut heartbeats = Heartbeats::default();
+    let judged = super::Permission::Judged(None);
     heartbeats.hear(7, name, beat(1), Duration::ZERO);
     heartbeats.hear(7, name, Beat { is_callable: false, ..beat(2) }, Duration::ZERO);
     for (what, connection, again, seconds) in [
@@ -186,9 +187,9 @@ fn only_the_same_broker_on_the_same_connection_is_heard_without_a_check() {
         ("one that may not be dialled yet", 7, RepeatedBeat { id: 2, address: "a:2", ..again }, 1),
         ("long after the check", 7, again, 30),
     ] {
-        assert!(!heartbeats.hear_again(connection, &again, seconds * SECOND), "{what}");
+        assert!(!heartbeats.hear_again(connection, &again, judged, seconds * SECOND), "{what}");
     }
-    assert!(heartbeats.hear_again(7, &again, 4 * SECOND));
+    assert!(heartbeats.hear_again(7, &again, judged, 4 * SECOND));
     let heard = heartbeats.of(name, 5 * SECOND).next().expect("it is known");
     let said = Beat { timeout: SECOND, progress: Some(progress), priority: 3, ..beat(1) };
     assert_eq!((heard.beat, heard.age, heard.open_for), (said, SECOND, Some(5 * SECOND)));

@@ -6,10 +6,11 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use signpost_remoting::controller::HeaderError;
 use signpost_remoting::namesrv::BrokerHeartbeatHeader;
+use signpost_remoting::signature::access_key_of;
 use signpost_remoting::{Connection, ExtFields, Prepared, Ready, RemotingCommand, Reply};
 
 use crate::access::{AccessMode, Need};
-use crate::controller::{Beat, Progress, RepeatedBeat};
+use crate::controller::{Beat, Permission, Progress, RepeatedBeat};
 use crate::errors::ServiceError;
 use crate::gateway::registration::{check_address, key_of};
 use crate::gateway::{Shared, done};
@@ -43,7 +44,8 @@ pub(in crate::gateway) fn heartbeat(
 }
 
 /// Notes a heartbeat on a short way, if [`heartbeat`] has lately accepted one of the same broker on this connection.
-/// None: it must go the long way. Each one is judged anew, because a credential may have been removed.
+/// None: it must go the long way. It is judged anew if it is signed, or if the tables have changed: a credential may
+/// have been removed.
 pub(in crate::gateway) fn ready_heartbeat(
     shared: &Shared,
     connection: &Connection,
@@ -53,13 +55,19 @@ pub(in crate::gateway) fn ready_heartbeat(
         return None;
     }
     let beat = repeated(&request.ext)?;
-    let is_open = shared.service.reads().peek().tables.access().mode() == AccessMode::Open;
-    if !is_open
-        && !shared.is_allowed(connection, request, &Need::group(Some(beat.cluster), beat.name))
-    {
-        return None;
-    }
-    let is_noted = shared.service.controller.hear_again(connection.id(), &beat);
+    let hear =
+        |permission| shared.service.controller.hear_again(connection.id(), &beat, permission);
+    let view = shared.service.reads().peek();
+    let is_noted = if view.tables.access().mode() == AccessMode::Open {
+        hear(Permission::Judged(None))
+    } else {
+        // A signature proves nothing about the next request.
+        let unsigned_at = access_key_of(request).is_none().then_some(view.applied);
+        let need = || Need::group(Some(beat.cluster), beat.name);
+        unsigned_at.is_some_and(|index| hear(Permission::AsBefore(index)))
+            || (shared.is_allowed(connection, request, &need())
+                && hear(Permission::Judged(unsigned_at)))
+    };
     is_noted.then(|| Ready { answer: &DONE, body: Bytes::new() })
 }
 

@@ -89,3 +89,38 @@ async fn a_repeated_heartbeat_for_the_controller_is_judged_like_the_first() {
     assert_eq!(replica.ask("of-a", beat()).await.code, response::NO_PERMISSION);
     replica.end().await;
 }
+
+/// Repeated heartbeats of a group's members take a short way, which remembers what their connection proves.
+#[tokio::test]
+async fn a_repeated_heartbeat_is_allowed_neither_by_an_earlier_signature_nor_after_a_revocation() {
+    let replica = SecuredReplica::trusting().await;
+    replica.set_mode(AccessMode::Enforced, true).await;
+    let fields = [
+        ("clusterName", "C"),
+        ("brokerName", "a"),
+        ("brokerId", "1"),
+        ("brokerAddr", "127.0.0.1:1"),
+        ("maxOffset", "0"),
+    ];
+    // Only a broker that may be dialled takes the short way.
+    replica.log.set_status(|status| {
+        status.members.iter_mut().for_each(|member| member.peer = "127.0.0.1:7876".into());
+    });
+    let codes = async |caller: &str| {
+        let mut codes = Vec::new();
+        for _ in 0..3 {
+            codes.push(replica.ask(caller, request(code::BROKER_HEARTBEAT, &fields)).await.code);
+        }
+        codes
+    };
+    assert_eq!(codes("of-a").await, [response::SUCCESS; 3]);
+    assert_eq!(codes("").await, [response::NO_PERMISSION; 3]);
+
+    let (operator, deadline) = (replica.service.by_operator(), replica.service.deadline());
+    let network = NewProof::Network("127.0.0.1".to_owned());
+    operator.add_proof("of-a".to_owned(), network, deadline).await.expect("added");
+    assert_eq!(codes("").await, [response::SUCCESS; 3]);
+    operator.remove_credential("of-a".to_owned(), deadline).await.expect("removed");
+    assert_eq!(codes("").await, [response::NO_PERMISSION; 3]);
+    replica.end().await;
+}
