@@ -26,6 +26,9 @@ struct DisconnectedBroker {
     closed: Instant,
     /// Its lease does not end before this.
     due: Instant,
+    /// One grace after the first report. No answer makes it due before this: a replica that was restarted or removed
+    /// cannot say when its connections ended.
+    first_due: Instant,
     /// When it was due before another report came. That one may have been late, so the members are asked then all the same.
     due_before: Option<Instant>,
     /// Whether the members are being asked about it.
@@ -69,10 +72,11 @@ impl Disconnected {
                 (of.told, of.closed) = (now, now);
             }
             known => {
-                let known = known.filter(|of| of.epoch == epoch);
+                let known = known.filter(|of| of.epoch == epoch).copied();
                 let due_before = known.map(|of| of.due_before.unwrap_or(of.due));
                 let (told, due, found_gone) = (now, now + self.grace, None);
                 let entry = DisconnectedBroker {
+                    first_due: known.map_or(due, |of| of.first_due),
                     epoch,
                     told,
                     closed: now,
@@ -160,12 +164,12 @@ impl Disconnected {
     }
 
     /// The broker is gone, and all members agree that its last connection was closed at this time. Its grace counts from
-    /// then, however late the reports came.
+    /// then, or from the first report, however late the other reports came.
     pub(crate) fn closed(&mut self, key: &BrokerKey, epoch: Index, closed: Instant) {
         let is_first_look =
             |of: &&mut DisconnectedBroker| of.epoch == epoch && of.found_gone.is_none();
         if let Some(entry) = self.brokers.get_mut(key).filter(is_first_look) {
-            entry.due = entry.due.min(closed + self.grace);
+            entry.due = entry.due.min(entry.first_due.max(closed + self.grace));
         }
     }
 

@@ -1,4 +1,4 @@
-//! A follower whose calls to the leader are held up reports a closed connection late.
+//! From when the grace counts, if a follower reports a closed connection late or was restarted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use signpost_raft::replica::{CallFuture, CallHandler};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::scene::{HOST, Port, Scene};
-use crate::gateway::stock_broker::stock;
+use crate::fake_log::master;
+use crate::gateway::stock_broker::{Stock, stock};
 use crate::service::Forwarded;
 
 const GRACE: Duration = Duration::from_secs(1);
@@ -45,4 +46,33 @@ async fn a_late_report_gives_a_killed_broker_no_second_grace() {
         }
         assert!(killed.elapsed() >= GRACE);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_that_ended_with_its_replica_has_a_whole_grace() {
+    let mut scene = Scene::new();
+    scene.hosts.set(Port::Accepts);
+    let broker = stock().at(&format!("{HOST}:10911"));
+    let _other = scene.broker(&Stock::new("b", &["T", "U"]).at(&format!("{HOST}:10921"))).await;
+    let closed_long_ago = scene.broker_at(&[1], &broker).await;
+    let _last = scene.broker_at(&[2], &broker).await;
+    scene.replicate().await;
+    drop(closed_long_ago);
+    sleep(5 * GRACE).await;
+
+    // The leader asks about both when the other broker is due, which is soon after the restart.
+    report(&scene, "b").await;
+    sleep(GRACE * 8 / 10).await;
+    scene.hosts.set(Port::Refuses);
+    scene.restart(2);
+    let restarted = Instant::now();
+    report(&scene, "a").await;
+    scene.is_gone_within(2 * GRACE).await;
+    assert!(restarted.elapsed() >= GRACE, "it was removed after {:?}", restarted.elapsed());
+}
+
+/// Tells the leader that this master has lost a connection.
+async fn report(scene: &Scene, name: &str) {
+    let lost = [(master(name), scene.epoch(name).expect("it is registered"))];
+    scene.leader().service.take_report(&lost, Instant::now() + GRACE).await.expect("it leads");
 }
