@@ -78,6 +78,9 @@ fn program() -> PathBuf {
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn observed() -> Result<(), String> {
+    if needs::skipped(&[Need::Minutes]) {
+        return Ok(());
+    }
     observed::nothing_is_left_behind(program()).await.map_err(|error| error.to_string())
 }
 

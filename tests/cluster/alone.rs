@@ -16,10 +16,10 @@ async fn a_lone_replica_serves_local_reads() {
         cluster.launch(id);
         let alone = cluster.same_everywhere(local, |seen| seen.status != 503).await;
         assert_eq!(alone.content(), before.content(), "replica {id}, alone");
-        let refused = cluster.get(id, "/v1/routes/topic").await;
+        let ahead = format!("{local}&min_index={}", before.index().expect("an index") + 1000);
+        let (refused, ahead) =
+            tokio::join!(cluster.get(id, "/v1/routes/topic"), cluster.get(id, &ahead));
         assert_eq!(refused.status, 503, "{}", refused.text());
-        let past = before.index().expect("an index") + 1000;
-        let ahead = cluster.get(id, &format!("{local}&min_index={past}")).await;
         assert_eq!(ahead.status, 503, "it has not got that far: {}", ahead.text());
     }
 }

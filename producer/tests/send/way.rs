@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use signpost_producer::{Cause, Message, Producer, ProducerConfig, SendError, SendStatus};
 use signpost_remoting::message::properties;
 use signpost_testkit::name_cluster::FakeCluster;
@@ -100,8 +101,8 @@ async fn an_outcome_that_is_not_known_says_so_even_when_a_later_attempt_surely_f
         stage.brokers[0].set(first);
         stage.brokers[1].set(second);
         let mut unknown = 0;
-        for n in 0..8 {
-            let error = stage.send(n).await.unwrap_err();
+        for sent in join_all((0..8).map(|n| stage.send(n))).await {
+            let error = sent.unwrap_err();
             let touched = error.attempts().iter().any(|a| a.queue.broker_name == "b0");
             assert_eq!(!error.is_definite(), touched, "{error:?}");
             unknown += usize::from(touched);

@@ -166,8 +166,8 @@ fn operations_of_a_round(seed: u64, together: u32) -> u64 {
 
 #[test]
 fn every_crash_point_of_a_short_run() {
-    let mut points = 0;
-    for (seed, together) in [(1, 1), (2, 4), (3, 9), (6, 2)] {
+    let cut_everywhere = |seed, together| {
+        let mut points = 0;
         for operations in 0..operations_of_a_round(seed, together) {
             let seed = seed + 6 * (operations + 1);
             let outcome = cut_and_recover(&SimDisk::default(), SMALL, operations, seed, together);
@@ -176,7 +176,13 @@ fn every_crash_point_of_a_short_run() {
             });
             points += 3;
         }
-    }
+        points
+    };
+    let points: u32 = std::thread::scope(|scope| {
+        let runs = [(1, 1), (2, 4), (3, 9), (6, 2)]
+            .map(|(seed, together)| scope.spawn(move || cut_everywhere(seed, together)));
+        runs.into_iter().map(|run| run.join().expect("every cut was recovered")).sum()
+    });
     assert!(points >= 1000, "only {points} crash points");
 }
 
