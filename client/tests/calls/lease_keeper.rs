@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyper::Method;
 use signpost_client::types::{Conflict, Registration, TopicConfig};
 use signpost_client::{
-    CallError, Incarnations, LeaseKeeper, LeaseOptions, LeaseStatus, Options, StopCause,
+    CallError, Incarnations, LeaseKeeper, LeaseOptions, LeaseStatus, Options, ReadMode, StopCause,
     TopicChange,
 };
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted};
@@ -88,6 +88,22 @@ async fn a_refused_presence_makes_it_register_again_before_the_next_heartbeat_is
     let (keeper, begun) = (keeper.with_presence(), tokio::time::Instant::now());
     until(&keeper, |status| status.registrations == 2).await;
     assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
+}
+
+/// A replica without a quorum holds a presence just as well, and could not renew the lease.
+#[tokio::test(start_paused = true)]
+async fn the_replica_that_holds_a_presence_is_not_asked_first_because_of_that() {
+    let fake = crate::cluster_with_route(2);
+    let client = fake.client_starting_at(0, Options::default());
+    let held = Scripted { body: r#"{"reachable":true}"#.into(), ..Scripted::problem(200, "") };
+    fake.script(0, [Scripted::problem(503, r#","reason":"stopping""#)]);
+    fake.script(1, [held]);
+    client.show_presence(&broker(), 1, Duration::from_secs(1)).await.expect("the second holds it");
+    // The first replica's refusal is forgotten by then.
+    sleep(Duration::from_secs(600)).await;
+    client.route("t", ReadMode::Local).await.expect("answered");
+    let asked: Vec<_> = fake.seen(&Method::GET, "/routes").iter().map(|of| of.replica).collect();
+    assert_eq!(asked, [0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
-use signpost_client::{Options, RouteTable, RouteWatch, WatchError, WatchOptions};
+use signpost_client::{Options, ReadMode, RouteTable, RouteWatch, WatchError, WatchOptions};
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted, route};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -176,4 +176,21 @@ async fn ends_when_it_is_dropped() {
     let requests = fake.state().log.len();
     sleep(Duration::from_secs(100)).await;
     assert_eq!(fake.state().log.len(), requests);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_waiting_read_ends_with_the_next_change() {
+    let fake = FakeCluster::new(1);
+    let index = fake.put_route("t", &[("a", "h:1")]);
+    let (client, begun) = (fake.client(Options::default()), Instant::now());
+    let (change_after, wait) = (Duration::from_secs(3), Duration::from_secs(20));
+    let change = async {
+        sleep(change_after).await;
+        fake.put_route("t", &[("a", "h:1"), ("b", "h:2")]);
+    };
+    let (answer, ()) =
+        tokio::join!(client.routes_after(["t"], index, wait, ReadMode::Local), change);
+    let routes = answer.expect("answered").value.routes;
+    assert_eq!(routes["t"].as_ref().map(|route| route.queue_datas.len()), Some(2));
+    assert!((change_after..wait).contains(&begun.elapsed()), "{:?}", begun.elapsed());
 }

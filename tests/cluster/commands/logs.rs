@@ -41,6 +41,22 @@ async fn services_go_on_whatever_becomes_of_their_logs() {
 }
 
 #[tokio::test]
+async fn a_replica_serves_although_its_journal_is_damaged() {
+    const WARNING: &str = "the replica runs without its journal";
+    let cluster = Cluster::prepare(Settings::default().allow(WARNING)).await;
+    let journal = cluster.path("zeros after a power cut");
+    fs::write(&journal, [0; 4096]).expect("written");
+    cluster.give_option(1, "journal", journal.display());
+    // The journals of all replicas are compared at the end.
+    File::create(cluster.journal(1)).expect("created");
+    cluster.start_all().await;
+    let client = cluster.client();
+    until("a write is acknowledged", || client.put_kv("n", "key", "", None)).await;
+    cluster.same_everywhere("/v1/kv/n/key", |seen| seen.status == 200).await;
+    assert!(cluster.log(1).contains(WARNING), "{}", cluster.log(1));
+}
+
+#[tokio::test]
 async fn the_last_line_of_a_service_looks_like_its_log() {
     let dir = TempDir::new().expect("a directory");
     let file = dir.path().join("file");

@@ -155,10 +155,13 @@ async fn progress_waits_for_the_oldest(mq: &Client) {
 }
 
 async fn retries_and_dead_letters(mq: &Client) {
+    // Brokers store whole milliseconds.
+    let before = SystemTime::now() - Duration::from_millis(1);
     topic_with(mq, "failing", &["again", "hopeless"]).await;
     let consumer = mq.consumer("retries").subscribe("failing", "*").max_retries(1).start().await;
     let mut consumer = consumer.expect("started");
     let (first, second) = (next(&mut consumer).await, next(&mut consumer).await);
+    assert!((before..=SystemTime::now()).contains(&first.stored_at()), "{:?}", first.stored_at());
     let id = first.id();
     first.retry_at_level(1);
     second.dead_letter();
