@@ -10,7 +10,7 @@ use serde::Serialize;
 use signpost_tls::issue::Authority;
 use signpost_tls::replica_name;
 
-use crate::cli::certs::{CertsAction, Issue, Options};
+use crate::cli::certs::{CertsAction, CertsArgs, Issue};
 use crate::failure::{Failure, OK, about};
 use crate::output::{self, Format};
 use crate::secrets::{Readers, SECRETS_KEY_FILE, random_bytes, write_new};
@@ -40,7 +40,7 @@ pub(crate) struct MadeFiles {
 }
 
 /// Makes what was asked for, and says what to do with it.
-pub(crate) fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) fn run(options: &CertsArgs, format: Format) -> Result<u8, Failure> {
     let made = make_files(&options.action)?;
     output::answer(format, &made, || for_people(&made))?;
     Ok(OK)

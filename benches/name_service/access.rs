@@ -24,7 +24,7 @@ const ACCESS_KEY: &str = "signpost-example";
 const SECRET_KEY: &str = "not-a-real-secret";
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct AccessArgs {
     /// Seconds of each lane in each round: short, for a machine can be quicker for some seconds
     #[arg(long, default_value = "0.25")]
     seconds: f64,
@@ -37,8 +37,8 @@ pub(crate) struct Options {
 }
 
 /// Lookups in plain text, over TLS, and signed.
-pub(crate) async fn run(options: &Options) -> Result<()> {
-    let Options { seconds, rounds, connections } = *options;
+pub(crate) async fn run(options: &AccessArgs) -> Result<()> {
+    let AccessArgs { seconds, rounds, connections } = *options;
     report::title(&format!(
         "access: 105, local, {connections} connections, access control enforced; lookups/s"
     ));

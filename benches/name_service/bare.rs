@@ -20,7 +20,7 @@ use crate::server::Server;
 
 /// Options of the process that serves.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct BareArgs {
     /// Where to serve
     #[arg(long)]
     listen: SocketAddr,
@@ -65,7 +65,7 @@ pub(crate) async fn start(answer: &Answer<'_>, headers: Headers) -> Result<Serve
     .await
 }
 
-pub(crate) async fn serve(options: Options) -> Result<()> {
+pub(crate) async fn serve(options: BareArgs) -> Result<()> {
     let body = Bytes::from(fs::read(&options.body)?);
     let headers = read_headers(&options.headers)?;
     let listener = tokio::net::TcpListener::bind(options.listen).await?;

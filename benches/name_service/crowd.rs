@@ -22,7 +22,7 @@ const PACE: Duration = Duration::from_micros(200);
 
 /// Options of the process that waits.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct CrowdArgs {
     /// Whom to ask
     #[arg(long)]
     at: SocketAddr,
@@ -50,8 +50,8 @@ pub(crate) async fn gather(
     Ok(process)
 }
 
-pub(crate) async fn wait(options: Options) -> Result<()> {
-    let Options { at, topic, clients } = options;
+pub(crate) async fn wait(options: CrowdArgs) -> Result<()> {
+    let CrowdArgs { at, topic, clients } = options;
     let mut waiting = JoinSet::new();
     for _ in 0..clients {
         waiting.spawn(wait_for(at, topic.clone()));

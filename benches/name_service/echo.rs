@@ -17,7 +17,7 @@ const READ_BYTES: usize = 64 * 1024;
 
 /// Options of the process that serves.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct EchoArgs {
     /// Where to serve
     #[arg(long)]
     listen: SocketAddr,
@@ -42,7 +42,7 @@ pub(crate) async fn start(request_bytes: usize, answer: &[u8]) -> Result<Server>
     .await
 }
 
-pub(crate) async fn serve(options: Options) -> Result<()> {
+pub(crate) async fn serve(options: EchoArgs) -> Result<()> {
     let answer = fs::read(&options.answer)?;
     let listener = TcpListener::bind(options.listen).await?;
     println!("serving");

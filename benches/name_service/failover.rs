@@ -30,13 +30,13 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(2);
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct FailoverArgs {
     /// Leaders killed
     #[arg(long, default_value = "20")]
     rounds: usize,
 }
 
-pub(crate) async fn run(options: &Options) -> Result<()> {
+pub(crate) async fn run(options: &FailoverArgs) -> Result<()> {
     let rounds = options.rounds;
     report::title(&format!(
         "failover: kill -9 of the leader → first acknowledged write, {rounds} rounds"
@@ -79,7 +79,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
 }
 
 /// What one kill has shown.
-struct Shown {
+struct KillOutcome {
     outage: Duration,
     acknowledged: BTreeSet<String>,
     /// Local reads at the survivors, and how many failed.
@@ -88,7 +88,7 @@ struct Shown {
     terms: u64,
 }
 
-async fn kill_one_leader(cluster: &Cluster, round: usize) -> Result<Shown> {
+async fn kill_one_leader(cluster: &Cluster, round: usize) -> Result<KillOutcome> {
     let (leader, term) = cluster.leader().await?;
     let stop = CancellationToken::new();
     let mut readers = JoinSet::new();
@@ -115,7 +115,7 @@ async fn kill_one_leader(cluster: &Cluster, round: usize) -> Result<Shown> {
     let (_, term_after) = cluster.leader().await?;
     cluster.start_again(leader).await?;
     cluster.settled().await?;
-    Ok(Shown { outage, acknowledged, reads, terms: term_after - term })
+    Ok(KillOutcome { outage, acknowledged, reads, terms: term_after - term })
 }
 
 fn namespace(round: usize) -> String {

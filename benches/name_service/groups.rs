@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const CPU_MAX: f64 = 0.05;
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct GroupsArgs {
     /// Groups of two brokers, each connected to all three replicas
     #[arg(long, default_value = "1000")]
     groups: u32,
@@ -34,7 +34,7 @@ pub(crate) struct Options {
     rounds: usize,
 }
 
-pub(crate) async fn run(options: &Options) -> Result<()> {
+pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
     report::title(&format!("groups: {} pairs of brokers in controller mode", options.groups));
     let cluster = Cluster::start(&[]).await?;
     cluster.finish_upgrade().await?;

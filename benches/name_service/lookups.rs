@@ -21,7 +21,7 @@ use crate::{Result, echo, fixture, frames, stock};
 const CLIENT_VERSION: i32 = 513;
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct LookupsArgs {
     /// Seconds of each lane in each round: short, for a machine can be quicker for some seconds
     #[arg(long, default_value = "0.25")]
     seconds: f64,
@@ -38,7 +38,7 @@ pub(crate) struct Options {
 }
 
 /// Local lookups beside an echo of the same sizes and beside a stock name server.
-pub(crate) async fn local(options: &Options) -> Result<()> {
+pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
     let cluster = Cluster::start(&[("remoting-reads", "local")]).await?;
     let (leader, _) = cluster.leader().await?;
     let address = cluster.remoting(leader);
@@ -87,7 +87,7 @@ pub(crate) async fn local(options: &Options) -> Result<()> {
 }
 
 /// Linearizable lookups on a follower beside etcd's linearizable reads on a follower.
-pub(crate) async fn linearizable(options: &Options) -> Result<()> {
+pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
     report::title("lookups-linearizable: 105 on a follower, 64 connections; lookups/s");
     let cluster = Cluster::start(&[("remoting-reads", "linearizable")]).await?;
     let (leader, _) = cluster.leader().await?;

@@ -86,44 +86,44 @@ enum Scenario {
     /// All that can run here, with their short defaults
     All,
     /// Local route reads at one replica beside a bare axum handler
-    ReadsLocal(reads::Options),
+    ReadsLocal(reads::ReadsArgs),
     /// Linearizable route reads on a follower beside local reads at the same replica
-    ReadsLinearizable(reads::Options),
+    ReadsLinearizable(reads::ReadsArgs),
     /// Local lookups by RocketMQ's protocol beside an echo and a stock name server
-    LookupsLocal(lookups::Options),
+    LookupsLocal(lookups::LookupsArgs),
     /// Linearizable lookups by RocketMQ's protocol on a follower beside etcd's reads
-    LookupsLinearizable(lookups::Options),
+    LookupsLinearizable(lookups::LookupsArgs),
     /// What a lookup by RocketMQ's protocol costs over TLS, and signed, with access control enforced
-    Access(access::Options),
+    Access(access::AccessArgs),
     /// Writes on three processes beside etcd's
-    Writes(writes::Options),
+    Writes(writes::WritesArgs),
     /// Registrations of many brokers with the same topics beside a stock name server's
-    Registrations(registrations::Options),
+    Registrations(registrations::RegistrationsArgs),
     /// Minutes of many brokers that repeat themselves to all replicas and write nothing
-    Repeats(repeats::Options),
+    Repeats(repeats::RepeatsArgs),
     /// Resident memory of a replica
-    Memory(memory::Options),
+    Memory(memory::MemoryArgs),
     /// From a broker's death to the new route at a waiting producer
-    Wake(wake::Options),
+    Wake(wake::WakeArgs),
     /// What an honest client notices of large neighbours
-    Neighbours(neighbours::Options),
+    Neighbours(neighbours::NeighboursArgs),
     /// Processor time of the longest step of long commands
-    Steps(steps::Options),
+    Steps(steps::StepsArgs),
     /// From the leader's death to the first acknowledged write
-    Failover(failover::Options),
+    Failover(failover::FailoverArgs),
     /// Heartbeats of many broker groups, and from a master's end to the notice to its slave
-    Groups(groups::Options),
+    Groups(groups::GroupsArgs),
     /// Elections under full write load
-    Steady(steady::Options),
+    Steady(steady::SteadyArgs),
     /// Serves fixed bytes: the bare handler that reads are measured beside
     #[command(hide = true)]
-    Bare(bare::Options),
+    Bare(bare::BareArgs),
     /// Answers so many bytes with so many others: what lookups are measured beside
     #[command(hide = true)]
-    Echo(echo::Options),
+    Echo(echo::EchoArgs),
     /// Waits for a topic, many times over
     #[command(hide = true)]
-    Crowd(crowd::Options),
+    Crowd(crowd::CrowdArgs),
 }
 
 #[tokio::main]

@@ -10,7 +10,7 @@ use crate::fixture;
 use crate::http::{Connection, request};
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct MemoryArgs {
     /// Topics, the same of each broker
     #[arg(long, default_value = "10000")]
     topics: usize,
@@ -21,8 +21,8 @@ pub(crate) struct Options {
 
 const MIB: f64 = 1024.0 * 1024.0;
 
-pub(crate) async fn run(options: &Options) -> Result<()> {
-    let Options { topics, brokers } = *options;
+pub(crate) async fn run(options: &MemoryArgs) -> Result<()> {
+    let MemoryArgs { topics, brokers } = *options;
     report::title(&format!("memory: {topics} topics × {brokers} brokers; MiB resident"));
     let cluster = Cluster::start(&[]).await?;
     let (leader, _) = cluster.leader().await?;

@@ -41,7 +41,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const MARGIN_MS: f64 = 50.0;
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct NeighboursArgs {
     /// Topics of the broker that comes and goes, and of one that stays
     #[arg(long, default_value = "100000")]
     topics: usize,
@@ -82,8 +82,8 @@ impl Event {
 const LANES: [&str; 5] =
     ["read, leader", "read, follower", "heartbeat", "local read, leader", "control"];
 
-pub(crate) async fn run(options: &Options) -> Result<()> {
-    let Options { topics, brokers, waiting, rounds } = *options;
+pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
+    let NeighboursArgs { topics, brokers, waiting, rounds } = *options;
     report::title(&format!(
         "neighbours: {topics} topics, {brokers} brokers, {waiting} waiting clients; p99 of honest clients in ms, one \
          call every {} ms each",

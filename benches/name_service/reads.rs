@@ -16,7 +16,7 @@ use crate::http::{Connection, request};
 use crate::load::Callers;
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct ReadsArgs {
     /// Kept-alive connections
     #[arg(long, default_value = "64")]
     connections: usize,
@@ -29,7 +29,7 @@ pub(crate) struct Options {
 }
 
 /// Local reads at the leader beside a bare handler.
-pub(crate) async fn local(options: &Options) -> Result<()> {
+pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
     report::title(&format!(
         "reads-local: GET /v1/routes/T?consistency=local, {} connections; reads/s",
         options.connections
@@ -56,7 +56,7 @@ pub(crate) async fn local(options: &Options) -> Result<()> {
 }
 
 /// Linearizable reads on a follower beside local reads there.
-pub(crate) async fn linearizable(options: &Options) -> Result<()> {
+pub(crate) async fn linearizable(options: &ReadsArgs) -> Result<()> {
     report::title(&format!(
         "reads-linearizable: the same route on a follower, {} connections; reads/s",
         options.connections
@@ -86,7 +86,7 @@ async fn lane(
     address: SocketAddr,
     pid: u32,
     consistency: &str,
-    options: &Options,
+    options: &ReadsArgs,
 ) -> Result<Lane<'static>> {
     let (request, mut callers) = (Bytes::from(read(consistency)), Callers::new());
     for _ in 0..options.connections {

@@ -20,7 +20,7 @@ use crate::{fixture, stock};
 const TIMEOUT: Duration = Duration::from_secs(24);
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct RegistrationsArgs {
     /// Brokers
     #[arg(long, default_value = "100")]
     brokers: usize,
@@ -50,7 +50,7 @@ struct Shown {
     repeat_cpu_ms: f64,
 }
 
-pub(crate) async fn run(options: &Options) -> Result<()> {
+pub(crate) async fn run(options: &RegistrationsArgs) -> Result<()> {
     report::title(&format!(
         "registrations: {} brokers × the same {} topics, all at once",
         options.brokers, options.topics
@@ -85,7 +85,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
 }
 
 /// Spread over all three replicas, acknowledged when a quorum has them on disk.
-async fn signpost(options: &Options) -> Result<Shown> {
+async fn signpost(options: &RegistrationsArgs) -> Result<Shown> {
     let cluster = Cluster::start(&[]).await?;
     cluster.leader().await?;
     let addresses = IDS.map(|id| cluster.remoting(id));
@@ -93,7 +93,7 @@ async fn signpost(options: &Options) -> Result<Shown> {
 }
 
 /// At a stock name server just started, which keeps them in memory; None when there is none.
-async fn at_stock(options: &Options) -> Result<Option<Shown>> {
+async fn at_stock(options: &RegistrationsArgs) -> Result<Option<Shown>> {
     let Some(stock) = stock::start(&options.stock_jars).await? else { return Ok(None) };
     let cpu = || Ok(cpu_time(stock.pid)?);
     measure(&[stock.address], options, cpu, async || Ok(0)).await.map(Some)
@@ -102,7 +102,7 @@ async fn at_stock(options: &Options) -> Result<Option<Shown>> {
 /// `settled` waits until the servers have nothing left to do, and answers the index of their log.
 async fn measure(
     addresses: &[SocketAddr],
-    options: &Options,
+    options: &RegistrationsArgs,
     cpu: impl Fn() -> Result<Duration>,
     settled: impl AsyncFn() -> Result<u64>,
 ) -> Result<Shown> {

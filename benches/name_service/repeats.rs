@@ -16,7 +16,7 @@ use crate::{Result, fixture};
 const CHANGE_BYTES_MAX: f64 = 1024.0;
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct RepeatsArgs {
     /// Brokers, each connected to all three replicas
     #[arg(long, default_value = "200")]
     brokers: usize,
@@ -31,7 +31,7 @@ pub(crate) struct Options {
     every_seconds: u64,
 }
 
-pub(crate) async fn run(options: &Options) -> Result<()> {
+pub(crate) async fn run(options: &RepeatsArgs) -> Result<()> {
     report::title(&format!(
         "repeats: {} brokers × {} topics, to each of three replicas every {} s, for {} s",
         options.brokers, options.topics, options.every_seconds, options.seconds
@@ -81,7 +81,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
 }
 
 /// All repeat themselves, spread evenly over the time between two repeats; answers how often.
-async fn repeat(wires: &[Broker], options: &Options) -> Result<usize> {
+async fn repeat(wires: &[Broker], options: &RepeatsArgs) -> Result<usize> {
     let every = Duration::from_secs(options.every_seconds.max(1));
     let begun = Instant::now();
     let end = begun + Duration::from_secs(options.seconds);

@@ -18,7 +18,7 @@ const KEYS: u64 = 1000;
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct SteadyArgs {
     /// How long
     #[arg(long, default_value = "1.0")]
     minutes: f64,
@@ -27,8 +27,8 @@ pub(crate) struct Options {
     clients: usize,
 }
 
-pub(crate) async fn run(options: &Options) -> Result<()> {
-    let Options { minutes, clients } = *options;
+pub(crate) async fn run(options: &SteadyArgs) -> Result<()> {
+    let SteadyArgs { minutes, clients } = *options;
     report::title(&format!("steady: {clients} clients write for {minutes} minutes"));
     let cluster = Cluster::start(&[]).await?;
     let (leader, term) = cluster.leader().await?;

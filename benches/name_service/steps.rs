@@ -18,7 +18,7 @@ use crate::{Result, fixture};
 const STEP_MAX_MS: f64 = 20.0;
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct StepsArgs {
     /// Topics of each of the two large brokers
     #[arg(long, default_value = "100000")]
     topics: usize,
@@ -30,7 +30,7 @@ pub(crate) struct Options {
     rounds: usize,
 }
 
-pub(crate) fn run(&Options { topics, brokers, rounds }: &Options) -> Result<()> {
+pub(crate) fn run(&StepsArgs { topics, brokers, rounds }: &StepsArgs) -> Result<()> {
     report::title(&format!(
         "steps: {topics} topics, {brokers} brokers; CPU of the longest step in ms, median and most of {rounds} rounds"
     ));

@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const MARGIN_MS: u64 = 50;
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct WakeArgs {
     /// Lease of the brokers, in ms
     #[arg(long, default_value = "1000")]
     ttl_ms: u64,
@@ -34,8 +34,8 @@ pub(crate) struct Options {
     rounds: usize,
 }
 
-pub(crate) async fn run(options: &Options) -> Result<()> {
-    let Options { ttl_ms, scan_ms, rounds } = *options;
+pub(crate) async fn run(options: &WakeArgs) -> Result<()> {
+    let WakeArgs { ttl_ms, scan_ms, rounds } = *options;
     report::title(&format!(
         "wake: kill -9 of a broker → a waiting producer holds the route without it; ttl {ttl_ms} \
          ms, scans every {scan_ms} ms, {rounds} rounds"

@@ -22,7 +22,7 @@ const KEYS: u64 = 1000;
 const TOPICS: usize = 2;
 
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct WritesArgs {
     /// Clients, each with a connection of its own
     #[arg(long, default_value = "16")]
     clients: usize,
@@ -43,7 +43,7 @@ pub(crate) struct Options {
     etcd: PathBuf,
 }
 
-pub(crate) async fn run(options: &Options) -> Result<()> {
+pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
     let at = if options.spread { "spread over all three" } else { "at the leader" };
     report::title(&format!(
         "writes: {} clients {at}, values of {} bytes; writes/s",

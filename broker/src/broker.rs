@@ -166,7 +166,7 @@ impl Broker {
         } else {
             let table = service.topics.table();
             registration.data_version = Some(table.data_version.into());
-            registration.topics = table.topics.clone();
+            registration.topics = table.to_register();
             let identity = BrokerIdentity { cluster, name, id };
             let options = LeaseOptions { incarnation, takeover, seed: None };
             let keeper = LeaseKeeper::start_on(processes, client, identity, registration, options)

@@ -13,7 +13,7 @@ pub(crate) const SILENCE_MS: i64 = 120_000;
 
 /// One client, as a group's member.
 #[derive(Debug, Clone)]
-pub(crate) struct Member<C> {
+pub(crate) struct GroupClient<C> {
     /// As tools are shown it.
     pub(crate) shown: ClientConnection,
     /// When its last heartbeat came, in ms.
@@ -22,7 +22,7 @@ pub(crate) struct Member<C> {
     pub(crate) connection: C,
 }
 
-type Members<C> = BTreeMap<u64, Member<C>>;
+type Members<C> = BTreeMap<u64, GroupClient<C>>;
 
 /// A consumer group that has members.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ impl<C: Clone> Clients<C> {
     pub(crate) fn heartbeat(
         &mut self,
         number: u64,
-        member: &Member<C>,
+        member: &GroupClient<C>,
         beat: Heartbeat,
     ) -> Vec<Changed<C>> {
         for data in beat.producer_data_set {
@@ -114,7 +114,7 @@ impl<C: Clone> Clients<C> {
     /// connection's number. Empty groups go with their last member. Returns the consumer groups that this changed.
     fn take_out(
         &mut self,
-        mut leaves: impl FnMut(bool, &str, u64, &Member<C>) -> bool,
+        mut leaves: impl FnMut(bool, &str, u64, &GroupClient<C>) -> bool,
     ) -> Vec<Changed<C>> {
         self.producers.retain(|name, members| {
             members.retain(|number, member| !leaves(false, name, *number, member));
@@ -177,7 +177,7 @@ impl<C: Clone> Clients<C> {
 
     /// All producers, by group.
     pub(crate) fn all_producers(&self) -> BTreeMap<String, Vec<ProducerInfo>> {
-        let info = |Member { shown, seen_ms, .. }: &Member<C>| ProducerInfo {
+        let info = |GroupClient { shown, seen_ms, .. }: &GroupClient<C>| ProducerInfo {
             client_id: shown.client_id.clone(),
             language: shown.language.clone(),
             last_update_timestamp: *seen_ms,

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use signpost_client::types::{PENDING_TOPICS, TopicConfig, TopicTodo, TopicTodos};
+use signpost_client::types::{PENDING_TOPICS, TopicTodo, TopicTodos};
 use signpost_client::{Client, LeaseStatus, ReadMode};
 use signpost_remoting::body::QueueRef;
 use signpost_remoting::response;
@@ -16,7 +16,7 @@ use tokio::sync::{Mutex as AsyncMutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::refused::Refused;
-use crate::topics::perm;
+use crate::topics::{Topic, perm};
 
 /// How long one question waits for the name cluster.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -45,7 +45,7 @@ pub(crate) struct Todos<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum RouteAnswer {
     /// This broker has the topic, with these queues.
-    Here(TopicConfig),
+    Here(Topic),
     /// This broker does not have it.
     NotHere,
     /// There was no answer.
@@ -123,7 +123,7 @@ impl NameCluster {
         };
         let ours = route.queue_datas.into_iter().find(|data| data.broker_name == self.broker_name);
         ours.map_or(RouteAnswer::NotHere, |ours| {
-            RouteAnswer::Here(TopicConfig {
+            RouteAnswer::Here(Topic {
                 read_queue_nums: ours.read_queue_nums,
                 write_queue_nums: ours.write_queue_nums,
                 perm: ours.perm,

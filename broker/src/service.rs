@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use signpost_client::types::TopicConfig;
 use signpost_remoting::{Connection, response};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio_util::task::TaskTracker;
@@ -29,7 +28,7 @@ use crate::store::Store;
 use crate::store::read::Reader;
 use crate::topic_changes::TopicChanges;
 use crate::topic_file::TopicFile;
-use crate::topics::{TopicTable, perm, topic_of};
+use crate::topics::{Topic, TopicTable, perm, topic_of};
 
 /// The state of a running broker.
 pub(crate) struct Service {
@@ -88,11 +87,7 @@ impl Service {
     }
 
     /// A topic. Refuses one that does not exist, and a queue that consumers cannot read.
-    pub(crate) fn readable(
-        &self,
-        topic: &str,
-        queue_id: Option<u32>,
-    ) -> Result<TopicConfig, Refused> {
+    pub(crate) fn readable(&self, topic: &str, queue_id: Option<u32>) -> Result<Topic, Refused> {
         let found = self.topics.get(topic).ok_or_else(|| Refused::no_topic(topic))?;
         match queue_id {
             Some(queue_id) if queue_id >= found.read_queue_nums => Err(Refused::system(format!(
@@ -104,11 +99,7 @@ impl Service {
     }
 
     /// A topic that a consumer group needs, created with this many queues if it does not exist.
-    pub(crate) async fn ensure_topic(
-        &self,
-        topic: &str,
-        queues: u32,
-    ) -> Result<TopicConfig, Refused> {
+    pub(crate) async fn ensure_topic(&self, topic: &str, queues: u32) -> Result<Topic, Refused> {
         if let Some(known) = self.topics.get(topic) {
             return Ok(known);
         }
@@ -137,7 +128,7 @@ impl Service {
     }
 
     /// The next of a topic's queues to write to.
-    pub(crate) fn choose_queue(&self, topic: &TopicConfig) -> i32 {
+    pub(crate) fn choose_queue(&self, topic: &Topic) -> i32 {
         let turn = self.next_queue.fetch_add(1, Ordering::Relaxed);
         (turn % topic.write_queue_nums.max(1)).cast_signed()
     }
@@ -159,7 +150,7 @@ impl Service {
 }
 
 /// Refuses messages for a topic that producers may not write.
-pub(crate) fn check_writable(name: &str, topic: &TopicConfig) -> Result<(), Refused> {
+pub(crate) fn check_writable(name: &str, topic: &Topic) -> Result<(), Refused> {
     match topic.perm & perm::WRITE {
         0 => {
             let text = format!("the topic[{name}] sending message is forbidden");

@@ -6,19 +6,18 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use signpost_client::TopicChange;
-use signpost_client::types::TopicConfig;
 use tokio::sync::mpsc;
 
 use crate::config::BrokerConfig;
 use crate::refused::Refused;
 use crate::table_file::{Table, TableFile, TableVersion};
-use crate::topics::TopicTable;
+use crate::topics::{Topic, TopicTable};
 
 impl Table for TopicTable {
     type Version = TableVersion;
-    type Entry = TopicConfig;
+    type Entry = Topic;
 
-    fn parts(&mut self) -> (&mut TableVersion, &mut BTreeMap<String, TopicConfig>) {
+    fn parts(&mut self) -> (&mut TableVersion, &mut BTreeMap<String, Topic>) {
         (&mut self.data_version, &mut self.topics)
     }
 }
@@ -50,7 +49,7 @@ impl TopicFile {
     }
 
     /// A topic as it is now.
-    pub(crate) fn get(&self, name: &str) -> Option<TopicConfig> {
+    pub(crate) fn get(&self, name: &str) -> Option<Topic> {
         self.file.look().topics.get(name).cloned()
     }
 
@@ -65,8 +64,8 @@ impl TopicFile {
     pub(crate) async fn change(
         &self,
         name: &str,
-        decide: impl FnOnce(&TopicTable) -> Result<Option<TopicConfig>, Refused>,
-    ) -> Result<Option<TopicConfig>, Refused> {
+        decide: impl FnOnce(&TopicTable) -> Result<Option<Topic>, Refused>,
+    ) -> Result<Option<Topic>, Refused> {
         let decide = |table: &mut TopicTable| {
             let Some(topic) = decide(table)? else { return Ok(None) };
             table.put(name, topic.clone(), self.limit)?;
@@ -90,7 +89,7 @@ impl TopicFile {
     /// Makes the table that of a master, with the topics that this broker needs itself. Nothing is reported.
     pub(crate) async fn replace(
         &self,
-        topics: BTreeMap<String, TopicConfig>,
+        topics: BTreeMap<String, Topic>,
         config: &BrokerConfig,
     ) -> Result<(), Refused> {
         let decide = |table: &mut TopicTable| {
@@ -117,7 +116,7 @@ impl TopicFile {
     fn report(&self, name: &str) -> impl FnOnce(&TopicTable) + Send + 'static + use<> {
         let (changes, name) = (self.changes.clone(), name.to_owned());
         move |table| {
-            let topic = table.topics.get(&name).cloned();
+            let topic = table.topics.get(&name).map(Into::into);
             let data_version = Some(table.data_version.into());
             let _ = changes.send(TopicChange { topics: [(name, topic)].into(), data_version });
         }
@@ -148,7 +147,7 @@ mod tests {
         assert_eq!(changed, Ok(Some(topic.clone())));
         assert_eq!(file.get("T"), Some(topic.clone()));
         let change = told.recv().await.unwrap();
-        assert_eq!(change.topics["T"], Some(topic.clone()));
+        assert_eq!(change.topics["T"], Some((&topic).into()));
         assert_eq!(change.data_version.unwrap().counter, 2);
         let (again, mut silent) = open(&path);
         assert_eq!(again.table(), file.table());

@@ -26,10 +26,42 @@ pub(crate) mod perm {
     pub(crate) const READ: u32 = 4;
 }
 
+/// A topic as `topics.json` and the log store it. This is not the type of the HTTP API, so that a change of the API
+/// cannot change the files.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub(crate) struct Topic {
+    pub(crate) read_queue_nums: u32,
+    pub(crate) write_queue_nums: u32,
+    pub(crate) perm: u32,
+    pub(crate) topic_sys_flag: u32,
+    pub(crate) order: bool,
+}
+
+impl Default for Topic {
+    fn default() -> Self {
+        topic_of(16, perm::READ | perm::WRITE)
+    }
+}
+
+impl From<TopicConfig> for Topic {
+    fn from(config: TopicConfig) -> Self {
+        let TopicConfig { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order } = config;
+        Self { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order }
+    }
+}
+
+impl From<&Topic> for TopicConfig {
+    fn from(topic: &Topic) -> Self {
+        let Topic { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order } = *topic;
+        Self { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order }
+    }
+}
+
 /// A topic with this many queues and this permission.
-pub(crate) fn topic_of(queues: u32, perm: u32) -> TopicConfig {
+pub(crate) fn topic_of(queues: u32, perm: u32) -> Topic {
     let (read_queue_nums, write_queue_nums) = (queues, queues);
-    TopicConfig { read_queue_nums, write_queue_nums, perm, topic_sys_flag: 0, order: false }
+    Topic { read_queue_nums, write_queue_nums, perm, topic_sys_flag: 0, order: false }
 }
 
 /// All topics, in the format of RocketMQ's `topics.json`.
@@ -39,10 +71,15 @@ pub(crate) struct TopicTable {
     pub(crate) data_version: TableVersion,
     /// By name.
     #[serde(rename = "topicConfigTable")]
-    pub(crate) topics: BTreeMap<String, TopicConfig>,
+    pub(crate) topics: BTreeMap<String, Topic>,
 }
 
 impl TopicTable {
+    /// The topics as a registration lists them.
+    pub(crate) fn to_register(&self) -> BTreeMap<String, TopicConfig> {
+        self.topics.iter().map(|(name, topic)| (name.clone(), topic.into())).collect()
+    }
+
     /// Adds the topics that every broker has, where they are missing, and gives the default topic and the one of
     /// delayed messages their configured queues. Returns whether anything changed.
     pub(crate) fn add_system_topics(&mut self, config: &BrokerConfig) -> bool {
@@ -85,7 +122,7 @@ impl TopicTable {
         name: &str,
         default_topic: &str,
         queues_asked: i32,
-    ) -> Result<TopicConfig, Refused> {
+    ) -> Result<Topic, Refused> {
         if name.starts_with(RETRY_PREFIX) {
             return Ok(topic_of(1, perm::READ | perm::WRITE));
         }
@@ -98,12 +135,7 @@ impl TopicTable {
     }
 
     /// Creates or changes a topic, unless there would be more than `limit`.
-    pub(crate) fn put(
-        &mut self,
-        name: &str,
-        topic: TopicConfig,
-        limit: usize,
-    ) -> Result<(), Refused> {
+    pub(crate) fn put(&mut self, name: &str, topic: Topic, limit: usize) -> Result<(), Refused> {
         if self.topics.len() >= limit && !self.topics.contains_key(name) {
             let text = format!("topic[{name}] not made: there are {limit} topics, the limit");
             return Err(Refused::new(response::SYSTEM_ERROR, text));

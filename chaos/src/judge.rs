@@ -47,7 +47,7 @@ pub struct Judgement {
     pub failovers: Vec<Failover>,
     /// How long killed stock brokers stayed in the routes, the shortest first.
     #[serde(default)]
-    pub departures: Vec<Duration>,
+    pub removal_times: Vec<Duration>,
     /// The growth of memory and descriptors, if the run was long enough to judge it.
     pub growth: Option<Growth>,
 }
@@ -106,7 +106,7 @@ pub fn judge(run: &mut Run) -> Judgement {
     results.judged.insert("logs", run.log_checks.len() as u64);
     let of_logs = run.log_checks.iter().filter_map(|found| found.as_ref().err());
     results.violations.extend(of_logs.map(|why| Violation::new("logs", why.as_str())));
-    let mut departures = Vec::new();
+    let mut removal_times = Vec::new();
     if is_made("dead_brokers") {
         let (refused, silent) = (REFUSED + COMMIT, SILENT + COMMIT + UNSEEN_BREAK);
         let kills = run.faults.iter().filter(|fault| fault.kind == FaultKind::KillAll);
@@ -114,8 +114,8 @@ pub fn judge(run: &mut Run) -> Judgement {
         let bounds = DepartureBounds { steady: steady(), all_stopped, refused, silent };
         let late = stock::late(&run.operations, &run.lifetimes, &bounds);
         results.add("dead_brokers", Judged { violations: late.violations, judged: late.judged });
-        departures = late.took;
-        departures.sort_unstable();
+        removal_times = late.took;
+        removal_times.sort_unstable();
     }
     if is_made("live_brokers") && results.is_idle("live_brokers") {
         results.doubt("live_brokers", "no registration of a stock broker was acknowledged");
@@ -145,7 +145,7 @@ pub fn judge(run: &mut Run) -> Judgement {
     Judgement {
         coverage: coverage::count(run),
         failovers: coverage::failovers(&run.faults, &run.operations),
-        departures,
+        removal_times,
         growth,
         ..Judgement::new(&CLAIMS, results, &not_made)
     }

@@ -29,7 +29,7 @@ pub struct Summary {
     /// Every time that the leader was taken away.
     pub failovers: Vec<Failover>,
     /// How long killed stock brokers stayed in the routes.
-    pub departures: Vec<Duration>,
+    pub removal_times: Vec<Duration>,
     /// The runs.
     pub runs: Vec<FinishedRun>,
 }
@@ -56,7 +56,10 @@ impl Summary {
             shortfalls,
             claims: claims::total(&tables),
             failovers: runs.iter().flat_map(|run| run.judgement.failovers.clone()).collect(),
-            departures: runs.iter().flat_map(|run| run.judgement.departures.clone()).collect(),
+            removal_times: runs
+                .iter()
+                .flat_map(|run| run.judgement.removal_times.clone())
+                .collect(),
             coverage,
             runs,
         }
@@ -96,7 +99,7 @@ impl Summary {
             let _ = writeln!(text, "{:>5}  {}", claim.number, line(claim));
         }
         text += &histogram(&self.failovers);
-        text += &departures(&self.departures);
+        text += &removal_times(&self.removal_times);
         for short in &self.shortfalls {
             let Shortfall { name, counted, least } = short;
             let _ = writeln!(text, "too little: {name}: {counted} of at least {least}");
@@ -157,7 +160,7 @@ pub(crate) fn by_time<const STEPS: usize>(failovers: &[Failover], step_ms: u128)
 
 /// How long killed stock brokers stayed in the routes, in one line; nothing if there were none.
 #[must_use]
-pub fn departures(took: &[Duration]) -> String {
+pub fn removal_times(took: &[Duration]) -> String {
     let [Some(middle), Some(longest)] = [50, 100].map(|percent| at_most(took.to_vec(), percent))
     else {
         return String::new();

@@ -74,7 +74,7 @@ impl Process {
     }
 
     /// Starts `command`, and sends its output where `output` says.
-    pub fn start_with_output(
+    pub(crate) fn start_with_output(
         name: &str,
         mut command: Command,
         log: &Path,
@@ -149,7 +149,7 @@ impl Process {
 
     /// Whether it was paused and not resumed.
     #[must_use]
-    pub fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.paused
     }
 

@@ -18,7 +18,7 @@ use signpost_client::{Client, ReadMode};
 pub(crate) use self::proof::PreparedProof;
 use self::proof::present_kind;
 use crate::cli::access::{
-    AccessAction, Add, AllowedOptions, Options, ProofOptions, RoleName, Rotate, SecretKind,
+    AccessAction, AccessArgs, Add, AllowedOptions, ProofOptions, RoleName, Rotate, SecretKind,
     SetBrokerKey, SetMode,
 };
 use crate::cli::target::Freshness;
@@ -27,7 +27,7 @@ use crate::key_file;
 use crate::output::{self, Format};
 use crate::units::listed;
 
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Failure> {
     let client = options.target.admin_client()?;
     let said = |written, what| output::written(format, written, what);
     match &options.action {

@@ -25,12 +25,12 @@ use signpost_namesrv::backup::{Backup, Header, Origin, Source};
 use self::directory::StoppedDirectory;
 use self::file::NewFile;
 pub(crate) use self::kind::FileKind;
-use crate::cli::backup::{BackupAction, Options, Save};
+use crate::cli::backup::{BackupAction, BackupArgs, Save};
 use crate::failure::{Failure, OK};
 use crate::output::{self, Format};
 use crate::units::utc_time;
 
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &BackupArgs, format: Format) -> Result<u8, Failure> {
     match &options.action {
         BackupAction::Save(options) => save(options, format).await?,
         BackupAction::Inspect { file } => {

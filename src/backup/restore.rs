@@ -109,7 +109,7 @@ fn risks_of(former: &StoppedReplica) -> String {
 
 /// The replica from which a cluster is to begin, and that cluster.
 struct RestorePlan {
-    replica: Box<namesrv::Options>,
+    replica: Box<namesrv::NamesrvArgs>,
     peers: BTreeMap<u64, String>,
     secrets_key_file: Option<PathBuf>,
     wait_for_peers: Duration,

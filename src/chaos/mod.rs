@@ -17,13 +17,13 @@ use signpost_chaos::observe::{self, observe};
 use signpost_chaos::request::RunRequest;
 use signpost_chaos::run::Run;
 use signpost_chaos::scenario::{BUILT_IN, Scenario};
-use signpost_chaos::summary::{departures, line, quantile};
+use signpost_chaos::summary::{line, quantile, removal_times};
 use signpost_chaos::verdict::Verdict;
 use signpost_chaos::workload::dialer::ReplicaDialer;
 use signpost_chaos::{messages, report, runner};
 use tokio_util::sync::CancellationToken;
 
-use crate::cli::chaos::Options;
+use crate::cli::chaos::ChaosArgs;
 use crate::cli::cluster_access::dialer;
 use crate::failure::{FAILED, Failure, OK, UNKNOWN};
 use crate::local::data_dir::DataDir;
@@ -31,7 +31,7 @@ use crate::output::{self, Format};
 use crate::stop;
 use crate::units::readable_duration;
 
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failure> {
     if let [addresses, handled] = &options.as_consumer[..] {
         let stop = stop::on_signals_or_stdin(options.exit_on_stdin_close)?;
         messages::consumer::work(addresses, handled.as_ref(), stop).await?;
@@ -74,7 +74,7 @@ pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure
 
 /// Starts a cluster, breaks it, and judges.
 async fn break_one(
-    options: &Options,
+    options: &ChaosArgs,
     request: RunRequest,
     stop: CancellationToken,
 ) -> Result<Finished, Failure> {
@@ -103,7 +103,7 @@ struct Finished {
 }
 
 /// Judges a run of the name service.
-fn judged(options: &Options, mut made: Run) -> Result<Finished, Failure> {
+fn judged(options: &ChaosArgs, mut made: Run) -> Result<Finished, Failure> {
     let judgement = judge(&mut made);
     write_history(options, &made.operations)?;
     let command = command_of(options, made.seed, &made.scenario);
@@ -113,7 +113,10 @@ fn judged(options: &Options, mut made: Run) -> Result<Finished, Failure> {
 }
 
 /// Judges a run of producers and consumers.
-fn judged_by_messages(options: &Options, made: messages::MessageRun) -> Result<Finished, Failure> {
+fn judged_by_messages(
+    options: &ChaosArgs,
+    made: messages::MessageRun,
+) -> Result<Finished, Failure> {
     let judgement = messages::judge::judge(&made);
     write_history(options, &made.history)?;
     let command = command_of(options, made.seed, &made.scenario);
@@ -123,7 +126,7 @@ fn judged_by_messages(options: &Options, made: messages::MessageRun) -> Result<F
 }
 
 /// Writes the report, and prints the verdict.
-fn finish(options: &Options, format: Format, finished: &Finished) -> Result<u8, Failure> {
+fn finish(options: &ChaosArgs, format: Format, finished: &Finished) -> Result<u8, Failure> {
     std::fs::write(&options.report, &finished.page)?;
     output::answer(format, finished, || for_people(finished, &options.report))?;
     Ok(exit_code(finished.judgement.verdict))
@@ -141,7 +144,7 @@ fn in_words(verdict: Verdict) -> String {
     format!("{}: {}", verdict.to_string().to_uppercase(), verdict.meaning())
 }
 
-fn scenario(options: &Options) -> Result<Scenario, Failure> {
+fn scenario(options: &ChaosArgs) -> Result<Scenario, Failure> {
     let mut scenario = match &options.scenario {
         None => Scenario::default(),
         Some(name) => {
@@ -202,7 +205,7 @@ async fn inside(words: &[String]) -> Result<u8, Failure> {
 }
 
 /// How to run the same again.
-fn command_of(options: &Options, seed: u64, scenario: &Scenario) -> String {
+fn command_of(options: &ChaosArgs, seed: u64, scenario: &Scenario) -> String {
     let mut command = vec!["signpost chaos".to_owned(), format!("--seed {seed}")];
     if !options.observe.is_empty() {
         command.push(format!("--observe {}", options.observe.join(",")));
@@ -216,7 +219,7 @@ fn command_of(options: &Options, seed: u64, scenario: &Scenario) -> String {
 }
 
 /// The options that say what a run consists of, as they were given.
-fn words(options: &Options) -> Vec<String> {
+fn words(options: &ChaosArgs) -> Vec<String> {
     let duration = options.duration.map(|duration| format!("{}s", duration.as_secs()));
     let number = |given: Option<u64>| given.map(|number| number.to_string());
     let given = [
@@ -233,7 +236,7 @@ fn words(options: &Options) -> Vec<String> {
 }
 
 /// Writes what clients did and were told, if that is asked for.
-fn write_history(options: &Options, history: &[impl Serialize]) -> Result<(), Failure> {
+fn write_history(options: &ChaosArgs, history: &[impl Serialize]) -> Result<(), Failure> {
     let Some(path) = &options.history else { return Ok(()) };
     let mut file = BufWriter::new(File::create(path)?);
     for operation in history {
@@ -263,7 +266,7 @@ fn for_people(finished: &Finished, report: &Path) -> String {
              (median), {longest} at most"
         );
     }
-    text += &departures(&judgement.departures);
+    text += &removal_times(&judgement.removal_times);
     let _ = writeln!(text, "network: {network}");
     for claim in &judgement.claims {
         let _ = writeln!(text, "claim {:>2}: {}", claim.number, line(claim));

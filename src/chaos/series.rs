@@ -6,7 +6,7 @@ use signpost_chaos::series::{FinishedRun, PlannedRun, SeriesSettings, run};
 use signpost_chaos::summary::Summary;
 
 use super::{exit_code, words};
-use crate::cli::chaos::Options;
+use crate::cli::chaos::ChaosArgs;
 use crate::failure::Failure;
 use crate::output::{self, Format};
 use crate::stop;
@@ -14,7 +14,7 @@ use crate::stop;
 /// The name that stands for every built-in scenario in turn.
 pub(super) const ALL: &str = "all";
 
-pub(super) async fn run_all(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(super) async fn run_all(options: &ChaosArgs, format: Format) -> Result<u8, Failure> {
     let planned = plan(options)?;
     let stop = stop::on_signals()?;
     let place = SeriesSettings {
@@ -42,7 +42,7 @@ pub(super) async fn run_all(options: &Options, format: Format) -> Result<u8, Fai
     Ok(exit_code(summary.verdict))
 }
 
-fn plan(options: &Options) -> Result<Vec<PlannedRun>, Failure> {
+fn plan(options: &ChaosArgs) -> Result<Vec<PlannedRun>, Failure> {
     let names: Vec<String> = match options.scenario.as_deref() {
         Some(ALL) => scenario::short().map(str::to_owned).collect(),
         Some(name) => vec![name.to_owned()],
@@ -52,7 +52,7 @@ fn plan(options: &Options) -> Result<Vec<PlannedRun>, Failure> {
     let planned = (seeds.0..=seeds.1).map(|seed| -> Result<PlannedRun, Failure> {
         // Whichever seeds are asked for, one seed is always of one scenario.
         let name = &names[(seed % names.len() as u64) as usize];
-        let one = Options {
+        let one = ChaosArgs {
             scenario: Some(name.clone()).filter(|name| !name.is_empty()),
             ..options.clone()
         };

@@ -19,7 +19,7 @@ use clap::error::ErrorKind;
 use serde::Serialize;
 
 use crate::cli::Command;
-use crate::cli::config::{ConfigAction, Options};
+use crate::cli::config::{ConfigAction, ConfigArgs};
 use crate::failure::{Failure, OK, USAGE};
 use crate::output::{self, Format, Table};
 use crate::serve;
@@ -56,7 +56,7 @@ struct ServiceVerdict {
 }
 
 pub(crate) async fn run(
-    options: &Options,
+    options: &ConfigArgs,
     config: Option<&Path>,
     format: Format,
 ) -> Result<u8, Failure> {

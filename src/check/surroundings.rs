@@ -43,7 +43,7 @@ pub(super) async fn of(command: &Command, left_open: &[String]) -> Findings {
     found
 }
 
-async fn of_replica(options: &namesrv::Options, left_open: &[String], found: &mut Findings) {
+async fn of_replica(options: &namesrv::NamesrvArgs, left_open: &[String], found: &mut Findings) {
     let listens = [
         ("http-addr", &options.http_addr),
         ("peer-addr", &options.peer_addr),
@@ -97,7 +97,7 @@ async fn of_replica(options: &namesrv::Options, left_open: &[String], found: &mu
     unresolved(peers.chain(http).chain(remoting), found).await;
 }
 
-async fn of_broker(options: &broker::Options, found: &mut Findings) {
+async fn of_broker(options: &broker::BrokerArgs, found: &mut Findings) {
     // A start has refused them if they cannot be read.
     let replicas = options.replicas().unwrap_or_default();
     let remoting = replicas.iter().filter(|replica| port_of(replica) == REMOTING_PORT);

@@ -17,7 +17,7 @@ use super::target::{Freshness, Target};
 /// To close a cluster that everybody may change: add credentials, switch to `mode observe`, see what
 /// would be refused (`refusals`), and switch to `mode enforced` when that list stays empty.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct AccessArgs {
     #[command(flatten)]
     pub(crate) target: Target,
     #[command(subcommand)]

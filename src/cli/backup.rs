@@ -13,7 +13,7 @@ use super::target::{Freshness, Target};
 
 /// Saves, checks and restores backups; begins anew after the loss of a majority
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct BackupArgs {
     #[command(subcommand)]
     pub(crate) action: BackupAction,
 }
@@ -139,7 +139,7 @@ pub(crate) struct FirstReplica {
     pub(crate) options: Vec<OsString>,
 }
 
-impl Options {
+impl BackupArgs {
     /// The name cluster, if it is asked over HTTP.
     pub(crate) fn target(&self) -> Option<&Target> {
         match &self.action {

@@ -15,7 +15,7 @@ use crate::units;
 /// 0 stopped as asked, 1 could not start, 3 cannot go on (another process took over this name and
 /// id, or the log is damaged: its last log line says what to do), 64 wrong options.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct BrokerArgs {
     #[command(flatten)]
     pub(crate) config: BrokerConfig,
     #[command(flatten)]
@@ -27,7 +27,7 @@ pub(crate) struct Options {
     pub(crate) process: ServiceProcess,
 }
 
-impl Options {
+impl BrokerArgs {
     /// `host:port` of each replica.
     pub(crate) fn replicas(&self) -> Result<Vec<String>, String> {
         // Without a scheme an address can be read before there is a certificate.

@@ -9,7 +9,7 @@ use crate::output::{self, Format, Table, cell};
 
 /// Lists the registered brokers
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct BrokersArgs {
     #[command(flatten)]
     pub(crate) target: Target,
     #[command(flatten)]
@@ -17,7 +17,7 @@ pub(crate) struct Options {
 }
 
 /// Lists them, as of one index.
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &BrokersArgs, format: Format) -> Result<u8, Failure> {
     let freshness = options.freshness;
     let answer = options.target.client()?.brokers(freshness.mode()).await;
     let list = freshness.value_of(answer)?;

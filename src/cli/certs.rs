@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 /// of the replica, broker or client, and name it there in --tls-dir. Files that exist are never
 /// overwritten. Nothing is sent anywhere.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct CertsArgs {
     #[command(subcommand)]
     pub(crate) action: CertsAction,
 }

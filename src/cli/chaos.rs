@@ -32,7 +32,7 @@ const SEEDS_MAX: u64 = 100_000;
 /// Exit codes: 0 every check held; 1 a promise was broken, or the run could not be made; 2 not enough
 /// is known to say.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Options {
+pub(crate) struct ChaosArgs {
     /// How long faults are injected [default: the scenario's, 60s]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) duration: Option<Duration>,

@@ -14,7 +14,7 @@ use crate::output::{self, Format, Table, cell};
 
 /// Shows and operates the name cluster
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct ClusterArgs {
     #[command(flatten)]
     pub(crate) target: Target,
     #[command(subcommand)]
@@ -73,8 +73,8 @@ enum ClusterAction {
     FinishUpgrade,
 }
 
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
-    let Options { target, action } = options;
+pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Failure> {
+    let ClusterArgs { target, action } = options;
     let said = |written, what| output::written(format, written, what);
     match action {
         ClusterAction::Status => return status(target, format).await,

@@ -13,13 +13,13 @@ use crate::output;
 /// ~/.local/share/bash-completion/completions/signpost, ~/.config/fish/completions/signpost.fish, or
 /// for zsh as _signpost in a directory of $fpath.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct CompletionsArgs {
     /// The shell
     #[arg(value_enum)]
     shell: Shell,
 }
 
-pub(crate) fn run(options: &Options) -> Result<u8, Failure> {
+pub(crate) fn run(options: &CompletionsArgs) -> Result<u8, Failure> {
     // The generator panics when it cannot write, for instance to a closed pipe. So it writes to memory.
     let mut script = Vec::new();
     clap_complete::generate(options.shell, &mut Cli::command(), "signpost", &mut script);

@@ -7,14 +7,14 @@ use clap::{Args, Subcommand, ValueEnum};
 
 /// Looks at configuration files
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct ConfigArgs {
     #[command(subcommand)]
     pub(crate) action: ConfigAction,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigAction {
-    Check(Check),
+    Check(ConfigCheck),
 }
 
 /// Says whether services would start with a configuration file, and what they would run with
@@ -26,7 +26,7 @@ pub(crate) enum ConfigAction {
 ///
 /// Exit codes: 0 the file would be accepted, 64 it would not.
 #[derive(Debug, Args)]
-pub(crate) struct Check {
+pub(crate) struct ConfigCheck {
     /// The file [default: that of --config]
     pub(crate) file: Option<PathBuf>,
     /// Check it for this service only [default: all that it speaks of]

@@ -23,7 +23,7 @@ use super::target::{Freshness, Target, Topic};
 ///
 /// Exit codes: 0 shown, 1 there is no such topic or a broker could not be read, 64 wrong options.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct ConsumeArgs {
     #[command(flatten)]
     pub(crate) target: Target,
     #[command(flatten)]

@@ -18,7 +18,7 @@ use crate::output::{self, Format, Table};
 ///
 /// Exit codes: 0 listed, 1 there is no such group or a broker could not be asked, 64 wrong options.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct ConsumersArgs {
     #[command(flatten)]
     pub(crate) target: Target,
     #[command(flatten)]
@@ -29,7 +29,7 @@ pub(crate) struct Options {
 }
 
 /// Lists what the brokers that answer know, and names the others.
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &ConsumersArgs, format: Format) -> Result<u8, Failure> {
     let connections = options.brokers.connections(options.target.tls())?;
     let mq =
         Client::of_cluster(options.target.client()?, connections, options.brokers.signing_key()?);

@@ -11,7 +11,7 @@ use signpost_options::parse_duration;
 /// a broker, then the master of a replicated pair. Ends with what was counted and measured;
 /// exit code 1 if a promise was broken.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct DemoArgs {
     /// How long a broker lives without a heartbeat (RocketMQ's: 120s)
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = parse_duration)]
     pub(crate) lease_ttl: Duration,

@@ -14,7 +14,7 @@ use crate::local::plan::PORT_OFFSET_MAX;
 /// peers on 7876 + 10(n-1); the brokers serve on 10911 and 10921, all on loopback. Ctrl-C stops
 /// everything.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct DevArgs {
     /// Where to keep data and logs, for the next time too [default: a temporary directory, removed
     /// at the end]
     #[arg(long, value_name = "DIR")]

@@ -20,7 +20,7 @@ use crate::units::exact_duration;
 /// restarts of the broker and of the replicas, and ends by itself. Stock producers follow within 30 s.
 /// `signpost broker drain` is the same command.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct DrainArgs {
     /// The broker name
     #[arg(value_name = "BROKER")]
     broker: Option<String>,
@@ -61,7 +61,7 @@ pub(crate) fn without_broker(mut args: Vec<OsString>) -> Vec<OsString> {
     args
 }
 
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &DrainArgs, format: Format) -> Result<u8, Failure> {
     let client = options.target.client()?;
     match (&options.broker, options.duration, &options.reason, options.end) {
         (None, None, None, false) => {

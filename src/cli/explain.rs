@@ -16,7 +16,7 @@ const BROKERS_NAMED: usize = 5;
 /// Exit codes: 0 producers can send to it and consumers can read it, 1 they cannot, or no replica could
 /// answer, 64 wrong options.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct ExplainArgs {
     #[command(flatten)]
     topic: Topic,
     #[command(flatten)]
@@ -25,7 +25,7 @@ pub(crate) struct Options {
     freshness: Freshness,
 }
 
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &ExplainArgs, format: Format) -> Result<u8, Failure> {
     let (client, topic) = (options.target.client()?, options.topic.name());
     let answer = client.explain(topic, options.freshness.mode()).await;
     let explanation = options.freshness.value_of(answer)?;

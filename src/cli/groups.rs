@@ -15,7 +15,7 @@ use crate::output::{self, Format, Table, cell};
 /// Stock brokers of 5.1.1 or later form one with enableControllerMode=true and controllerAddr set to
 /// their namesrvAddr. Without a subcommand it lists the members of all groups.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct GroupsArgs {
     #[command(subcommand)]
     action: Option<Action>,
     #[command(flatten)]
@@ -65,7 +65,7 @@ enum Action {
     },
 }
 
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &GroupsArgs, format: Format) -> Result<u8, Failure> {
     let client = options.target.client()?;
     let shown = match &options.action {
         None => {

@@ -17,12 +17,12 @@ use crate::probe::from_this_machine;
 /// in the replica's file of --config. It needs no certificate and no token, even if the port speaks
 /// TLS alone. Exit codes: 0 healthy, 1 not healthy or no answer, 64 wrong options.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct HealthArgs {
     /// What to ask
     #[arg(value_enum, default_value = "ready")]
     check: HealthCheck,
     /// Where the replica serves HTTP; 0.0.0.0 and [::] mean this machine
-    #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:8876",
+    #[arg(long, value_name = "HOST:PORT", default_value = super::namesrv::HTTP_ADDR,
           value_parser = parse_host_port)]
     pub(crate) http_addr: String,
     /// How long the replica may take to answer
@@ -41,7 +41,7 @@ enum HealthCheck {
 }
 
 /// Asks once, and shows the answer with its reasons.
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &HealthArgs, format: Format) -> Result<u8, Failure> {
     let (path, healthy) = match options.check {
         HealthCheck::Live => ("/livez", "live"),
         HealthCheck::Ready => ("/readyz", "ready"),

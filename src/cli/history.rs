@@ -28,7 +28,7 @@ const TOPICS_NAMED: usize = 3;
 /// Each line has the log index, the time (UTC), what has happened, and who has asked for it. Replicas
 /// remember the last 10,000 changes.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct HistoryArgs {
     #[command(flatten)]
     pub(crate) target: Target,
     #[command(flatten)]
@@ -55,7 +55,7 @@ pub(crate) struct Options {
 }
 
 /// Shows the changes, and with `--follow` all later ones.
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &HistoryArgs, format: Format) -> Result<u8, Failure> {
     let (client, freshness) = (options.target.client()?, options.freshness);
     let query = EventQuery {
         after: options.after,

@@ -14,7 +14,7 @@ use crate::output;
 ///
 /// To read one: signpost man cluster status | man -l -
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct ManArgs {
     /// The command whose page is printed [default: signpost itself]
     #[arg(value_name = "COMMAND")]
     command: Vec<String>,
@@ -24,7 +24,7 @@ pub(crate) struct Options {
     out_dir: Option<PathBuf>,
 }
 
-pub(crate) fn run(options: &Options) -> Result<u8, Failure> {
+pub(crate) fn run(options: &ManArgs) -> Result<u8, Failure> {
     let mut tree = Cli::command().disable_help_subcommand(true);
     // This gives each command its full name and the global options.
     tree.build();

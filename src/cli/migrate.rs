@@ -11,7 +11,7 @@ use super::target::Target;
 /// Take over the KV configuration (`kv`), let the brokers register with both name services, and move
 /// the clients when `check` succeeds. docs/MIGRATION.md has each step.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct MigrateArgs {
     #[command(flatten)]
     pub(crate) target: Target,
     #[command(subcommand)]
@@ -20,7 +20,7 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MigrateAction {
-    Check(Check),
+    Check(MigrateCheck),
     Kv(ImportKv),
     KvBack(ExportKv),
 }
@@ -30,7 +30,7 @@ pub(crate) enum MigrateAction {
 /// Asks each stock name server and each replica for settings, brokers, KV configuration and all
 /// routes, over RocketMQ's protocol. It changes nothing. Exit codes: 0 clients may be moved, 1 not yet.
 #[derive(Debug, Args)]
-pub(crate) struct Check {
+pub(crate) struct MigrateCheck {
     /// The stock name servers that clients are to leave, with commas or semicolons between them
     #[arg(long, value_name = "HOST:PORT,…")]
     pub(crate) from: Vec<String>,

@@ -11,6 +11,9 @@ use super::replica_security::SecurityOptions;
 use super::service::ServiceProcess;
 use crate::units::{DurationRange, PeerEntry};
 
+/// Where a replica serves HTTP by default.
+pub(super) const HTTP_ADDR: &str = "0.0.0.0:8876";
+
 /// Runs one replica of the name service
 ///
 /// Start every replica with the same --cluster-id and --peers, in any order; they bootstrap the
@@ -18,7 +21,7 @@ use crate::units::{DurationRange, PeerEntry};
 /// 1 could not start, 3 cannot go on (wiped, refused by its cluster, or damaged: its last log line
 /// says what to do), 64 wrong options.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct NamesrvArgs {
     /// Number of this replica, at least 1, never given to another one again
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) node_id: u64,
@@ -34,7 +37,7 @@ pub(crate) struct Options {
           value_parser = parse_host_port)]
     pub(crate) remoting_addr: String,
     /// Where to serve the HTTP API and metrics
-    #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:8876",
+    #[arg(long, value_name = "HOST:PORT", default_value = HTTP_ADDR,
           value_parser = parse_host_port)]
     pub(crate) http_addr: String,
     /// Where to serve the other replicas (Raft)

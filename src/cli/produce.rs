@@ -22,7 +22,7 @@ use crate::failure::Failure;
 #[derive(Debug, Args)]
 // Here --key is the key of a message.
 #[command(mut_arg("tls_key", |arg| arg.visible_alias(None::<&'static str>)))]
-pub(crate) struct Options {
+pub(crate) struct ProduceArgs {
     #[command(flatten)]
     pub(crate) target: Target,
     #[command(flatten)]
@@ -104,7 +104,7 @@ pub(crate) enum Compress {
     Zstd,
 }
 
-impl Options {
+impl ProduceArgs {
     /// Why no consumer will ask for the tag, if that is so.
     pub(crate) fn doubt_of_tag(&self) -> Option<&'static str> {
         match self.tag.as_deref()?.trim() {

@@ -16,7 +16,7 @@ use crate::stop;
 ///
 /// Exit codes: 0 shown, 1 there is no such topic or no replica could answer, 64 wrong options.
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct RouteArgs {
     #[command(flatten)]
     topic: Topic,
     #[command(flatten)]
@@ -114,7 +114,7 @@ fn permission(perm: u32) -> String {
 }
 
 /// Shows the route, once or whenever it changes.
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &RouteArgs, format: Format) -> Result<u8, Failure> {
     let mut target = options.target.clone();
     if let Some(replica) = &options.replica {
         target.namesrv = vec![replica.clone()];

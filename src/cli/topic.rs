@@ -14,7 +14,7 @@ use crate::units;
 
 /// Creates, deletes and lists topics
 #[derive(Debug, Args)]
-pub(crate) struct Options {
+pub(crate) struct TopicArgs {
     #[command(flatten)]
     pub(crate) target: Target,
     #[command(subcommand)]
@@ -71,7 +71,7 @@ struct Create {
     force: bool,
 }
 
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &TopicArgs, format: Format) -> Result<u8, Failure> {
     let client = options.target.client()?;
     match &options.action {
         TopicAction::Create(create) => run_create(&client, create, format).await?,

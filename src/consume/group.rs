@@ -11,7 +11,7 @@ use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
 
 use super::shown::ShownMessage;
-use crate::cli::consume::{From, Options};
+use crate::cli::consume::{ConsumeArgs, From};
 use crate::failure::{Failure, OK};
 use crate::output::{self, Format};
 
@@ -22,7 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 pub(super) async fn run(
     mq: &Client,
     group: &str,
-    options: &Options,
+    options: &ConsumeArgs,
     format: Format,
     stop: &CancellationToken,
 ) -> Result<u8, Failure> {
@@ -83,7 +83,11 @@ async fn member(mq: &Client, group: &str, topic: &str) -> Result<ConsumerBuilder
     Ok(mq.consumer(group).leave_retries())
 }
 
-async fn show(consumer: &mut Consumer, options: &Options, format: Format) -> Result<(), Failure> {
+async fn show(
+    consumer: &mut Consumer,
+    options: &ConsumeArgs,
+    format: Format,
+) -> Result<(), Failure> {
     let (mut left, mut looks) = (options.count.unwrap_or(u64::MAX), interval(LOOK_EVERY));
     let (mut ends, mut last_sound) = (BTreeMap::new(), Instant::now());
     while left > 0 {

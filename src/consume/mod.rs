@@ -26,7 +26,7 @@ use tokio::time::Instant;
 
 use self::follow::Follower;
 use self::queue::{QueueReader, readable};
-use crate::cli::consume::Options;
+use crate::cli::consume::ConsumeArgs;
 use crate::cli::target::{Freshness, other_topic};
 use crate::failure::{Failure, OK};
 use crate::output::{self, Format};
@@ -38,7 +38,7 @@ const READ_AHEAD: usize = 64;
 /// election.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
 
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Failure> {
     if options.consumer_group.is_none() && (options.ordered || options.stored_within.is_some()) {
         return Err(Failure::usage("--ordered and --stored-within need --group"));
     }

@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use self::story::Story;
-use crate::cli::demo::Options;
+use crate::cli::demo::DemoArgs;
 use crate::failure::{FAILED, Failure, OK};
 use crate::local::cluster::DevCluster;
 use crate::local::data_dir::DataDir;
@@ -40,7 +40,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 const OFFSETS_TRIED: u16 = 100;
 const OFFSET_STEP: u16 = 191;
 
-pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &DemoArgs) -> Result<u8, Failure> {
     let begun = Instant::now();
     let stop = stop::on_signals()?;
     let mut dir = DataDir::new(None, "demo")?;
@@ -73,7 +73,7 @@ pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
 }
 
 /// A plan on ports that are free now.
-fn plan(options: &Options, directory: &std::path::Path) -> Result<Plan, Failure> {
+fn plan(options: &DemoArgs, directory: &std::path::Path) -> Result<Plan, Failure> {
     let mut plan = Plan {
         data_dir: directory.to_owned(),
         brokers: [SINGLES, DEMO_PAIR].concat(),

@@ -91,7 +91,7 @@ impl<'a> Story<'a> {
             self.say(format_args!("replica {id}: process {pid}, http://{http}"));
         }
         let (_, leader) = self.leader().await?;
-        self.say(format_args!("They have founded their cluster; replica {leader} leads."));
+        self.say(format_args!("They have formed their cluster; replica {leader} leads."));
 
         self.act("Two brokers register, once.");
         self.cluster.start_brokers(&SINGLES).await?;

@@ -5,11 +5,11 @@ use std::fmt;
 /// What the story has shown so far.
 #[derive(Debug, Default)]
 pub(super) struct Verdict {
-    findings: Vec<Finding>,
+    findings: Vec<CheckedPromise>,
 }
 
 #[derive(Debug)]
-struct Finding {
+struct CheckedPromise {
     kept: bool,
     promise: &'static str,
     figures: String,
@@ -18,7 +18,7 @@ struct Finding {
 impl Verdict {
     /// Adds a promise, whether it was kept, and what was counted or measured.
     pub(super) fn find(&mut self, promise: &'static str, kept: bool, figures: impl fmt::Display) {
-        self.findings.push(Finding { kept, promise, figures: figures.to_string() });
+        self.findings.push(CheckedPromise { kept, promise, figures: figures.to_string() });
     }
 
     /// Whether there were promises, and all were kept.
@@ -30,7 +30,7 @@ impl Verdict {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let width = self.findings.iter().map(|finding| finding.promise.len()).max().unwrap_or(0);
-        for Finding { kept, promise, figures } in &self.findings {
+        for CheckedPromise { kept, promise, figures } in &self.findings {
             let mark = if *kept { "kept  " } else { "BROKEN" };
             writeln!(f, "  {mark}  {promise:<width$}  {figures}")?;
         }

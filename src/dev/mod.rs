@@ -17,7 +17,7 @@ use signpost_local::process::describe_exit;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use self::picture::{Picture, differences};
-use crate::cli::dev::Options;
+use crate::cli::dev::DevArgs;
 use crate::failure::{Failure, OK};
 use crate::local::cluster::DevCluster;
 use crate::local::data_dir::DataDir;
@@ -33,7 +33,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the cluster until Ctrl-C.
-pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &DevArgs) -> Result<u8, Failure> {
     let stop = stop::on_signals()?;
     let mut dir = DataDir::new(options.data_dir.as_deref(), "dev")?;
     let security = SecurityFiles::in_dir(&dir.path);

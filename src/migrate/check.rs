@@ -16,7 +16,7 @@ use super::facts::{self, Facts};
 use super::kv_file;
 use super::report::{Report, ServerState};
 use super::server::{self, NameServer};
-use crate::cli::migrate::Check;
+use crate::cli::migrate::MigrateCheck;
 use crate::cli::target::Target;
 use crate::failure::{FAILED, Failure, OK};
 use crate::key_file;
@@ -65,7 +65,11 @@ struct Tables {
 }
 
 /// Compares, and succeeds if clients may be moved.
-pub(super) async fn run(options: &Check, target: &Target, format: Format) -> Result<u8, Failure> {
+pub(super) async fn run(
+    options: &MigrateCheck,
+    target: &Target,
+    format: Format,
+) -> Result<u8, Failure> {
     let (source, option, given) = match (options.from.is_empty(), options.to.is_empty()) {
         (false, true) => (Side::Stock, "from", &options.from),
         (true, false) => (Side::Signpost, "to", &options.to),
@@ -91,7 +95,7 @@ pub(super) async fn run(options: &Check, target: &Target, format: Format) -> Res
 }
 
 /// The replicas, at the addresses that they announce for stock programs.
-async fn replicas(options: &Check, target: &Target) -> Result<Vec<NameServer>, Failure> {
+async fn replicas(options: &MigrateCheck, target: &Target) -> Result<Vec<NameServer>, Failure> {
     let key = key_file::read_signer(options.signing_key_file.as_deref())?;
     let keys = target.tls().load().map_err(Failure::usage)?.filter(TlsKeys::can_verify);
     let tls = keys.map(|keys| TlsClient::new(keys, ServerCheck::Host));

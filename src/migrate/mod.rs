@@ -18,7 +18,7 @@ mod kv_file;
 mod report;
 mod server;
 
-use crate::cli::migrate::{MigrateAction, Options};
+use crate::cli::migrate::{MigrateAction, MigrateArgs};
 use crate::failure::Failure;
 use crate::output::Format;
 
@@ -26,7 +26,7 @@ use crate::output::Format;
 const LETTERS_MAX: usize = 300;
 
 /// Does what was asked for, and returns the exit code.
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &MigrateArgs, format: Format) -> Result<u8, Failure> {
     let target = &options.target;
     match &options.action {
         MigrateAction::Check(check) => check::run(check, target, format).await,

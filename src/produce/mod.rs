@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 use self::in_order::{Lane, TOGETHER_MAX};
 use self::source::MessageSource;
 use self::tally::Tally;
-use crate::cli::produce::Options;
+use crate::cli::produce::ProduceArgs;
 use crate::failure::{FAILED, Failure};
 use crate::output::{self, Format};
 use crate::stop;
@@ -55,7 +55,7 @@ struct Job {
     stop: CancellationToken,
 }
 
-pub(crate) async fn run(options: &Options, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Failure> {
     let stop = stop::on_signals()?;
     if let Some(doubt) = options.doubt_of_tag() {
         tracing::warn!("{doubt}");

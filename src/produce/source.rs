@@ -9,7 +9,7 @@ use futures_util::FutureExt as _;
 use signpost_producer::Message;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 
-use crate::cli::produce::Options;
+use crate::cli::produce::ProduceArgs;
 use crate::text::Encoding;
 
 /// What fills bodies that were not given.
@@ -28,7 +28,7 @@ pub(super) enum MessageSource {
 
 impl MessageSource {
     /// What the options ask for.
-    pub(super) async fn open(options: &Options) -> io::Result<Self> {
+    pub(super) async fn open(options: &ProduceArgs) -> io::Result<Self> {
         let Some(path) = &options.input else {
             let body: Bytes = match &options.body {
                 Some(text) => text.clone().into(),

@@ -10,7 +10,7 @@ use signpost_tls::{PortSecurity, TlsKeys};
 
 use super::own_host::own_host;
 use super::{certificates, open_files, systemd};
-use crate::cli::broker::Options;
+use crate::cli::broker::BrokerArgs;
 use crate::cli::cluster_access::dialer;
 use crate::cli::tls::PortProtocol;
 use crate::failure::{Failure, OK};
@@ -28,7 +28,7 @@ struct Connections {
     security: PortSecurity,
 }
 
-pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     let config = config(options).await?;
     let Connections { names, dialer, security } = connect(options)?;
     let stop = stop::on_signals_or_stdin(options.process.exit_on_stdin_close)?;
@@ -67,7 +67,7 @@ pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
 }
 
 /// Reads certificates and token. They are read again when their files change.
-fn connect(options: &Options) -> Result<Connections, Failure> {
+fn connect(options: &BrokerArgs) -> Result<Connections, Failure> {
     let (access, replicas) = (&options.access, listed(&options.config.namesrv));
     let (keys, security) = keys_and_port(options).map_err(Failure::usage)?;
     if let Some(keys) = keys.clone() {
@@ -85,14 +85,14 @@ fn connect(options: &Options) -> Result<Connections, Failure> {
 }
 
 /// Certificate, key and trusted authority, and what the port for clients speaks.
-fn keys_and_port(options: &Options) -> Result<(Option<TlsKeys>, PortSecurity), String> {
+fn keys_and_port(options: &BrokerArgs) -> Result<(Option<TlsKeys>, PortSecurity), String> {
     let keys = options.access.tls.load()?;
     let port = PortProtocol::choose("listen-tls", options.listen_tls, keys.as_ref())?;
     Ok((keys, port))
 }
 
 /// What a broker is started with.
-pub(crate) async fn config(options: &Options) -> Result<BrokerConfig, Failure> {
+pub(crate) async fn config(options: &BrokerArgs) -> Result<BrokerConfig, Failure> {
     let namesrv = options.replicas().map_err(Failure::usage)?;
     let (keys, _port) = keys_and_port(options).map_err(Failure::usage)?;
     dialer(keys, &listed(&options.config.namesrv)).map_err(Failure::usage)?;
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
     use crate::cli::fixtures::parse;
 
-    fn options(more: &str) -> Options {
+    fn options(more: &str) -> BrokerArgs {
         parse(&format!("--name a --data-dir d {more}"))
     }
 

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::readiness::tell_when_ready;
 use super::replica_config::{node_config, raft_config};
 use super::{certificates, open_files};
-use crate::cli::namesrv::Options;
+use crate::cli::namesrv::NamesrvArgs;
 use crate::failure::{Failure, OK};
 use crate::pid_file::PidFile;
 use crate::stop;
@@ -33,7 +33,7 @@ pub(crate) const RAFT_DIR: &str = "raft";
 const FAILED_DRAIN: Duration = Duration::from_millis(200);
 
 /// Runs a replica until it is asked to stop, or cannot go on.
-pub(crate) async fn run(options: &Options) -> Result<u8, Failure> {
+pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
     let raft_config = raft_config(options).map_err(Failure::usage)?;
     let security = options.security.load().map_err(Failure::usage)?;
     let mut node_config = node_config(options, &security, &raft_config.remoting_advertise);

@@ -7,12 +7,12 @@ use signpost_namesrv::node::Assembly;
 use signpost_raft::config::Config as RaftConfig;
 use uuid::Uuid;
 
-use crate::cli::namesrv::Options;
+use crate::cli::namesrv::NamesrvArgs;
 use crate::cli::replica_security::ReplicaSecurity;
 use crate::units::{host_of, is_every_address, peers_by_id, port_of};
 
 /// Whether a start would take these options.
-pub(crate) fn check(options: &Options) -> Result<(), String> {
+pub(crate) fn check(options: &NamesrvArgs) -> Result<(), String> {
     let security = options.security.load()?;
     let advertise = raft_config(options)?.remoting_advertise;
     let config = node_config(options, &security, &advertise);
@@ -21,7 +21,7 @@ pub(crate) fn check(options: &Options) -> Result<(), String> {
 }
 
 /// How the replica's log works, and how the other replicas reach it.
-pub(super) fn raft_config(options: &Options) -> Result<RaftConfig, String> {
+pub(super) fn raft_config(options: &NamesrvArgs) -> Result<RaftConfig, String> {
     let peers = peers_by_id(&options.peers)?;
     let http_advertise = match (&options.http_advertise, peers.get(&options.node_id)) {
         (Some(address), _) => address.clone(),
@@ -65,7 +65,7 @@ pub(super) fn raft_config(options: &Options) -> Result<RaftConfig, String> {
 
 /// How the name service of the replica works.
 pub(super) fn node_config(
-    options: &Options,
+    options: &NamesrvArgs,
     security: &ReplicaSecurity,
     remoting_advertise: &str,
 ) -> NodeConfig {
@@ -97,11 +97,11 @@ mod tests {
     use super::*;
     use crate::cli::fixtures::parse;
 
-    fn options(more: &str) -> Options {
+    fn options(more: &str) -> NamesrvArgs {
         parse(&format!("--node-id 2 --cluster-id c --data-dir d {more}"))
     }
 
-    fn service_config(options: &Options, advertise: &str) -> NodeConfig {
+    fn service_config(options: &NamesrvArgs, advertise: &str) -> NodeConfig {
         let security = options.security.load().expect("there are no files to read");
         node_config(options, &security, advertise)
     }
@@ -127,9 +127,9 @@ mod tests {
         assert_eq!(joining.http_advertise, "10.0.0.4:8876");
         let listed = raft_config(&options("--join --peers 2=b:7876")).expect("valid");
         assert_eq!((&*listed.http_advertise, &*listed.remoting_advertise), ("b:8876", "b:9876"));
-        let elsewhere = options("--peers 2=b:7876 --remoting-advertise door.example:1234");
+        let elsewhere = options("--peers 2=b:7876 --remoting-advertise public.example:1234");
         let elsewhere = raft_config(&elsewhere).expect("valid");
-        assert_eq!(elsewhere.remoting_advertise, "door.example:1234");
+        assert_eq!(elsewhere.remoting_advertise, "public.example:1234");
     }
 
     #[test]

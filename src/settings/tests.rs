@@ -30,7 +30,7 @@ fn with_file(text: &str, line: &str) -> Result<Cli, clap::Error> {
     parse(&words_with(line, &file(text)))
 }
 
-fn namesrv(cli: Cli) -> crate::cli::namesrv::Options {
+fn namesrv(cli: Cli) -> crate::cli::namesrv::NamesrvArgs {
     match cli.command {
         Run::Namesrv(options) => *options,
         other => panic!("another command: {other:?}"),
@@ -44,6 +44,17 @@ fn refused(text: &str, line: &str) -> String {
 #[test]
 fn the_tree_of_commands_is_sound() {
     with_environment(Cli::command(), &BTreeSet::new()).debug_assert();
+}
+
+#[test]
+fn produce_has_the_defaults_of_the_library() {
+    let command = parse(&words("produce t")).expect("accepted").command;
+    let Run::Produce(ours) = command else { panic!("another command: {command:?}") };
+    let library = signpost_producer::ProducerConfig::default();
+    assert_eq!(
+        (ours.group, ours.send_timeout, ours.attempt_timeout, ours.retries),
+        (library.group, library.send_timeout, library.attempt_timeout, library.retries)
+    );
 }
 
 #[test]

@@ -9,7 +9,7 @@ use signpost_testkit::wait::{PATIENCE, until};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::deaths::restart;
-use crate::routes::{Seen, Watch, of, shown};
+use crate::routes::{Watch, WatchedRoutes, of, shown};
 use crate::support::calls::{done, update_topic};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::broker::Broker;
@@ -77,7 +77,7 @@ async fn no_send_fails_and_no_live_broker_leaves() {
     cluster.settled().await;
     tokio::join!(new.order(&["halt"]), old.order(&["halt"]));
 
-    let Seen { good, without, .. } = watch.stop().await;
+    let WatchedRoutes { good, without, .. } = watch.stop().await;
     eprintln!("routes that showed all live brokers: {good:?}; no answer: {without:?}");
     for (version, clients) in [("5.5.0", &new), ("4.9.7", &old)] {
         let heard = clients.heard();

@@ -75,13 +75,13 @@ pub(crate) async fn shown(
 /// brokers. No answer is no fault; stock clients ask another one then.
 pub(crate) struct Watch {
     load: Load<()>,
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<WatchedRoutes>>,
     servers: usize,
 }
 
 /// What a [`Watch`] saw.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Seen {
+pub(crate) struct WatchedRoutes {
     /// Answers that showed all brokers, by name server.
     pub(crate) good: BTreeMap<SocketAddr, u64>,
     /// Answers that did not.
@@ -92,7 +92,7 @@ pub(crate) struct Seen {
 
 impl Watch {
     pub(crate) fn start(servers: &[SocketAddr], topic: &str, expected: &Brokers) -> Self {
-        let seen = Arc::new(Mutex::new(Seen::default()));
+        let seen = Arc::new(Mutex::new(WatchedRoutes::default()));
         let watched = (servers.to_vec(), topic.to_owned(), expected.clone(), Arc::clone(&seen));
         let client = Client::new(ClientOptions::default());
         let load = Load::start(servers.len() as u64, move |number, _| {
@@ -107,7 +107,7 @@ impl Watch {
         Self { load, seen, servers: servers.len() }
     }
 
-    pub(crate) fn seen(&self) -> Seen {
+    pub(crate) fn seen(&self) -> WatchedRoutes {
         lock(&self.seen).clone()
     }
 
@@ -115,7 +115,7 @@ impl Watch {
     ///
     /// # Panics
     /// When an answer lacked a broker, or a name server never answered.
-    pub(crate) async fn stop(self) -> Seen {
+    pub(crate) async fn stop(self) -> WatchedRoutes {
         self.load.stop().await;
         let seen = lock(&self.seen).clone();
         assert!(seen.bad.is_empty(), "live brokers were not in a route: {seen:#?}");
@@ -124,7 +124,7 @@ impl Watch {
     }
 }
 
-impl Seen {
+impl WatchedRoutes {
     fn add(
         &mut self,
         server: SocketAddr,

@@ -30,7 +30,7 @@ pub(crate) fn listen() {
         layer.with_filter(EnvFilter::from_default_env())
     });
     // In one process a second seed finds it set already.
-    let errors = Listener.with_filter(LevelFilter::ERROR);
+    let errors = ErrorCollector.with_filter(LevelFilter::ERROR);
     let _ = tracing_subscriber::registry().with(errors).with(shown).try_init();
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -66,9 +66,9 @@ fn complain(line: String) {
     }
 }
 
-struct Listener;
+struct ErrorCollector;
 
-impl<S: Subscriber> Layer<S> for Listener {
+impl<S: Subscriber> Layer<S> for ErrorCollector {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let metadata = event.metadata();
         // Only Signpost's own errors count. Openraft logs an error for each peer that a fault makes unreachable.

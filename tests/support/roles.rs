@@ -40,7 +40,7 @@ impl Model {
 }
 
 /// One place in a group: a process, or none.
-struct Member {
+struct Place {
     /// Where each of its processes listens, and registers a name; None: somewhere else each time, and they
     /// register that address.
     at: Option<SocketAddr>,
@@ -49,7 +49,7 @@ struct Member {
 
 struct Group {
     name: String,
-    members: Vec<Member>,
+    members: Vec<Place>,
     model: Model,
     history: Vec<String>,
 }
@@ -58,7 +58,7 @@ impl Group {
     async fn step(&mut self, random: &mut Random, cluster: &mut Cluster, servers: &[SocketAddr]) {
         let at = random.below(self.members.len() as u64) as usize;
         let own_id = at as u64 + 1;
-        let Member { at, process } = &mut self.members[at];
+        let Place { at, process } = &mut self.members[at];
         let steps = match process {
             None => &["slave", "slave", "master"][..],
             Some(_) => &["master", "slave", "again", "crash", "leave"],
@@ -110,7 +110,7 @@ pub(crate) async fn change_at_random(cluster: &mut Cluster, servers: &[SocketAdd
     let client = Client::new(ClientOptions::default());
     let mut member = |has_name: bool| {
         let at = has_name.then(|| cluster.port());
-        Member { at, process: None }
+        Place { at, process: None }
     };
     let group = |number| Group {
         name: format!("g{number:02}"),

@@ -2,9 +2,9 @@ use signpost_remoting::body::heartbeat::ProducerData;
 
 use super::*;
 
-fn member(id: &str, connection: u64, seen_ms: i64) -> Member<u64> {
+fn member(id: &str, connection: u64, seen_ms: i64) -> GroupClient<u64> {
     let shown = ClientConnection { client_id: id.to_owned(), ..ClientConnection::default() };
-    Member { shown, seen_ms, connection }
+    GroupClient { shown, seen_ms, connection }
 }
 
 fn beat(group: &str, topics: &[(&str, i64)]) -> Heartbeat {

@@ -150,7 +150,7 @@ impl InSync {
 
     /// Draws the conclusions from all that has happened, and returns the confirm offset: None if all is confirmed. No
     /// message beyond `end` may have been confirmed so far.
-    pub(super) fn settle(&mut self, end: u64, now: Duration) -> Option<u64> {
+    pub(super) fn confirm_offset(&mut self, end: u64, now: Duration) -> Option<u64> {
         for slave in self.slaves.values_mut() {
             let behind_for = now.saturating_sub(slave.since);
             if slave.has >= slave.target {

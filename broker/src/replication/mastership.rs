@@ -80,7 +80,7 @@ impl Mastership {
         let outcome = change(&mut in_sync, self.reader.written(), now);
         self.reader.confirm(|confirmed| {
             // The end is read while no sender can see the confirm offset, so nothing beyond it has been acknowledged.
-            let offset = in_sync.settle(self.reader.written(), now).unwrap_or(u64::MAX);
+            let offset = in_sync.confirm_offset(self.reader.written(), now).unwrap_or(u64::MAX);
             if confirmed.epoch == self.epoch {
                 confirmed.offset = offset;
             }

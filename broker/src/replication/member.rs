@@ -183,7 +183,7 @@ impl Member {
             DataVersion { state_version: roles.master_epoch.into(), ..table.data_version.into() };
         let registration = Registration {
             data_version: Some(version),
-            topics: table.topics.clone(),
+            topics: table.to_register(),
             ..self.registration.clone()
         };
         drop(table);

@@ -13,7 +13,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use signpost_client::types::TopicConfig;
 use signpost_remoting::body::{SubscriptionGroup, json};
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::sync::Mutex;
@@ -28,7 +27,7 @@ use crate::schedule::DeliveryProgress;
 use crate::service::Service;
 use crate::store::Piece;
 use crate::store::tags::SCHEDULE_TOPIC;
-use crate::topics::{QUEUES_MAX, perm, topic_of};
+use crate::topics::{QUEUES_MAX, Topic, perm, topic_of};
 
 /// The pause between two copies of the offsets. Large tables are asked for less often.
 const COPY_EVERY: Duration = Duration::from_secs(1);
@@ -40,7 +39,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum TableChange {
-    Topic(String, Option<TopicConfig>, Attributes),
+    Topic(String, Option<Topic>, Attributes),
     Group(String, Option<SubscriptionGroup>),
 }
 
@@ -240,7 +239,7 @@ impl<'a> MasterTables<'a> {
             service.attributes.set(&name, attributes.unwrap_or_default()).await?;
             topics.insert(
                 name,
-                TopicConfig { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order },
+                Topic { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order },
             );
         }
         service.topics.replace(topics, &service.config).await?;

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use signpost_client::types::TopicConfig;
 use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::consumers::{AllProducers, ProducerConnections};
 use signpost_remoting::body::group::all_groups;
@@ -20,9 +19,10 @@ use crate::refused::{Answer, Refused, done};
 use crate::replication::shared;
 use crate::service::Service;
 use crate::table_file::TableVersion;
+use crate::topics::Topic;
 
 /// How far a group is in a topic: queue → next offset.
-type Offsets = BTreeMap<i32, i64>;
+type QueueOffsets = BTreeMap<i32, i64>;
 
 impl Service {
     /// UPDATE_AND_CREATE_SUBSCRIPTIONGROUP (200).
@@ -140,8 +140,8 @@ impl Service {
         &self,
         group: &str,
         name: &str,
-        topic: &TopicConfig,
-        offsets: &Offsets,
+        topic: &Topic,
+        offsets: &QueueOffsets,
     ) -> Result<GroupProgress, Refused> {
         let mut queues = BTreeMap::new();
         for queue_id in 0..topic.read_queue_nums.cast_signed() {

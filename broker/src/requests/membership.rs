@@ -10,7 +10,7 @@ use signpost_remoting::body::{Heartbeat, LockBatch, Subscription};
 use signpost_remoting::broker::{ConsumerGroupHeader, UnregisterClientHeader};
 use signpost_remoting::{Connection, RemotingCommand, request, response};
 
-use crate::clients::{Changed, Member};
+use crate::clients::{Changed, GroupClient};
 use crate::names::{self, RETRY_PREFIX};
 use crate::not_served;
 use crate::refused::{Answer, Refused, done};
@@ -53,7 +53,7 @@ impl Service {
             version: asked.version,
         };
         let number = connection.id();
-        let member = Member { shown, seen_ms: self.clock.now_ms(), connection };
+        let member = GroupClient { shown, seen_ms: self.clock.now_ms(), connection };
         let changed = self.clients().heartbeat(number, &member, beat);
         notify(changed);
         Ok(done())

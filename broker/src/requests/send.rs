@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use signpost_client::types::TopicConfig;
 use signpost_remoting::message::properties;
 use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{Connection, RemotingCommand, Reply, response};
@@ -17,7 +16,7 @@ use crate::refused::Refused;
 use crate::replication::Storing;
 use crate::service::{Service, check_writable};
 use crate::store::StoreError;
-use crate::topics::{TopicTable, perm};
+use crate::topics::{Topic, TopicTable, perm};
 
 impl Service {
     /// SEND_MESSAGE (10, 310), SEND_BATCH_MESSAGE (320).
@@ -80,7 +79,7 @@ impl Service {
     ///
     /// The name cluster's answer may replace a local topic, or restore a deleted one. This is allowed only if the name
     /// cluster already knew all of this broker's own changes. Otherwise the answer could be stale and undo those changes.
-    async fn find_topic(&self, header: &SendHeader) -> Result<TopicConfig, Refused> {
+    async fn find_topic(&self, header: &SendHeader) -> Result<Topic, Refused> {
         let known = self.topics.get(&header.topic);
         let may_be_older = known.is_some() || self.names.changed_here.has(&header.topic);
         let is_current = !may_be_older || self.names.is_up_to_date(&header.topic).await;
@@ -100,7 +99,7 @@ impl Service {
                     // The local order flag and write permission are kept. A route has no order flag, and it lacks
                     // the write permission while this broker is drained.
                     let perm = topic.perm | (present.perm & perm::WRITE);
-                    let topic = TopicConfig { order: present.order, perm, ..topic };
+                    let topic = Topic { order: present.order, perm, ..topic };
                     let is_newer =
                         is_current && known.as_ref() == Some(present) && topic != *present;
                     Ok(is_newer.then_some(topic))
@@ -133,7 +132,7 @@ impl Service {
     }
 
     /// Hands the messages to the store.
-    fn store_send(&self, send: SendRequest, topic: &TopicConfig) -> Result<BeingStored, Refused> {
+    fn store_send(&self, send: SendRequest, topic: &Topic) -> Result<BeingStored, Refused> {
         let SendRequest { header, mut messages } = send;
         check_writable(&header.topic, topic)?;
         // The topic may have been deleted since it was found, and then nothing may be stored in it.
@@ -211,7 +210,7 @@ pub(super) fn refuse_or_close(
 }
 
 /// Whether a topic has this queue. With a negative number the sender leaves the choice to the broker.
-fn has_queue(topic: &TopicConfig, queue_id: i32) -> bool {
+fn has_queue(topic: &Topic, queue_id: i32) -> bool {
     let queues = topic.write_queue_nums.max(topic.read_queue_nums);
     u32::try_from(queue_id).map_or(true, |queue_id| queue_id < queues)
 }

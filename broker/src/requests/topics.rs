@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_client::types::{TopicConfig, TopicPut, TopicTodo};
+use signpost_client::types::{TopicPut, TopicTodo};
 use signpost_remoting::body::consumers::GroupList;
 use signpost_remoting::body::stats::{QueueOffsets, topic_stats_and_rate};
 use signpost_remoting::body::{self, QueueRef, TopicList};
@@ -21,7 +21,7 @@ use crate::refused::{Answer, Refused, done};
 use crate::replication::shared;
 use crate::service::Service;
 use crate::topic_changes::LogPosition;
-use crate::topics::{self, QUEUES_MAX, TopicTable};
+use crate::topics::{self, QUEUES_MAX, Topic, TopicTable};
 
 /// Between two questions to the name cluster for changes that are still to be made.
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ impl Service {
     }
 
     /// A topic as tools read it (RocketMQ `TopicConfig`).
-    fn shown(&self, name: &str, topic: &TopicConfig) -> serde_json::Value {
+    fn shown(&self, name: &str, topic: &Topic) -> serde_json::Value {
         serde_json::json!({
             "attributes": self.attributes.of(name),
             "order": topic.order,
@@ -126,7 +126,7 @@ impl Service {
                 format!("perm must be made of 4 (read), 2 (write) and 1, got {}", header.perm);
             return Err(Refused::system(text));
         }
-        let topic = TopicConfig {
+        let topic = Topic {
             read_queue_nums: header.read_queue_nums,
             write_queue_nums: header.write_queue_nums,
             perm: header.perm,
@@ -159,7 +159,7 @@ impl Service {
     async fn set_topic(
         &self,
         name: &str,
-        topic: TopicConfig,
+        topic: Topic,
         attributes: &str,
         position: Option<LogPosition<'_>>,
     ) -> Result<(), Refused> {
@@ -291,7 +291,7 @@ impl Service {
         }
         if let Some(TopicPut { index, queues }) = todo.put {
             let position = Some(LogPosition { cluster, index });
-            self.set_topic(topic, queues, "", position).await?;
+            self.set_topic(topic, queues.into(), "", position).await?;
         }
         Ok(())
     }

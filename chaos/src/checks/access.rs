@@ -10,7 +10,7 @@ use signpost_namesrv::routes::command::{
 };
 
 use super::findings::{Judged, Violation};
-use super::truth::{Entry, Truth};
+use super::truth::{AppliedEntry, Truth};
 use crate::access::proofs::is_entitled;
 use crate::history::{Call, Operation, has_effect, identity};
 
@@ -30,7 +30,7 @@ pub fn check(truth: &Truth, operations: &[Operation]) -> Judged {
         if mode == AccessMode::Enforced
             && let Some(wrong) = wrong(entry, &attempts)
         {
-            let Entry { command, caller, outcome } = entry;
+            let AppliedEntry { command, caller, outcome } = entry;
             let by = caller.as_ref().map(|caller| &caller.identity);
             let text = format!("index {index}: {wrong}: {command:?} by {by:?} -> {outcome:?}");
             violations.push(Violation::new(CHECK, text));
@@ -83,7 +83,7 @@ impl<'a> Attempts<'a> {
 }
 
 /// What is wrong with an entry that was applied while access control was enforced, if something is.
-fn wrong(entry: &Entry, attempts: &Attempts<'_>) -> Option<&'static str> {
+fn wrong(entry: &AppliedEntry, attempts: &Attempts<'_>) -> Option<&'static str> {
     let may_ask = match entry.caller.as_ref().map(|caller| &caller.identity) {
         // The name service itself ends leases.
         None => matches!(entry.command, RouteCommand::Expire(_)),
@@ -101,7 +101,7 @@ fn wrong(entry: &Entry, attempts: &Attempts<'_>) -> Option<&'static str> {
 }
 
 /// The mode that an entry has set.
-fn new_mode(entry: &Entry) -> Option<AccessMode> {
+fn new_mode(entry: &AppliedEntry) -> Option<AccessMode> {
     match (&entry.command, &entry.outcome) {
         (
             RouteCommand::ChangeAccess(AccessChange::SetMode { mode, .. }),

@@ -19,7 +19,7 @@ const BYTES_PER_SECOND: u64 = 16 * 1024 * 1024;
 /// A read must take less than this beside a large registration.
 const READ_MAX: Duration = Duration::from_secs(1);
 /// Reads are judged beside registrations of at least this size. Beside smaller ones they would only show a busy machine.
-pub const READS_JUDGED_FROM_BYTES: u64 = 32 * 1024 * 1024;
+pub(crate) const READS_JUDGED_FROM_BYTES: u64 = 32 * 1024 * 1024;
 /// How long the cluster may take to recover after a fault of another kind.
 const RECOVERY: Duration = Duration::from_secs(3);
 

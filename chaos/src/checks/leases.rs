@@ -53,9 +53,9 @@ pub fn early(
     let renewals = renewals(operations, quick_percent);
     let mut violations =
         truth.map(|truth| expired(truth, operations, &renewals)).unwrap_or_default();
-    let departures = departures(operations);
+    let may_have_left = may_have_left(operations);
     violations.extend(missing(EARLY, operations, &renewals, |key, renewal, read| {
-        renewal.epoch.is_some() && departures.get(key).is_none_or(|since| read.ended < *since)
+        renewal.epoch.is_some() && may_have_left.get(key).is_none_or(|since| read.ended < *since)
     }));
     violations
 }
@@ -198,17 +198,17 @@ fn caller(operation: &Operation) -> Option<(&BrokerKey, bool)> {
 }
 
 /// From when on a broker may have left by its own or an operator's wish.
-fn departures(operations: &[Operation]) -> BTreeMap<&BrokerKey, Duration> {
-    let mut departures = BTreeMap::new();
+fn may_have_left(operations: &[Operation]) -> BTreeMap<&BrokerKey, Duration> {
+    let mut may_have_left = BTreeMap::new();
     for operation in operations {
         if let Some(RouteCommand::Unregister(write)) = operation.write()
             && !matches!(operation.outcome, Outcome::Refused(_))
         {
-            let since: &mut Duration = departures.entry(&write.key).or_insert(Duration::MAX);
+            let since: &mut Duration = may_have_left.entry(&write.key).or_insert(Duration::MAX);
             *since = operation.began.min(*since);
         }
     }
-    departures
+    may_have_left
 }
 
 /// Expiries that a client saw applied while the lease was still valid.

@@ -8,7 +8,7 @@ use signpost_raft::machine::Index;
 
 /// An applied command.
 #[derive(Debug, Clone)]
-pub struct Entry {
+pub struct AppliedEntry {
     /// What was applied, without the one who asked for it, and without its time.
     pub command: RouteCommand,
     /// Who asked for it, if the log says so.
@@ -17,7 +17,7 @@ pub struct Entry {
     pub outcome: RouteOutcome,
 }
 
-impl Entry {
+impl AppliedEntry {
     /// The command as the log has it, but for its time, which decides nothing.
     fn logged(&self) -> RouteCommand {
         let command = self.command.clone();
@@ -35,7 +35,7 @@ impl Entry {
 /// ([`Truth::at_each`]), so that a run of hours takes no more memory than its commands do.
 #[derive(Debug, Default)]
 pub struct Truth {
-    entries: BTreeMap<Index, Entry>,
+    entries: BTreeMap<Index, AppliedEntry>,
     latest: RouteTables,
 }
 
@@ -48,18 +48,18 @@ impl Truth {
             RouteCommand::ExpireAt { expire, .. } => (None, RouteCommand::Expire(expire)),
             command => (None, command),
         };
-        self.entries.insert(index, Entry { command, caller, outcome: outcome.clone() });
+        self.entries.insert(index, AppliedEntry { command, caller, outcome: outcome.clone() });
         (outcome, self.latest.digest())
     }
 
     /// The command at this index.
     #[must_use]
-    pub fn entry(&self, index: Index) -> Option<&Entry> {
+    pub fn entry(&self, index: Index) -> Option<&AppliedEntry> {
         self.entries.get(&index)
     }
 
     /// All commands, in order.
-    pub fn entries(&self) -> impl Iterator<Item = (Index, &Entry)> {
+    pub fn entries(&self) -> impl Iterator<Item = (Index, &AppliedEntry)> {
         self.entries.iter().map(|(index, entry)| (*index, entry))
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::evidence::GroupEvidence;
-use super::notices::Notice;
+use super::notices::RoleNotice;
 use super::plan::successor;
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
@@ -40,7 +40,8 @@ impl NameService {
         };
         if timeout(ELECTION_WITHIN, elected).await.is_ok() {
             // The leader tells it too. The broker handles one notice after the other, so either answer will do.
-            let notice = self.reads.peek().tables.group(name).map(|group| Notice::of(self, group));
+            let notice =
+                self.reads.peek().tables.group(name).map(|group| RoleNotice::of(self, group));
             if let Some(notice) = notice {
                 notice.send_and_wait(address).await;
             }

@@ -92,7 +92,7 @@ impl Notices {
         if former.is_none() && others.is_empty() {
             return;
         }
-        let notice = Notice::of(service, group);
+        let notice = RoleNotice::of(service, group);
         service.spawn(async move {
             if let Some(former) = former {
                 notice.send_and_wait(&former).await;
@@ -103,12 +103,12 @@ impl Notices {
 }
 
 /// The request that names the master of a group.
-pub(super) struct Notice {
+pub(super) struct RoleNotice {
     client: Client,
     request: RemotingCommand,
 }
 
-impl Notice {
+impl RoleNotice {
     pub(super) fn of(service: &NameService, group: &Group) -> Self {
         // Whoever registers a broker chooses its address. A signature over free text could be repeated as another request.
         let is_plain = group.master_address().and_then(socket_of).is_some();

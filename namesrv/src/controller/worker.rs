@@ -120,13 +120,13 @@ impl NameService {
         };
         let evidence =
             if wanted.is_empty() { Vec::new() } else { self.gather_groups(&wanted).await };
-        let settled = wanted.into_iter().zip(evidence).map(|((name, group), evidence)| {
-            self.settle_watched(GroupState { name, group, evidence, index, is_elected: false })
+        let reconciled = wanted.into_iter().zip(evidence).map(|((name, group), evidence)| {
+            self.reconcile_watched(GroupState { name, group, evidence, index, is_elected: false })
         });
-        let mut settled =
-            stream::iter(settled.collect::<Vec<_>>()).buffer_unordered(GROUPS_AT_ONCE);
+        let mut reconciled =
+            stream::iter(reconciled.collect::<Vec<_>>()).buffer_unordered(GROUPS_AT_ONCE);
         let mut states = Vec::new();
-        while let Some(state) = settled.next().await {
+        while let Some(state) = reconciled.next().await {
             notices.send_due(self, &state);
             states.push(state);
         }
@@ -145,15 +145,15 @@ impl NameService {
         is_well.then(|| master.beat.timeout - master.age)
     }
 
-    async fn settle_watched(&self, mut state: GroupState) -> GroupState {
+    async fn reconcile_watched(&self, mut state: GroupState) -> GroupState {
         if self.next_group_change(&state.name, &state.group, &state.evidence, None).is_some() {
             let (name, deadline) = (state.name.clone(), Instant::now() + DEADLINE);
             // The tables refuse an election if the group has changed since the evidence was gathered.
-            let settled = match self.controller.locks.lock(&name, deadline).await {
-                Ok(_guard) => self.settle_group(&mut state, None, deadline).await,
+            let reconciled = match self.controller.locks.lock(&name, deadline).await {
+                Ok(_guard) => self.reconcile_group(&mut state, None, deadline).await,
                 Err(error) => Err(error),
             };
-            if let Err(error) = settled {
+            if let Err(error) = reconciled {
                 tracing::debug!(broker = name, %error, "a group was not changed");
             }
         }

@@ -64,14 +64,14 @@ pub fn by(identity: Identity, command: RouteCommand) -> RouteCommand {
     RouteCommand::By { caller, time_ms: 0, command: Box::new(command) }
 }
 
-/// A voter whose HTTP is served there, and RocketMQ's protocol at `door-<id>`.
+/// A voter whose HTTP is served there, and RocketMQ's protocol at `remoting-<id>`.
 pub(crate) fn member(id: NodeId, http: &str) -> Member {
     Member {
         id,
         role: MemberRole::Voter,
         peer: format!("peer-{id}:7876"),
         http: http.to_owned(),
-        remoting: format!("door-{id}:9876"),
+        remoting: format!("remoting-{id}:9876"),
         disk_id: Uuid::from_u128(u128::from(id)),
     }
 }

@@ -10,9 +10,9 @@ use crate::routes::command::{
 };
 
 /// Tables whose commands are asked for by `ops`, at 1,000 ms for each index.
-struct Scene(View);
+struct HistoryScene(View);
 
-impl Scene {
+impl HistoryScene {
     /// Index 1 finishes the upgrade, and index 2 registers `a` with `T`.
     fn new() -> Self {
         let mut scene = Self(View { tables: RouteTables::new(), applied: 0 });
@@ -86,10 +86,10 @@ impl Scene {
 #[test]
 fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
     /// What happens, the causes that are found, and whether the topic takes messages then.
-    type Case = (fn(&mut Scene) -> Index, &'static [&'static str], bool);
+    type Case = (fn(&mut HistoryScene) -> Index, &'static [&'static str], bool);
     let cases: [Case; 12] = [
         (|scene| scene.register("b", 1, &["T"]), &[], true),
-        (Scene::delete, &["deleted - 3"], false),
+        (HistoryScene::delete, &["deleted - 3"], false),
         (|scene| scene.expire("a"), &["broker-expired a 3"], false),
         (|scene| scene.register("a", 2, &["U"]), &["broker-dropped-it a 3"], false),
         (
@@ -151,7 +151,7 @@ fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
         ),
     ];
     for (happen, causes, is_writable) in cases {
-        let mut scene = Scene::new();
+        let mut scene = HistoryScene::new();
         happen(&mut scene);
         assert_eq!(scene.causes("T"), causes);
         assert_eq!(!scene.explain("T").writable.is_empty(), is_writable, "{causes:?}");
@@ -161,7 +161,7 @@ fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
 
 #[test]
 fn a_topic_that_only_a_slave_has_is_not_called_unknown() {
-    let mut scene = Scene::new();
+    let mut scene = HistoryScene::new();
     let key = BrokerKey { id: 1, ..master("s") };
     scene.ask(RouteCommand::Register(Register { key, ..registration("s", 1, &["U"]) }));
     assert_eq!(scene.causes("U"), ["no-master s -"]);
@@ -169,7 +169,7 @@ fn a_topic_that_only_a_slave_has_is_not_called_unknown() {
 
 #[test]
 fn a_deletion_tells_who_and_when_and_an_expiry_why() {
-    let mut scene = Scene::new();
+    let mut scene = HistoryScene::new();
     scene.register("b", 1, &["U"]);
     scene.delete();
     scene.expire("b");
@@ -184,7 +184,7 @@ fn a_deletion_tells_who_and_when_and_an_expiry_why() {
 
 #[test]
 fn nothing_is_claimed_of_what_is_forgotten() {
-    let mut scene = Scene::new();
+    let mut scene = HistoryScene::new();
     assert_eq!(scene.causes("other"), ["never-registered - -"]);
     assert_eq!(scene.restored().causes("other"), ["forgotten - -"]);
 
@@ -200,7 +200,7 @@ fn nothing_is_claimed_of_what_is_forgotten() {
 
 #[test]
 fn snapshots_hold_no_history_while_earlier_releases_may_read_them() {
-    let mut scene = Scene(View { tables: RouteTables::new(), applied: 0 });
+    let mut scene = HistoryScene(View { tables: RouteTables::new(), applied: 0 });
     scene.log(RouteCommand::Register(registration("a", 1, &["T"])));
     assert_eq!(scene.indices(Filter::default()), [1]);
     let found = events(&scene.restored().0, Filter::default(), None, 100);
@@ -209,7 +209,7 @@ fn snapshots_hold_no_history_while_earlier_releases_may_read_them() {
 
 #[test]
 fn changes_are_filtered_and_paged_and_those_without_effect_are_left_out() {
-    let mut scene = Scene::new();
+    let mut scene = HistoryScene::new();
     let put = || put_kv("n", "k", "a secret");
     let (b, kv) = (scene.register("b", 1, &["U"]), scene.ask(put()));
     scene.ask(put());

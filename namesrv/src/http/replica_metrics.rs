@@ -79,7 +79,7 @@ impl ReplicaMetrics {
             ("raft_leader", "Number of the leader; 0: none is known", status.leader.unwrap_or(0)),
             ("is_leader", "Does this replica lead, as far as it knows", leads.into()),
             ("members", "Replicas in the membership", status.members.len() as u64),
-            ("fed", "Has this replica ever been fed", status.initialized.into()),
+            ("fed", "Whether this replica has ever had data", status.initialized.into()),
             ("caught_up", "Has it caught up with a leader since start", status.caught_up.into()),
             ("removed", "Was it removed from its cluster", status.removed.into()),
             ("disk_ok", "Can its disk be written", status.disk_ok.into()),

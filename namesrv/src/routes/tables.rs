@@ -199,7 +199,7 @@ impl RouteTables {
     }
 
     /// Topics with queues on this broker name, sorted.
-    pub fn topics_of(&self, broker: &str) -> impl Iterator<Item = &Name> {
+    pub(crate) fn topics_of(&self, broker: &str) -> impl Iterator<Item = &Name> {
         self.names.get(broker).into_iter().flat_map(|index| index.topics.iter())
     }
 

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::fixture::TestApi;
 
 /// Runs until everything that can go on without time passing has done so.
-async fn settle() {
+async fn let_tasks_run() {
     for _ in 0..100 {
         tokio::task::yield_now().await;
     }
@@ -27,7 +27,7 @@ async fn a_wait_ends_with_a_change_of_its_topics() {
         let uri = format!("/v1/routes{topics}index={}&wait=30s", api.log.last_index());
         let begun = Instant::now();
         let changing = async {
-            settle().await;
+            let_tasks_run().await;
             api.request(change).send().await
         };
         let (reply, changed) = tokio::join!(api.get(&uri), changing);
@@ -73,7 +73,7 @@ async fn waiters_are_bounded_and_leave_room_when_they_go() {
     api.register("broker-a", &["A"]).await;
     let uri = format!("/v1/routes/A?index={}&wait=10s", api.log.last_index());
     let fourth = async {
-        settle().await;
+        let_tasks_run().await;
         let refused = api.get(&uri).await;
         assert_eq!(refused.status, 429, "{refused:?}");
         api.get("/v1/routes/A").await.status
@@ -89,7 +89,7 @@ async fn a_caller_who_leaves_gives_up_the_place() {
     let api = TestApi::with_broker(&["A"]).await;
     let uri = format!("/v1/routes/A?index={}&wait=60s", api.log.last_index());
     let look = async {
-        settle().await;
+        let_tasks_run().await;
         api.service.counters().waiters
     };
     tokio::select! {

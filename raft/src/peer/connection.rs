@@ -31,7 +31,7 @@ pub(super) struct Target {
 }
 
 #[derive(Default)]
-enum State {
+enum LinkState {
     #[default]
     Closed,
     Dialling(AbortOnDropHandle<Result<Frames, DialError>>),
@@ -41,7 +41,7 @@ enum State {
 /// See the module's text.
 #[derive(Default)]
 pub(super) struct Connection {
-    state: State,
+    state: LinkState,
     /// Since when the peer has sent nothing, although it has something to answer.
     unanswered_since: Option<Instant>,
     last_id: CallId,
@@ -66,27 +66,27 @@ impl Connection {
     }
 
     async fn open(&mut self, target: &Target) -> Result<(), DialError> {
-        if matches!(self.state, State::Closed) {
+        if matches!(self.state, LinkState::Closed) {
             let limit = target.silence_max * target.dialer.round_trips();
             let target = target.clone();
-            self.state = State::Dialling(AbortOnDropHandle::new(tokio::spawn(async move {
+            self.state = LinkState::Dialling(AbortOnDropHandle::new(tokio::spawn(async move {
                 let Target { dialer, id, peer, purpose, .. } = target;
                 let dialling = dialer.dial(&peer.peer, id, peer.disk_id, purpose);
                 timeout(limit, dialling).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()))
             })));
         }
-        if let State::Dialling(dialling) = &mut self.state {
+        if let LinkState::Dialling(dialling) = &mut self.state {
             let dialled = dialling.await;
-            self.state = State::Closed;
-            self.state = State::Open(dialled.map_err(io::Error::from)??);
+            self.state = LinkState::Closed;
+            self.state = LinkState::Open(dialled.map_err(io::Error::from)??);
         }
         Ok(())
     }
 
     fn frames(&mut self) -> io::Result<&mut Frames> {
         match &mut self.state {
-            State::Open(frames) => Ok(frames),
-            State::Closed | State::Dialling(_) => Err(io::ErrorKind::NotConnected.into()),
+            LinkState::Open(frames) => Ok(frames),
+            LinkState::Closed | LinkState::Dialling(_) => Err(io::ErrorKind::NotConnected.into()),
         }
     }
 
@@ -105,17 +105,17 @@ impl Connection {
     }
 
     pub(super) fn close(&mut self) {
-        self.state = State::Closed;
+        self.state = LinkState::Closed;
         self.unanswered_since = None;
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        matches!(self.state, State::Closed)
+        matches!(self.state, LinkState::Closed)
     }
 
     /// Whether the next call can use this connection. Drops the late responses that have arrived.
     pub(super) fn is_usable(&mut self) -> bool {
-        let State::Open(frames) = &mut self.state else { return !self.is_closed() };
+        let LinkState::Open(frames) = &mut self.state else { return !self.is_closed() };
         loop {
             match frames.next().now_or_never() {
                 None => return true,

@@ -27,7 +27,7 @@ pub(crate) struct Group {
     /// that changes another topic undoes that at a stock name server only (`WIPED_STAYS`), so these
     /// are changed along with it.
     pub(crate) touched: BTreeSet<String>,
-    pub(crate) members: Vec<Member>,
+    pub(crate) members: Vec<ScriptedMember>,
 }
 
 /// How a group's brokers speak.
@@ -42,7 +42,7 @@ pub(crate) struct Kind {
     pub(crate) filter_servers: Option<Vec<String>>,
 }
 
-pub(crate) struct Member {
+pub(crate) struct ScriptedMember {
     pub(crate) id: u64,
     pub(crate) address: String,
     /// Its connections, while it is up.
@@ -53,7 +53,7 @@ pub(crate) struct Member {
     pub(crate) stored: DataVersion,
 }
 
-impl Member {
+impl ScriptedMember {
     /// Its process begins to listen where it registers.
     pub(crate) fn listen(&mut self) {
         let port = self.address.rsplit_once(':').expect("it has one").1;
@@ -117,7 +117,13 @@ impl Group {
     ) -> Self {
         let member = |id: &u64| {
             let address = new_address(port);
-            Member { id: *id, address, wire: None, port: None, stored: DataVersion::default() }
+            ScriptedMember {
+                id: *id,
+                address,
+                wire: None,
+                port: None,
+                stored: DataVersion::default(),
+            }
         };
         let mut group = Self {
             cluster,
@@ -255,7 +261,7 @@ impl Group {
         let compressed = compressed && !self.kind.is_bare();
         let body =
             if compressed { body.encode_compressed(version) } else { body.encode_json(version) };
-        let Member { id, address, .. } = &self.members[at];
+        let ScriptedMember { id, address, .. } = &self.members[at];
         let header = RegisterBrokerHeader {
             broker_name: self.name.to_owned(),
             broker_addr: address.clone(),

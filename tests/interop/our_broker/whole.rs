@@ -59,17 +59,17 @@ struct Expected {
     /// The sysFlag with which it is to be stored.
     sys_flag: i32,
     /// Its client's id and its place, as far as the sender was told.
-    told: Told,
+    told: SendReceipt,
 }
 
 #[derive(Default)]
-struct Told {
+struct SendReceipt {
     id: Option<String>,
     /// Queue, its offset, and the id at the broker.
     place: Option<(i64, i64, String)>,
 }
 
-impl Told {
+impl SendReceipt {
     fn by_ours(kind: &str, sent: Sent) -> Self {
         let place = (sent.queue.queue_id.into(), sent.queue_offset, sent.offset_message_id);
         // A delayed one was told where it waits.
@@ -180,13 +180,13 @@ async fn theirs(cluster: &Cluster, broker: &Ours, side: &mut Side) -> All {
             order.extend(own.iter().flatten().map(String::as_str));
             side.one.order(&order).await;
             let told = match kind {
-                "oneway" => Told::default(),
-                _ => Told::by_stock(kind, &side.one.sent(&key)),
+                "oneway" => SendReceipt::default(),
+                _ => SendReceipt::by_stock(kind, &side.one.sent(&key)),
             };
             // Stock producers send grown what does not compress.
             let sys_flag = if compresses(&body) && kind != "batch" { flag } else { 0 };
             if kind == "batch" {
-                let told = Told::default();
+                let told = SendReceipt::default();
                 let twin = Expected { body: body.clone(), kind, sys_flag, told };
                 expected.insert(format!("{key}-twin"), twin);
             }
@@ -281,7 +281,7 @@ async fn send(
     kind: &'static str,
     key: &str,
     body: &Bytes,
-) -> Vec<(String, Told)> {
+) -> Vec<(String, SendReceipt)> {
     let message = |key: &str| {
         let mut message = Message::new(topic, body.clone()).with_tag(TAG).with_key(key);
         message.flag = FLAG;
@@ -301,10 +301,10 @@ async fn send(
     };
     let sent = sent.unwrap_or_else(|error| panic!("{key}: {error}"));
     if kind == "oneway" {
-        return vec![(key.to_owned(), Told::default())];
+        return vec![(key.to_owned(), SendReceipt::default())];
     }
     let keys = [key.to_owned(), format!("{key}-twin")];
-    let told = sent.into_iter().map(|sent| Told::by_ours(kind, sent));
+    let told = sent.into_iter().map(|sent| SendReceipt::by_ours(kind, sent));
     keys.into_iter().zip(told).collect()
 }
 

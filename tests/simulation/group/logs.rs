@@ -17,7 +17,7 @@ pub(super) type Message = (i32, usize);
 /// All members, and what they have promised to producers.
 #[derive(Default)]
 pub(crate) struct Logs {
-    pub(super) members: [Member; MEMBERS],
+    pub(super) members: [MemberState; MEMBERS],
     /// Each message, with the epoch in which it was acknowledged first.
     pub(super) acknowledged: BTreeMap<Message, i32>,
     /// Each time that a process took the master's role: its epoch, and its log then.
@@ -25,7 +25,7 @@ pub(crate) struct Logs {
 }
 
 #[derive(Default)]
-pub(super) struct Member {
+pub(super) struct MemberState {
     /// The id and the log outlive its processes.
     pub(super) id: Option<u64>,
     pub(super) log: Vec<Message>,

@@ -22,7 +22,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub(crate) use self::logs::Logs;
 use self::logs::MEMBERS;
-use self::process::Process;
+use self::process::MemberProcess;
 use crate::faults::Targets;
 use crate::operator;
 
@@ -115,8 +115,11 @@ impl BrokerGroup {
                 targets.spawn(operator::finish_upgrade(targets.clients.clone()));
             }
             self.starts += 1;
-            let process =
-                Process { number, logs: Arc::clone(&self.logs), shared: targets.clients.clone() };
+            let process = MemberProcess {
+                number,
+                logs: Arc::clone(&self.logs),
+                shared: targets.clients.clone(),
+            };
             let run = process.run(Random::fork(self.seed, FIRST_STREAM + self.starts));
             let kill = CancellationToken::new();
             self.processes[number] = Some(kill.clone().drop_guard());

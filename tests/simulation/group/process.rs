@@ -30,7 +30,7 @@ const REPLICAS_MAX: NodeId = 4;
 
 type Connection = Option<RemotingConnection<Stream>>;
 
-pub(super) struct Process {
+pub(super) struct MemberProcess {
     pub(super) number: usize,
     pub(super) logs: Arc<Mutex<Logs>>,
     pub(super) shared: Shared,
@@ -43,7 +43,7 @@ struct Controller {
     connection: Connection,
 }
 
-impl Process {
+impl MemberProcess {
     pub(super) async fn run(self, random: Random) {
         let listener = self.shared.nic.bind(FIRST_PORT + self.number as u16);
         let accepting = async { while listener.accept().await.is_ok() {} };

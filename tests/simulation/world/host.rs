@@ -125,12 +125,12 @@ impl Process {
             // The clock moves before anything else runs, and all at once.
             self.runtime.block_on(async {
                 advance(Duration::from_millis(behind_ms)).await;
-                settle().await;
+                let_tasks_run().await;
             });
         }
         self.woken.drain(..).for_each(Waker::wake);
         if jumps {
-            self.runtime.block_on(settle());
+            self.runtime.block_on(let_tasks_run());
         }
         self.ran_ms = until_ms;
         let until = self.began + Duration::from_millis(until_ms);
@@ -145,7 +145,7 @@ impl Process {
 }
 
 /// Lets timers fire that are due, and those run whom they wake.
-async fn settle() {
+async fn let_tasks_run() {
     for _ in 0..4 {
         yield_now().await;
     }

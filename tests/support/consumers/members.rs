@@ -18,7 +18,7 @@ pub(crate) struct Processed {
     pub(crate) body: String,
 }
 
-struct Member {
+struct RunningConsumer {
     queues: watch::Receiver<Vec<MessageQueue>>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<Result<(), Error>>,
@@ -30,7 +30,7 @@ pub(crate) struct Members {
     pub(crate) group: &'static str,
     topic: &'static str,
     is_ordered: bool,
-    members: Vec<Member>,
+    members: Vec<RunningConsumer>,
     processed: Arc<Mutex<Vec<Processed>>>,
 }
 
@@ -81,12 +81,12 @@ impl Members {
                 });
             }
         });
-        self.members.push(Member { queues, stop, task });
+        self.members.push(RunningConsumer { queues, stop, task });
     }
 
     /// Stops the oldest one gracefully.
     pub(crate) async fn stop_one(&mut self) {
-        let Member { stop, task, .. } = self.members.remove(0);
+        let RunningConsumer { stop, task, .. } = self.members.remove(0);
         drop(stop);
         task.await.expect("no panic").expect("its progress is stored");
     }
@@ -94,7 +94,7 @@ impl Members {
     /// Waits until the members read so many queues of the topic, each once, and in fair shares.
     pub(crate) async fn share(&self, queues: usize) {
         until_within(PATIENCE * 2, "the members share the queues", || async {
-            let of = |member: &Member| -> Vec<_> {
+            let of = |member: &RunningConsumer| -> Vec<_> {
                 let queues = member.queues.borrow();
                 queues.iter().filter(|one| one.topic == self.topic).cloned().collect()
             };

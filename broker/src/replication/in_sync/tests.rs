@@ -111,7 +111,7 @@ proptest! {
                 }
                 Step::Hear => master.learned(set.0, &set.1),
             }
-            let offset = master.settle(end, now).unwrap_or(end);
+            let offset = master.confirm_offset(end, now).unwrap_or(end);
             prop_assert!(offset >= confirmed, "the confirm offset has fallen");
             confirmed = offset;
             for id in set.1.iter().filter(|id| **id != 1) {
@@ -126,7 +126,7 @@ fn pair(rules: Rules) -> InSync {
     let mut master = InSync::new(1, 1, rules);
     master.connected(2, 7, false, 10, Duration::ZERO);
     master.reported(2, 7, 10);
-    master.settle(10, Duration::ZERO);
+    master.confirm_offset(10, Duration::ZERO);
     assert_eq!(master.wish(Duration::ZERO), Some(Wish::Set(1, [1, 2].into())));
     master.learned(2, &[1, 2].into());
     master
@@ -135,15 +135,15 @@ fn pair(rules: Rules) -> InSync {
 #[test]
 fn a_slave_that_lags_counts_until_the_name_cluster_has_agreed() {
     let (mut master, late) = (pair(rules(1)), LAG_MAX * 2);
-    assert_eq!(master.settle(20, Duration::ZERO), Some(10));
+    assert_eq!(master.confirm_offset(20, Duration::ZERO), Some(10));
     assert_eq!(master.wish(LAG_MAX), None);
     assert_eq!(master.wish(late), Some(Wish::Set(2, [1].into())));
-    assert_eq!((master.settle(20, late), master.refusal(late)), (Some(10), None));
+    assert_eq!((master.confirm_offset(20, late), master.refusal(late)), (Some(10), None));
     master.not_agreed(failure(true), late);
-    assert_eq!(master.settle(20, late), Some(10));
+    assert_eq!(master.confirm_offset(20, late), Some(10));
     assert!(master.refusal(late).unwrap().contains("member 2 of this group does not keep up"));
     master.learned(3, &[1].into());
-    assert_eq!((master.settle(20, late), master.refusal(late)), (None, None));
+    assert_eq!((master.confirm_offset(20, late), master.refusal(late)), (None, None));
 }
 
 #[test]
@@ -164,16 +164,19 @@ fn a_lost_request_for_a_slave_that_is_gone_needs_an_election() {
         master.connected(id, id, is_learner, 10, now);
         master.reported(id, id, 10);
     }
-    master.settle(10, now);
+    master.confirm_offset(10, now);
     assert_eq!(master.wish(now), Some(Wish::Set(1, [1, 2].into())), "a learner stays outside");
     master.not_agreed(failure(true), now);
     master.disconnected(2, 2);
-    assert_eq!((master.settle(20, now), master.wish(now)), (Some(10), Some(Wish::Election)));
+    assert_eq!(
+        (master.confirm_offset(20, now), master.wish(now)),
+        (Some(10), Some(Wish::Election))
+    );
 }
 
 #[test]
 fn an_asynchronous_master_waits_for_nobody_and_still_keeps_the_set() {
     let mut master = pair(Rules { is_sync: false, ..rules(1) });
-    assert_eq!(master.settle(20, Duration::ZERO), None);
+    assert_eq!(master.confirm_offset(20, Duration::ZERO), None);
     assert_eq!(master.wish(LAG_MAX * 2), Some(Wish::Set(2, [1].into())));
 }

@@ -60,7 +60,7 @@ pub fn search<M: Model>(calls: &[Timed<M::Call>], steps_max: u64) -> Found {
         if answers_left == 0 {
             return Found::Order;
         }
-        if let Event::Begin(call) = list.event(at) {
+        if let CallEvent::Begin(call) = list.event(at) {
             if let Some(next) = M::step(&state, &calls[call].call)
                 && tried.insert((sum ^ mark(call), next.clone()))
             {
@@ -75,7 +75,7 @@ pub fn search<M: Model>(calls: &[Timed<M::Call>], steps_max: u64) -> Found {
             continue;
         }
         // An answer, or the end, before which nothing more can be taken: take the latest back.
-        if let Event::End(call) = list.event(at)
+        if let CallEvent::End(call) = list.event(at)
             && answers_left < furthest.0
         {
             furthest = (answers_left, call);
@@ -99,7 +99,7 @@ fn mark(call: usize) -> u128 {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Event {
+enum CallEvent {
     Begin(usize),
     End(usize),
     /// Behind all others.
@@ -108,7 +108,7 @@ enum Event {
 
 /// Begins and answers in the order of time, as a doubly linked list without the calls taken.
 struct Events {
-    events: Vec<Event>,
+    events: Vec<CallEvent>,
     next: Vec<usize>,
     previous: Vec<usize>,
     begin_of: Vec<usize>,
@@ -125,7 +125,7 @@ impl Events {
         }
         order.sort_unstable();
         let mut list = Events {
-            events: vec![Event::Last],
+            events: vec![CallEvent::Last],
             next: Vec::new(),
             previous: Vec::new(),
             begin_of: vec![0; calls.len()],
@@ -136,10 +136,10 @@ impl Events {
             let place = list.events.len();
             if kind == 0 {
                 list.begin_of[call] = place;
-                list.events.push(Event::Begin(call));
+                list.events.push(CallEvent::Begin(call));
             } else {
                 list.end_of[call] = Some(place);
-                list.events.push(Event::End(call));
+                list.events.push(CallEvent::End(call));
             }
         }
         let length = list.events.len();
@@ -148,7 +148,7 @@ impl Events {
         list
     }
 
-    fn event(&self, place: usize) -> Event {
+    fn event(&self, place: usize) -> CallEvent {
         self.events[place]
     }
 

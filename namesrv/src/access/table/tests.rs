@@ -2,12 +2,12 @@ use super::*;
 
 /// A table that takes changes as the replicated tables do.
 #[derive(Default)]
-struct Scene {
+struct AccessScene {
     table: AccessTable,
     index: Index,
 }
 
-impl Scene {
+impl AccessScene {
     fn change(&mut self, change: AccessChange) -> Result<bool, AccessConflict> {
         self.index += 1;
         let write = self.table.decide(self.index, change)?;
@@ -60,7 +60,7 @@ fn identity(name: &str, proof: &str) -> Option<Identity> {
 
 #[test]
 fn each_proof_leads_to_its_owner_until_it_is_removed() {
-    let mut scene = Scene::default();
+    let mut scene = AccessScene::default();
     scene.put("ops", AccessRole::Admin).expect("created");
     scene.put("old", AccessRole::Broker).expect("created");
     for proof in [key("ak", b"1"), token("t-1"), token("t-2"), certificate("ops.example")] {
@@ -93,7 +93,7 @@ fn each_proof_leads_to_its_owner_until_it_is_removed() {
 
 #[test]
 fn a_proof_has_one_owner() {
-    let mut scene = Scene::default();
+    let mut scene = AccessScene::default();
     scene.put("a", AccessRole::Admin).expect("created");
     scene.put("b", AccessRole::Admin).expect("created");
     scene.add("a", key("ak", b"1")).expect("added");
@@ -111,7 +111,7 @@ fn a_proof_has_one_owner() {
 
 #[test]
 fn networks_prove_brokers_and_the_smallest_one_counts() {
-    let mut scene = Scene::default();
+    let mut scene = AccessScene::default();
     scene.put("ops", AccessRole::Admin).expect("created");
     let conflict =
         |of: &str| Err(AccessConflict::NetworkProvesBrokersOnly { credential: of.to_owned() });
@@ -120,8 +120,9 @@ fn networks_prove_brokers_and_the_smallest_one_counts() {
         scene.put(name, AccessRole::Broker).expect("created");
         scene.add(name, network(of)).expect("added");
     }
-    let at =
-        |scene: &Scene, address: &str| scene.table.neighbour(address.parse().expect("an address"));
+    let at = |scene: &AccessScene, address: &str| {
+        scene.table.neighbour(address.parse().expect("an address"))
+    };
     assert_eq!(at(&scene, "10.1.2.3"), identity("one", "network:10.1.2.3/32"));
     assert_eq!(at(&scene, "::ffff:10.1.2.4"), identity("few", "network:10.1.0.0/16"));
     assert_eq!(at(&scene, "10.2.0.1"), identity("all", "network:10.0.0.0/8"));
@@ -134,7 +135,7 @@ fn networks_prove_brokers_and_the_smallest_one_counts() {
 
 #[test]
 fn settings_change_one_by_one() {
-    let mut scene = Scene::default();
+    let mut scene = AccessScene::default();
     let set = |mode, anonymous_reads| AccessChange::SetMode { mode, anonymous_reads };
     assert_eq!(scene.change(set(Some(AccessMode::Open), Some(true))), Ok(false));
     assert_eq!(scene.change(set(Some(AccessMode::Observe), None)), Ok(true));

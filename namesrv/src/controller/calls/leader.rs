@@ -112,7 +112,7 @@ impl NameService {
     }
 
     /// Makes the changes that follow from the evidence about a group, whose lock the caller holds.
-    pub(in crate::controller) async fn settle_group(
+    pub(in crate::controller) async fn reconcile_group(
         &self,
         state: &mut GroupState,
         asker: Option<u64>,
@@ -175,14 +175,14 @@ impl GroupTurn<'_> {
         if let Some(epoch) = former_epoch {
             state.evidence.master_end = Some((epoch, ElectionCause::Restarted));
         }
-        self.service.settle_group(&mut state, None, self.deadline).await?;
+        self.service.reconcile_group(&mut state, None, self.deadline).await?;
         Ok(state)
     }
 
     async fn ask_for_master(&self, id: u64) -> Result<GroupState, ServiceError> {
         let mut state = self.look().await?;
         state.group.require_members([&id]).map_err(|why| refused(self.name, why))?;
-        self.service.settle_group(&mut state, Some(id), self.deadline).await?;
+        self.service.reconcile_group(&mut state, Some(id), self.deadline).await?;
         match state.why_no_master() {
             Some(why) => Err(refused(self.name, GroupRefusal::NoCandidate(why))),
             None => Ok(state),

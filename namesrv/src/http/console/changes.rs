@@ -17,7 +17,7 @@ use super::super::admission::CallRole;
 use super::super::state::Api;
 use super::Console;
 use super::logins::Login;
-use super::refusal::Refusal;
+use super::refusal::PageError;
 use super::visit::Visit;
 use crate::access::Identity;
 
@@ -38,7 +38,7 @@ struct Follower {
     _place: OwnedSemaphorePermit,
 }
 
-pub(super) fn stream(visit: &Visit) -> Result<Response, Refusal> {
+pub(super) fn stream(visit: &Visit) -> Result<Response, PageError> {
     let follower = Follower {
         api: Arc::clone(&visit.api),
         console: Arc::clone(&visit.console),

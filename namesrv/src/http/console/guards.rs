@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
-use super::refusal::Refusal;
+use super::refusal::PageError;
 use super::visit::Visit;
 
 /// Nothing is loaded from elsewhere, nothing inline is run, and no other page may frame ours.
@@ -28,7 +28,7 @@ pub(super) fn protect(headers: &mut HeaderMap) {
 
 /// Refuses a host name that is not known to be ours. Whoever owns a name can point it at a replica, and browsers would
 /// then take those pages and ours for one site (DNS rebinding).
-pub(super) fn check_host(visit: &Visit) -> Result<(), Refusal> {
+pub(super) fn check_host(visit: &Visit) -> Result<(), PageError> {
     let host = text_of(&visit.head.headers, header::HOST).and_then(host_of).unwrap_or_default();
     let members = visit.api.service.status().members;
     let addresses =
@@ -39,20 +39,20 @@ pub(super) fn check_host(visit: &Visit) -> Result<(), Refusal> {
     if is_address || host == "localhost" || known.any(|name| name.eq_ignore_ascii_case(&host)) {
         return Ok(());
     }
-    Err(Refusal::forbidden(
+    Err(PageError::forbidden(
         "This replica does not know the host name in your address bar as its own. To log in and make changes, use \
          its IP address or the name that it advertises, or start it with this name in --console-hosts.",
     ))
 }
 
 /// Refuses a form that was not sent by one of our pages. Cookies do not tell the ports of a host apart, but this does.
-pub(super) fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
+pub(super) fn check_origin(headers: &HeaderMap) -> Result<(), PageError> {
     let origin = text_of(headers, header::ORIGIN).and_then(|origin| origin.split_once("://"));
     match (origin, text_of(headers, header::HOST)) {
         (Some(("http" | "https", origin)), Some(host)) if origin.eq_ignore_ascii_case(host) => {
             Ok(())
         }
-        _ => Err(Refusal::forbidden(
+        _ => Err(PageError::forbidden(
             "This form was not sent by a page of this console: its Origin header is missing, or differs from its \
              Host header. A proxy must pass both on unchanged.",
         )),

@@ -6,7 +6,7 @@ use maud::{DOCTYPE, Markup, html};
 
 use super::fields::url;
 use super::parts::sentence;
-use super::refusal::Refusal;
+use super::refusal::PageError;
 use super::section::Section;
 use super::visit::Visit;
 use super::{CHANGES, ICON, LOGIN, LOGOUT, SCRIPT, STYLE};
@@ -120,7 +120,7 @@ fn login_address(visit: &Visit) -> String {
     url(LOGIN, &[("next", back.unwrap_or_default())])
 }
 
-impl Refusal {
+impl PageError {
     pub(super) fn answer(self, visit: &Visit) -> Response {
         // A browser would follow the redirection of the stream, and get a page instead of events.
         if self.status == StatusCode::UNAUTHORIZED && !visit.is_post() && visit.path != CHANGES {

@@ -23,7 +23,7 @@ pub(super) const LOGIN_LASTS: Duration = Duration::from_secs(8 * 3_600);
 pub(super) const LOGINS_OF_TOKEN_MAX: usize = 32;
 
 /// The outcome of an action, for the page that follows it.
-pub(super) type Notice = Markup;
+pub(super) type Banner = Markup;
 
 /// One browser that has shown a token.
 pub(super) struct Login {
@@ -36,7 +36,7 @@ pub(super) struct Login {
     token: [u8; 32],
     ends: Instant,
     /// The outcome of its last action, until a page has shown it.
-    notice: Mutex<Option<Notice>>,
+    notice: Mutex<Option<Banner>>,
 }
 
 impl Login {
@@ -45,7 +45,7 @@ impl Login {
     }
 
     /// Stores what the next page shall say, and returns what was stored before.
-    pub(super) fn replace_notice(&self, notice: Option<Notice>) -> Option<Notice> {
+    pub(super) fn replace_notice(&self, notice: Option<Banner>) -> Option<Banner> {
         std::mem::replace(&mut self.notice.lock().unwrap_or_else(PoisonError::into_inner), notice)
     }
 

@@ -38,9 +38,9 @@ use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 
-use self::actions::Action;
+use self::actions::ConsoleAction;
 use self::logins::Logins;
-use self::refusal::Refusal;
+use self::refusal::PageError;
 use self::section::Section;
 use self::visit::Visit;
 use super::admission::CallRole;
@@ -63,7 +63,7 @@ const STREAMS_MAX: usize = 256;
 enum Target {
     Page(Section),
     /// `GET` shows its form and its preview, and `POST` does it. Both need a login.
-    Action(Action),
+    Action(ConsoleAction),
     Changes,
     Login,
     Logout,
@@ -78,7 +78,7 @@ const fn page(section: Section, call: &'static str) -> ConsolePath {
     (section.path(), Target::Page(section), Some(call))
 }
 
-const fn action(action: Action, call: &'static str) -> ConsolePath {
+const fn action(action: ConsoleAction, call: &'static str) -> ConsolePath {
     (action.path(), Target::Action(action), Some(call))
 }
 
@@ -92,12 +92,12 @@ const PATHS: [ConsolePath; 20] = [
     page(Section::Alarms, "GET /v1/alarms"),
     page(Section::History, "GET /v1/history"),
     page(Section::Explain, "GET /v1/explain/{topic}"),
-    action(Action::PutTopic, "PUT /v1/topics/{topic}"),
-    action(Action::DeleteTopic, "DELETE /v1/topics/{topic}"),
-    action(Action::Drain, "PUT /v1/drains/{broker}"),
-    action(Action::EndDrain, "DELETE /v1/drains/{broker}"),
-    action(Action::ReleaseAlarm, "POST /v1/alarms/{kind}/release"),
-    action(Action::Transfer, "POST /v1/cluster/transfer"),
+    action(ConsoleAction::PutTopic, "PUT /v1/topics/{topic}"),
+    action(ConsoleAction::DeleteTopic, "DELETE /v1/topics/{topic}"),
+    action(ConsoleAction::Drain, "PUT /v1/drains/{broker}"),
+    action(ConsoleAction::EndDrain, "DELETE /v1/drains/{broker}"),
+    action(ConsoleAction::ReleaseAlarm, "POST /v1/alarms/{kind}/release"),
+    action(ConsoleAction::Transfer, "POST /v1/cluster/transfer"),
     (CHANGES, Target::Changes, Some("GET /v1/cluster")),
     (LOGIN, Target::Login, None),
     (LOGOUT, Target::Logout, None),
@@ -173,7 +173,7 @@ async fn answer(api: Api, console: Arc<Console>, row: ConsolePath, request: Requ
 }
 
 /// Admits the visitor, and serves the page. Nothing is served in any other way.
-async fn serve(visit: &Visit, target: Target) -> Result<Response, Refusal> {
+async fn serve(visit: &Visit, target: Target) -> Result<Response, PageError> {
     if visit.is_post() || target == Target::Login {
         guards::check_host(visit)?;
     }
@@ -181,10 +181,10 @@ async fn serve(visit: &Visit, target: Target) -> Result<Response, Refusal> {
         guards::check_origin(&visit.head.headers)?;
     }
     if matches!(target, Target::Action(_) | Target::Logout) {
-        let login = visit.login.as_ref().ok_or_else(Refusal::no_login)?;
+        let login = visit.login.as_ref().ok_or_else(PageError::no_login)?;
         if visit.is_post() && !login.has_csrf_token(visit.fields.text("csrf")) {
             let why = "This form belongs to another login. Load its page again.";
-            return Err(Refusal::forbidden(why));
+            return Err(PageError::forbidden(why));
         }
     }
     let caller = visit.admit()?;

@@ -7,13 +7,13 @@ use crate::errors::ServiceError;
 
 /// Why a request was not served.
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(super) struct PageError {
     pub(super) status: StatusCode,
     pub(super) title: String,
     pub(super) detail: String,
 }
 
-impl Refusal {
+impl PageError {
     pub(super) fn forbidden(why: &str) -> Self {
         let title = "This is not allowed".to_owned();
         Self { status: StatusCode::FORBIDDEN, title, detail: why.to_owned() }
@@ -26,7 +26,7 @@ impl Refusal {
     }
 }
 
-impl From<HttpError> for Refusal {
+impl From<HttpError> for PageError {
     fn from(error: HttpError) -> Self {
         let problem = error.problem();
         let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_REQUEST);
@@ -39,7 +39,7 @@ impl From<HttpError> for Refusal {
     }
 }
 
-impl From<ServiceError> for Refusal {
+impl From<ServiceError> for PageError {
     fn from(error: ServiceError) -> Self {
         HttpError::from(error).into()
     }

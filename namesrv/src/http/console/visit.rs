@@ -16,7 +16,7 @@ use super::super::state::Api;
 use super::Console;
 use super::fields::{FORM_BYTES_MAX, Fields};
 use super::logins::Login;
-use super::refusal::Refusal;
+use super::refusal::PageError;
 use crate::access::Identity;
 use crate::errors::ServiceError;
 use crate::machine::View;
@@ -59,7 +59,7 @@ impl Visit {
         Self { api, console, path, role, head, connection, login, identity, fields }
     }
 
-    pub(super) async fn read_fields(&mut self, body: Body) -> Result<(), Refusal> {
+    pub(super) async fn read_fields(&mut self, body: Body) -> Result<(), PageError> {
         self.fields = if self.is_post() {
             let (bytes_max, budget) = (FORM_BYTES_MAX, &self.api.bodies);
             let deadline = Instant::now() + body::timeout(bytes_max);

@@ -4,13 +4,13 @@ use super::*;
 
 const TTL: Duration = Duration::from_secs(120);
 
-struct Scene {
+struct BrakeScene {
     leases: Leases,
     brake: Brake,
     now: Instant,
 }
 
-impl Scene {
+impl BrakeScene {
     /// So many brokers that were just heard of.
     fn of(brokers: usize) -> Self {
         let now = Instant::now();
@@ -54,7 +54,7 @@ fn key(number: usize) -> BrokerKey {
 
 #[test]
 fn it_holds_before_the_first_removal_when_more_than_half_are_silent() {
-    let mut scene = Scene::of(20);
+    let mut scene = BrakeScene::of(20);
     scene.now += TTL / 2 + Duration::from_secs(1);
     scene.hear(12..20);
     let missing = MissingShare { missing: 12, registered: 20 };
@@ -65,7 +65,7 @@ fn it_holds_before_the_first_removal_when_more_than_half_are_silent() {
 
 #[test]
 fn half_is_not_more_than_half() {
-    let mut scene = Scene::of(20);
+    let mut scene = BrakeScene::of(20);
     scene.now += TTL / 2 + Duration::from_secs(1);
     scene.hear(10..20);
     assert_eq!(scene.judge(), BrakeVerdict::Free);
@@ -73,14 +73,14 @@ fn half_is_not_more_than_half() {
 
 #[test]
 fn fewer_than_five_missing_never_hold_it() {
-    let mut scene = Scene::of(4);
+    let mut scene = BrakeScene::of(4);
     scene.now += TTL;
     assert_eq!(scene.judge(), BrakeVerdict::Free);
 }
 
 #[test]
 fn removals_count_for_a_ttl_and_those_on_request_do_not() {
-    let mut scene = Scene::of(20);
+    let mut scene = BrakeScene::of(20);
     scene.remove(0..6, true);
     scene.remove(6..16, false);
     assert_eq!(scene.count(), MissingShare { missing: 10, registered: 20 });
@@ -95,7 +95,7 @@ fn removals_count_for_a_ttl_and_those_on_request_do_not() {
 
 #[test]
 fn a_broker_that_came_back_is_not_missing_and_counts_once() {
-    let mut scene = Scene::of(6);
+    let mut scene = BrakeScene::of(6);
     scene.remove(0..5, false);
     for number in 0..5 {
         scene.brake.registered(&key(number));
@@ -106,7 +106,7 @@ fn a_broker_that_came_back_is_not_missing_and_counts_once() {
 
 #[test]
 fn five_of_sixty_do_not_hold_it_however_young_they_all_are() {
-    let mut scene = Scene::of(60);
+    let mut scene = BrakeScene::of(60);
     scene.close(0..5);
     assert_eq!(scene.judge(), BrakeVerdict::Free);
     scene.remove(0..5, false);
@@ -116,7 +116,7 @@ fn five_of_sixty_do_not_hold_it_however_young_they_all_are() {
 
 #[test]
 fn it_lets_go_after_its_longest_time_once_and_holds_again_only_after_recovery() {
-    let mut scene = Scene::of(20);
+    let mut scene = BrakeScene::of(20);
     scene.now += TTL;
     assert!(matches!(scene.judge(), BrakeVerdict::Began(_)));
     scene.now += Duration::from_secs(599);
@@ -132,7 +132,7 @@ fn it_lets_go_after_its_longest_time_once_and_holds_again_only_after_recovery() 
 
 #[test]
 fn an_operator_may_release_it() {
-    let mut scene = Scene::of(20);
+    let mut scene = BrakeScene::of(20);
     assert!(!scene.brake.release(), "it does not hold");
     scene.now += TTL;
     scene.judge();
@@ -143,7 +143,7 @@ fn an_operator_may_release_it() {
 
 #[test]
 fn those_who_closed_all_their_connections_count_before_they_are_gone() {
-    let mut scene = Scene::of(20);
+    let mut scene = BrakeScene::of(20);
     scene.close(0..10);
     assert_eq!(scene.judge(), BrakeVerdict::Free);
     scene.close(10..11);

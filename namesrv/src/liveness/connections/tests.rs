@@ -8,18 +8,18 @@ use crate::liveness::evidence::{ConnectionState, LastHeard};
 
 const ADDRESS: &str = "10.0.0.1:10911";
 const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
-/// What the table of a [`Scene`] says of a broker that it does not know.
+/// What the table of a [`TableScene`] says of a broker that it does not know.
 const UNSEEN: ConnectionState = ConnectionState::Unseen { since: Some(10) };
 
 /// Broker "a" as the tables have it, and the table of its connections.
-struct Scene {
+struct TableScene {
     table: ConnectionTable,
     epoch: Index,
     address: &'static str,
     now: Instant,
 }
 
-impl Scene {
+impl TableScene {
     fn new() -> Self {
         let mut table = ConnectionTable::default();
         table.set_since(10);
@@ -63,7 +63,7 @@ impl Scene {
 
 #[test]
 fn a_broker_that_was_never_here_is_unseen_since_the_table_began() {
-    let mut scene = Scene { table: ConnectionTable::default(), ..Scene::new() };
+    let mut scene = TableScene { table: ConnectionTable::default(), ..TableScene::new() };
     assert_eq!(scene.state(), ConnectionState::Unseen { since: None });
     scene.table.set_since(10);
     scene.table.set_since(99);
@@ -72,7 +72,7 @@ fn a_broker_that_was_never_here_is_unseen_since_the_table_began() {
 
 #[test]
 fn a_connection_is_open_before_anything_was_acknowledged_and_leaves_nothing_then() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.arrive(1);
     assert_eq!(scene.state(), ConnectionState::Open);
     scene.table.ended(1, true, None);
@@ -83,7 +83,7 @@ fn a_connection_is_open_before_anything_was_acknowledged_and_leaves_nothing_then
 #[test]
 fn a_lost_connection_is_reported_once_and_to_each_new_leader_however_it_ended() {
     for by_broker in [true, false] {
-        let mut scene = Scene::new();
+        let mut scene = TableScene::new();
         scene.join(1, 50);
         assert!(scene.table.ended(1, by_broker, None));
         let ended = match by_broker {
@@ -106,7 +106,7 @@ fn a_lost_connection_is_reported_once_and_to_each_new_leader_however_it_ended() 
 
 #[test]
 fn who_comes_back_before_the_leader_was_told_is_connected() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.join(1, 50);
     scene.table.ended(1, true, None);
     scene.arrive(2);
@@ -121,7 +121,7 @@ fn who_comes_back_before_the_leader_was_told_is_connected() {
 #[test]
 fn the_broker_must_have_closed_all_connections_that_renewed_an_epoch_in_any_order() {
     for first in [true, false] {
-        let mut scene = Scene::new();
+        let mut scene = TableScene::new();
         scene.join(1, 50);
         scene.join(2, 50);
         scene.table.ended(1, first, None);
@@ -130,7 +130,7 @@ fn the_broker_must_have_closed_all_connections_that_renewed_an_epoch_in_any_orde
         assert_eq!(scene.state(), ConnectionState::Lost { epoch: 50 });
     }
     // One of an earlier epoch has no say in a later one.
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.join(1, 50);
     scene.table.ended(1, false, None);
     scene.join(2, 60);
@@ -140,7 +140,7 @@ fn the_broker_must_have_closed_all_connections_that_renewed_an_epoch_in_any_orde
 
 #[test]
 fn a_new_connection_learns_once_what_former_ones_renewed() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     assert_eq!(scene.arrive(1), None);
     scene.join(1, 50);
     scene.table.ended(1, true, None);
@@ -153,7 +153,7 @@ fn a_new_connection_learns_once_what_former_ones_renewed() {
 
 #[test]
 fn what_is_acknowledged_after_its_connection_ended_is_reported_too() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.arrive(1);
     scene.table.ended(1, false, None);
     assert!(scene.table.registered(1, &master("a"), ADDRESS, 50, scene.now));
@@ -165,7 +165,7 @@ fn what_is_acknowledged_after_its_connection_ended_is_reported_too() {
 
 #[test]
 fn unregistering_leaves_nothing_to_report() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.join(1, 50);
     scene.table.unregistered(1, &master("a"));
     scene.table.ended(1, true, None);
@@ -175,7 +175,7 @@ fn unregistering_leaves_nothing_to_report() {
 
 #[test]
 fn the_connections_of_an_ended_epoch_are_found() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.join(1, 50);
     scene.join(2, 60);
     assert_eq!(scene.table.connections_of(&master("a"), 50), [1]);
@@ -186,7 +186,7 @@ fn the_connections_of_an_ended_epoch_are_found() {
 #[test]
 fn connections_that_outlive_their_epoch_leave_nothing_unless_they_began_another() {
     for by_broker in [true, false] {
-        let mut scene = Scene::new();
+        let mut scene = TableScene::new();
         scene.join(1, 50);
         scene.table.forget(&master("a"), 50);
         assert_eq!(scene.state(), ConnectionState::Open);
@@ -194,7 +194,7 @@ fn connections_that_outlive_their_epoch_leave_nothing_unless_they_began_another(
         assert_eq!(scene.state(), UNSEEN);
         assert!(scene.unreported().is_empty());
     }
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.join(1, 50);
     scene.table.forget(&master("a"), 50);
     scene.join(1, 60);
@@ -205,7 +205,7 @@ fn connections_that_outlive_their_epoch_leave_nothing_unless_they_began_another(
 #[test]
 fn a_connection_joins_what_begins_at_its_address_elsewhere_and_its_end_is_reported() {
     for by_broker in [true, false] {
-        let mut scene = Scene::new();
+        let mut scene = TableScene::new();
         scene.join(1, 50);
         let known = scene.table.connected(Position::default(), 9).upto;
         // The broker's connection to another replica was closed, and the next one has begun an epoch.
@@ -229,7 +229,7 @@ fn a_connection_joins_what_begins_at_its_address_elsewhere_and_its_end_is_report
 
 #[test]
 fn a_sweep_forgets_the_past_of_epochs_that_have_ended() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.join(1, 50);
     scene.table.ended(1, true, None);
     scene.table.sweep(|_, epoch| epoch == 50);
@@ -240,7 +240,7 @@ fn a_sweep_forgets_the_past_of_epochs_that_have_ended() {
 
 #[test]
 fn a_process_holds_what_it_renewed_first_unless_it_lives_on_with_a_later_epoch() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.join(1, 20);
     // The process that follows it has begun one, and this one repeats itself before it ends.
     scene.join(1, 30);
@@ -251,7 +251,7 @@ fn a_process_holds_what_it_renewed_first_unless_it_lives_on_with_a_later_epoch()
 
 #[test]
 fn a_master_that_was_a_slave_for_a_while_holds_what_it_registered_since() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.join(1, 20);
     let slave = BrokerKey { id: 1, ..master("a") };
     scene.table.arrived(1, HOST, &slave, ADDRESS, scene.now);
@@ -263,7 +263,7 @@ fn a_master_that_was_a_slave_for_a_while_holds_what_it_registered_since() {
 
 #[test]
 fn a_former_master_does_not_speak_for_the_new_one() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.join(1, 20);
     let elsewhere = "10.0.0.2:10911";
     scene.begin(2, elsewhere, 60);
@@ -281,7 +281,7 @@ fn a_former_master_does_not_speak_for_the_new_one() {
 
 #[test]
 fn a_broker_that_was_taken_back_before_its_loss_was_heard_of_stays_with_its_process() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.join(1, 20);
     scene.join(1, 40);
     scene.table.begun(&master("a"), 30, "10.0.0.2:10911");
@@ -290,7 +290,7 @@ fn a_broker_that_was_taken_back_before_its_loss_was_heard_of_stays_with_its_proc
 
 #[test]
 fn tables_that_lag_do_not_make_a_former_master_speak_for_the_new_one() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     scene.join(1, 20);
     scene.begin(2, "10.0.0.2:10911", 60);
     scene.table.ended(2, true, None);
@@ -301,9 +301,9 @@ fn tables_that_lag_do_not_make_a_former_master_speak_for_the_new_one() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_was_heard_when_its_last_request_came() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     let seconds = Duration::from_secs;
-    let heard = |scene: &Scene, after| {
+    let heard = |scene: &TableScene, after| {
         scene.table.heard(&master("a"), scene.live(), scene.now + seconds(after))
     };
     assert_eq!(heard(&scene, 9), LastHeard::default());

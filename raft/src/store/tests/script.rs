@@ -1,4 +1,4 @@
-//! A random but repeatable load on a store that keeps book of what was acknowledged, and the check
+//! A random but repeatable load on a store that records what was acknowledged, and the check
 //! of what a crash may have left of it.
 
 use std::collections::BTreeMap;

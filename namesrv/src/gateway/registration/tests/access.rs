@@ -5,7 +5,7 @@ use std::time::Duration;
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::time::sleep;
 
-use super::scene::{HOST, Scene};
+use super::scene::{ClusterScene, HOST};
 use super::wire::Wire;
 use crate::access::{AccessMode, AccessRole};
 use crate::answers::{ModeChange, NewProof};
@@ -14,8 +14,8 @@ use crate::gateway::stock_broker::{Stock, stock};
 use crate::service::caller::AdmittedCaller;
 
 /// Three replicas that enforce the rules. Whoever calls from [`HOST`] may speak for broker `a`.
-async fn enforced() -> (Scene, AdmittedCaller) {
-    let scene = Scene::new();
+async fn enforced() -> (ClusterScene, AdmittedCaller) {
+    let scene = ClusterScene::new();
     let service = &scene.leader().service;
     let (operator, deadline) = (service.by_operator(), service.deadline());
     operator.finish_upgrade(deadline).await.expect("all are new");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use signpost_remoting::response;
 use tokio::time::sleep;
 
-use super::scene::{Port, Scene};
+use super::scene::{ClusterScene, Port};
 use super::wire::Wires;
 use crate::alarms::MASS_EXPIRY;
 use crate::fake_log::{Calls, Rounds, master};
@@ -17,7 +17,7 @@ const GRACE: Duration = Duration::from_secs(1);
 /// The grace, one question to each member, and one commit.
 const SOON: Duration = Duration::from_millis(1_400);
 
-async fn registered(scene: &Scene) -> Wires {
+async fn registered(scene: &ClusterScene) -> Wires {
     scene.hosts.set(Port::Accepts);
     let wires = scene.broker(&stock()).await;
     // The replicas have learned of the registration.
@@ -26,14 +26,14 @@ async fn registered(scene: &Scene) -> Wires {
 }
 
 /// Nothing happens to it until its lease ends.
-async fn stays(scene: &Scene) {
+async fn stays(scene: &ClusterScene) {
     scene.lives_on().await;
     scene.is_gone_within(Duration::from_secs(100)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn who_closes_all_connections_is_gone_after_the_grace_and_not_before() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let wires = registered(&scene).await;
     scene.kill(wires);
     sleep(GRACE - Duration::from_millis(50)).await;
@@ -47,7 +47,7 @@ async fn who_closes_all_connections_is_gone_after_the_grace_and_not_before() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_master_that_leaves_is_gone_though_the_former_one_lives_on_as_a_slave() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let mut former = registered(&scene).await;
     let new = scene.broker(&stock().at("new:10911")).await;
     former.register_ok(&stock().with_id(1)).await;
@@ -61,7 +61,7 @@ async fn a_new_master_that_leaves_is_gone_though_the_former_one_lives_on_as_a_sl
 
 #[tokio::test(start_paused = true)]
 async fn one_open_connection_of_an_earlier_epoch_keeps_it_too() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let mut wires = registered(&scene).await;
     // Reconnected to replica 2 alone: an epoch that only this connection has renewed.
     wires.close(2);
@@ -75,7 +75,7 @@ async fn one_open_connection_of_an_earlier_epoch_keeps_it_too() {
 
 #[tokio::test(start_paused = true)]
 async fn who_comes_back_within_the_grace_stays() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     drop(registered(&scene).await);
     sleep(GRACE / 2).await;
     let _wires = scene.broker_at(&[3], &stock()).await;
@@ -84,7 +84,7 @@ async fn who_comes_back_within_the_grace_stays() {
 
 #[tokio::test(start_paused = true)]
 async fn who_is_about_to_come_back_stays() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     drop(registered(&scene).await);
     // Its registration has arrived, and is not answered before the grace has passed.
     let mut wire = scene.replica(3).connect();
@@ -99,14 +99,14 @@ async fn who_is_about_to_come_back_stays() {
 
 #[tokio::test(start_paused = true)]
 async fn without_a_grace_only_the_lease_ends_it() {
-    let scene = Scene::with(|config| config.remoting.close_grace = Duration::ZERO);
+    let scene = ClusterScene::with(|config| config.remoting.close_grace = Duration::ZERO);
     drop(registered(&scene).await);
     stays(&scene).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_silent_replica_vetoes() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let wires = registered(&scene).await;
     // The leader hears of it, and can ask nobody.
     scene.leader().log.set_calls(Calls::Refuse);
@@ -118,7 +118,7 @@ async fn a_silent_replica_vetoes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_was_restarted_since_abstains() {
-    let mut scene = Scene::new();
+    let mut scene = ClusterScene::new();
     let wires = registered(&scene).await;
     scene.restart(2);
     sleep(Duration::from_secs(5)).await;
@@ -128,7 +128,7 @@ async fn a_replica_that_was_restarted_since_abstains() {
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_shuts_down_reports_no_lost_brokers() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let wires = registered(&scene).await;
     scene.replica(2).stop.cancel();
     sleep(Duration::from_millis(100)).await;
@@ -138,7 +138,7 @@ async fn a_replica_that_shuts_down_reports_no_lost_brokers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_gave_up_waiting_for_an_answer_stays() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let mut wires = registered(&scene).await;
     scene.leader().log.set_rounds(Rounds::Hold);
     wires.send(stock().registration()).await;
@@ -150,7 +150,7 @@ async fn a_broker_that_gave_up_waiting_for_an_answer_stays() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_was_answered_an_error_stays() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let mut wires = registered(&scene).await;
     scene.leader().log.set_rounds(Rounds::Hold);
     let wire = wires.to(2);
@@ -162,7 +162,7 @@ async fn a_broker_that_was_answered_an_error_stays() {
 
 #[tokio::test(start_paused = true)]
 async fn in_a_new_term_the_leader_is_told_again() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let wires = registered(&scene).await;
     scene.kill(wires);
     sleep(GRACE / 2).await;
@@ -177,7 +177,7 @@ async fn in_a_new_term_the_leader_is_told_again() {
 
 #[tokio::test(start_paused = true)]
 async fn what_was_told_in_a_former_term_is_not_judged_in_a_new_one() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     scene.hosts.set(Port::Accepts);
     let wires = scene.broker_at(&[2, 3], &stock()).await;
     scene.replicate().await;
@@ -201,7 +201,7 @@ async fn what_was_told_in_a_former_term_is_not_judged_in_a_new_one() {
 
 #[tokio::test(start_paused = true)]
 async fn when_too_many_leave_at_once_the_brake_holds_before_the_first_is_gone() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     scene.hosts.set(Port::Accepts);
     let mut brokers = Vec::new();
     for number in 0..20 {
@@ -234,7 +234,7 @@ async fn when_too_many_leave_at_once_the_brake_holds_before_the_first_is_gone() 
 #[tokio::test(start_paused = true)]
 async fn a_silent_broker_that_expired_is_told_by_closing_its_connections() {
     // The lease ends before the connection is closed for being idle.
-    let scene = Scene::with(|config| config.timings.lease_ttl = Duration::from_secs(60));
+    let scene = ClusterScene::with(|config| config.timings.lease_ttl = Duration::from_secs(60));
     let mut wires = registered(&scene).await;
     let wire = wires.to(1);
     assert!(!wire.closes_within(Duration::from_secs(55)).await);

@@ -8,7 +8,7 @@ use signpost_raft::machine::NodeId;
 use signpost_raft::replica::{CallFuture, CallHandler};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::scene::{HOST, Port, Scene};
+use super::scene::{ClusterScene, HOST, Port};
 use super::wire::Wires;
 use crate::errors::Unavailable;
 use crate::fake_log::Rounds;
@@ -32,7 +32,7 @@ fn at(host: &str) -> Stock {
 }
 
 /// A broker that is registered with these replicas, and listens.
-async fn registered_at(scene: &Scene, replicas: &[NodeId]) -> Wires {
+async fn registered_at(scene: &ClusterScene, replicas: &[NodeId]) -> Wires {
     scene.hosts.set(Port::Accepts);
     let wires = scene.broker_at(replicas, &stock()).await;
     scene.replicate().await;
@@ -45,7 +45,7 @@ async fn a_killed_broker_is_gone_whatever_replicas_it_knew_and_whichever_is_down
     let connected: [&[NodeId]; 6] = [&[1, 2, 3], &[1, 2], &[2, 3], &[1], &[2], &[3]];
     for connected in connected {
         for down in [None, Some(2), Some(3)] {
-            let scene = Scene::new();
+            let scene = ClusterScene::new();
             let mut wires = registered_at(&scene, connected).await;
             // The other replicas have heard of its connections.
             sleep(Duration::from_secs(2)).await;
@@ -70,7 +70,7 @@ async fn a_killed_broker_is_gone_whatever_replicas_it_knew_and_whichever_is_down
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_goes_down_shortly_before_or_after_a_broker_gives_that_no_more_time() {
     for down_ms in (0..6_000).step_by(200) {
-        let scene = Scene::new();
+        let scene = ClusterScene::new();
         let wires = registered_at(&scene, &[1, 2, 3]).await;
         let began = Instant::now();
         let (down, killed) = (began + Duration::from_millis(down_ms), began + 2 * SOON);
@@ -96,7 +96,7 @@ async fn a_replica_that_goes_down_shortly_before_or_after_a_broker_gives_that_no
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_dies_just_after_a_heartbeat_and_is_asked_about_early_gets_one_grace() {
     for killed_ms in (0..1_500).step_by(50) {
-        let scene = Scene::new();
+        let scene = ClusterScene::new();
         let mut other = stock().at(&format!("{HOST}:10921"));
         other.header.broker_name = "other".into();
         let mut of_other = scene.broker_at(&[1, 3], &other).await;
@@ -118,7 +118,7 @@ async fn a_broker_that_dies_just_after_a_heartbeat_and_is_asked_about_early_gets
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_whose_only_replica_was_restarted_is_gone_when_it_is_killed_before_it_is_back() {
-    let mut scene = Scene::new();
+    let mut scene = ClusterScene::new();
     let wires = registered_at(&scene, &[2]).await;
     sleep(Duration::from_secs(2)).await;
     scene.restart(2);
@@ -131,7 +131,7 @@ async fn a_broker_whose_only_replica_was_restarted_is_gone_when_it_is_killed_bef
 
 #[tokio::test(start_paused = true)]
 async fn a_heartbeat_that_comes_together_with_the_end_of_its_connection_keeps_nobody() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let mut wires = registered_at(&scene, &[1, 2, 3]).await;
     let mut heartbeat = stock().heartbeat();
     heartbeat.mark_oneway();
@@ -143,7 +143,7 @@ async fn a_heartbeat_that_comes_together_with_the_end_of_its_connection_keeps_no
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_went_from_replica_to_replica_is_gone_when_the_last_one_is_down() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     // As a load balancer has it.
     for id in [1, 3] {
         let wires = registered_at(&scene, &[id]).await;
@@ -162,7 +162,7 @@ async fn a_broker_that_went_from_replica_to_replica_is_gone_when_the_last_one_is
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_is_killed_while_it_waits_for_an_answer_is_gone_too() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let mut wires = registered_at(&scene, &[1, 2, 3]).await;
     scene.leader().log.set_rounds(Rounds::Hold);
     wires.send(stock().registration()).await;
@@ -174,7 +174,7 @@ async fn a_broker_that_is_killed_while_it_waits_for_an_answer_is_gone_too() {
 
 #[tokio::test(start_paused = true)]
 async fn who_lives_stays_when_all_its_connections_are_closed_by_others() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     drop(registered_at(&scene, &[1, 2, 3]).await);
     // It comes back with its next registration, 30 s later, and is killed before the one after.
     sleep(Duration::from_secs(29)).await;
@@ -191,7 +191,7 @@ async fn who_lives_stays_when_all_its_connections_are_closed_by_others() {
 
 #[tokio::test(start_paused = true)]
 async fn a_host_that_does_not_answer_leaves_it_to_the_lease() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let wires = registered_at(&scene, &[1, 2, 3]).await;
     scene.hosts.set(Port::Silent);
     drop(wires);
@@ -201,7 +201,7 @@ async fn a_host_that_does_not_answer_leaves_it_to_the_lease() {
 
 #[tokio::test(start_paused = true)]
 async fn one_open_connection_keeps_a_broker_whose_port_refuses() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let mut wires = registered_at(&scene, &[1, 2, 3]).await;
     scene.hosts.set(Port::Refuses);
     wires.close(1);
@@ -213,7 +213,7 @@ async fn one_open_connection_keeps_a_broker_whose_port_refuses() {
 
 #[tokio::test(start_paused = true)]
 async fn whatever_renews_it_after_the_first_question_keeps_it() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let wires = registered_at(&scene, &[1, 2, 3]).await;
     scene.hosts.set(Port::RefusesAfter(Duration::from_millis(100)));
     drop(wires);
@@ -228,7 +228,7 @@ async fn whatever_renews_it_after_the_first_question_keeps_it() {
 
 #[tokio::test(start_paused = true)]
 async fn nobody_can_have_another_host_dialled() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     for (name, host) in [("other", "192.0.2.2"), ("loopback", "127.0.0.1"), ("any", "0.0.0.0")] {
         let mut stock = at(host);
         stock.header.broker_name = name.into();
@@ -244,7 +244,7 @@ async fn nobody_can_have_another_host_dialled() {
 
 #[tokio::test(start_paused = true)]
 async fn behind_a_load_balancer_that_hides_them_brokers_live_until_their_leases_end() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     // The balancer's host does not listen where the broker does.
     scene.hosts.set(Port::Refuses);
     for stock in [at("192.0.2.2"), at("broker.test")] {
@@ -261,7 +261,7 @@ async fn behind_a_load_balancer_that_hides_them_brokers_live_until_their_leases_
 async fn a_hidden_broker_is_gone_if_it_alone_has_closed_its_connections_and_all_replicas_answer() {
     for replicas in [&[1, 2, 3][..], &[2]] {
         for (others_stay, is_down) in [(true, false), (false, false), (true, true)] {
-            let scene = Scene::new();
+            let scene = ClusterScene::new();
             let mut other = at("192.0.2.3");
             other.header.broker_name = "other".into();
             let wires = scene.broker_at(replicas, &at("broker.test")).await;
@@ -284,7 +284,7 @@ async fn a_hidden_broker_is_gone_if_it_alone_has_closed_its_connections_and_all_
 #[tokio::test(start_paused = true)]
 async fn in_the_networks_that_an_operator_gives_brokers_are_dialled_wherever_they_come_from() {
     let networks = ["198.51.100.0/24".parse().expect("a network")];
-    let scene = Scene::with(|config| config.remoting.probe_networks = networks.into());
+    let scene = ClusterScene::with(|config| config.remoting.probe_networks = networks.into());
     let stock = at("198.51.100.7");
     scene.hosts.set(Port::Accepts);
     let wires = scene.broker(&stock).await;
@@ -326,7 +326,7 @@ impl CallHandler for EarlierRelease {
 #[tokio::test(start_paused = true)]
 async fn replicas_of_the_earlier_release_are_asked_what_they_can_read() {
     for listens in [false, true] {
-        let scene = Scene::new();
+        let scene = ClusterScene::new();
         let unreadable = Arc::new(Mutex::new(Vec::new()));
         for id in 2..=3 {
             let replica = Forwarded::to(&scene.replica(id).service);
@@ -347,7 +347,7 @@ async fn replicas_of_the_earlier_release_are_asked_what_they_can_read() {
 
 #[tokio::test(start_paused = true)]
 async fn who_has_lost_all_its_connections_can_take_itself_away_on_a_new_one() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let wires = registered_at(&scene, &[1, 2, 3]).await;
     // While it has one, a stranger on a new connection may be its forerunner, who is late.
     scene.replica(2).connect().unregister_ok(&stock()).await;

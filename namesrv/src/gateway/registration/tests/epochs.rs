@@ -8,14 +8,14 @@ use signpost_raft::machine::NodeId;
 use signpost_testkit::random::{Random, number_from};
 use tokio::time::sleep;
 
-use super::scene::Scene;
+use super::scene::ClusterScene;
 use crate::fake_log::master;
 use crate::gateway::stock_broker::stock;
 use crate::routes::command::{Expire, ExpiryCause, RouteCommand, Unregister};
 
 #[tokio::test(start_paused = true)]
 async fn three_connections_of_one_broker_share_one_epoch() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut wires = scene.broker(&stock).await;
     let epoch = scene.epoch("a");
     for _ in 0..3 {
@@ -29,7 +29,7 @@ async fn three_connections_of_one_broker_share_one_epoch() {
 #[tokio::test(start_paused = true)]
 async fn a_new_process_begins_one_new_epoch_whichever_replica_hears_of_it_first() {
     for first in 1..=3 {
-        let scene = Scene::new();
+        let scene = ClusterScene::new();
         let stock = stock();
         let former = scene.broker(&stock).await;
         let epoch = scene.epoch("a").expect("alive");
@@ -51,7 +51,7 @@ async fn a_new_process_begins_one_new_epoch_whichever_replica_hears_of_it_first(
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_was_restarted_begins_none() {
-    let mut scene = Scene::new();
+    let mut scene = ClusterScene::new();
     let stock = stock();
     let _wires = scene.broker(&stock).await;
     let epoch = scene.epoch("a");
@@ -62,7 +62,7 @@ async fn a_replica_that_was_restarted_begins_none() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unregistration_takes_away_what_its_connection_registered() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut wires = scene.broker(&stock).await;
     wires.to(2).unregister_ok(&stock).await;
     assert!(!scene.is_alive("a"));
@@ -79,7 +79,7 @@ async fn an_unregistration_takes_away_what_its_connection_registered() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unregistration_of_another_address_or_connection_takes_nothing_away() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut wires = scene.broker(&stock).await;
     scene.leader().connect().unregister_ok(&stock).await;
     wires.to(1).unregister_ok(&stock.at("elsewhere:1")).await;
@@ -88,7 +88,7 @@ async fn an_unregistration_of_another_address_or_connection_takes_nothing_away()
 
 #[tokio::test(start_paused = true)]
 async fn a_late_unregistration_of_the_former_process_takes_nothing_away() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut former = scene.broker(&stock).await;
     let _wires = scene.broker(&stock).await;
     // It repeats itself once more before it goes: that does not make the new epoch its own.
@@ -104,7 +104,7 @@ async fn a_late_unregistration_of_the_former_process_takes_nothing_away() {
 #[tokio::test(start_paused = true)]
 async fn a_process_that_is_master_again_can_take_itself_away_at_any_replica() {
     for (at, is_alone) in [(1, true), (2, true), (3, true), (1, false), (2, false), (3, false)] {
-        let scene = Scene::new();
+        let scene = ClusterScene::new();
         let (first, second) = (stock().at("first:10911"), stock().at("second:10911"));
         let mut firsts = scene.broker(&first).await;
         let mut seconds = scene.broker_at(if is_alone { &[] } else { &[1, 2, 3] }, &second).await;
@@ -121,7 +121,7 @@ async fn a_process_that_is_master_again_can_take_itself_away_at_any_replica() {
 
 #[tokio::test(start_paused = true)]
 async fn a_process_that_is_registered_anew_on_its_connection_can_take_itself_away() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut wires = scene.broker(&stock).await;
     // An operator has taken it away, and it comes back with its next repeat.
     let unregister = Unregister { key: master("a"), claim: None, epoch: None };
@@ -137,7 +137,7 @@ async fn a_process_that_is_registered_anew_on_its_connection_can_take_itself_awa
 
 #[tokio::test(start_paused = true)]
 async fn a_process_that_only_renews_on_a_new_connection_can_take_itself_away_there() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     drop(scene.broker(&stock).await);
     // As brokers do that ask first whether they must register again.
     let mut wire = scene.leader().connect();
@@ -148,7 +148,7 @@ async fn a_process_that_only_renews_on_a_new_connection_can_take_itself_away_the
 
 #[tokio::test(start_paused = true)]
 async fn an_unregistration_waits_for_the_registration_before_it() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut wire = scene.replica(2).connect();
     wire.send(stock.registration()).await;
     wire.send(stock.unregistration()).await;
@@ -169,17 +169,26 @@ enum Step {
 
 /// apache/rocketmq#11043: a late unregistration or expiry against a fresh registration. From the
 /// first acknowledged registration of the new process on it is never missing, whatever the order.
-#[tokio::test(start_paused = true)]
-async fn in_a_thousand_random_orders_a_live_broker_is_never_missing() {
+#[test]
+fn in_a_thousand_random_orders_a_live_broker_is_never_missing() {
     let seed = number_from("RACE_SEED").unwrap_or_else(|| RandomState::new().hash_one("seed"));
-    for round in 0..1_000 {
+    std::thread::scope(|scope| {
+        for first in (0..1_000).step_by(250) {
+            scope.spawn(move || races(seed, first..first + 250));
+        }
+    });
+}
+
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn races(seed: u64, rounds: std::ops::Range<u64>) {
+    for round in rounds {
         let mut rng = Random::new(seed.wrapping_add(round));
         race(&mut rng).await.unwrap_or_else(|why| panic!("RACE_SEED={seed}, round {round}: {why}"));
     }
 }
 
 async fn race(rng: &mut Random) -> Result<(), String> {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut former = scene.broker(&stock).await;
     let epoch = scene.epoch("a").expect("alive");
     let mut fresh = Vec::new();

@@ -7,7 +7,7 @@ use signpost_raft::machine::NodeId;
 use signpost_raft::replica::{CallFuture, CallHandler};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::scene::{HOST, Port, Scene};
+use super::scene::{ClusterScene, HOST, Port};
 use crate::fake_log::master;
 use crate::gateway::stock_broker::{Stock, stock};
 use crate::service::Forwarded;
@@ -30,7 +30,7 @@ impl CallHandler for HeldUp {
 #[tokio::test(start_paused = true)]
 async fn a_late_report_gives_a_killed_broker_no_second_grace() {
     for late_ms in (100..1_000).step_by(200) {
-        let scene = Scene::new();
+        let scene = ClusterScene::new();
         scene.hosts.set(Port::Accepts);
         let wires = scene.broker(&stock().at(&format!("{HOST}:10911"))).await;
         scene.replicate().await;
@@ -50,13 +50,14 @@ async fn a_late_report_gives_a_killed_broker_no_second_grace() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_that_ended_with_its_replica_has_a_whole_grace() {
-    let mut scene = Scene::new();
+    let mut scene = ClusterScene::new();
     scene.hosts.set(Port::Accepts);
     let broker = stock().at(&format!("{HOST}:10911"));
     let _other = scene.broker(&Stock::new("b", &["T", "U"]).at(&format!("{HOST}:10921"))).await;
-    let closed_long_ago = scene.broker_at(&[1], &broker).await;
-    let _last = scene.broker_at(&[2], &broker).await;
     scene.replicate().await;
+    let closed_long_ago = scene.broker_at(&[1], &broker).await;
+    scene.replicate().await;
+    let _last = scene.broker_at(&[2], &broker).await;
     drop(closed_long_ago);
     sleep(5 * GRACE).await;
 
@@ -72,7 +73,7 @@ async fn a_connection_that_ended_with_its_replica_has_a_whole_grace() {
 }
 
 /// Tells the leader that this master has lost a connection.
-async fn report(scene: &Scene, name: &str) {
+async fn report(scene: &ClusterScene, name: &str) {
     let lost = [(master(name), scene.epoch(name).expect("it is registered"))];
     scene.leader().service.take_report(&lost, Instant::now() + GRACE).await.expect("it leads");
 }

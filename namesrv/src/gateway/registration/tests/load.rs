@@ -6,7 +6,7 @@ use bytes::Bytes;
 use signpost_testkit::random::number_from;
 use tokio::time::{sleep, timeout};
 
-use super::scene::Scene;
+use super::scene::ClusterScene;
 use crate::fake_log::{Decision, Proposals, Rounds};
 use crate::gateway::stock_broker::{Stock, stock};
 
@@ -16,7 +16,7 @@ const TOPICS: u64 = 500;
 
 #[tokio::test(start_paused = true)]
 async fn two_hundred_brokers_that_repeat_themselves_to_three_replicas_write_nothing() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let count = number_from("SIGNPOST_LOAD_TOPICS").unwrap_or(TOPICS);
     let topics: Vec<String> = (0..count).map(|number| format!("Topic-{number:05}")).collect();
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
@@ -56,7 +56,7 @@ async fn two_hundred_brokers_that_repeat_themselves_to_three_replicas_write_noth
 
 #[tokio::test(start_paused = true)]
 async fn repeats_that_wait_for_the_leader_share_its_rounds() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let stocks: Vec<Stock> =
         (0..100).map(|number| Stock::new(&format!("b{number:03}"), &["T", "U"])).collect();
     let mut wires = Vec::new();
@@ -84,7 +84,7 @@ async fn repeats_that_wait_for_the_leader_share_its_rounds() {
 #[tokio::test(start_paused = true)]
 async fn registrations_that_do_not_fit_memory_together_wait_for_each_other() {
     // Each takes a quarter of what may be in hand.
-    let scene = Scene::with(|config| config.limits.registration_bytes = 64 * 1024);
+    let scene = ClusterScene::with(|config| config.limits.registration_bytes = 64 * 1024);
     let log = &scene.leader().log;
     log.set_proposals(Proposals::Hold);
     let mut wires = Vec::new();
@@ -108,7 +108,7 @@ async fn registrations_that_do_not_fit_memory_together_wait_for_each_other() {
 #[tokio::test(start_paused = true)]
 async fn one_way_heartbeats_that_wait_are_not_read_without_end() {
     const MANY: usize = 10_000;
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut wire = scene.leader().connect();
     wire.register_ok(&stock).await;
     scene.leader().log.set_rounds(Rounds::Hold);
@@ -126,7 +126,7 @@ async fn one_way_heartbeats_that_wait_are_not_read_without_end() {
 #[tokio::test(start_paused = true)]
 async fn a_compressed_registration_takes_the_memory_of_what_it_becomes() {
     // A few kilobytes that become as much as may be in hand.
-    let scene = Scene::with(|config| config.limits.registration_bytes = 64 * 1024);
+    let scene = ClusterScene::with(|config| config.limits.registration_bytes = 64 * 1024);
     let log = &scene.leader().log;
     log.set_proposals(Proposals::Hold);
     let topics: Vec<String> = (0..600).map(|of| format!("{}{of:03}", "T".repeat(420))).collect();

@@ -7,7 +7,7 @@ use signpost_raft::machine::{Index, NodeId};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use super::scene::{HOST, Port, Scene};
+use super::scene::{ClusterScene, HOST, Port};
 use crate::errors::ServiceError;
 use crate::fake_log::{master, registration};
 use crate::gateway::stock_broker::stock;
@@ -17,7 +17,7 @@ const SOON: Duration = Duration::from_millis(1_500);
 const WAIT: Duration = Duration::from_secs(25);
 
 /// Registers this process of broker `a`, which listens, and returns its epoch.
-async fn register(scene: &Scene, incarnation: u64, host: &str) -> Index {
+async fn register(scene: &ClusterScene, incarnation: u64, host: &str) -> Index {
     scene.hosts.set(Port::Accepts);
     let (address, claim) = (format!("{host}:10911"), Some(Claim { incarnation, seq: 1 }));
     let register = Register { address, claim, takeover: true, ..registration("a", 1, &["T"]) };
@@ -28,7 +28,7 @@ async fn register(scene: &Scene, incarnation: u64, host: &str) -> Index {
 }
 
 /// Holds one request after the other at a replica, until the task is aborted.
-async fn present(scene: &Scene, replica: NodeId, epoch: Index) -> JoinHandle<()> {
+async fn present(scene: &ClusterScene, replica: NodeId, epoch: Index) -> JoinHandle<()> {
     let service = Arc::clone(&scene.replica(replica).service);
     let task = tokio::spawn(async move {
         let (key, host) = (master("a"), HOST.parse().ok());
@@ -39,7 +39,7 @@ async fn present(scene: &Scene, replica: NodeId, epoch: Index) -> JoinHandle<()>
     task
 }
 
-async fn kill_until_gone(scene: &Scene, presence: &JoinHandle<()>, case: &str) {
+async fn kill_until_gone(scene: &ClusterScene, presence: &JoinHandle<()>, case: &str) {
     scene.hosts.set(Port::Refuses);
     presence.abort();
     let killed = Instant::now();
@@ -55,7 +55,7 @@ async fn a_killed_broker_is_gone_whichever_replica_had_its_request_and_whichever
     for host in [HOST, "broker.example"] {
         for replica in 1..=3 {
             for down in [None, Some(2), Some(3)] {
-                let scene = Scene::new();
+                let scene = ClusterScene::new();
                 let presence = present(&scene, replica, register(&scene, 1, host).await).await;
                 if let Some(down) = down {
                     scene.take_down(down);
@@ -71,7 +71,7 @@ async fn a_killed_broker_is_gone_whichever_replica_had_its_request_and_whichever
 
 #[tokio::test(start_paused = true)]
 async fn between_two_requests_nobody_is_asked_and_a_death_is_still_seen() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let presence = present(&scene, 2, register(&scene, 1, HOST).await).await;
     sleep(2 * WAIT - Duration::from_millis(1_950)).await;
     assert_eq!(scene.hosts.dialled().len(), 3, "once for each request");
@@ -80,7 +80,7 @@ async fn between_two_requests_nobody_is_asked_and_a_death_is_still_seen() {
 
 #[tokio::test(start_paused = true)]
 async fn a_first_dial_that_is_lost_is_made_again() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let epoch = register(&scene, 1, HOST).await;
     scene.hosts.set(Port::Silent);
     let answers_later = async {
@@ -94,7 +94,7 @@ async fn a_first_dial_that_is_lost_is_made_again() {
 #[tokio::test(start_paused = true)]
 async fn a_request_that_ends_removes_no_broker_whose_port_does_not_refuse() {
     for port in [Port::Accepts, Port::Silent] {
-        let scene = Scene::new();
+        let scene = ClusterScene::new();
         let presence = present(&scene, 2, register(&scene, 1, HOST).await).await;
         scene.hosts.set(port);
         presence.abort();
@@ -104,7 +104,7 @@ async fn a_request_that_ends_removes_no_broker_whose_port_does_not_refuse() {
 
 #[tokio::test(start_paused = true)]
 async fn a_firewall_that_has_always_rejected_removes_nobody() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let epoch = register(&scene, 1, HOST).await;
     scene.hosts.set(Port::Refuses);
     present(&scene, 2, epoch).await.abort();
@@ -113,7 +113,7 @@ async fn a_firewall_that_has_always_rejected_removes_nobody() {
 
 #[tokio::test(start_paused = true)]
 async fn a_firewall_that_begins_to_reject_removes_no_broker_that_is_present() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let epoch = register(&scene, 1, HOST).await;
     let first = present(&scene, 2, epoch).await;
     scene.hosts.set(Port::Refuses);
@@ -125,14 +125,14 @@ async fn a_firewall_that_begins_to_reject_removes_no_broker_that_is_present() {
 /// A registration by hand, or by the first release, may name an address where nobody listens.
 #[tokio::test(start_paused = true)]
 async fn connections_of_earlier_registrations_remove_none_that_has_shown_no_presence() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let earlier = present(&scene, 2, register(&scene, 1, HOST).await).await;
     register(&scene, 2, HOST).await;
     scene.hosts.set(Port::Refuses);
     earlier.abort();
     scene.lives_on().await;
 
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let wires = scene.broker(&stock().at(&format!("{HOST}:10911"))).await;
     scene.replicate().await;
     register(&scene, 2, HOST).await;
@@ -144,7 +144,7 @@ async fn connections_of_earlier_registrations_remove_none_that_has_shown_no_pres
 
 #[tokio::test(start_paused = true)]
 async fn the_presence_of_an_ended_registration_is_refused_and_dials_nobody() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let ended = register(&scene, 1, HOST).await;
     register(&scene, 2, HOST).await;
     let (service, key) = (&scene.replica(2).service, master("a"));

@@ -7,7 +7,7 @@ use signpost_remoting::body::{KvTable, TopicConfig, TopicQueueMappingInfo};
 use signpost_remoting::response;
 use tokio::time::sleep;
 
-use super::scene::Scene;
+use super::scene::ClusterScene;
 use crate::fake_log::{Proposals, Rounds, master};
 use crate::gateway::stock_broker::{Stock, stock};
 use crate::routes::ORDER_TOPIC_CONFIG;
@@ -15,7 +15,7 @@ use crate::routes::command::RouteCommand;
 
 #[tokio::test(start_paused = true)]
 async fn what_three_replicas_are_told_is_logged_once_and_repeats_are_not_read() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut wires = scene.broker(&stock).await;
     assert_eq!(scene.proposed().len(), 1);
     let index = scene.leader().log.last_index();
@@ -32,7 +32,7 @@ async fn what_three_replicas_are_told_is_logged_once_and_repeats_are_not_read() 
 
 #[tokio::test(start_paused = true)]
 async fn a_change_that_three_replicas_are_told_at_once_is_one_small_entry() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let topics: Vec<String> = (0..1_000).map(|number| format!("Topic-{number}")).collect();
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
     let stock = Stock::new("a", &topics);
@@ -51,7 +51,7 @@ async fn a_change_that_three_replicas_are_told_at_once_is_one_small_entry() {
 
 #[tokio::test(start_paused = true)]
 async fn unchanged_is_answered_only_after_the_leader_and_with_a_quorum() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut wires = scene.broker(&stock).await;
     wires.register_ok(&stock).await;
     scene.leader().log.set_rounds(Rounds::Hold);
@@ -67,7 +67,7 @@ async fn unchanged_is_answered_only_after_the_leader_and_with_a_quorum() {
 
 #[tokio::test(start_paused = true)]
 async fn a_registration_survives_an_election() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut wires = scene.broker(&stock).await;
     scene.replica(2).log.set_status(|status| status.leader = None);
     let wire = wires.to(2);
@@ -79,7 +79,7 @@ async fn a_registration_survives_an_election() {
 
 #[tokio::test(start_paused = true)]
 async fn an_answer_that_was_lost_is_asked_for_again() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     scene.leader().log.set_proposals(Proposals::ApplyAndForget);
     let mut wire = scene.leader().connect();
     wire.register_ok(&stock).await;
@@ -88,7 +88,7 @@ async fn an_answer_that_was_lost_is_asked_for_again() {
 
 #[tokio::test(start_paused = true)]
 async fn what_an_operator_changed_does_not_come_back_with_the_next_repeat() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut wires = scene.broker(&stock).await;
     let service = &scene.leader().service;
     let (operator, deadline) = (service.by_operator(), service.deadline());
@@ -116,7 +116,7 @@ async fn what_an_operator_changed_does_not_come_back_with_the_next_repeat() {
 
 #[tokio::test(start_paused = true)]
 async fn parts_of_a_split_registration_are_each_known_again() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let (one, two) = (stock(), Stock::new("a", &["V", "W"]));
     let mut wire = scene.replica(2).connect();
     for _ in 0..3 {
@@ -132,7 +132,7 @@ async fn parts_of_a_split_registration_are_each_known_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_first_registration_of_one_topic_alone_is_refused_in_rocketmqs_words() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let mut wire = scene.replica(3).connect();
     let answer = wire.register(&Stock::new("a", &["T"])).await;
     assert_eq!(answer.code, response::SYSTEM_ERROR);
@@ -145,7 +145,7 @@ async fn a_first_registration_of_one_topic_alone_is_refused_in_rocketmqs_words()
 
 #[tokio::test(start_paused = true)]
 async fn a_wrong_checksum_and_a_body_that_is_none_are_refused() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let mut wire = scene.leader().connect();
     let mut stock = stock();
     stock.header.body_crc32 = crc32(&stock.registration().body) ^ 1;
@@ -165,7 +165,7 @@ async fn a_wrong_checksum_and_a_body_that_is_none_are_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn a_registration_over_the_bound_is_refused_before_it_is_read() {
-    let scene = Scene::with(|config| config.limits.registration_bytes = 2_000);
+    let scene = ClusterScene::with(|config| config.limits.registration_bytes = 2_000);
     let mut wire = scene.leader().connect();
     let large = stock().registration().with_body(vec![b'{'; 2_001]);
     let answer = wire.ask(large).await;
@@ -176,7 +176,7 @@ async fn a_registration_over_the_bound_is_refused_before_it_is_read() {
 
 #[tokio::test(start_paused = true)]
 async fn a_later_master_keeps_its_place_and_the_other_is_answered_success() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let mut holder = stock();
     holder.version = 479;
     holder.body.data_version.state_version = 3;
@@ -193,7 +193,7 @@ async fn a_later_master_keeps_its_place_and_the_other_is_answered_success() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slave_is_told_its_master_and_everybody_the_order_configuration() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let slave = stock().at("slave:10911").with_id(1);
     let mut wire = scene.replica(2).connect();
     let lonely = wire.register_ok(&slave).await;
@@ -217,7 +217,7 @@ async fn a_slave_is_told_its_master_and_everybody_the_order_configuration() {
 
 #[tokio::test(start_paused = true)]
 async fn a_one_way_registration_is_carried_out_though_the_broker_hangs_up() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let mut wire = scene.replica(2).connect();
     let mut registration = stock().registration();
     registration.mark_oneway();
@@ -229,7 +229,7 @@ async fn a_one_way_registration_is_carried_out_though_the_broker_hangs_up() {
 
 #[tokio::test(start_paused = true)]
 async fn a_heartbeat_renews_and_one_of_nobody_is_answered_too() {
-    let (scene, stock) = (Scene::new(), stock());
+    let (scene, stock) = (ClusterScene::new(), stock());
     let mut wires = scene.broker(&stock).await;
     let wire = wires.to(1);
     for _ in 0..5 {
@@ -244,7 +244,7 @@ async fn a_heartbeat_renews_and_one_of_nobody_is_answered_too() {
 
 #[tokio::test(start_paused = true)]
 async fn static_topics_are_stored_and_told() {
-    let scene = Scene::new();
+    let scene = ClusterScene::new();
     let mut stock = Stock::new("a", &["S", "U"]);
     stock.version = 479;
     let info = TopicQueueMappingInfo {

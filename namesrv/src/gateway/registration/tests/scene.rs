@@ -48,7 +48,7 @@ pub(super) struct Replica {
 }
 
 /// Replicas 1 (the leader), 2 and 3.
-pub(super) struct Scene {
+pub(super) struct ClusterScene {
     pub(super) replicas: BTreeMap<NodeId, Replica>,
     pub(super) hosts: Arc<Hosts>,
 }
@@ -143,7 +143,7 @@ impl Replica {
     }
 }
 
-impl Scene {
+impl ClusterScene {
     pub(super) fn new() -> Self {
         Self::with(|_| ())
     }

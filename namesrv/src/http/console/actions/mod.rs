@@ -17,9 +17,9 @@ use maud::{Markup, html};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::layout::Page;
-use super::logins::Notice;
+use super::logins::Banner;
 use super::parts::{self, name, sentence};
-use super::refusal::Refusal;
+use super::refusal::PageError;
 use super::section::Section;
 use super::visit::Visit;
 use crate::answers::TopicChange;
@@ -31,7 +31,7 @@ use crate::service::caller::AdmittedCaller;
 const MISSING_SHOWN: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum ConsoleAction {
     PutTopic,
     DeleteTopic,
     Drain,
@@ -58,7 +58,7 @@ enum ServiceCall {
     Transfer { to: u64 },
 }
 
-impl Action {
+impl ConsoleAction {
     pub(super) const fn path(self) -> &'static str {
         match self {
             Self::PutTopic => "/console/change-topic",
@@ -126,8 +126,8 @@ impl Action {
         self,
         visit: &Visit,
         caller: &AdmittedCaller,
-    ) -> Result<Response, Refusal> {
-        let login = visit.login.as_ref().ok_or_else(Refusal::no_login)?;
+    ) -> Result<Response, PageError> {
+        let login = visit.login.as_ref().ok_or_else(PageError::no_login)?;
         let (title, button, field_names, section) = self.description();
         let (view, warning) = visit.tables().await?;
         let form = self.form(visit, &view.tables);
@@ -137,7 +137,7 @@ impl Action {
         if is_filled_in {
             match self.plan(visit, caller, &view.tables).await {
                 Ok(made) => plan = Some((made.fingerprint(), made)),
-                Err(error) => problem = Some(Refusal::from(error)),
+                Err(error) => problem = Some(PageError::from(error)),
             }
         }
         let mut status = StatusCode::OK;
@@ -205,7 +205,7 @@ impl ServiceCall {
         &self,
         visit: &Visit,
         caller: &AdmittedCaller,
-    ) -> Result<(Notice, Option<String>), ServiceError> {
+    ) -> Result<(Banner, Option<String>), ServiceError> {
         let due = visit.due();
         let said = match self {
             Self::ChangeTopic { topic, change } => {

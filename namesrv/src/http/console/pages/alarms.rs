@@ -2,16 +2,16 @@
 
 use maud::html;
 
-use super::super::actions::Action;
+use super::super::actions::ConsoleAction;
 use super::super::fields::url;
 use super::super::layout::Page;
 use super::super::parts::{duration, row_action, sentence, table};
-use super::super::refusal::Refusal;
+use super::super::refusal::PageError;
 use super::super::section::Section;
 use super::super::visit::Visit;
 use crate::service::caller::AdmittedCaller;
 
-pub(super) async fn page(visit: &Visit, caller: &AdmittedCaller) -> Result<Page, Refusal> {
+pub(super) async fn page(visit: &Visit, caller: &AdmittedCaller) -> Result<Page, PageError> {
     // The page stays live without an answer, so that it recovers by itself after an election.
     let alarms = caller.alarms(visit.soon()).await;
     let rows = html! {
@@ -20,7 +20,7 @@ pub(super) async fn page(visit: &Visit, caller: &AdmittedCaller) -> Result<Page,
                 th scope="row" { span.tag.bad { (alarm.kind) } }
                 td.wide { (sentence(&alarm.detail)) }
                 td.whole { (duration(alarm.age_ms)) " ago" }
-                td { (row_action(&url(Action::ReleaseAlarm.path(), &[("kind", &alarm.kind)]), "Release", &alarm.kind)) }
+                td { (row_action(&url(ConsoleAction::ReleaseAlarm.path(), &[("kind", &alarm.kind)]), "Release", &alarm.kind)) }
             }
         }
     };

@@ -2,13 +2,13 @@
 
 use maud::{Markup, html};
 
-use super::super::actions::Action;
+use super::super::actions::ConsoleAction;
 use super::super::fields::url;
 use super::super::layout::Page;
 use super::super::parts::{
     Paged, ROWS, bar, count, duration, is_found, name, row_action, search, table,
 };
-use super::super::refusal::Refusal;
+use super::super::refusal::PageError;
 use super::super::section::Section;
 use super::super::visit::Visit;
 use crate::history::author;
@@ -19,7 +19,7 @@ use crate::service::caller::AdmittedCaller;
 /// How many drains are listed. The search finds the others.
 const DRAINS: usize = 20;
 
-pub(super) async fn page(visit: &Visit, caller: &AdmittedCaller) -> Result<Page, Refusal> {
+pub(super) async fn page(visit: &Visit, caller: &AdmittedCaller) -> Result<Page, PageError> {
     let (view, warning) = visit.tables().await?;
     let (tables, wanted) = (&view.tables, visit.fields.text("q"));
     let found = tables.registrations().filter(|live| {
@@ -81,9 +81,9 @@ fn row(live: &Registration, left_ms: Option<u64>, is_drained: bool) -> Markup {
             td.n { (live.epoch) }
             td.whole {
                 @if is_drained {
-                    (row_action(&of_broker(Action::EndDrain.path()), "End drain", &key.name))
+                    (row_action(&of_broker(ConsoleAction::EndDrain.path()), "End drain", &key.name))
                 } @else {
-                    (row_action(&of_broker(Action::Drain.path()), "Drain", &key.name))
+                    (row_action(&of_broker(ConsoleAction::Drain.path()), "Drain", &key.name))
                 }
             }
         }
@@ -101,7 +101,7 @@ fn drains(visit: &Visit, tables: &RouteTables) -> Markup {
                 td.whole { (span(visit.api.service.drains.left(drain))) }
                 td { bdi { (drain.reason) } }
                 td.whole { (super::history::author(&author(&drain.caller))) }
-                td.whole { (row_action(&url(Action::EndDrain.path(), &[("broker", broker)]), "End drain", broker)) }
+                td.whole { (row_action(&url(ConsoleAction::EndDrain.path(), &[("broker", broker)]), "End drain", broker)) }
             }
         }
     };

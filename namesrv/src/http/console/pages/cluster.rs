@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use maud::{Markup, html};
 use signpost_api::{ClusterStatus, Member};
 
-use super::super::actions::Action;
+use super::super::actions::ConsoleAction;
 use super::super::fields::url;
 use super::super::layout::Page;
 use super::super::parts::{bar, columns, count, counted, name, row_action, sentence, table};
@@ -161,7 +161,7 @@ fn replicas(status: &ClusterStatus, states: &States) -> Markup {
                     @let may_lead = member.role == "voter" && *state != Err(NoState::Silent);
                     @if may_lead && status.leader.is_some_and(|leader| leader != member.id) {
                         @let id = member.id.to_string();
-                        (row_action(&url(Action::Transfer.path(), &[("replica", &id)]), "Make leader", &id))
+                        (row_action(&url(ConsoleAction::Transfer.path(), &[("replica", &id)]), "Make leader", &id))
                     }
                 }
             }

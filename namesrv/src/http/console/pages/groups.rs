@@ -9,7 +9,7 @@ use super::super::layout::Page;
 use super::super::parts::{
     Paged, bar, count, counted, is_found, name, search, sentence, some_names, table, topic_link,
 };
-use super::super::refusal::Refusal;
+use super::super::refusal::PageError;
 use super::super::section::Section;
 use super::super::visit::Visit;
 use crate::topics::lag::{BROKERS_MAX, ROWS_MAX};
@@ -17,7 +17,7 @@ use crate::topics::lag::{BROKERS_MAX, ROWS_MAX};
 /// How many rows are shown: those that are furthest behind.
 const SHOWN: usize = 100;
 
-pub(super) async fn page(visit: &Visit) -> Result<Page, Refusal> {
+pub(super) async fn page(visit: &Visit) -> Result<Page, PageError> {
     let (view, warning) = visit.tables().await?;
     let (tables, fields) = (&view.tables, &visit.fields);
     let topic = fields.given("topic");

@@ -8,7 +8,7 @@ use super::super::layout::Page;
 use super::super::parts::{
     Paged, ROWS, count, name, sentence, some_names, table, time, topic_link,
 };
-use super::super::refusal::Refusal;
+use super::super::refusal::PageError;
 use super::super::section::Section;
 use super::super::visit::Visit;
 use crate::history::{self, Filter};
@@ -20,7 +20,7 @@ const EVENTS: usize = 1_000;
 /// How many findings are shown.
 const FINDINGS: usize = 30;
 
-pub(super) async fn page(visit: &Visit) -> Result<Page, Refusal> {
+pub(super) async fn page(visit: &Visit) -> Result<Page, PageError> {
     let (view, warning) = visit.tables().await?;
     let fields = &visit.fields;
     let [kind, topic, broker] = ["kind", "topic", "broker"].map(|name| fields.given(name));
@@ -82,7 +82,7 @@ pub(super) fn author(by: &Author) -> Markup {
     }
 }
 
-pub(super) async fn explain(visit: &Visit) -> Result<Page, Refusal> {
+pub(super) async fn explain(visit: &Visit) -> Result<Page, PageError> {
     let (view, warning) = visit.tables().await?;
     let topic = visit.fields.given("topic");
     topic.map(|topic| names::registered("topic", topic)).transpose()?;

@@ -9,7 +9,7 @@ mod history;
 mod topics;
 
 use super::layout::Page;
-use super::refusal::Refusal;
+use super::refusal::PageError;
 use super::section::Section;
 use super::visit::Visit;
 use crate::service::caller::AdmittedCaller;
@@ -19,7 +19,7 @@ impl Section {
         self,
         visit: &Visit,
         caller: &AdmittedCaller,
-    ) -> Result<Page, Refusal> {
+    ) -> Result<Page, PageError> {
         match self {
             Self::Cluster => Ok(cluster::page(visit, caller).await),
             Self::Brokers => brokers::page(visit, caller).await,

@@ -3,13 +3,13 @@
 use maud::{Markup, html};
 use signpost_raft::apart::apart;
 
-use super::super::actions::Action;
+use super::super::actions::ConsoleAction;
 use super::super::fields::url;
 use super::super::layout::Page;
 use super::super::parts::{
     Paged, ROWS, bar, count, is_found, name, permission, search, some_names, table, topic_link,
 };
-use super::super::refusal::Refusal;
+use super::super::refusal::PageError;
 use super::super::section::Section;
 use super::super::visit::Visit;
 use crate::http::names;
@@ -18,7 +18,7 @@ use crate::routes::{Name, RouteTables, RouteView};
 /// A search among more topics leaves the runtime's threads to others.
 const MANY_TOPICS: usize = 5_000;
 
-pub(super) async fn list(visit: &Visit) -> Result<Page, Refusal> {
+pub(super) async fn list(visit: &Visit) -> Result<Page, PageError> {
     let (view, warning) = visit.tables().await?;
     let (tables, fields) = (&view.tables, &visit.fields);
     let paged = apart(tables.topics_len() > MANY_TOPICS, || {
@@ -34,7 +34,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Refusal> {
         html! { label { "On broker" input name="broker" value=(fields.text("broker")); } };
     let headings = ["Topic", "Brokers", "#Queues to read", "#Queues to write", "#Changed at index"];
     let body = html! {
-        div.heading { h1 { "Topics" } a.button.primary href=(Action::PutTopic.path()) { "Create a topic" } }
+        div.heading { h1 { "Topics" } a.button.primary href=(ConsoleAction::PutTopic.path()) { "Create a topic" } }
         div { (warning) }
         (search("Part of the name", fields, of_broker))
         (table("Topics", &headings, rows))
@@ -63,7 +63,7 @@ fn row(tables: &RouteTables, topic: &str) -> Markup {
     }
 }
 
-pub(super) async fn one(visit: &Visit) -> Result<Page, Refusal> {
+pub(super) async fn one(visit: &Visit) -> Result<Page, PageError> {
     let topic = visit.fields.text("topic");
     names::registered("topic", topic)?;
     let (view, warning) = visit.tables().await?;
@@ -76,8 +76,8 @@ pub(super) async fn one(visit: &Visit) -> Result<Page, Refusal> {
             div.row {
                 a.button href=(of_topic(Section::Groups.path())) { "Its consumers" }
                 a.button href=(of_topic(Section::History.path())) { "Its history" }
-                a.button href=(of_topic(Action::PutTopic.path())) { @if route.is_some() { "Change" } @else { "Create" } }
-                @if route.is_some() { a.button.bad href=(of_topic(Action::DeleteTopic.path())) { "Delete" } }
+                a.button href=(of_topic(ConsoleAction::PutTopic.path())) { @if route.is_some() { "Change" } @else { "Create" } }
+                @if route.is_some() { a.button.bad href=(of_topic(ConsoleAction::DeleteTopic.path())) { "Delete" } }
             }
         }
         div { (warning) }
@@ -94,7 +94,7 @@ pub(super) async fn one(visit: &Visit) -> Result<Page, Refusal> {
     Ok(Page::live(Section::Topics, format!("Topic {topic}"), body))
 }
 
-fn queues(visit: &Visit, route: &RouteView) -> Result<Markup, Refusal> {
+fn queues(visit: &Visit, route: &RouteView) -> Result<Markup, PageError> {
     let paged = Paged::of(route.queue_datas.iter(), ROWS, &visit.fields)?;
     let most = route.queue_datas.iter().map(|queues| queues.write_queue_nums).max().unwrap_or(0);
     let rows = html! {

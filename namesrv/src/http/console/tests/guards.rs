@@ -6,14 +6,14 @@ use super::super::logins::{LOGIN_LASTS, LOGINS_OF_TOKEN_MAX};
 use super::super::{CHANGES, LOGOUT, STREAMS_MAX};
 use super::*;
 
-async fn is_logged_in(scene: &Scene, browser: &Browser) -> bool {
+async fn is_logged_in(scene: &ConsoleScene, browser: &Browser) -> bool {
     scene.get(browser, "/console/alarms").await.text.contains("Log out")
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_action_needs_the_login_its_token_and_our_host_and_origin() {
     for (action, fields) in actions() {
-        let scene = Scene::new().await;
+        let scene = ConsoleScene::new().await;
         let (own, other) = (scene.log_in(TOKEN).await, scene.log_in(TOKEN).await);
         let (preview, before) = (scene.preview(&own, action, fields).await, scene.state());
         let rebound =
@@ -48,7 +48,7 @@ async fn each_action_needs_the_login_its_token_and_our_host_and_origin() {
 
 #[tokio::test(start_paused = true)]
 async fn a_login_is_a_strict_cookie_and_leads_only_to_our_own_pages() {
-    let scene = Scene::new().await;
+    let scene = ConsoleScene::new().await;
     let log_in = async |browser: &Browser, token: &str, next: &str| {
         scene.post(browser, LOGIN, &[("token", token), ("next", next)]).await
     };
@@ -89,19 +89,22 @@ async fn a_login_is_a_strict_cookie_and_leads_only_to_our_own_pages() {
 
 #[tokio::test(start_paused = true)]
 async fn a_login_ends_by_logout_revocation_age_and_number() {
-    let scene = Scene::new().await;
+    let scene = ConsoleScene::new().await;
     let (leaving, revoked) = (scene.log_in("admin").await, scene.log_in("admin").await);
     assert_eq!(scene.post(&leaving, LOGOUT, &[]).await.status, 403);
     let (_, csrf) = &scene.get(&leaving, "/").await.hidden_fields()[0];
     assert_eq!(scene.post(&leaving, LOGOUT, &[("csrf", csrf)]).await.status, 303);
     assert!(!is_logged_in(&scene, &leaving).await && is_logged_in(&scene, &revoked).await);
 
-    let preview = scene.preview(&revoked, Action::DeleteTopic, &[("topic", "orders")]).await;
+    let preview = scene.preview(&revoked, ConsoleAction::DeleteTopic, &[("topic", "orders")]).await;
     let stream = scene.begin(&revoked, &format!("GET {CHANGES}"), String::new()).await;
     scene.call("DELETE /v1/access/credentials/admin", json!({})).await;
     let ended = tokio::time::timeout(Duration::from_secs(5), stream.into_body().collect()).await;
     assert!(ended.is_ok(), "its stream ends, too");
-    scene.confirm(&revoked, Action::DeleteTopic, &preview).await.says(401, &["not logged in"]);
+    scene
+        .confirm(&revoked, ConsoleAction::DeleteTopic, &preview)
+        .await
+        .says(401, &["not logged in"]);
 
     let (operator, oldest) = (scene.log_in(TOKEN).await, scene.log_in("reader").await);
     tokio::time::advance(Duration::from_secs(1)).await;
@@ -116,7 +119,7 @@ async fn a_login_ends_by_logout_revocation_age_and_number() {
 
 #[tokio::test(start_paused = true)]
 async fn the_api_takes_no_cookie_and_its_clients_find_nothing_at_the_root() {
-    let scene = Scene::new().await;
+    let scene = ConsoleScene::new().await;
     let operator = scene.log_in(TOKEN).await;
     assert_eq!(scene.get(&operator, "/v1/access").await.status, 401);
     let nothing = scene.get(&Browser::new(), "/nothing").await;
@@ -132,7 +135,7 @@ async fn the_api_takes_no_cookie_and_its_clients_find_nothing_at_the_root() {
 
 #[tokio::test(start_paused = true)]
 async fn every_answer_has_the_policy() {
-    let scene = Scene::new().await;
+    let scene = ConsoleScene::new().await;
     for path in super::super::paths().filter(|path| *path != LOGOUT) {
         let answer = scene.begin(&Browser::new(), &format!("GET {path}"), String::new()).await;
         let policy = answer.headers()["content-security-policy"].to_str().expect("ASCII");
@@ -144,7 +147,7 @@ async fn every_answer_has_the_policy() {
 
 #[tokio::test(start_paused = true)]
 async fn streams_tell_of_changes_are_bounded_and_end_with_the_replica() {
-    let scene = Scene::new().await;
+    let scene = ConsoleScene::new().await;
     let open =
         async || scene.begin(&Browser::new(), &format!("GET {CHANGES}"), String::new()).await;
     let mut stream = open().await.into_body();

@@ -14,7 +14,7 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 
 use super::fields::url;
-use super::{Action, LOGIN, PATHS, Target};
+use super::{ConsoleAction, LOGIN, PATHS, Target};
 use crate::access::token_hash;
 use crate::alarms::NAME_IN_TWO_CLUSTERS;
 use crate::config::NodeConfig;
@@ -28,7 +28,7 @@ const HOST: &str = "127.0.0.1:8876";
 
 /// A replica that leads. `broker-a` and `broker-b` have the topic `orders`, `broker-b` is drained, and an alarm is
 /// raised. The credentials `reader` and `admin` have their names as their tokens.
-struct Scene {
+struct ConsoleScene {
     log: Arc<FakeLog>,
     service: Arc<NameService>,
     http: HttpApi,
@@ -45,7 +45,7 @@ struct Answer {
     text: String,
 }
 
-impl Scene {
+impl ConsoleScene {
     async fn new() -> Self {
         let mut config = NodeConfig::new(1, "tests");
         config.remoting.console_hosts = vec!["Balancer.example".into()];
@@ -119,12 +119,17 @@ impl Scene {
         Browser::new().with("cookie", &format!("other=1; {cookie}"))
     }
 
-    async fn preview(&self, browser: &Browser, action: Action, fields: &[(&str, &str)]) -> Answer {
+    async fn preview(
+        &self,
+        browser: &Browser,
+        action: ConsoleAction,
+        fields: &[(&str, &str)],
+    ) -> Answer {
         self.get(browser, &url(action.path(), &[fields, &[("preview", "1")]].concat())).await
     }
 
     /// Presses the button of a preview.
-    async fn confirm(&self, browser: &Browser, action: Action, preview: &Answer) -> Answer {
+    async fn confirm(&self, browser: &Browser, action: ConsoleAction, preview: &Answer) -> Answer {
         let fields = preview.hidden_fields();
         let fields: Vec<_> = fields.iter().map(|(name, value)| (&**name, &**value)).collect();
         self.post(browser, action.path(), &fields).await
@@ -181,19 +186,19 @@ impl Answer {
     }
 }
 
-/// All actions, with fields that succeed in a [`Scene`].
-fn actions() -> impl Iterator<Item = (Action, &'static [(&'static str, &'static str)])> {
+/// All actions, with fields that succeed in a [`ConsoleScene`].
+fn actions() -> impl Iterator<Item = (ConsoleAction, &'static [(&'static str, &'static str)])> {
     PATHS.into_iter().filter_map(|(_, target, _)| {
         let Target::Action(action) = target else { return None };
         let fields: &[_] = match action {
-            Action::PutTopic => &[("topic", "new"), ("write", "4")],
-            Action::DeleteTopic => &[("topic", "orders")],
-            Action::Drain => {
+            ConsoleAction::PutTopic => &[("topic", "new"), ("write", "4")],
+            ConsoleAction::DeleteTopic => &[("topic", "orders")],
+            ConsoleAction::Drain => {
                 &[("broker", "broker-a"), ("for", "2h"), ("reason", "a b"), ("force", "on")]
             }
-            Action::EndDrain => &[("broker", "broker-b")],
-            Action::ReleaseAlarm => &[("kind", NAME_IN_TWO_CLUSTERS)],
-            Action::Transfer => &[("replica", "2")],
+            ConsoleAction::EndDrain => &[("broker", "broker-b")],
+            ConsoleAction::ReleaseAlarm => &[("kind", NAME_IN_TWO_CLUSTERS)],
+            ConsoleAction::Transfer => &[("replica", "2")],
         };
         Some((action, fields))
     })

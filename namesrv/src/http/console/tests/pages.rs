@@ -16,7 +16,7 @@ async fn a_follower_shows_the_leaders_leases_and_compares_digests() {
     leaders_log.append_blank();
     log.set_peer_of(2, Arc::new(Forwarded::to(&leader)));
     let http = router(Arc::clone(&service), AdminToken::new(TOKEN).expect("long enough"));
-    let (scene, visitor) = (Scene { log, service, http }, Browser::new());
+    let (scene, visitor) = (ConsoleScene { log, service, http }, Browser::new());
     let register = |name| RouteCommand::Register(registration(name, 1, &["orders"]));
     leaders_log.apply(register("broker-a"));
     tokio::time::sleep(Duration::from_secs(30)).await;
@@ -32,7 +32,7 @@ async fn a_follower_shows_the_leaders_leases_and_compares_digests() {
 
 #[tokio::test(start_paused = true)]
 async fn without_a_quorum_pages_show_what_the_replica_knows_and_say_so() {
-    let (scene, visitor) = (Scene::new().await, Browser::new());
+    let (scene, visitor) = (ConsoleScene::new().await, Browser::new());
     scene.log.set_rounds(Rounds::Hold);
     scene.get(&visitor, "/console/topics").await.says(200, &["No quorum has confirmed", "orders"]);
     scene.log.set_status(|status| status.leader = None);
@@ -48,7 +48,7 @@ async fn without_a_quorum_pages_show_what_the_replica_knows_and_say_so() {
 
 #[tokio::test(start_paused = true)]
 async fn brokers_are_not_asked_where_they_may_not_be_called() {
-    let scene = Scene::new().await;
+    let scene = ConsoleScene::new().await;
     scene.log.set_status(|status| {
         status.members.iter_mut().for_each(|of| of.peer = "127.0.0.1:1".into())
     });
@@ -70,7 +70,7 @@ fn addresses(broker: &str, topic: &str) -> Vec<String> {
     let mut addresses: Vec<_> = all.map(|path| url(path, &[&both[..], &more].concat())).collect();
     addresses.extend(page_paths().map(|path| url(path, &[("topic", topic)])));
     addresses.extend(page_paths().map(str::to_owned));
-    addresses.push(url(Action::PutTopic.path(), &[("topic", "new"), ("preview", "1")]));
+    addresses.push(url(ConsoleAction::PutTopic.path(), &[("topic", "new"), ("preview", "1")]));
     addresses
 }
 
@@ -82,14 +82,14 @@ fn named(text: &str, topics: &[&str]) -> Register {
 
 #[tokio::test(start_paused = true)]
 async fn names_full_of_markup_stay_text() {
-    let scene = Scene::new().await;
+    let scene = ConsoleScene::new().await;
     let (broker, topic) = (r#""><xss onload=x>'&amp;"#, r#"</title></textarea>"><xss>+ ü/../?#"#);
     scene.register(named(broker, &[topic]));
     scene.service.alarms.raise(NAME_IN_TWO_CLUSTERS, broker.into());
     let admin = scene.log_in(TOKEN).await;
     let drain = [("broker", broker), ("for", "1h"), ("reason", topic), ("force", "on")];
-    let preview = scene.preview(&admin, Action::Drain, &drain).await;
-    assert_eq!(scene.confirm(&admin, Action::Drain, &preview).await.status, 303);
+    let preview = scene.preview(&admin, ConsoleAction::Drain, &drain).await;
+    assert_eq!(scene.confirm(&admin, ConsoleAction::Drain, &preview).await.status, 303);
     let mut shown = 0;
     for address in addresses(broker, topic) {
         let page = scene.get(&admin, &address).await.text;
@@ -97,12 +97,12 @@ async fn names_full_of_markup_stay_text() {
         shown += usize::from(page.contains("&quot;&gt;&lt;xss"));
     }
     assert!(shown >= 25, "only {shown} pages show the names");
-    let preview = scene.preview(&admin, Action::DeleteTopic, &[("topic", topic)]).await;
-    assert_eq!(scene.confirm(&admin, Action::DeleteTopic, &preview).await.status, 303);
+    let preview = scene.preview(&admin, ConsoleAction::DeleteTopic, &[("topic", topic)]).await;
+    assert_eq!(scene.confirm(&admin, ConsoleAction::DeleteTopic, &preview).await.status, 303);
     assert!(scene.service.reads().peek().tables.topic(topic).is_none());
 }
 
-async fn assert_no_page_is_large(scene: &Scene, broker: &str, topic: &str) {
+async fn assert_no_page_is_large(scene: &ConsoleScene, broker: &str, topic: &str) {
     let admin = scene.log_in(TOKEN).await;
     for address in addresses(broker, topic) {
         let bytes = scene.get(&admin, &address).await.text.len();
@@ -112,7 +112,7 @@ async fn assert_no_page_is_large(scene: &Scene, broker: &str, topic: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn a_hundred_thousand_topics_on_a_thousand_brokers_are_paged_and_found() {
-    let (scene, visitor) = (Scene::new().await, Browser::new());
+    let (scene, visitor) = (ConsoleScene::new().await, Browser::new());
     for broker in 0..1_000 {
         let topics: Vec<_> = (0..100).map(|n| format!("topic-{:05}", broker * 100 + n)).collect();
         let topics: Vec<&str> = topics.iter().map(String::as_str).chain(["everywhere"]).collect();
@@ -138,7 +138,7 @@ async fn a_hundred_thousand_topics_on_a_thousand_brokers_are_paged_and_found() {
 
 #[tokio::test(start_paused = true)]
 async fn the_longest_names_that_grow_most_by_escaping_fit_too() {
-    let scene = Scene::new().await;
+    let scene = ConsoleScene::new().await;
     let long = |n: usize| format!("{}{n:04}", "\"".repeat(508));
     let topics: Vec<_> = (1_000..1_060).map(long).collect();
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
@@ -153,7 +153,7 @@ async fn the_longest_names_that_grow_most_by_escaping_fit_too() {
 
 #[tokio::test(start_paused = true)]
 async fn broker_groups_show_their_members_and_who_is_alive() {
-    let (scene, visitor) = (Scene::new().await, Browser::new());
+    let (scene, visitor) = (ConsoleScene::new().await, Browser::new());
     scene.log.add_pair(&scene.service, "<pair>", true);
     let page = scene.get(&visitor, "/console/brokers").await;
     page.says(200, &["Broker groups", "2 copies", "in sync", "epoch 1 at index"]);

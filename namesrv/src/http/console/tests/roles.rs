@@ -24,7 +24,7 @@ async fn each_page_and_action_needs_its_role_in_every_mode() {
     for (mode, anonymous_reads) in
         [("open", false), ("observe", false), ("enforced", true), ("enforced", false)]
     {
-        let scene = Scene::new().await;
+        let scene = ConsoleScene::new().await;
         scene.set_mode(mode, anonymous_reads).await;
         let is_enforced = mode == "enforced";
         let (reader, admin) = (scene.log_in("reader").await, scene.log_in("admin").await);
@@ -51,7 +51,9 @@ async fn each_page_and_action_needs_its_role_in_every_mode() {
             let anonymous = scene.preview(&Browser::new(), action, fields).await;
             assert!(anonymous.header("location").starts_with(LOGIN), "{action:?}");
             let status = scene.preview(&reader, action, fields).await.status;
-            if !is_enforced && !matches!(action, Action::ReleaseAlarm | Action::Transfer) {
+            if !is_enforced
+                && !matches!(action, ConsoleAction::ReleaseAlarm | ConsoleAction::Transfer)
+            {
                 assert_eq!(status, 200, "{mode} {action:?}");
                 continue;
             }
@@ -69,7 +71,7 @@ async fn each_page_and_action_needs_its_role_in_every_mode() {
 
 #[tokio::test(start_paused = true)]
 async fn a_readers_pages_leave_out_what_only_administrators_may_ask_for() {
-    let scene = Scene::new().await;
+    let scene = ConsoleScene::new().await;
     scene.set_mode("enforced", true).await;
     let (reader, admin) = (scene.log_in("reader").await, scene.log_in("admin").await);
     for (address, part) in [

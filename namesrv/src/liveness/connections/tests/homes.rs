@@ -7,7 +7,7 @@ use crate::liveness::connections::homes::HOME_INTERVAL;
 
 #[test]
 fn its_home_is_the_host_that_it_registered_and_came_from() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     let elsewhere = IpAddr::from([10, 0, 0, 2]);
     scene.arrive(1);
     assert!(!scene.table.is_home(&master("a"), HOST), "nothing was acknowledged yet");
@@ -29,13 +29,13 @@ fn its_home_is_the_host_that_it_registered_and_came_from() {
 
 #[test]
 fn a_connection_from_another_host_may_show_where_the_broker_listens() {
-    let mut scene = Scene::new();
+    let mut scene = TableScene::new();
     let balancer = IpAddr::from([10, 0, 0, 99]);
-    let register = |scene: &mut Scene, id, host, address, epoch| {
+    let register = |scene: &mut TableScene, id, host, address, epoch| {
         scene.table.arrived(id, host, &master("a"), address, scene.now);
         scene.table.registered(id, &master("a"), address, epoch, scene.now);
     };
-    let look = |scene: &mut Scene, id| scene.table.possible_home(id, &master("a"), scene.now);
+    let look = |scene: &mut TableScene, id| scene.table.possible_home(id, &master("a"), scene.now);
     // It has registered a name, and the host of its connection is its own.
     register(&mut scene, 1, HOST, "broker.test:10911", 50);
     let home = SocketAddr::new(HOST, 10911);
