@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -44,11 +44,16 @@ impl Cluster {
     /// Three replicas, ready, with the defaults but for these options. Leases are long, so that
     /// registrations made by hand stay, unless an option says otherwise.
     pub(crate) async fn start(options: &[(&str, &str)]) -> Result<Self> {
+        Self::start_program(&SIGNPOST, options).await
+    }
+
+    /// The same with this program.
+    pub(crate) async fn start_program(program: &Path, options: &[(&str, &str)]) -> Result<Self> {
         let (mut ports, dir) = (Ports::default(), tempfile::tempdir()?);
         let usual = [("cluster-id", "bench"), ("lease-ttl", "12h")];
         let options = usual.iter().chain(options);
         let options = options.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let local = LocalCluster::new(&SIGNPOST, dir.path(), options.collect())?;
+        let local = LocalCluster::new(program, dir.path(), options.collect())?;
         for id in IDS {
             local.plan_replica(id, ReplicaPlan::on_loopback(&mut ports)?);
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
-use signpost_testkit::report::{self, Rounds};
+use signpost_testkit::report::{self, Rounds, StolenTime};
 
 use crate::Result;
 use crate::load::{Callers, ClientConnection, Load};
@@ -27,7 +27,7 @@ impl<C: ClientConnection> AnyCallers for Callers<C> {
 }
 
 pub(crate) struct Lane<'a> {
-    name: &'static str,
+    name: String,
     callers: Box<dyn AnyCallers>,
     /// The CPU time that the servers have used so far.
     cpu: Box<dyn Fn() -> Result<Duration> + 'a>,
@@ -37,11 +37,11 @@ pub(crate) struct Lane<'a> {
 
 impl<'a> Lane<'a> {
     pub(crate) fn new<C: ClientConnection>(
-        name: &'static str,
+        name: impl Into<String>,
         callers: Callers<C>,
         cpu: impl Fn() -> Result<Duration> + 'a,
     ) -> Self {
-        Self { name, callers: Box::new(callers), cpu: Box::new(cpu), requests: 1 }
+        Self { name: name.into(), callers: Box::new(callers), cpu: Box::new(cpu), requests: 1 }
     }
 
     /// The same with more requests in each call.
@@ -65,11 +65,12 @@ pub(crate) async fn compare(
     for lane in &mut lanes {
         lane.callers.run(WARM_UP).await?;
     }
-    let names: Vec<&'static str> = lanes.iter().map(|lane| lane.name).collect();
+    let names: Vec<String> = lanes.iter().map(|lane| lane.name.clone()).collect();
     let (mut rates, mut cpu_us) = (Rounds::new(&names), Rounds::default());
     let mut latencies_ms = vec![(Vec::new(), Vec::new()); lanes.len()];
     let mut order: Vec<usize> = (0..lanes.len()).collect();
     let mut rng = SmallRng::seed_from_u64(ORDER_SEED);
+    let stolen = StolenTime::from_now();
     for _ in 0..rounds {
         // A server may go on with something when its callers have stopped, a JVM for one: no lane
         // shall always come after the same other.
@@ -89,6 +90,7 @@ pub(crate) async fn compare(
         cpu_us.keep(cpu);
     }
     rates.show_medians();
+    stolen.show();
     for (at, (name, (p50, p99))) in names.iter().zip(latencies_ms).enumerate() {
         let (p50, p99, cpu) = (report::median(p50), report::median(p99), cpu_us.median(at));
         let figures = format!("{p50:.2} ms, {p99:.2} ms, {cpu:.1} µs");

@@ -23,6 +23,7 @@
 //! | [`groups`] | heartbeats of a thousand broker groups; a master ends → its slave is told |
 //! | [`steady`] | full write load for minutes: no election |
 //! | [`cluster`], [`etcd`], [`stock`], [`bare`], [`echo`] | what is measured, started and stopped |
+//! | [`beside`] | clusters of other builds, measured in the same rounds |
 //! | [`server`] | a server in a process of its own |
 //! | [`crowd`] | clients that wait, in a process of their own |
 //! | [`compare`] | several kinds of callers, measured in turn |
@@ -36,6 +37,7 @@
 
 mod access;
 mod bare;
+mod beside;
 mod cluster;
 mod compare;
 mod crowd;

@@ -9,6 +9,7 @@ use signpost_testkit::report;
 
 use crate::Result;
 use crate::bare::{self, Headers};
+use crate::beside::BesideArgs;
 use crate::cluster::{Cluster, followers};
 use crate::compare::{Lane, compare};
 use crate::fixture::{self, BROKERS, TOPICS};
@@ -26,6 +27,8 @@ pub(crate) struct ReadsArgs {
     /// Interleaved rounds
     #[arg(long, default_value = "5")]
     rounds: usize,
+    #[command(flatten)]
+    beside: BesideArgs,
 }
 
 /// Local reads at the leader beside a bare handler.
@@ -35,23 +38,30 @@ pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
         options.connections
     ));
     let cluster = Cluster::start(&[]).await?;
-    let (leader, _) = cluster.leader().await?;
+    let leader = fill(&cluster).await?;
     let address = cluster.http(leader);
-    fixture::register(address, BROKERS, TOPICS).await?;
     let mut connection = Connection::open(address).await?;
     let answer = connection.ask(&read("local")).await?;
     let (head, body) = (answer.head.len(), answer.body.len());
     report::figure("answer", format!("{head} bytes of headers, {body} of body"));
     let same_body = bare::start(&answer, Headers::ContentType).await?;
     let same_bytes = bare::start(&answer, Headers::All).await?;
-    let lanes = vec![
+    let others = options.beside.start().await?;
+    let mut lanes = vec![
         lane("signpost", address, cluster.pid(leader)?, "local", options).await?,
         lane("axum, same body", same_body.address, same_body.pid, "local", options).await?,
         lane("axum, same bytes", same_bytes.address, same_bytes.pid, "local", options).await?,
     ];
+    for (name, other) in &others {
+        let leader = fill(other).await?;
+        lanes.push(lane(name, other.http(leader), other.pid(leader)?, "local", options).await?);
+    }
     let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
     report::at_least("signpost ÷ axum with the same body", rates.ratio(0, 1), 0.9);
     report::at_least("signpost ÷ axum with the same bytes", rates.ratio(0, 2), 0.9);
+    for (at, (name, _)) in (3..).zip(&others) {
+        report::figure(&format!("signpost ÷ {name}"), format!("{:.2}", rates.ratio(0, at)));
+    }
     Ok(())
 }
 
@@ -62,18 +72,33 @@ pub(crate) async fn linearizable(options: &ReadsArgs) -> Result<()> {
         options.connections
     ));
     let cluster = Cluster::start(&[]).await?;
-    let (leader, _) = cluster.leader().await?;
-    fixture::register(cluster.http(leader), BROKERS, TOPICS).await?;
-    cluster.settled().await?;
-    let [follower, _] = followers(leader);
+    let [follower, _] = followers(fill(&cluster).await?);
     let (address, pid) = (cluster.http(follower), cluster.pid(follower)?);
-    let lanes = vec![
+    let others = options.beside.start().await?;
+    let mut lanes = vec![
         lane("linearizable", address, pid, "linearizable", options).await?,
         lane("local", address, pid, "local", options).await?,
     ];
+    for (name, other) in &others {
+        let [follower, _] = followers(fill(other).await?);
+        let (address, pid) = (other.http(follower), other.pid(follower)?);
+        lanes.push(lane(name, address, pid, "linearizable", options).await?);
+    }
     let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
     report::at_least("linearizable ÷ local", rates.ratio(0, 1), 0.7);
+    for (at, (name, _)) in (2..).zip(&others) {
+        let ratio = format!("{:.2}", rates.ratio(0, at));
+        report::figure(&format!("linearizable ÷ those of {name}"), ratio);
+    }
     Ok(())
+}
+
+/// Registers the brokers whose route is read, and waits until all replicas have them. Returns the leader.
+async fn fill(cluster: &Cluster) -> Result<u64> {
+    let (leader, _) = cluster.leader().await?;
+    fixture::register(cluster.http(leader), BROKERS, TOPICS).await?;
+    cluster.settled().await?;
+    Ok(leader)
 }
 
 fn read(consistency: &str) -> Vec<u8> {
@@ -82,7 +107,7 @@ fn read(consistency: &str) -> Vec<u8> {
 
 /// Reads from the server with this process id.
 async fn lane(
-    name: &'static str,
+    name: &str,
     address: SocketAddr,
     pid: u32,
     consistency: &str,

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use signpost_local::usage::resident_memory;
 use signpost_testkit::report;
 use tokio::time::Instant;
 
 use crate::Result;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, IDS};
 use crate::http::{Connection, request};
 use crate::load::Callers;
 
@@ -66,5 +67,10 @@ pub(crate) async fn run(options: &SteadyArgs) -> Result<()> {
     );
     report::figure("slowest write", format!("{slowest_ms:.0} ms"));
     report::figure("elections", 0);
+    let mut peak = 0;
+    for id in IDS {
+        peak = peak.max(resident_memory(cluster.pid(id)?)?.1);
+    }
+    report::figure("resident memory, the most of any replica", format!("{} MiB", peak >> 20));
     Ok(())
 }

@@ -8,6 +8,7 @@ use clap::Args;
 use serde_json::json;
 use signpost_testkit::report;
 
+use crate::beside::BesideArgs;
 use crate::cluster::{Cluster, IDS};
 use crate::compare::{Lane, compare};
 use crate::etcd::Etcd;
@@ -41,6 +42,8 @@ pub(crate) struct WritesArgs {
     /// etcd's program
     #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
+    #[command(flatten)]
+    beside: BesideArgs,
 }
 
 pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
@@ -51,26 +54,16 @@ pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
     ));
     let cluster = Cluster::start(&[]).await?;
     let (leader, term) = cluster.leader().await?;
-    let ours: Vec<SocketAddr> = match options.spread {
-        true => IDS.map(|id| cluster.http(id)).to_vec(),
-        false => vec![cluster.http(leader)],
-    };
+    let others = options.beside.start().await?;
     let etcd = Etcd::start(&options.etcd).await?;
     let value = "v".repeat(options.value_bytes);
-    let (mut puts, mut registrations) = (Callers::new(), Callers::new());
-    for client in 0..options.clients {
-        let address = ours[client % ours.len()];
-        let body = json!({ "value": value }).to_string();
-        let put = move |turn: u64| {
-            let path = format!("/v1/kv/bench/{}", key(client, turn));
-            request("PUT", &path, body.as_bytes()).into()
-        };
-        puts.add(Connection::open(address).await?, put);
-        registrations.add(Connection::open(address).await?, move |turn| register(client, turn));
-    }
+    let body = json!({ "value": value }).to_string();
+    let put = move |client, turn| {
+        request("PUT", &format!("/v1/kv/bench/{}", key(client, turn)), body.as_bytes()).into()
+    };
     let mut lanes = vec![
-        Lane::new("KV puts", puts, || cluster.cpu()),
-        Lane::new("registrations", registrations, || cluster.cpu()),
+        lane("KV puts", &cluster, options, put.clone()).await?,
+        lane("registrations", &cluster, options, register).await?,
     ];
     if let Some(etcd) = &etcd {
         let theirs = if options.spread { etcd.addresses() } else { vec![etcd.leader().await?] };
@@ -83,6 +76,10 @@ pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
         lanes.push(Lane::new("etcd's puts", puts, move || etcd.cpu()));
     } else {
         report::figure("etcd", "SKIPPED, no such program: apt-get install etcd-server");
+    }
+    let first_other = lanes.len();
+    for (name, other) in &others {
+        lanes.push(lane(name, other, options, put.clone()).await?);
     }
 
     let before = cluster.log_counters(leader).await?;
@@ -97,11 +94,37 @@ pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
         let (rate, cpu) = (shown.rates.ratio(1, 2), shown.cpu_us.ratio(1, 2));
         report::figure("registrations ÷ etcd's puts", format!("{rate:.2}; CPU for each {cpu:.2}"));
     }
+    for (at, (name, _)) in (first_other..).zip(&others) {
+        let (rate, cpu) = (shown.rates.ratio(0, at), shown.cpu_us.ratio(0, at));
+        report::figure(
+            &format!("KV puts ÷ those of {name}"),
+            format!("{rate:.2}; CPU for each {cpu:.2}"),
+        );
+    }
     let (_, term_after) = cluster.leader().await?;
     if term_after != term {
         return Err(format!("there was an election: term {term}, then {term_after}").into());
     }
     Ok(())
+}
+
+/// The clients of a cluster. `request` builds a request from the client's number and a counter.
+async fn lane<'c>(
+    name: &str,
+    cluster: &'c Cluster,
+    options: &WritesArgs,
+    request: impl Fn(usize, u64) -> Bytes + Clone + Send + 'static,
+) -> Result<Lane<'c>> {
+    let addresses: Vec<SocketAddr> = match options.spread {
+        true => IDS.map(|id| cluster.http(id)).to_vec(),
+        false => vec![cluster.http(cluster.leader().await?.0)],
+    };
+    let mut callers = Callers::new();
+    for client in 0..options.clients {
+        let (address, request) = (addresses[client % addresses.len()], request.clone());
+        callers.add(Connection::open(address).await?, move |turn| request(client, turn));
+    }
+    Ok(Lane::new(name, callers, || cluster.cpu()))
 }
 
 fn key(client: usize, turn: u64) -> String {

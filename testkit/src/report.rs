@@ -18,6 +18,34 @@ pub fn machine() {
     );
 }
 
+/// Measures how much processor time the host of a virtual machine gives to others. Stolen time slows a call
+/// more if it involves several processes, so it changes the ratios.
+pub struct StolenTime {
+    ticks: Option<(f64, f64)>,
+}
+
+impl StolenTime {
+    pub fn from_now() -> Self {
+        Self { ticks: stolen_and_all_ticks() }
+    }
+
+    /// Shows the share so far, if the system tells it.
+    pub fn show(&self) {
+        if let Some((before, now)) = self.ticks.zip(stolen_and_all_ticks()) {
+            let percent = 100.0 * (now.0 - before.0) / (now.1 - before.1).max(1.0);
+            figure("processor time that the host has stolen", format!("{percent:.1} %"));
+        }
+    }
+}
+
+fn stolen_and_all_ticks() -> Option<(f64, f64)> {
+    let stat = fs::read_to_string("/proc/stat").ok()?;
+    // proc_stat(5): `steal` is the eighth number, and the two after it are contained in earlier ones.
+    let numbers = stat.lines().next()?.split_whitespace().skip(1).take(8);
+    let ticks: Vec<f64> = numbers.filter_map(|ticks| ticks.parse().ok()).collect();
+    Some((*ticks.get(7)?, ticks.iter().sum()))
+}
+
 pub fn title(text: &str) {
     println!("\n{text}");
 }
@@ -30,7 +58,7 @@ pub struct Rounds {
 
 impl Rounds {
     /// None yet, of lanes with these names. They are shown as they come.
-    pub fn new(lanes: &[&'static str]) -> Self {
+    pub fn new(lanes: &[impl std::fmt::Display]) -> Self {
         let cells: Vec<String> = lanes.iter().map(|lane| format!("{lane:>26}")).collect();
         println!("  round {}", cells.join(""));
         Self::default()
