@@ -31,17 +31,19 @@ impl RouteForm {
     }
 }
 
-/// Writes a route.
+/// Writes a route. The bytes take no more memory than their length, because the cache keeps them and counts that.
 pub(crate) fn encode(topic: &str, mut route: RouteView, form: RouteForm) -> Bytes {
     if form.acting_master {
         show_acting_masters(topic, &mut route);
     }
-    if form.legacy {
+    let json = if form.legacy {
         route.speak_to_former_clients();
-        json::legacy(&route).into()
+        json::legacy(&route)
     } else {
-        json::standard(&route).into()
-    }
+        json::standard(&route)
+    };
+    // Shrinking the vector would not do: the allocator keeps a block that is at least half full.
+    Bytes::copy_from_slice(&json)
 }
 
 /// Shows a group's slave with the lowest id as its master (id 0), so that clients that need a master find a broker.
@@ -61,6 +63,26 @@ pub(crate) fn show_acting_masters(topic: &str, route: &mut RouteView) {
         }
         if let Some((_smallest, address)) = broker.broker_addrs.pop_first() {
             broker.broker_addrs.insert(0, address);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake_log::registration;
+    use crate::routes::RouteTables;
+    use crate::routes::command::RouteCommand;
+
+    #[test]
+    fn an_encoded_route_has_no_spare_capacity() {
+        let mut tables = RouteTables::new();
+        tables.apply(1, RouteCommand::Register(registration("broker-a", 1, &["orders"])));
+        for legacy in [false, true] {
+            let route = tables.route("orders", false).expect("registered");
+            let bytes = encode("orders", route, RouteForm { legacy, acting_master: false });
+            let bytes = bytes.try_into_mut().expect("the only reference");
+            assert_eq!(bytes.capacity(), bytes.len());
         }
     }
 }

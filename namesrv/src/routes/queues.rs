@@ -69,7 +69,11 @@ impl RouteTables {
         self.add_share(queue_share(topic, broker, &row));
         self.update_topic(index, topic, visible, |queues| match place {
             Ok(place) => queues[place].1 = row,
-            Err(place) => queues.insert(place, (broker.clone(), row)),
+            Err(place) => {
+                // Without this the capacity would double, and most topics get no further broker.
+                queues.reserve_exact(1);
+                queues.insert(place, (broker.clone(), row));
+            }
         });
         visible
     }
