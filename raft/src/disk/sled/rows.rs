@@ -7,11 +7,12 @@ use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 
+use super::SledOptions;
 use super::database::Sled;
 use super::errors::{DiskOpenError, open_error, panic_text, refused_or_damaged};
 use super::overlay::{Overlay, Tables};
 use super::wal::{Wal, WalFile};
-use super::{SledOptions, lock};
+use crate::lock;
 
 /// The tables of a [`SledDisk`](super::SledDisk).
 #[derive(Debug)]
@@ -24,7 +25,7 @@ pub(super) struct SledDiskRows {
     flushed: Condvar,
     pub(super) flushing: Mutex<Option<JoinHandle<()>>>,
     flush_bytes: u64,
-    /// Why rows could not be flushed.
+    /// Why rows could not be written or flushed.
     failure: OnceLock<(io::ErrorKind, String)>,
 }
 
@@ -79,23 +80,32 @@ impl SledDiskRows {
 
     /// Appends all pending changes to the write-ahead log, and returns the file that the caller must sync. If the log has
     /// reached `flush_bytes`, this starts flushing its rows into sled.
+    ///
+    /// After a failure nothing more is written, because the log would lack the changes that failed. The check is made
+    /// under the log's lock, so that it also stops a writer that was already waiting.
     pub(super) fn write_out(this: &Arc<SledDiskRows>) -> io::Result<WalFile> {
         let mut wal = lock(&this.wal);
-        let (unwritten, rotates) = {
+        this.check()?;
+        SledDiskRows::append(this, &mut wal).inspect_err(|error| {
+            this.failure.set((error.kind(), error.to_string())).ok();
+        })
+    }
+
+    fn append(this: &Arc<SledDiskRows>, wal: &mut Wal) -> io::Result<WalFile> {
+        let rotates = {
             let mut overlay = lock(&this.overlay);
             while wal.bytes() >= 4 * this.flush_bytes && overlay.flushing.is_some() {
                 this.check()?;
                 overlay = this.flushed.wait(overlay).unwrap_or_else(PoisonError::into_inner);
             }
-            let unwritten = std::mem::take(&mut overlay.unwritten);
-            let bytes = wal.bytes() + unwritten.len() as u64;
+            let bytes = wal.stage(&mut overlay.unwritten);
             let rotates = bytes >= this.flush_bytes && overlay.flushing.is_none();
             if rotates {
                 overlay.rotate();
             }
-            (unwritten, rotates)
+            rotates
         };
-        wal.append(&unwritten)?;
+        wal.append()?;
         let file = wal.file();
         if rotates {
             // First the log must be durable, because sled changes the order of writes.

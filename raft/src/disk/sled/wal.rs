@@ -29,6 +29,9 @@ const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// A file grows by whole steps, which are filled with zeros. A sync takes about twice as long when the file has grown,
 /// because the file system must then write its own records, too.
 const GROWTH_BYTES: u64 = 64 * 1024;
+/// The buffers for changes and records are used again, up to this size. If each piece of a snapshot had new ones, the
+/// allocator would keep megabytes of freed memory.
+const BUFFER_BYTES_MAX: usize = 512 * 1024;
 const HEADER_BYTES: usize = 24;
 const CHANGE_BYTES: usize = 7;
 const REMOVED: u32 = u32::MAX;
@@ -48,6 +51,8 @@ pub(super) struct Wal {
     number: u64,
     /// Bytes of this generation.
     bytes: u64,
+    /// The next record: room for its header, and the staged changes.
+    record: Vec<u8>,
     fdatasync: bool,
 }
 
@@ -86,7 +91,11 @@ impl Wal {
         }
         let (generation, number) = found.last().map_or((0, 0), |last| (last.generation, last.end));
         let changes = found.into_iter().flat_map(|generation| generation.changes).collect();
-        Ok((Wal { files, lengths: [0; 2], generation, number, bytes: 0, fdatasync }, changes))
+        let record = vec![0; HEADER_BYTES];
+        Ok((
+            Wal { files, lengths: [0; 2], generation, number, bytes: 0, record, fdatasync },
+            changes,
+        ))
     }
 
     /// Empties both files, once what they hold is durable elsewhere.
@@ -105,22 +114,27 @@ impl Wal {
         Ok(())
     }
 
-    /// Writes changes, if there are any, as one record. Durable once [`Wal::file`] is synchronised.
+    /// Moves encoded changes into the next record. Returns the size of this generation, including the staged changes.
+    pub(super) fn stage(&mut self, changes: &mut Vec<u8>) -> u64 {
+        self.record.append(changes);
+        changes.shrink_to(BUFFER_BYTES_MAX);
+        self.bytes + (self.record.len() - HEADER_BYTES) as u64
+    }
+
+    /// Writes the staged changes, if there are any, as one record. Durable once [`Wal::file`] is synchronised.
     ///
     /// # Errors
     /// What the system says.
-    pub(super) fn append(&mut self, changes: &[u8]) -> io::Result<()> {
-        if changes.is_empty() { Ok(()) } else { self.write(changes) }
+    pub(super) fn append(&mut self) -> io::Result<()> {
+        if self.record.len() == HEADER_BYTES { Ok(()) } else { self.write() }
     }
 
-    fn write(&mut self, changes: &[u8]) -> io::Result<()> {
-        let length = u32::try_from(changes.len()).map_err(io::Error::other)?;
-        let mut record = Vec::with_capacity(HEADER_BYTES + changes.len());
-        record.extend([0; 4]);
-        record.extend(length.to_le_bytes());
-        record.extend(self.generation.to_le_bytes());
-        record.extend(self.number.to_le_bytes());
-        record.extend(changes);
+    fn write(&mut self) -> io::Result<()> {
+        let record = &mut self.record;
+        let length = u32::try_from(record.len() - HEADER_BYTES).map_err(io::Error::other)?;
+        record[4..8].copy_from_slice(&length.to_le_bytes());
+        record[8..16].copy_from_slice(&self.generation.to_le_bytes());
+        record[16..HEADER_BYTES].copy_from_slice(&self.number.to_le_bytes());
         let checksum = crc32fast::hash(&record[4..]);
         record[..4].copy_from_slice(&checksum.to_le_bytes());
         let end = self.bytes + record.len() as u64;
@@ -129,7 +143,9 @@ impl Wal {
         if length > self.lengths[place] {
             record.resize(usize::try_from(length - self.bytes).map_err(io::Error::other)?, 0);
         }
-        self.files[place].write_all_at(&record, self.bytes)?;
+        self.files[place].write_all_at(record, self.bytes)?;
+        record.truncate(HEADER_BYTES);
+        record.shrink_to(BUFFER_BYTES_MAX);
         self.lengths[place] = length;
         self.bytes = end;
         self.number += 1;
@@ -156,7 +172,7 @@ impl Wal {
     /// # Errors
     /// What the system says.
     pub(super) fn rotate(&mut self) -> io::Result<()> {
-        self.write(&[])?;
+        self.write()?;
         self.file().sync()?;
         self.generation += 1;
         self.bytes = 0;
