@@ -5,7 +5,7 @@ use std::future::{Future, poll_fn};
 use std::pin::pin;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::task::{block_in_place, spawn_blocking};
+use tokio::task::{JoinError, block_in_place, spawn_blocking};
 
 /// Requests and commands of at least this size count as long work. Moving the other tasks away costs about 20 µs, as
 /// much as parsing 20 KiB.
@@ -25,6 +25,17 @@ pub fn apart<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
 pub async fn polled_apart<F: Future>(is_long: bool, future: F) -> F::Output {
     let mut future = pin!(future);
     poll_fn(|context| apart(is_long, || future.as_mut().poll(context))).await
+}
+
+/// Does work that may block on another thread, and leaves this thread's tasks where they are. Use it for many short
+/// steps. [`apart`] would start a thread for most steps, because the previous thread is not idle yet.
+///
+/// # Errors
+/// The work has panicked, or the runtime is shutting down.
+pub(crate) async fn on_blocking_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
+    if can_move_tasks() { spawn_blocking(work).await } else { Ok(work()) }
 }
 
 /// Drops a value on another thread, because it may consist of a hundred thousand pieces.
@@ -62,6 +73,7 @@ mod tests {
         let here = thread::current().id();
         assert_eq!(apart(true, || thread::current().id()), here);
         assert_eq!(polled_apart(true, async { thread::current().id() }).await, here);
+        assert_eq!(on_blocking_thread(|| thread::current().id()).await.expect("done"), here);
         drop_apart(vec![1]);
     }
 }

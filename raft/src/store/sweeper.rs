@@ -9,7 +9,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::mpsc;
 
 use super::fail_stop::FailStopDisk;
-use crate::apart::apart;
+use crate::apart::{apart, on_blocking_thread};
 use crate::disk::{Disk, Table};
 
 /// Rows that are removed before others get their turn.
@@ -63,13 +63,14 @@ async fn sweep(
     while let Some(Sweep { table, first, last }) = received.recv().await {
         let mut next = Some(first);
         while let Some(first) = next {
+            let (disk, removal, last) = (Arc::clone(&disk), Arc::clone(&removal), last.clone());
             // This may wait for a reader of a large entry, and for sled.
-            let removed = apart(true, || {
+            let removed = on_blocking_thread(move || {
                 let _removing = removal.write().unwrap_or_else(PoisonError::into_inner);
-                remove_step(&disk, table, first, last.clone())
+                remove_step(&disk, table, first, last)
             });
             // The disk remembers the error, and the next opening does this again.
-            let Ok(left) = removed else { return };
+            let Ok(Ok(left)) = removed.await else { return };
             next = left;
             tokio::task::yield_now().await;
         }
@@ -135,6 +136,27 @@ mod tests {
         };
         let swept = timeout(Duration::from_secs(10), done).await;
         swept.unwrap_or_else(|_| panic!("left: {:?}", rows(&disk, Table::Log)));
+    }
+
+    #[test]
+    fn a_long_sweep_leaves_the_worker_on_its_thread() {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(1).enable_all().build().expect("a runtime");
+        let disk = Arc::new(FailStopDisk::new(Arc::new(SimulatedDisk::new(1))));
+        let all = 500 * STEP_ROWS;
+        for row in 0..all {
+            disk.put(Table::Log, &key(row), b"row").expect("there is room");
+        }
+        let watching = runtime.spawn(async move {
+            let worker = std::thread::current().id();
+            Sweeper::start(Arc::clone(&disk)).remove(Table::Log, key(0), key(all));
+            while disk.get(Table::Log, &key(all - 1)).expect("the disk is well").is_some() {
+                tokio::task::yield_now().await;
+                assert_eq!(std::thread::current().id(), worker);
+            }
+        });
+        let watched = runtime.block_on(async { timeout(Duration::from_secs(30), watching).await });
+        watched.expect("swept in time").expect("on one thread");
     }
 
     #[test]
