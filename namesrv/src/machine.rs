@@ -16,7 +16,7 @@ use crate::answers::milliseconds;
 use crate::routes::command::{RouteCommand, RouteOutcome, Topic};
 use crate::routes::early::EarlyTables;
 use crate::routes::pace::Pace;
-use crate::routes::{Changes, RouteTables};
+use crate::routes::{Changes, RouteTables, planted};
 
 /// The tables at one log index. They never change.
 #[derive(Debug, Clone)]
@@ -183,7 +183,7 @@ impl Machine for RouteMachine {
         index: Index,
         sections: &mut dyn Iterator<Item = Section>,
     ) -> Result<(), String> {
-        self.tables.restore(index, sections)
+        planted::restore(&mut self.tables, index, sections)
     }
 }
 

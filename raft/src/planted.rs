@@ -4,13 +4,15 @@
 //! `SIGNPOST_PLANTED` lists the bugs of a process by their names, separated by commas. `slow-apply=MS` in that list
 //! delays how the process applies log entries. `tests/planted` says which test detects which bug.
 //!
-//! The code that a bug sabotages does not mention it: a small function with a name of its own stands in between.
+//! Bugs of the disk, the log storage, the machine, restoring, reads and heartbeats are in wrappers, in the files called
+//! `planted.rs`. A rule has no interface to wrap, so its bug is one condition in the rule's own file.
 
 use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::machine::{Index, NodeId};
+use crate::disk::sled::SledOptions;
+use crate::machine::NodeId;
 
 /// Declares each bug once, with its name in `SIGNPOST_PLANTED`.
 macro_rules! bugs {
@@ -104,14 +106,18 @@ pub(crate) fn disk_id(fresh: Uuid, node_id: NodeId) -> Uuid {
     if planted(Bug::WipedReplicaVotes) { Uuid::from_u128(node_id.into()) } else { fresh }
 }
 
-/// The index that must be applied before a read at `read_index`. With the bug, a read does not wait.
-pub(crate) fn index_to_apply(read_index: Index) -> Index {
-    if planted(Bug::ReadWithoutWaiting) { 0 } else { read_index }
+/// How a disk writes. With the bug, it synchronises nothing.
+pub(crate) fn sled_options(options: SledOptions) -> SledOptions {
+    if planted(Bug::FdatasyncLeftOut) {
+        SledOptions { wal: false, sled: false, ..options }
+    } else {
+        options
+    }
 }
 
 /// How long an apply that begins now is delayed. With `slow-apply=MS` applies are held up for that long, then run
 /// normally for as long, in turn. So the replica falls behind again and again and can always catch up; if each
-/// batch were delayed, it would fall behind for ever.
+/// command were delayed, it would fall behind for ever.
 #[cfg(all(feature = "planted-bugs", debug_assertions))]
 #[must_use]
 pub(crate) fn apply_hold_up() -> Option<Duration> {

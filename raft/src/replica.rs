@@ -46,6 +46,7 @@ use crate::store::identity::Identity;
 use crate::store::journal::{FileJournal, Journal};
 pub use crate::store::log::LogCounters;
 use crate::store::machine::MachineStore;
+use crate::store::planted::{PlantedLog, PlantedMachine};
 use crate::types::{Runtime, TypeConfig};
 
 /// A replica of a machine. All clones are the same replica.
@@ -104,7 +105,8 @@ impl<M: Machine> Replica<M> {
         let journal = config.journal.as_deref().map(FileJournal::open).transpose()?.flatten();
         let journal = journal.map(|journal| Box::new(journal) as Box<dyn Journal>);
         let takes_long = machine.long_commands();
-        let machine = MachineStore::new(machine, store.snapshots.clone(), journal);
+        let machine =
+            MachineStore::new(PlantedMachine::new(machine), store.snapshots.clone(), journal);
         let running = start(config, store, network, listener, machine).await?;
         Ok(Replica { running, takes_long })
     }
@@ -189,7 +191,7 @@ fn start(
             openraft_config.map_err(|error| OpenError::Config(format!("raft: {error}")))?;
         // Openraft spawns its tasks from here, so all its randomness comes from this seed.
         let raft = Runtime::scope(config.seed, async {
-            let log = store.log.clone();
+            let log = PlantedLog(store.log.clone());
             let raft =
                 Raft::build(config.node_id, Arc::new(openraft_config), clients, log, machine)
                     .await?;

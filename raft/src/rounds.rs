@@ -16,7 +16,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
 use tokio::sync::mpsc;
@@ -27,7 +26,6 @@ pub use self::queue::{ReadError, Round};
 use crate::machine::{Index, NodeId, Term};
 use crate::peer::calls::CallError;
 use crate::peer::message::{PeerRequest, PeerResponse};
-use crate::planted::{Bug, planted};
 use crate::quorum::is_quorum;
 use crate::shared::Core;
 use crate::types::{LogId, Vote};
@@ -88,7 +86,7 @@ pub(crate) async fn run(core: Arc<Core>, mut waiting: mpsc::Receiver<Waiter>) {
 async fn confirm(core: &Core, deadline: Instant) -> Result<(Index, Term, NodeId), ReadError> {
     let (leader, peer) = core.leader().ok_or(ReadError::NoLeader)?;
     if leader == core.node_id() {
-        let (index, term) = leader_read_index(core, deadline).await?;
+        let (index, term) = confirmed_by_heartbeats(core, deadline).await?;
         return Ok((index, term, leader));
     }
     let vote = timeout_at(deadline, core.read_state(|state| *state.vote_ref())).await;
@@ -104,15 +102,7 @@ async fn confirm(core: &Core, deadline: Instant) -> Result<(Index, Term, NodeId)
     }
 }
 
-/// Gets the read index on the leader. With the planted bug, it asks no quorum.
-async fn leader_read_index(core: &Core, deadline: Instant) -> Result<(Index, Term), ReadError> {
-    if planted(Bug::ReadIndexWithoutQuorum) {
-        let applied = core.raft.watch_apply_progress().get().map_or(0, |applied| applied.index());
-        return Ok((applied, core.raft.metrics().borrow_watched().current_term));
-    }
-    confirmed_by_heartbeats(core, deadline).await
-}
-
+/// Gets the read index on the leader.
 async fn confirmed_by_heartbeats(
     core: &Core,
     deadline: Instant,

@@ -14,7 +14,6 @@ use crate::lifecycle;
 use crate::machine::{Index, NodeId};
 use crate::peer::calls::{CallError, CallHandler};
 use crate::peer::message::{PeerRequest, PeerResponse};
-use crate::planted;
 use crate::rounds::{self, ReadError, Round};
 use crate::shared::Core;
 use crate::status::types::{Status, StopReason};
@@ -56,8 +55,7 @@ impl RunningReplica {
                 return Err(ReadError::Removed);
             }
             let round = rounds::confirm_patiently(&self.core, deadline).await?;
-            let index = planted::index_to_apply(round.index);
-            self.core.wait_until_applied(index, early, deadline).await?;
+            self.core.wait_until_applied(round.index, early, deadline).await?;
             self.core.note_caught_up();
             Ok(round)
         })

@@ -4,6 +4,7 @@
 //! (`fake_log`). [`ReadRounds`] confirms read-index rounds, and [`Proposer`] proposes commands. Both limit the number
 //! of calls in progress, and turn the log's errors into [`ServiceError`]s.
 
+mod planted;
 mod rounds;
 
 use std::collections::BTreeMap;
@@ -112,7 +113,7 @@ impl Log for Replica<RouteMachine> {
         deadline: Instant,
         early: Option<&'a watch::Sender<Index>>,
     ) -> Confirmed<'a> {
-        RunningReplica::read_index_early(self, deadline, early)
+        planted::read_index(self, deadline, early)
     }
 
     fn status(&self) -> Status {

@@ -257,7 +257,7 @@ impl RouteTables {
     /// remembered, so that late registrations are refused.
     pub(super) fn admit_unregister(&self, unregister: &Unregister) -> Result<bool, Refusal> {
         let Some(live) = self.registration(&unregister.key) else { return Ok(false) };
-        if planted(Bug::LateUnregisterRemoves) {
+        if !names_its_target(unregister) {
             return Ok(true);
         }
         let incarnation = unregister.claim.map(|claim| claim.incarnation);
@@ -306,6 +306,12 @@ impl RouteTables {
 
 fn is_superseded(claim: Claim, highest: Claim) -> bool {
     claim.incarnation < highest.incarnation && !planted(Bug::LatePutWins)
+}
+
+/// Whether an unregistration names the process or the epoch that it is meant for. An operator's may name neither.
+fn names_its_target(unregister: &Unregister) -> bool {
+    (unregister.claim.is_some() || unregister.epoch.is_some())
+        && !planted(Bug::LateUnregisterRemoves)
 }
 
 /// Whether the registration has changed since the difference was computed.

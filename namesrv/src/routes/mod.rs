@@ -22,6 +22,7 @@
 //! | `topic_list` | the topics of a registration and their queues, packed so that they are decoded fast |
 //! | `backup` | what backups and exports need of the tables |
 //! | `work` | counts hashes, for tests |
+//! | `planted` | a bug in restoring, for tests |
 
 mod access;
 pub(crate) mod admission;
@@ -44,6 +45,7 @@ mod known_brokers;
 mod kv;
 mod names;
 pub(crate) mod pace;
+pub(crate) mod planted;
 mod queues;
 mod register;
 mod removal;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use signpost_raft::codec;
 use signpost_raft::machine::{Index, Section};
-use signpost_raft::planted::{Bug, planted};
 
 use super::command::BrokerKey;
 use super::deletions::{DELETIONS_MAX, Deletions};
@@ -99,18 +98,9 @@ impl RouteTables {
         {
             return Err("the history of the route tables was damaged".into());
         }
-        if planted(Bug::SnapshotDropsEpoch) {
-            restored.forget_epochs();
-        }
         restored.changes.everything = true;
         *self = restored;
         Ok(())
-    }
-
-    /// A planted bug.
-    fn forget_epochs(&mut self) {
-        let forget = |live: &Registration| Arc::new(Registration { epoch: 0, ..live.clone() });
-        self.live = self.live.iter().map(|(key, live)| (key.clone(), forget(live))).collect();
     }
 
     fn load_section(

@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use signpost_raft::machine::{Index, NodeId};
-use signpost_raft::planted::{Bug, planted};
 
 use super::changes::Changes;
 use super::command::{BrokerKey, BrokerName, Claim};
@@ -108,14 +107,7 @@ impl RouteTables {
 
     /// Equal for equal tables on every replica.
     pub fn digest(&self) -> u128 {
-        if planted(Bug::HashOrderInDigest) { self.digest_in_hash_order() } else { self.digest }
-    }
-
-    /// A planted bug.
-    fn digest_in_hash_order(&self) -> u128 {
-        let names: std::collections::HashSet<&Name> = self.topics.keys().collect();
-        let length = |name: &&Name| name.bytes().map(u128::from).sum::<u128>();
-        names.iter().fold(self.digest, |sum, name| sum.rotate_left(1) ^ length(name))
+        self.digest
     }
 
     /// The version that gates new commands and rules.

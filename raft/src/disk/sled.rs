@@ -25,7 +25,7 @@ use std::fs;
 use std::io;
 use std::ops::{Bound, RangeInclusive};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ use self::rows::SledDiskRows;
 use super::mark::MarkFile;
 use super::{Disk, DiskFuture, Row, Table, check_mark, check_value};
 use crate::apart::apart;
-use crate::planted::{Bug, planted};
+use crate::{lock, planted};
 
 /// See [`SledOptions::flush_bytes`]. Small log entries take less space than this between two snapshots, so most of them
 /// are purged before they reach sled. A file of the write-ahead log must be able to hold five times this size.
@@ -101,12 +101,7 @@ impl SledDisk {
         cache_bytes: u64,
         options: SledOptions,
     ) -> Result<SledDisk, DiskOpenError> {
-        let fdatasync = !planted(Bug::FdatasyncLeftOut);
-        let options = SledOptions {
-            wal: options.wal && fdatasync,
-            sled: options.sled && fdatasync,
-            ..options
-        };
+        let options = planted::sled_options(options);
         let refused = |source| DiskOpenError::Io { dir: dir.to_owned(), source };
         fs::create_dir_all(dir).map_err(refused)?;
         if !leftovers::clear(dir, LOCK_WAIT).map_err(|error| refused_or_damaged(dir, error))? {
@@ -241,10 +236,8 @@ impl Disk for SledDisk {
     fn sync(&self) -> DiskFuture<()> {
         let rows = Arc::clone(&self.rows);
         Box::pin(async move {
-            let synced = tokio::task::spawn_blocking(move || {
-                rows.check()?;
-                SledDiskRows::write_out(&rows)?.sync()
-            });
+            let synced =
+                tokio::task::spawn_blocking(move || SledDiskRows::write_out(&rows)?.sync());
             synced.await.unwrap_or_else(|stopped| Err(io::Error::other(stopped)))
         })
     }
@@ -276,11 +269,6 @@ impl Disk for SledDisk {
         // A writer holds this lock while it waits for sled.
         in_sled + apart(true, || lock(&self.rows.wal).file_bytes())
     }
-}
-
-/// Locks `mutex`. A panic elsewhere leaves the disk unused: its callers see it as a failure.
-fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

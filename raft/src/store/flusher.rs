@@ -12,7 +12,6 @@ use tokio::time::{Instant, timeout_at};
 use super::log::contents::RaftLog;
 use super::mark::Mark;
 use crate::disk::Disk;
-use crate::planted::{Bug, planted};
 use crate::types::IoFlushed;
 
 /// How long a write may stay unsynced if nobody waits for it. A crash may lose such writes. After the restart, local
@@ -56,11 +55,6 @@ impl Flusher {
 
     /// Completes `appended` once everything that was written before this call is durable, or has failed.
     pub(super) fn complete(&self, appended: IoFlushed) {
-        if planted(Bug::AcknowledgeBeforeSync) {
-            appended.io_completed(Ok(()));
-            self.sync_lazily();
-            return;
-        }
         if let Err(mpsc::error::SendError(FlushRequest::Append(appended))) =
             self.requests.send(FlushRequest::Append(appended))
         {

@@ -23,7 +23,6 @@ use crate::codec::RECORD_BYTES_MAX;
 use crate::disk::{Disk as _, Table};
 use crate::large::LargeEntries;
 use crate::machine::Index;
-use crate::planted::{Bug, planted};
 use crate::types::{Entry, IoFlushed, LogId, LogState, TypeConfig, Vote};
 
 /// An append waits for the disk if more than this is unwritten. The followers can commit without their leader's disk, so
@@ -34,7 +33,7 @@ const UNWRITTEN_BYTES_MAX: u64 = 2 * RECORD_BYTES_MAX;
 #[derive(Clone)]
 pub(crate) struct LogStore {
     log: Arc<RaftLog>,
-    flusher: Flusher,
+    pub(super) flusher: Flusher,
     sweeper: Sweeper,
 }
 
@@ -63,6 +62,37 @@ impl LogStore {
         let log = LogStore { log, flusher, sweeper };
         log.sweep_purged()?;
         Ok(log)
+    }
+
+    /// Writes a vote, which the next sync makes durable.
+    pub(super) fn put_vote(&self, vote: &Vote) -> io::Result<()> {
+        self.log.write_out()?;
+        let mut contents = self.log.contents();
+        // If a vote went back, one term could have two leaders. Votes of one term for two candidates compare as `None`.
+        if let Some(current) = &contents.vote
+            && !matches!(vote.partial_cmp(current), Some(order) if order.is_ge())
+        {
+            return Err(refused(format!("a vote must not go back from {current} to {vote}")));
+        }
+        put_meta(&*self.log.disk, Meta::Vote, &DiskVote::from(vote))?;
+        contents.vote = Some(*vote);
+        Ok(())
+    }
+
+    /// Appends entries, which the next sync makes durable.
+    pub(super) fn put_entries(&self, entries: impl IntoIterator<Item = Entry>) -> io::Result<()> {
+        for entry in entries {
+            let last = self.log.contents().last;
+            if last.is_some_and(|last| entry.log_id.index != last.index + 1 || entry.log_id <= last)
+            {
+                return Err(refused(format!(
+                    "entry {} must not follow {last:?}: the log would have a hole",
+                    entry.log_id
+                )));
+            }
+            self.log.append(entry);
+        }
+        Ok(())
     }
 
     /// Asks the sweeper to remove all rows that hold only purged entries.
@@ -115,23 +145,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     /// Durable when it returns (Raft paper, figure 2: votes are persisted before answering).
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.log.write_out()?;
-        {
-            let mut contents = self.log.contents();
-            // If a vote went back, one term could have two leaders. Votes of one term for two candidates compare as
-            // `None`.
-            if let Some(current) = &contents.vote
-                && !matches!(vote.partial_cmp(current), Some(order) if order.is_ge())
-            {
-                return Err(refused(format!("a vote must not go back from {current} to {vote}")));
-            }
-            put_meta(&*self.log.disk, Meta::Vote, &DiskVote::from(vote))?;
-            contents.vote = Some(*vote);
-        }
-        if planted(Bug::VoteNotSynced) {
-            self.flusher.sync_lazily();
-            return Ok(());
-        }
+        self.put_vote(vote)?;
         self.flusher.sync().await
     }
 
@@ -153,17 +167,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        for entry in entries {
-            let last = self.log.contents().last;
-            if last.is_some_and(|last| entry.log_id.index != last.index + 1 || entry.log_id <= last)
-            {
-                return Err(refused(format!(
-                    "entry {} must not follow {last:?}: the log would have a hole",
-                    entry.log_id
-                )));
-            }
-            self.log.append(entry);
-        }
+        self.put_entries(entries)?;
         self.flusher.complete(appended);
         if self.log.contents().unwritten_bytes > UNWRITTEN_BYTES_MAX {
             self.flusher.sync().await?;

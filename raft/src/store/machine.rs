@@ -19,7 +19,6 @@ use super::snapshot::{SnapshotData, SnapshotStore};
 use crate::apart::{LARGE_BYTES, apart};
 use crate::codec;
 use crate::machine::{Index, Machine, NodeId, Section};
-use crate::planted::{Bug, apply_hold_up, planted};
 use crate::types::{
     CommittedLeaderId, EntryPayload, LogId, Peer, Reply, SnapshotMeta, StoredMembership, TypeConfig,
 };
@@ -120,7 +119,7 @@ impl MachineStore {
     /// `machine` must be empty: openraft restores it from the current snapshot and the log. Everything that is applied
     /// is written to `journal`, if there is one.
     pub(crate) fn new(
-        machine: impl Machine,
+        machine: impl EncodedMachine + 'static,
         snapshots: SnapshotStore,
         journal: Option<Box<dyn Journal>>,
     ) -> MachineStore {
@@ -200,9 +199,6 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
     {
         let mut batches = entries.ready_chunks(BATCH_ENTRIES_MAX);
         while let Some(batch) = batches.next().await {
-            if let Some(hold_up) = apply_hold_up() {
-                tokio::time::sleep(hold_up).await;
-            }
             let mut answers = Vec::new();
             for entry in batch {
                 let (entry, responder) = entry?;
@@ -274,10 +270,9 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         }
         apart(true, || self.restore(meta, &data))?;
         self.snapshots.adopt(meta, data).await?;
-        let former = std::mem::replace(&mut self.applied, meta.last_log_id);
+        self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        let served = if planted(Bug::SnapshotIndexTooOld) { former } else { self.applied };
-        self.machine.publish(index_of(served.as_ref()).unwrap_or(0));
+        self.machine.publish(index_of(self.applied.as_ref()).unwrap_or(0));
         Ok(())
     }
 

@@ -14,6 +14,7 @@
 //! | [`machine`] | openraft's state machine around a [`Machine`](crate::machine::Machine) |
 //! | [`identity`] | whose disk this is |
 //! | [`journal`] | what was applied, for checkers to replay |
+//! | [`planted`] | wrappers around log and machine, with bugs for tests |
 //!
 //! After a crash the disk holds a prefix of what was written ([`crate::disk`]). The order of all writes here relies on
 //! that promise, and on no stronger one.
@@ -27,6 +28,7 @@ pub mod journal;
 pub mod log;
 pub(crate) mod machine;
 mod mark;
+pub(crate) mod planted;
 mod record;
 pub(crate) mod snapshot;
 mod sweeper;
