@@ -24,18 +24,21 @@ fn cargo(dir: &Path, words: &[&str]) -> Output {
     command.output().expect("cargo starts")
 }
 
-/// The first program on this page.
+/// The first program on this page, or in this crate's documentation.
 fn example_of(page: &str) -> String {
     let manual = fs::read_to_string(workspace().join(page)).expect("read");
-    let lines = manual.lines().skip_while(|line| *line != "```rust,no_run").skip(1);
+    let margin = if page.ends_with(".rs") { "//! ".len() } else { 0 };
+    let lines = manual.lines().map(|line| line.get(margin..).unwrap_or_default());
+    let lines = lines.skip_while(|line| *line != "```rust,no_run").skip(1);
     lines.take_while(|line| *line != "```").map(|line| line.to_owned() + "\n").collect()
 }
 
 #[test]
 fn the_example_of_the_manual_is_the_one_that_the_cluster_suite_runs() {
-    let file = fs::read_to_string(workspace().join("mq/examples/orders.rs")).expect("read");
-    assert_eq!(example_of("README.md"), file);
-    assert_eq!(example_of("docs/CONSUMER.md"), file);
+    let file = fs::read_to_string(workspace().join("examples/orders.rs")).expect("read");
+    for page in ["README.md", "docs/CONSUMER.md", "mq/src/lib.rs"] {
+        assert_eq!(example_of(page), file, "{page}");
+    }
 }
 
 #[test]

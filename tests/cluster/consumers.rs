@@ -1,7 +1,7 @@
 //! The consumers of `signpost-mq` and of the command line, with our own brokers.
 
 mod commands;
-#[path = "../../mq/examples/orders.rs"]
+#[path = "../../examples/orders.rs"]
 #[expect(dead_code, reason = "its `main` has a fixed address")]
 mod example;
 mod failures;
