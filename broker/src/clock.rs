@@ -8,12 +8,13 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
+use crate::mutex::lock;
 use crate::{checked, durable};
 
 /// The count is written no more often, in ms.
@@ -90,7 +91,7 @@ impl Clock {
 
     /// Writes the count down if that was not done for a minute. Blocks for file operations.
     pub(crate) fn tick(&self) {
-        let kept_ms = *self.kept_ms.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept_ms = *lock(&self.kept_ms);
         if self.now_ms() - kept_ms >= KEEP_EVERY_MS
             && let Err(error) = self.keep()
         {
@@ -104,7 +105,7 @@ impl Clock {
         let since_boot_ms = passed_ms - self.ahead_ms;
         let at = Moment { boot_id: self.boot_id.clone(), since_boot_ms };
         durable::write_file(&self.path, &checked::line(&Kept { passed_ms, at })?)?;
-        *self.kept_ms.lock().unwrap_or_else(PoisonError::into_inner) = passed_ms;
+        *lock(&self.kept_ms) = passed_ms;
         Ok(())
     }
 }

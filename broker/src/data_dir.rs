@@ -3,13 +3,14 @@
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use signpost_client::{BrokerIdentity, Incarnations};
 
 use crate::config::BrokerConfig;
+use crate::mutex::lock;
 use crate::{durable, table_file};
 
 /// So many former incarnations are remembered.
@@ -100,7 +101,7 @@ pub(crate) struct Processes {
 
 impl Processes {
     fn identity(&self) -> MutexGuard<'_, Identity> {
-        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.identity)
     }
 
     /// This process: above every former one. Durable before anybody sees it.
@@ -155,7 +156,7 @@ impl DataDir {
     pub(crate) fn open(config: &BrokerConfig, now_ms: u64) -> Result<Self, DataDirError> {
         let path = &config.data_dir;
         durable::create_directory(path).map_err(|error| io_error(path, error))?;
-        let lock = lock(path)?;
+        let lock = lock_file(path)?;
         let file = path.join("identity.json");
         let known = read(&file)?;
         let ours = |identity: &Identity| {
@@ -218,7 +219,7 @@ fn read(file: &Path) -> Result<Option<Identity>, DataDirError> {
     }
 }
 
-fn lock(path: &Path) -> Result<File, DataDirError> {
+fn lock_file(path: &Path) -> Result<File, DataDirError> {
     let file = path.join("lock");
     let mut options = OpenOptions::new();
     let opened = options.write(true).create(true).truncate(false).open(&file);

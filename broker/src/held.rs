@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use signpost_remoting::message::StoredMessage;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::mutex::lock;
 use crate::store::tags::SCHEDULE_TOPIC;
 
 #[derive(Debug, Default)]
@@ -63,7 +64,7 @@ impl HeldPulls {
     }
 
     fn waiters(&self) -> MutexGuard<'_, Waiters> {
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiters)
     }
 
     /// Lets a pull wait; None if too many wait, in all or on this connection.

@@ -9,10 +9,10 @@
 //! | `requests/`, `delivery.rs`, `metrics_endpoint.rs` | answers to requests, by their codes; delivery of delayed messages; metrics over HTTP |
 //! | `replication/` | in a broker group: roles, the in-sync set, the HA port |
 //! | `service.rs` | the state of a running broker, which all of these use |
-//! | `topics.rs`, `topic_file.rs`, `topic_changes.rs`, `attributes.rs`, `deletions.rs`, `groups.rs`, `offsets.rs` | the broker's tables; `table_file.rs` keeps them on disk |
+//! | `topics.rs`, `topic_file.rs`, `topic_changes.rs`, `topic_listing.rs`, `attributes.rs`, `deletions.rs`, `groups.rs`, `offsets.rs` | the broker's tables; `table_file.rs` keeps them on disk |
 //! | `name_cluster.rs`, `topic_reports.rs`, `name_replicas.rs` | what the name cluster knows of this broker's topics; how it learns of changes; where its replicas are |
 //! | `clients.rs`, `locks.rs`, `held.rs`, `schedule.rs`, `gate.rs` | members of groups; their locked queues; pulls that wait; rules of delayed messages; a bound on reads |
-//! | `metrics.rs`, `statistics.rs`, `times.rs`, `memory.rs` | counters; the size of the machine's memory |
+//! | `metrics.rs`, `statistics.rs`, `times.rs`, `memory.rs`, `mutex.rs` | counters; the size of the machine's memory; locking |
 //! | `data_dir.rs`, `clock.rs`, `checked.rs`, `durable.rs` | the data directory and its lock; the time that has really passed; small files that survive a crash |
 //! | [`BrokerConfig`] (`config.rs`), `names.rs`, `refused.rs`, `not_served.rs` | options; legal names; errors as RocketMQ answers them; features that are missing |
 //! | [`store`] | the commit log, and what is built from it: consume queues, index; retention |
@@ -40,6 +40,7 @@ mod locks;
 mod memory;
 mod metrics;
 mod metrics_endpoint;
+mod mutex;
 mod name_cluster;
 mod name_replicas;
 mod names;
@@ -57,6 +58,7 @@ mod table_file;
 mod times;
 mod topic_changes;
 mod topic_file;
+mod topic_listing;
 mod topic_reports;
 mod topics;
 

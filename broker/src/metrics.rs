@@ -2,8 +2,8 @@
 //! The names are RocketMQ 5's (`BrokerMetricsConstant`, `DefaultStoreMetricsConstant`).
 
 use std::fmt;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use signpost_remoting::body::stats::PassedSince;
 
+use crate::mutex::lock;
 use crate::names::{self, RETRY_PREFIX};
 use crate::statistics::{Counted, Statistics, Unit};
 use crate::times::Times;
@@ -190,7 +191,7 @@ impl Metrics {
     /// How often something has happened a second since the last question: messages stored, messages handed out, pulls that
     /// found messages, pulls that did not. Questions within a second get the same answer.
     pub(crate) fn rates(&self, now_ms: i64) -> [f64; 4] {
-        let mut last = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.rates);
         let elapsed_ms = now_ms - last.at_ms;
         if elapsed_ms >= RATE_MS {
             let counts = [

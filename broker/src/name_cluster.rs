@@ -15,6 +15,7 @@ use signpost_remoting::response;
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::mutex::lock;
 use crate::refused::Refused;
 use crate::topics::{Topic, perm};
 
@@ -224,7 +225,7 @@ impl NameCluster {
 
     /// The question for a topic; None if too many topics are being asked for.
     fn question(&self, topic: &str) -> Option<Arc<AsyncMutex<Option<Answered>>>> {
-        let mut questions = self.questions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut questions = lock(&self.questions);
         if let Some(question) = questions.get(topic) {
             return Some(Arc::clone(question));
         }

@@ -8,13 +8,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_remoting::response;
 
 use crate::clock::{self, Clock};
+use crate::mutex::lock;
 use crate::refused::Refused;
 use crate::store::tags::SCHEDULE_TOPIC;
 use crate::table_file;
@@ -71,7 +72,7 @@ impl Schedule {
     pub(crate) fn take_over(&self, log_end: u64) {
         let (clock_ms, wall_ms) = (self.clock.now_ms(), clock::wall_ms());
         let now = TakenOver { log_end: log_end.cast_signed(), clock_ms, wall_ms };
-        *self.taken_over.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+        *lock(&self.taken_over) = Some(now);
     }
 
     /// Sets where the log ended when the broker started.
@@ -109,7 +110,7 @@ impl Schedule {
     /// When a delayed message is due, by the broker's clock.
     pub(crate) fn due_ms(&self, level: usize, message: &StoredMessage) -> i64 {
         let delay_ms = self.levels_ms[level - 1];
-        let taken_over = *self.taken_over.lock().unwrap_or_else(PoisonError::into_inner);
+        let taken_over = *lock(&self.taken_over);
         if let Some(then) = taken_over.filter(|then| message.physical_offset < then.log_end) {
             let waited_ms = then.wall_ms.saturating_sub(message.store_timestamp_ms);
             return then.clock_ms + delay_ms - waited_ms.clamp(0, delay_ms);

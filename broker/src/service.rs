@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use signpost_remoting::{Connection, response};
 use tokio::sync::Mutex as AsyncMutex;
@@ -19,6 +19,7 @@ use crate::groups::Groups;
 use crate::held::HeldPulls;
 use crate::locks::QueueLocks;
 use crate::metrics::Metrics;
+use crate::mutex::lock;
 use crate::name_cluster::NameCluster;
 use crate::offsets::Offsets;
 use crate::refused::Refused;
@@ -68,11 +69,11 @@ pub(crate) struct Service {
 
 impl Service {
     pub(crate) fn clients(&self) -> MutexGuard<'_, Clients<Connection>> {
-        self.clients.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.clients)
     }
 
     pub(crate) fn locks(&self) -> MutexGuard<'_, QueueLocks> {
-        self.locks.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.locks)
     }
 
     /// Runs work that reads files on a thread where it may block, as soon as the bound on reads allows.

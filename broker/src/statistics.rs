@@ -8,6 +8,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
 use signpost_remoting::body::stats::{Passed, PassedSince};
 
+use crate::mutex::lock;
+
 /// Totals are noted this often, at most.
 const NOTE_EVERY_MS: u64 = 10_000;
 /// Between two notes of a window, and how far it reaches back.
@@ -105,7 +107,7 @@ impl Counted {
     }
 
     fn windows(&self) -> MutexGuard<'_, [Window; 3]> {
-        self.windows.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.windows)
     }
 
     fn totals(&self, at_ms: u64) -> Totals {

@@ -15,6 +15,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use signpost_client::types::DataVersion;
+use signpost_remoting::body;
 use signpost_remoting::response;
 use tokio::sync::Mutex;
 
@@ -48,6 +49,13 @@ impl From<TableVersion> for DataVersion {
     fn from(version: TableVersion) -> Self {
         let TableVersion { counter, timestamp, state_version } = version;
         Self { counter, timestamp, state_version }
+    }
+}
+
+impl From<TableVersion> for body::DataVersion {
+    fn from(version: TableVersion) -> Self {
+        let TableVersion { counter, timestamp: timestamp_ms, state_version } = version;
+        Self { counter, state_version, timestamp_ms }
     }
 }
 

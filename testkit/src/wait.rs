@@ -57,3 +57,11 @@ where
     }
     looks
 }
+
+/// Looks until a condition holds.
+///
+/// # Panics
+/// When [`PATIENCE`] is over.
+pub async fn until_true(what: &str, mut holds: impl FnMut() -> bool) {
+    until(what, || std::future::ready(holds().then_some(()).ok_or("not yet"))).await;
+}

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use signpost_client::types::{GroupRoles, PutInSync};
@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::in_sync::{InSync, NotAgreed, Rules, SlaveState, Wish};
 use super::traffic::Traffic;
+use crate::mutex::lock;
 use crate::store::epochs::Epochs;
 use crate::store::read::Reader;
 
@@ -62,11 +63,11 @@ impl Mastership {
     }
 
     pub(super) fn in_sync(&self) -> MutexGuard<'_, InSync> {
-        self.in_sync.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.in_sync)
     }
 
     pub(super) fn connections(&self) -> MutexGuard<'_, Connections> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.connections)
     }
 
     /// The slaves that are connected.

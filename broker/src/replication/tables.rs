@@ -27,6 +27,7 @@ use crate::schedule::DeliveryProgress;
 use crate::service::Service;
 use crate::store::Piece;
 use crate::store::tags::SCHEDULE_TOPIC;
+use crate::topic_listing::TopicListing;
 use crate::topics::{QUEUES_MAX, Topic, perm, topic_of};
 
 /// The pause between two copies of the offsets. Large tables are asked for less often.
@@ -41,24 +42,6 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 enum TableChange {
     Topic(String, Option<Topic>, Attributes),
     Group(String, Option<SubscriptionGroup>),
-}
-
-/// The answer to 21.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct AllTopics {
-    topic_config_table: BTreeMap<String, ListedTopic>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ListedTopic {
-    read_queue_nums: u32,
-    write_queue_nums: u32,
-    perm: u32,
-    topic_sys_flag: u32,
-    order: bool,
-    attributes: Option<Attributes>,
 }
 
 /// The answer to 201.
@@ -224,23 +207,13 @@ impl<'a> MasterTables<'a> {
         let (service, _turn) = (self.service, self.as_of.lock().await);
         let log_end = service.reader.written();
         let mut listed =
-            self.ask::<AllTopics>(request::GET_ALL_TOPIC_CONFIG).await?.topic_config_table;
+            self.ask::<TopicListing>(request::GET_ALL_TOPIC_CONFIG).await?.topic_config_table;
         listed.retain(|name, _| names::check(name).is_ok());
         let mut topics = BTreeMap::new();
-        for (name, topic) in listed {
-            let ListedTopic {
-                read_queue_nums,
-                write_queue_nums,
-                perm,
-                topic_sys_flag,
-                order,
-                attributes,
-            } = topic;
-            service.attributes.set(&name, attributes.unwrap_or_default()).await?;
-            topics.insert(
-                name,
-                Topic { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order },
-            );
+        for (name, listed) in listed {
+            let (topic, attributes) = listed.into_parts();
+            service.attributes.set(&name, attributes).await?;
+            topics.insert(name, topic);
         }
         service.topics.replace(topics, &service.config).await?;
         self.replication.topics_as_of.store(log_end, Ordering::Relaxed);

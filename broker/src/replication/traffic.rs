@@ -1,8 +1,9 @@
 //! What has passed over a connection of the HA port, for operators.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use crate::clock;
+use crate::mutex::lock;
 
 /// The counts of one connection.
 #[derive(Debug, Default)]
@@ -21,7 +22,7 @@ pub(super) struct TrafficCounts {
 
 impl Traffic {
     pub(super) fn counts(&self) -> MutexGuard<'_, TrafficCounts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// So many bytes of the log have passed, up to this offset. A heartbeat has none.

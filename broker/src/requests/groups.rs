@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use signpost_remoting::RemotingCommand;
+use signpost_remoting::body::SubscriptionGroup;
 use signpost_remoting::body::consumers::{AllProducers, ProducerConnections};
 use signpost_remoting::body::group::all_groups;
 use signpost_remoting::body::stats::{GroupProgress, Progress, broker_consume_stats};
-use signpost_remoting::body::{DataVersion, SubscriptionGroup};
 use signpost_remoting::broker::{
     BrokerConsumeStatsHeader, ConsumerGroupHeader, DeleteGroupHeader, GetGroupHeader,
     ProducerGroupHeader,
@@ -18,7 +18,6 @@ use signpost_remoting::response;
 use crate::refused::{Answer, Refused, done};
 use crate::replication::shared;
 use crate::service::Service;
-use crate::table_file::TableVersion;
 use crate::topics::Topic;
 
 /// How far a group is in a topic: queue → next offset.
@@ -38,9 +37,7 @@ impl Service {
     /// GET_ALL_SUBSCRIPTIONGROUP_CONFIG (201).
     pub(super) fn all_groups(&self) -> Answer {
         let table = self.groups.table();
-        let TableVersion { counter, timestamp: timestamp_ms, state_version } = table.data_version;
-        let version = DataVersion { state_version, counter, timestamp_ms };
-        Ok(done().with_body(all_groups(&table.groups, version)))
+        Ok(done().with_body(all_groups(&table.groups, table.data_version.into())))
     }
 
     /// GET_SUBSCRIPTIONGROUP_CONFIG (352).

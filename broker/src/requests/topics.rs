@@ -21,6 +21,7 @@ use crate::refused::{Answer, Refused, done};
 use crate::replication::shared;
 use crate::service::Service;
 use crate::topic_changes::LogPosition;
+use crate::topic_listing::{ListedTopic, TopicListing};
 use crate::topics::{self, QUEUES_MAX, Topic, TopicTable};
 
 /// Between two questions to the name cluster for changes that are still to be made.
@@ -34,33 +35,21 @@ impl Service {
             let text = format!("No topic in this broker. topic: {name}");
             Refused::new(response::TOPIC_NOT_EXIST, text)
         })?;
-        Ok(done().with_body(body::json::standard(&self.shown(&name, &topic))))
+        Ok(done().with_body(body::json::standard(&self.listed(&name, &topic))))
     }
 
-    /// A topic as tools read it (RocketMQ `TopicConfig`).
-    fn shown(&self, name: &str, topic: &Topic) -> serde_json::Value {
-        serde_json::json!({
-            "attributes": self.attributes.of(name),
-            "order": topic.order,
-            "perm": topic.perm,
-            "readQueueNums": topic.read_queue_nums,
-            "topicFilterType": "SINGLE_TAG",
-            "topicName": name,
-            "topicSysFlag": topic.topic_sys_flag,
-            "writeQueueNums": topic.write_queue_nums,
-        })
+    fn listed(&self, name: &str, topic: &Topic) -> ListedTopic {
+        ListedTopic::new(name, topic, self.attributes.of(name))
     }
 
     /// GET_ALL_TOPIC_CONFIG (21).
     pub(super) fn all_topics(&self) -> Answer {
         let table = self.topics.table();
         let topics = table.topics.iter();
-        let topics = topics.map(|(name, topic)| (name.clone(), self.shown(name, topic)));
-        let shown = serde_json::json!({
-            "dataVersion": table.data_version,
-            "topicConfigTable": topics.collect::<serde_json::Map<_, _>>(),
-        });
-        Ok(done().with_body(body::json::standard(&shown)))
+        let topic_config_table =
+            topics.map(|(name, topic)| (name.clone(), self.listed(name, topic))).collect();
+        let listing = TopicListing { data_version: table.data_version.into(), topic_config_table };
+        Ok(done().with_body(body::json::standard(&listing)))
     }
 
     /// GET_SYSTEM_TOPIC_LIST_FROM_BROKER (305).

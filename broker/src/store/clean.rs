@@ -1,7 +1,7 @@
 //! Removes old segments, and checks whether the disk has room.
 
+use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
 
 use super::append::writer_has_gone;
 use super::error::io_error;
@@ -9,6 +9,7 @@ use super::keeper::{self, Task};
 use super::retention::{AGES_FILE, Ages, Cleaned, FORCED_MAX, Retention};
 use super::{LOG_DIRECTORY, Store, StoreError, own};
 use crate::checked;
+use crate::mutex::lock;
 
 impl Store {
     /// Removes the segments that are older than the retention, and checks whether the disk has room for messages. It
@@ -65,7 +66,7 @@ impl Store {
     }
 
     fn note(&self, full: &[u64], now_ms: i64) -> MutexGuard<'_, Ages> {
-        let mut ages = self.ages.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ages = lock(&self.ages);
         if ages.note(full, now_ms) {
             let disk = &self.reader.0.derived.files.disk;
             let kept = checked::line(&*ages).and_then(|line| disk.replace(AGES_FILE, &line));

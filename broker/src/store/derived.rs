@@ -15,6 +15,7 @@ use super::files::{Dirty, OpenFiles};
 use super::index::{Key, Shape};
 use super::index_files::{INDEX_DIRECTORY, Index};
 use super::queues::{ENTRY_BYTES, Entry, Queue, Queues};
+use crate::mutex::lock;
 
 /// Where in the data directory the consume queues are. Each topic has a directory, and in it each queue has one.
 pub(super) const QUEUES_DIRECTORY: &str = "consumequeue";
@@ -119,7 +120,7 @@ impl Derived {
     }
 
     pub(super) fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.index)
     }
 
     /// Writes the entries that are only in memory to files, to free the memory. It does not sync them.

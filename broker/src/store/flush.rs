@@ -1,13 +1,14 @@
 //! Notes how far the log is synced, and whether the store has failed for good.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::watch;
 
 use super::StoreError;
 use super::disk::DiskFile;
+use crate::mutex::lock;
 
 /// When an append is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +65,7 @@ impl LogEnd {
     }
 
     fn state(&self) -> MutexGuard<'_, LogEndState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// The log continues in another file. Everything before it is synced.

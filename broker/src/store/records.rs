@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, Bytes};
 use rustix::io::Errno;
@@ -12,6 +12,7 @@ use super::derived::Derived;
 use super::disk::{DiskFile, read_exact_at, read_up_to};
 use super::queues::Entry;
 use super::{LOG_DIRECTORY, MAX_APPEND_BYTES};
+use crate::mutex::lock;
 
 /// Records that are no further apart than this are read together.
 const GAP_BYTES: u64 = 4096;
@@ -143,7 +144,7 @@ impl Records {
 
     /// Segments have been removed, or have other sizes.
     pub(super) fn forget_sizes(&self) {
-        self.segments.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        lock(&self.segments).clear();
     }
 
     /// The segment that an offset lies in, also if queues and index have not reached it.
@@ -152,7 +153,7 @@ impl Records {
             let (start, bytes) = segments.range(..=offset).next_back()?;
             (offset - start < *bytes).then_some((*start, *bytes))
         };
-        let mut segments = self.segments.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut segments = lock(&self.segments);
         let found = match holding(&segments) {
             None => {
                 // The writer has begun a further one since.
@@ -243,7 +244,7 @@ pub(super) struct Unreadable(Mutex<BTreeSet<(u64, i64)>>);
 impl Unreadable {
     /// Logs each of them once, however many groups skip it.
     pub(super) fn add(&self, topic: &str, unreadable: &[Wanted]) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         for Wanted { entry, queue_id, queue_offset } in unreadable {
             if known.len() < UNREADABLE_MAX && known.insert((entry.physical_offset, *queue_offset))
             {
@@ -261,7 +262,7 @@ impl Unreadable {
     }
 
     pub(super) fn count(&self) -> u64 {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).len() as u64
+        lock(&self.0).len() as u64
     }
 }
 

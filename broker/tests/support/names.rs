@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use signpost_client::types::headers::encode_name;
 use signpost_client::types::{Patch, Registration, TopicConfig};
+use signpost_testkit::wait::until_true;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
@@ -90,13 +90,7 @@ impl Names {
 
     /// Waits until what was asked is as wanted.
     pub async fn until(&self, what: &str, wanted: impl Fn(&Asked) -> bool) {
-        for _ in 0..1000 {
-            if wanted(&self.asked()) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        panic!("ten seconds, and not yet: {what}");
+        until_true(what, || wanted(&self.asked())).await;
     }
 }
 

@@ -40,7 +40,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::sync::{Mutex, MutexGuard, Once};
 use std::time::Duration;
 
 use signpost_raft::machine::Term;
@@ -56,6 +56,7 @@ use self::roles::RoleWaiters;
 pub(crate) use self::roles::roles_of;
 use crate::keyed_locks::KeyedLocks;
 use crate::liveness::address::{host_of, is_one_host};
+use crate::mutex::lock;
 use crate::routes::command::{BrokerKey, BrokerName};
 use crate::service::NameService;
 
@@ -109,19 +110,19 @@ impl Controller {
 
     /// For how long this replica has run. While it was frozen it could not hear anybody, so that time does not count.
     fn now(&self) -> Duration {
-        let mut clock = self.clock.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clock = lock(&self.clock);
         let now = Instant::now();
         *clock = (clock.0 + (now - clock.1).min(GAP_MAX), now);
         clock.0
     }
 
     fn heartbeats(&self) -> MutexGuard<'_, Heartbeats> {
-        self.heartbeats.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.heartbeats)
     }
 
     /// The memory of the leader of this term.
     fn memory(&self, term: Term) -> MutexGuard<'_, LeaderMemory> {
-        let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut memory = lock(&self.memory);
         if memory.term != term {
             *memory = LeaderMemory { term, since: self.now(), last_heard: BTreeMap::new() };
         }

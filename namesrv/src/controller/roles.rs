@@ -2,13 +2,14 @@
 //! as soon as any replica has applied it, also where no replica may call them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use signpost_api::GroupRoles;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::mutex::lock;
 use crate::reads::{Consistency, Read};
 use crate::routes::RouteTables;
 use crate::routes::command::BrokerName;
@@ -29,7 +30,7 @@ pub(super) struct RoleWaiters {
 
 impl RoleWaiters {
     fn by_name(&self) -> MutexGuard<'_, BTreeMap<BrokerName, watch::Sender<GroupRoles>>> {
-        self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.by_name)
     }
 }
 

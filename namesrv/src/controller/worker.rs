@@ -13,6 +13,7 @@ use super::gather::NamedGroup;
 use super::notices::Notices;
 use super::troubles::Troubles;
 use crate::log::Role;
+use crate::mutex::lock;
 use crate::routes::RegistrationEvent;
 use crate::routes::group::Group;
 use crate::service::NameService;
@@ -66,8 +67,7 @@ impl NameService {
             if now >= swept + SWEEP_INTERVAL {
                 controller.heartbeats().sweep(now);
                 let view = self.reads.peek();
-                let mut memory =
-                    controller.memory.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+                let mut memory = lock(&controller.memory);
                 memory.last_heard.retain(|name, _| view.tables.group(name).is_some());
                 swept = now;
             }

@@ -1,13 +1,14 @@
 //! All brokers and clusters (106). Every broker of 5.x asks for them every 5 s, so the answer is written once
 //! after each change, and not for each request. Source: RocketMQ 5.3.3 `RouteInfoManager.getAllClusterInfo`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use signpost_remoting::body::{BrokerData, ClusterInfo, STANDARD_JSON_VERSION, json};
 use signpost_remoting::{RemotingCommand, Reply};
 
 use super::{Shared, done};
+use crate::mutex::lock;
 use crate::routes::{BrokerRow, KnownBrokers, Name, RouteTables};
 
 /// The answers for the brokers that were registered at the last request.
@@ -31,7 +32,7 @@ pub(super) fn answer(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
 impl ClusterInfoCache {
     /// Requests that arrive while an answer is written wait for it, which is faster than writing it again.
     fn answer(&self, tables: &RouteTables, is_former: bool) -> Bytes {
-        let mut written = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = lock(&self.0);
         let of_now = written.take().filter(|written| tables.has_only(&written.of));
         let written = written.insert(of_now.unwrap_or_else(|| CachedAnswers {
             of: tables.known_brokers(),

@@ -42,7 +42,7 @@ mod writing;
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use signpost_remoting::connection::{CloseReason, Ended};
@@ -57,6 +57,7 @@ use self::handlers::{handler_of, refused};
 use self::registration::Registrations;
 use crate::config::RemotingConfig;
 use crate::errors::ServiceError;
+use crate::mutex::lock;
 use crate::service::NameService;
 
 /// The shortest time between two log lines about peers that do not speak RocketMQ's protocol.
@@ -121,7 +122,7 @@ impl Gateway {
             CloseReason::Protocol(_) => "another protocol, or a broken program",
             _ => return,
         };
-        let mut last = self.0.last_no_frame.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.0.last_no_frame);
         let now = Instant::now();
         if last.is_none_or(|last| now >= last + NO_FRAME_INTERVAL) {
             *last = Some(now);

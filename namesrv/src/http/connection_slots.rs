@@ -2,11 +2,13 @@
 //! health checks and operators are answered, others only if a slot becomes free soon.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
+
+use crate::mutex::lock;
 
 /// Connections that are accepted when all slots are taken.
 const EXTRA: usize = 64;
@@ -64,7 +66,7 @@ impl ConnectionSlots {
     }
 
     fn warn(&self) {
-        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned_at = lock(&self.warned_at);
         if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *warned_at = Some(Instant::now());
             tracing::warn!(
@@ -96,7 +98,7 @@ impl ConnectionSlot {
     }
 
     fn become_regular(&self, permit: OwnedSemaphorePermit) {
-        *self.permit.lock().unwrap_or_else(PoisonError::into_inner) = permit;
+        *lock(&self.permit) = permit;
         self.is_extra.store(false, Ordering::Relaxed);
     }
 

@@ -1,6 +1,6 @@
 //! What all handlers share, and the answers that they give.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::response::Response;
@@ -14,6 +14,7 @@ use super::body::BodyBudget;
 use super::metrics::Metrics;
 use super::token::AdminToken;
 use crate::config::NodeConfig;
+use crate::mutex::lock;
 use crate::reads::Consistency;
 use crate::service::NameService;
 
@@ -70,7 +71,7 @@ impl Leaderless {
 
     /// How long it has lasted, if it still does.
     pub(super) fn lasts(&self, leader_known: bool, now: Instant) -> Duration {
-        let mut since = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = lock(&self.0);
         if leader_known {
             *since = None;
             return Duration::ZERO;

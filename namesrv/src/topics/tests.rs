@@ -2,16 +2,15 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use signpost_remoting::{
     Connection, Handler, RemotingCommand, Reply, ServerLimits, SigningKey, request, response, serve,
 };
+use signpost_testkit::wait::until_true;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::pending::{self, is_any};
@@ -106,16 +105,6 @@ async fn listen(at: &str, broker: Broker) -> (SocketAddr, Arc<Broker>, JoinHandl
     (address, broker, tokio::spawn(serving))
 }
 
-async fn until(what: &str, is_so: impl Fn() -> bool) {
-    for _ in 0..1_000 {
-        if is_so() {
-            return;
-        }
-        sleep(Duration::from_millis(10)).await;
-    }
-    panic!("ten seconds, and not yet: {what}");
-}
-
 fn asked(broker: &Broker) -> Vec<Asked> {
     std::mem::take(&mut *broker.asked.lock().unwrap())
 }
@@ -169,7 +158,7 @@ async fn deleted_stays_deleted_until_the_broker_is_back_and_has_confirmed_it() {
     }
 
     let (_, broker, _serving) = listen(&address.to_string(), Broker::default()).await;
-    until("the broker has deleted it", || !scene.is_pending()).await;
+    until_true("the broker has deleted it", || !scene.is_pending()).await;
     assert_eq!(asked(&broker), [deleted("T")]);
     let mut register = registered("a", 3, address, &["T", "U"]);
     register.claim.as_mut().expect("named").incarnation = 2;
@@ -188,7 +177,7 @@ async fn a_topic_that_is_made_anew_is_deleted_first_where_it_was_not() {
     let changed = scene.change("T", put("a", Some(8))).await.expect("made in the routes");
     assert_eq!(changed.missing.len(), 1, "{changed:?}");
     let (_, broker, _serving) = listen(&address.to_string(), Broker::default()).await;
-    until("the broker has caught up", || !scene.is_pending()).await;
+    until_true("the broker has caught up", || !scene.is_pending()).await;
     assert_eq!(asked(&broker), [deleted("T"), created("T", 8)]);
 }
 
@@ -243,9 +232,9 @@ async fn who_was_away_deletes_it_on_return_and_registrations_by_hand_count_at_on
     scene.register(back).await.expect("registered");
     let is_listed = scene.tables().topic("T").is_some_and(|row| row.queue("b").is_some());
     assert!(!is_listed, "a message that it acknowledged now would be deleted");
-    until("b is told", || asked(&broker) == [deleted("T")]).await;
+    until_true("b is told", || asked(&broker) == [deleted("T")]).await;
     let is_done = || !pending::of_topic(&scene.tables(), "T").contains_key("b");
-    until("b has nothing left to do", is_done).await;
+    until_true("b has nothing left to do", is_done).await;
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ mod snapshot;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::Stream;
@@ -37,6 +37,7 @@ use super::hello::Purpose;
 use super::message::{PeerRequest, PeerResponse, command_bytes};
 use crate::apart::{LARGE_BYTES, polled_apart};
 use crate::large;
+use crate::lock;
 use crate::machine::{Index, NodeId};
 use crate::store::snapshot::SnapshotData;
 use crate::types::{Peer, TypeConfig};
@@ -82,7 +83,7 @@ impl PeerClients {
     }
 
     fn take_unused(&self, id: NodeId, peer: &Peer) -> Option<Connection> {
-        let mut unused = self.unused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unused = lock(&self.unused);
         let (known, mut connection, since) = unused.remove(&id)?;
         let usable = known == *peer && since.elapsed() < UNUSED_MAX && connection.is_usable();
         usable.then_some(connection)
@@ -126,7 +127,7 @@ impl Drop for PeerClient {
         if self.target.purpose == Purpose::Log && !self.connection.is_closed() {
             let connection = std::mem::take(&mut self.connection);
             let unused = (self.target.peer.clone(), connection, Instant::now());
-            let mut connections = self.unused.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut connections = lock(&self.unused);
             connections.insert(self.target.id, unused);
         }
     }

@@ -1,7 +1,7 @@
 //! The connections of brokers: which requests have arrived on them, and what they say about whether the brokers
 //! are alive.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use signpost_raft::machine::Index;
 use signpost_remoting::Connection;
@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::history::{RegistrationHash, RequestHistory, Turn};
 use crate::errors::ServiceError;
+use crate::mutex::lock;
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
 
@@ -26,7 +27,7 @@ impl BrokerConnections {
     }
 
     pub(super) fn history(&self) -> MutexGuard<'_, RequestHistory<Connection>> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.history)
     }
 
     /// A request of this broker has arrived.

@@ -1,7 +1,7 @@
 //! Sends repeated registrations to the leader. One call contains all that wait, so that many brokers which
 //! repeat their registrations at the same time need only one read-index round.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::answers::RenewalAnswer;
 use crate::errors::{ServiceError, Unavailable};
+use crate::mutex::lock;
 use crate::service::NameService;
 use crate::service::caller::AskedRenewal;
 
@@ -92,6 +93,6 @@ impl Renewals {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.queue)
     }
 }

@@ -4,7 +4,7 @@
 //! another replica.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::super::admission::holder_of_token;
 use super::super::state::ApiState;
 use crate::access::{Identity, token_hash};
+use crate::mutex::lock;
 
 /// How long a login lasts.
 pub(super) const LOGIN_LASTS: Duration = Duration::from_secs(8 * 3_600);
@@ -46,7 +47,7 @@ impl Login {
 
     /// Stores what the next page shall say, and returns what was stored before.
     pub(super) fn replace_notice(&self, notice: Option<Banner>) -> Option<Banner> {
-        std::mem::replace(&mut self.notice.lock().unwrap_or_else(PoisonError::into_inner), notice)
+        std::mem::replace(&mut lock(&self.notice), notice)
     }
 
     /// Whether its time is not over, and its token has not been revoked.
@@ -63,7 +64,7 @@ pub(super) struct Logins(Mutex<BTreeMap<[u8; 32], Arc<Login>>>);
 
 impl Logins {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], Arc<Login>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Logs the holder of a token in, and returns the value of the cookie. None: nobody has this token.
