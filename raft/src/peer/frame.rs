@@ -23,6 +23,9 @@ const HELLO_BYTES_MAX: usize = 64 * 1024;
 /// The largest frame after the handshake: it has room for the largest record.
 const FRAME_BYTES_MAX: usize = codec::RECORD_BYTES_MAX as usize + 1024;
 
+/// The size with which [`Framed`] makes its buffers.
+const BUFFER_BYTES: usize = 8 * 1024;
+
 /// The number of a request on its connection. The answer has the same number.
 pub(crate) type CallId = u64;
 
@@ -71,7 +74,12 @@ impl Frames {
             frame.put_slice(message);
             self.framed.send(frame.freeze()).await
         };
-        polled_apart(message.len() >= LARGE_BYTES, sending).await
+        let is_large = message.len() >= LARGE_BYTES;
+        polled_apart(is_large, sending).await?;
+        if is_large {
+            renew(self.framed.write_buffer_mut());
+        }
+        Ok(())
     }
 
     /// Receives the next message without decoding it. `None` means that the other end has closed the connection.
@@ -80,6 +88,9 @@ impl Frames {
         let mut frame = frame?.freeze();
         if frame.len() < 8 {
             return Err(invalid("a frame is shorter than its number"));
+        }
+        if frame.len() >= LARGE_BYTES {
+            renew(self.framed.read_buffer_mut());
         }
         let id = frame.get_u64();
         Ok(Some((id, frame)))
@@ -90,6 +101,13 @@ impl Frames {
         let Some((id, bytes)) = self.next().await? else { return Ok(None) };
         Ok(Some((id, decode(&bytes)?)))
     }
+}
+
+/// Moves what a buffer holds into a new one. Otherwise a connection would keep the memory of its largest frame.
+fn renew(buffer: &mut BytesMut) {
+    let mut new = BytesMut::with_capacity(buffer.len().max(BUFFER_BYTES));
+    new.extend_from_slice(buffer);
+    *buffer = new;
 }
 
 pub(crate) fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
@@ -103,4 +121,26 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
 
 fn invalid(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_large_frame_leaves_no_large_buffers_and_the_next_frame_whole() {
+        let (near, far) = tokio::io::duplex(8 * LARGE_BYTES);
+        let (mut sender, mut receiver) = (Frames::new(Box::new(near)), Frames::new(Box::new(far)));
+        sender.trust(1);
+        receiver.trust(1);
+        let messages = [vec![1; 4 * LARGE_BYTES], vec![2; 100]];
+        for (id, message) in (1..).zip(&messages) {
+            sender.send_encoded(id, message).await.expect("sent");
+        }
+        for (id, message) in (1..).zip(messages) {
+            assert_eq!(receiver.next().await.expect("received"), Some((id, message.into())));
+        }
+        assert!(!sender.framed.write_buffer_mut().try_reclaim(LARGE_BYTES));
+        assert!(!receiver.framed.read_buffer_mut().try_reclaim(LARGE_BYTES));
+    }
 }
