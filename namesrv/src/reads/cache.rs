@@ -10,7 +10,7 @@ use signpost_raft::machine::Index;
 
 use super::forms::{self, RouteForm};
 use crate::machine::View;
-use crate::routes::command::Topic;
+use crate::routes::Name;
 
 /// What a topic costs beside its bytes: key, links and counters, roughly.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
@@ -26,9 +26,9 @@ pub(super) struct RouteCache {
 
 #[derive(Debug, Default)]
 struct Entries {
-    by_topic: HashMap<Topic, EncodedRoute>,
+    by_topic: HashMap<Name, EncodedRoute>,
     /// Topics in the order of their first entry.
-    order: VecDeque<Topic>,
+    order: VecDeque<Name>,
     bytes: usize,
 }
 
@@ -38,12 +38,23 @@ struct EncodedRoute {
     modified: Index,
     /// The highest applied index at which this route was checked and found current. It is 0 before the first check.
     checked_at: AtomicU64,
-    forms: [Option<Bytes>; RouteForm::COUNT],
+    /// Most routes are asked for in one form only.
+    forms: Vec<(RouteForm, Bytes)>,
 }
 
 impl EncodedRoute {
     fn bytes(&self) -> usize {
-        self.forms.iter().flatten().map(Bytes::len).sum()
+        self.forms.iter().map(|(_, bytes)| bytes.len()).sum()
+    }
+
+    fn get(&self, wanted: RouteForm) -> Option<Bytes> {
+        self.forms.iter().find(|(form, _)| *form == wanted).map(|(_, bytes)| bytes.clone())
+    }
+
+    fn put(&mut self, form: RouteForm, bytes: Bytes) {
+        self.forms.retain(|(kept, _)| *kept != form);
+        self.forms.reserve_exact(1);
+        self.forms.push((form, bytes));
     }
 }
 
@@ -85,7 +96,7 @@ impl RouteCache {
         if applied == 0 || encoded.checked_at.load(Ordering::Relaxed) != applied {
             return None;
         }
-        Some((encoded.modified, encoded.forms[form.place()].clone()?))
+        Some((encoded.modified, encoded.get(form)?))
     }
 
     /// Notes that the cached route is still current at index `applied`, if it is the version of index `modified`.
@@ -101,18 +112,18 @@ impl RouteCache {
     fn get(&self, topic: &str, form: RouteForm, modified: Index) -> Option<Bytes> {
         let entries = self.read();
         let encoded = entries.by_topic.get(topic).filter(|of| of.modified == modified)?;
-        encoded.forms[form.place()].clone()
+        encoded.get(form)
     }
 
     /// Keeps an answer, unless a newer one is kept already.
     fn put(&self, topic: &str, form: RouteForm, modified: Index, bytes: Bytes) {
         let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
         let entries = &mut *entries;
-        if !entries.by_topic.contains_key(topic) {
+        let encoded = entries.by_topic.entry(topic.into()).or_insert_with_key(|topic| {
             entries.bytes += topic.len() + ENTRY_OVERHEAD_BYTES;
-            entries.order.push_back(topic.to_owned());
-        }
-        let encoded = entries.by_topic.entry(topic.to_owned()).or_default();
+            entries.order.push_back(Name::clone(topic));
+            EncodedRoute::default()
+        });
         if encoded.modified > modified {
             return;
         }
@@ -120,7 +131,7 @@ impl RouteCache {
         if encoded.modified < modified {
             *encoded = EncodedRoute { modified, ..EncodedRoute::default() };
         }
-        encoded.forms[form.place()] = Some(bytes);
+        encoded.put(form, bytes);
         entries.bytes += encoded.bytes();
         while entries.bytes > self.bytes_max
             && let Some(oldest) = entries.order.pop_front()

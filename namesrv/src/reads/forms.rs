@@ -22,13 +22,6 @@ pub(crate) struct RouteForm {
 impl RouteForm {
     /// What the tables hold, in standard JSON: the form of HTTP.
     pub(crate) const PLAIN: Self = Self { legacy: false, acting_master: false };
-    /// How many forms there are.
-    pub(super) const COUNT: usize = 4;
-
-    /// The index of this form, which is below [`Self::COUNT`].
-    pub(super) const fn place(self) -> usize {
-        self.legacy as usize + 2 * self.acting_master as usize
-    }
 }
 
 /// Writes a route. The bytes take no more memory than their length, because the cache keeps them and counts that.
