@@ -52,6 +52,7 @@ mod text;
 mod units;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use crate::cli::{Cli, Command};
 use crate::failure::{Failure, OK, USAGE};
@@ -60,6 +61,10 @@ use crate::failure::{Failure, OK, USAGE};
 /// processor time (BENCHMARKS.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// How long an idle thread for blocking work stays. The allocator keeps what such a thread has freed, for example after
+/// a large registration, until the thread works again or ends.
+const IDLE_THREAD_LIFE: Duration = Duration::from_millis(500);
 
 fn main() -> ExitCode {
     let args = cli::drain::without_broker(std::env::args_os().collect());
@@ -90,7 +95,7 @@ fn run(cli: Cli) -> Result<u8, Failure> {
     if let Some(threads) = cli.command.worker_threads() {
         builder.worker_threads(threads);
     }
-    let runtime = builder.enable_all().build()?;
+    let runtime = builder.thread_keep_alive(IDLE_THREAD_LIFE).enable_all().build()?;
     for doubt in settings::doubtful_variables(std::env::vars_os()) {
         tracing::warn!("{doubt}");
     }
