@@ -19,6 +19,9 @@ const HEADER_WORD_BYTES: usize = 4;
 const HEADER_START: usize = LENGTH_WORD_BYTES + HEADER_WORD_BYTES;
 /// Largest value of the 24-bit header length.
 const HEADER_LENGTH_MAX_BYTES: usize = 0x00FF_FFFF;
+/// The buffer of a larger frame is freed with the frame's body. That of a smaller one is used again, and so stays as long
+/// as its connection.
+const REUSED_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The limits of one frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -160,6 +163,9 @@ impl FrameCodec {
         } else {
             command.body = src.split_to(whole).freeze();
             command.body.advance(body_start);
+            if whole > REUSED_BYTES_MAX {
+                *src = BytesMut::from(&src[..]);
+            }
         }
         Ok(true)
     }
@@ -268,5 +274,25 @@ impl Encoder<RemotingCommand> for FrameCodec {
 
     fn encode(&mut self, command: RemotingCommand, dst: &mut BytesMut) -> Result<(), FrameError> {
         self.encode_into(&command, dst)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_frame_leaves_no_large_buffer_and_the_next_frame_whole() {
+        let (mut codec, mut buffer) = (FrameCodec::default(), BytesMut::new());
+        let bodies = [vec![1; REUSED_BYTES_MAX], vec![2; 100]];
+        for body in &bodies {
+            let command = RemotingCommand::request(103).with_body(body.clone());
+            codec.encode_into(&command, &mut buffer).expect("within the limits");
+        }
+        for body in bodies {
+            let command = codec.decode(&mut buffer).expect("a frame").expect("whole");
+            assert!(command.body == body);
+        }
+        assert!(!buffer.try_reclaim(REUSED_BYTES_MAX));
     }
 }
