@@ -4,7 +4,7 @@
 //! `SIGNPOST_PLANTED` lists the bugs of a process by their names, separated by commas. `slow-apply=MS` in that list
 //! delays how the process applies log entries. `tests/planted` says which test detects which bug.
 //!
-//! Bugs of the disk, the log storage, the machine, restoring, reads and heartbeats are in wrappers, in the files called
+//! Bugs of the disk, the log storage, the machine, restoring, rounds and heartbeats are in wrappers, in the files called
 //! `planted.rs`. A rule has no interface to wrap, so its bug is one condition in the rule's own file.
 
 use std::time::Duration;
