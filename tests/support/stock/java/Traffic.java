@@ -5,6 +5,7 @@ import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
 
@@ -75,7 +76,10 @@ public final class Traffic {
         consumer.setPollNameServerInterval(pollInterval);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(topic, "*");
+        CompletableFuture<Void> ready = new CompletableFuture<>();
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+            // A stored message may arrive before `start` returns, and "ready" must be the first line.
+            ready.join();
             for (MessageExt message : messages) {
                 Line.print(
                     "received", new String(message.getBody(), StandardCharsets.UTF_8),
@@ -97,6 +101,7 @@ public final class Traffic {
         producer.start();
         consumer.start();
         Line.print("ready", true);
+        ready.complete(null);
 
         Traffic traffic = new Traffic(topic, takesOver ? words[4] : name, producer);
         BufferedReader orders =
