@@ -4,8 +4,8 @@
 //! `SIGNPOST_PLANTED` lists the bugs of a process by their names, separated by commas. `slow-apply=MS` in that list
 //! delays how the process applies log entries. `tests/planted` says which test detects which bug.
 //!
-//! Bugs of the disk, the log storage, the machine, restoring, rounds and heartbeats are in wrappers, in the files called
-//! `planted.rs`. A rule has no interface to wrap, so its bug is one condition in the rule's own file.
+//! All bugs are in the files called `planted.rs`. Each of these wraps a call, or changes its argument, so the code that
+//! keeps a promise has no condition for tests in it.
 
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ bugs! {
     MinIndexIgnoredAfterStart = "min-index-ignored-after-start",
     /// The digest depends on the order of a hash map.
     HashOrderInDigest = "hash-order-in-digest",
-    /// Any member of a broker group may become its master, also one that lacks acknowledged messages.
+    /// A member of a broker group becomes its master although it is not in sync.
     ElectsOutOfSync = "elects-out-of-sync",
 }
 

@@ -4,11 +4,12 @@
 //! Leases get their full ttl again in a new term, and after too long a gap between two confirmed read-index rounds
 //! (docs/GUARANTEES.md, "How 7 is kept"). Every replica keeps this table, but only the leader uses its deadlines.
 
+pub(super) mod planted;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use signpost_raft::machine::{Index, Term};
-use signpost_raft::planted::{Bug, planted};
 use tokio::time::Instant;
 
 use crate::routes::command::BrokerKey;
@@ -86,14 +87,7 @@ impl Lease {
     fn begin_term(&mut self, now: Instant) {
         self.closed = false;
         self.state = LeaseState::Live;
-        if !planted(Bug::NoFullTtlInNewTerm) {
-            self.restart(now);
-        }
-    }
-
-    /// Whether an expiry is being decided, so that a renewal must wait for the outcome.
-    fn is_expiring(&self) -> bool {
-        self.state != LeaseState::Live && !planted(Bug::AcknowledgedWhileExpiring)
+        self.restart(now);
     }
 }
 
@@ -148,12 +142,8 @@ impl Leases {
         if self.undecided > 0 {
             self.resolve_undecided(started);
         }
-        let extended = if self.is_broken_by(gap) { self.extend_after(gap, now) } else { 0 };
+        let extended = if gap > self.tolerated_gap { self.extend_after(gap, now) } else { 0 };
         if extended > 0 { Confirmation::Broken { extended } } else { Confirmation::Continued }
-    }
-
-    fn is_broken_by(&self, gap: Duration) -> bool {
-        gap > self.tolerated_gap && !planted(Bug::NoFullTtlAfterCutOff)
     }
 
     fn extend_after(&mut self, gap: Duration, now: Instant) -> usize {
@@ -211,7 +201,7 @@ impl Leases {
     ) -> bool {
         match self.by_key.get_mut(key) {
             Some(lease) if lease.epoch == epoch => {
-                if lease.is_expiring() {
+                if lease.state != LeaseState::Live {
                     return false;
                 }
                 lease.ttl = ttl;

@@ -34,7 +34,6 @@ use tokio_util::task::TaskTracker;
 use self::brake::Brake;
 use self::expiry::ExpiryOutcome;
 use self::leases::{Confirmation, Leases, ttl_of};
-pub(crate) use self::planted::is_heartbeat_bug_planted;
 use crate::alarms::{Alarms, MASS_EXPIRY};
 use crate::answers::{Heartbeat, Renewed};
 use crate::config::{NodeConfig, Timings};
@@ -229,7 +228,7 @@ impl Lessor {
         if round.leader != self.node_id {
             return false;
         }
-        match state.leases.confirm(round.term, round.started, now) {
+        match leases::planted::confirm(&mut state.leases, round.term, round.started, now) {
             Confirmation::Outdated => return false,
             Confirmation::Continued => {}
             Confirmation::NewTerm => {

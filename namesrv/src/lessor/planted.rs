@@ -1,5 +1,5 @@
-//! Two planted bugs, which acknowledge heartbeats that [`Lessor::heartbeat`] refuses. `tests/planted` shows that tests
-//! detect them; no release is built with them.
+//! A wrapper around [`Lessor::heartbeat`], which holds three [planted bugs](signpost_raft::planted). Each acknowledges a
+//! heartbeat that must wait or be refused.
 
 use signpost_raft::planted::{Bug, planted};
 use tokio::time::Instant;
@@ -8,14 +8,10 @@ use super::{Lessor, RenewalOutcome};
 use crate::answers::{Heartbeat, Renewed};
 use crate::errors::ServiceError;
 use crate::log::{Role, Round};
-
-/// Whether heartbeats are answered by [`Lessor::heartbeat_with_bug`].
-pub(crate) fn is_heartbeat_bug_planted() -> bool {
-    planted(Bug::DeposedLeaderAcknowledges) || planted(Bug::InheritedExpiryOvertakes)
-}
+use crate::machine::View;
 
 impl Lessor {
-    /// Renews a lease, with one of the two bugs.
+    /// Renews a lease, with whichever of the bugs is planted.
     pub(crate) async fn heartbeat_with_bug(
         &self,
         heartbeat: &Heartbeat,
@@ -30,11 +26,20 @@ impl Lessor {
             }
         }
         let Heartbeat { key, incarnation, epoch } = heartbeat;
+        let acknowledge = |view: &View| {
+            let lease_ttl_ms = view.tables.admit_heartbeat(key, *incarnation, *epoch)?;
+            Ok(Renewed { epoch: *epoch, lease_ttl_ms, index: view.applied })
+        };
         let arrived = self.published.load();
+        if planted(Bug::AcknowledgedWhileExpiring) {
+            let round = self.rounds.confirm_early(deadline, &self.published).await?;
+            if let RenewalOutcome::Expiring(_) = self.renew(&round, heartbeat)? {
+                return acknowledge(&arrived);
+            }
+        }
         match self.heartbeat(heartbeat, deadline).await {
             Err(ServiceError::Expired) if planted(Bug::InheritedExpiryOvertakes) => {
-                let lease_ttl_ms = arrived.tables.admit_heartbeat(key, *incarnation, *epoch)?;
-                Ok(Renewed { epoch: *epoch, lease_ttl_ms, index: arrived.applied })
+                acknowledge(&arrived)
             }
             answer => answer,
         }

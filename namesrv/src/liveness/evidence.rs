@@ -23,7 +23,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use signpost_raft::machine::{Index, NodeId};
-use signpost_raft::planted::{Bug, planted};
 
 use crate::routes::command::BrokerKey;
 
@@ -138,9 +137,6 @@ impl Evidence {
 
     /// Decides by the table at the top of this file.
     pub(crate) fn judge(&self) -> Judgement {
-        if self.is_gone_by_planted_bug() {
-            return Judgement::Gone;
-        }
         let is_refused = self.refuses_two();
         if self.is_connected(is_refused) {
             return Judgement::Connected;
@@ -154,10 +150,6 @@ impl Evidence {
             _ => false,
         };
         if is_gone { Judgement::Gone } else { Judgement::Undecided }
-    }
-
-    fn is_gone_by_planted_bug(&self) -> bool {
-        planted(Bug::OneClosedConnectionExpires) && self.has_left_somewhere()
     }
 
     /// Whether the leader and another replica have found that nobody listens at its address.
@@ -193,7 +185,7 @@ impl Evidence {
         self.by_replica.values().all(|of| of.state != left || of.is_closed_alone)
     }
 
-    fn has_left_somewhere(&self) -> bool {
+    pub(super) fn has_left_somewhere(&self) -> bool {
         let left = Some(ConnectionState::Left { epoch: self.epoch });
         self.by_replica.values().any(|of| of.state == left)
     }

@@ -96,7 +96,7 @@ impl NameService {
             if let Some(heard) = suspect.heard {
                 self.liveness.disconnected().heard(&suspect.key, heard);
             }
-            let judgement = suspect.evidence.judge();
+            let judgement = super::planted::judge(&suspect.evidence);
             if let Some(closed) = suspect.last_closed().filter(|_| judgement == Judgement::Gone) {
                 self.liveness.disconnected().closed(&suspect.key, suspect.evidence.epoch, closed);
             }

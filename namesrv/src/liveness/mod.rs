@@ -24,6 +24,7 @@
 //! | `home` | whether a broker listens at the host that its connection comes from |
 //! | `presence` | the open request by which a broker that registers over HTTP has a connection |
 //! | `hosts` | the hosts that brokers which register over HTTP have called from |
+//! | `planted` | a wrapper around the judgement of evidence, with a bug for tests |
 
 pub(crate) mod address;
 mod calls;
@@ -35,6 +36,7 @@ mod home;
 mod hosts;
 mod inquiry;
 pub(crate) mod others;
+mod planted;
 mod presence;
 mod questions;
 mod report;

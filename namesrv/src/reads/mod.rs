@@ -12,16 +12,17 @@
 //! | `waiters` | which reads wait for which topic |
 //! | [`forms`] | the kinds of JSON in which a route is written |
 //! | `cache` | routes that are encoded already |
+//! | `planted` | a bug for tests |
 
 mod cache;
 pub(crate) mod forms;
+mod planted;
 mod waiters;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use signpost_raft::machine::Index;
-use signpost_raft::planted::{Bug, planted};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -282,8 +283,8 @@ impl Reads {
                 }
             }
         }
-        if let Some(min_index) = read.min_index
-            && !self.has_reached(min_index)
+        if let Some(min_index) = planted::min_index(read, &self.rounds)
+            && self.published.applied() < min_index
         {
             self.reach(min_index, read.deadline).await?;
         }
@@ -291,11 +292,6 @@ impl Reads {
             Some(topics) => self.published.load_for(topics, index),
             None => self.published.load(),
         })
-    }
-
-    fn has_reached(&self, min_index: Index) -> bool {
-        self.published.applied() >= min_index
-            || (planted(Bug::MinIndexIgnoredAfterStart) && self.rounds.counts().0 == 0)
     }
 
     async fn reach(&self, min_index: Index, deadline: Instant) -> Result<(), ServiceError> {

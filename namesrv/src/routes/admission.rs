@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use signpost_raft::machine::Index;
-use signpost_raft::planted::{Bug, planted};
 
 use super::command::{
     Base, BrokerKey, Claim, DataVersion, Patch, Protocol, QueueMapping, Refusal, Register, Topic,
@@ -118,7 +117,7 @@ impl RouteTables {
         let live = self.registration(&register.key);
         let highest = self.highest_claim(&register.key);
         let claim = register.claim.unwrap_or_else(|| implied_claim(register, live, highest));
-        if let Some(highest) = highest.filter(|highest| is_superseded(claim, *highest)) {
+        if let Some(highest) = highest.filter(|highest| claim.incarnation < highest.incarnation) {
             return Admission::Refused(Refusal::Superseded { highest });
         }
         match (live, highest) {
@@ -162,7 +161,7 @@ impl RouteTables {
                 Admission::Refused(Refusal::Stale { highest: live.claim })
             };
         }
-        if has_moved(register, live) {
+        if register.base.is_some_and(|base| base != live.base()) {
             return Admission::Refused(Refusal::Moved { epoch: live.epoch });
         }
         let is_late = register.protocol == Protocol::Remoting
@@ -254,12 +253,10 @@ impl RouteTables {
     }
 
     /// Decides about an unregistration. False: the broker is not registered. The unregistration's claim may still be
-    /// remembered, so that late registrations are refused.
+    /// remembered, so that late registrations are refused. One that names neither a claim nor an epoch, as an operator's
+    /// may, removes whatever registration is there.
     pub(super) fn admit_unregister(&self, unregister: &Unregister) -> Result<bool, Refusal> {
         let Some(live) = self.registration(&unregister.key) else { return Ok(false) };
-        if !names_its_target(unregister) {
-            return Ok(true);
-        }
         let incarnation = unregister.claim.map(|claim| claim.incarnation);
         if let Some(highest) = self.superseding(&unregister.key, incarnation) {
             return Err(Refusal::Superseded { highest });
@@ -302,21 +299,6 @@ impl RouteTables {
         let highest = self.highest_claim(key)?;
         incarnation.is_some_and(|incarnation| incarnation < highest.incarnation).then_some(highest)
     }
-}
-
-fn is_superseded(claim: Claim, highest: Claim) -> bool {
-    claim.incarnation < highest.incarnation && !planted(Bug::LatePutWins)
-}
-
-/// Whether an unregistration names the process or the epoch that it is meant for. An operator's may name neither.
-fn names_its_target(unregister: &Unregister) -> bool {
-    (unregister.claim.is_some() || unregister.epoch.is_some())
-        && !planted(Bug::LateUnregisterRemoves)
-}
-
-/// Whether the registration has changed since the difference was computed.
-fn has_moved(register: &Register, live: &Registration) -> bool {
-    register.base.is_some_and(|base| base != live.base()) && !planted(Bug::MovedBaseIgnored)
 }
 
 /// The claim of a registration that names none. At the same address it is the next write of the live process. Otherwise

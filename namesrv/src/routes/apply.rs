@@ -12,6 +12,7 @@ use super::access::AdmittedCommand;
 use super::command::{Caller, Denial, Refusal, RouteCommand, RouteOutcome};
 use super::events::Summary;
 use super::pace::{Pace, at_once};
+use super::planted;
 use super::tables::RouteTables;
 
 impl RouteTables {
@@ -34,7 +35,8 @@ impl RouteTables {
             Err(refusal) => return RouteOutcome::Refused(refusal),
         };
         let summary = Summary::of(&command);
-        let outcome = self.execute(index, command, caller.as_ref(), pace).await;
+        let outcome =
+            self.execute(index, planted::command(self, command), caller.as_ref(), pace).await;
         let summary = summary.and_then(|summary| summary.after(&outcome));
         self.history.record(index, summary, caller, time_ms);
         outcome

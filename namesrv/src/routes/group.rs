@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use signpost_raft::machine::Index;
-use signpost_raft::planted::{Bug, planted};
 
 pub use self::change::{GroupChange, GroupRefusal};
 use super::names::ClusterName;
@@ -140,15 +139,11 @@ impl Group {
     pub(crate) fn may_elect(&self, id: u64) -> bool {
         let Some(member) = self.members.get(&id) else { return false };
         match &self.mastership {
-            Mastership::Held(_) => self.has_all_messages(id),
+            Mastership::Held(_) => self.in_sync.contains(&id),
             Mastership::FirstToAsk => true,
             Mastership::Awaited(address) => member.address == *address,
             Mastership::Unknown => false,
         }
-    }
-
-    fn has_all_messages(&self, id: u64) -> bool {
-        self.in_sync.contains(&id) || planted(Bug::ElectsOutOfSync)
     }
 
     /// Whether a broker that says it is the master in this epoch has been replaced.

@@ -22,7 +22,7 @@
 //! | `topic_list` | the topics of a registration and their queues, packed so that they are decoded fast |
 //! | `backup` | what backups and exports need of the tables |
 //! | `work` | counts hashes, for tests |
-//! | `planted` | a bug in restoring, for tests |
+//! | `planted` | bugs in applying and restoring, for tests |
 
 mod access;
 pub(crate) mod admission;

@@ -6,7 +6,6 @@
 
 use imbl::OrdSet;
 use signpost_raft::machine::Index;
-use signpost_raft::planted::{Bug, planted};
 
 use super::changes::RegistrationEvent;
 use super::command::{BrokerKey, Claim, Expire, Refusal, RouteOutcome, Unregister};
@@ -52,7 +51,7 @@ impl RouteTables {
         let Some(live) = self.registration(&expire.key) else {
             return RouteOutcome::Refused(Refusal::NotRegistered);
         };
-        if is_other_epoch(live, expire) {
+        if live.epoch != expire.epoch {
             return RouteOutcome::Refused(Refusal::Moved { epoch: live.epoch });
         }
         let why = RegistrationEvent::Expired(expire.cause);
@@ -148,9 +147,4 @@ impl RouteTables {
             self.take_queue(index, topic, broker);
         }
     }
-}
-
-/// Whether another process has registered since the lease was judged.
-fn is_other_epoch(live: &Registration, expire: &Expire) -> bool {
-    live.epoch != expire.epoch && !planted(Bug::ExpiryIgnoresEpoch)
 }

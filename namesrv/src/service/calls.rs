@@ -5,15 +5,14 @@ use std::sync::Arc;
 use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
-use super::NameService;
 use super::forwarding::Reply;
 use super::request::{Answer, AskedRenewal, Request};
 use super::upgrade::SUPPORTED_VERSION;
+use super::{NameService, planted};
 use crate::access::{AccessMode, AccessRole, Caller, Identity, Need};
 use crate::alarms::MASS_EXPIRY;
 use crate::answers::{Renewal, RenewalAnswer, Written};
 use crate::errors::{Missing, ServiceError, Unavailable};
-use crate::lessor::is_heartbeat_bug_planted;
 use crate::routes::command::RouteCommand;
 use crate::topics::pending::PENDING_TOPICS;
 
@@ -27,6 +26,9 @@ impl NameService {
         deadline: Instant,
     ) -> Reply {
         let caller = self.judge(caller, &request)?;
+        if planted::has_bug() {
+            return Box::pin(planted::execute(self, &caller, request, deadline)).await;
+        }
         self.execute(&caller, request, deadline).await
     }
 
@@ -63,7 +65,8 @@ impl NameService {
         Caller { identity, role: AccessRole::Admin, address: None, call: call.into() }
     }
 
-    async fn execute(
+    /// Executes a call that its caller may make.
+    pub(super) async fn execute(
         self: &Arc<Self>,
         caller: &Caller,
         request: Request,
@@ -83,9 +86,6 @@ impl NameService {
                 self.lead_registration(caller, &register, former, true, deadline).await?.into()
             }
             Request::Patch(patch) => self.lead_patch(caller, &patch, deadline).await?.into(),
-            Request::Heartbeat(heartbeat) if is_heartbeat_bug_planted() => {
-                self.lessor.heartbeat_with_bug(&heartbeat, deadline).await?.into()
-            }
             Request::Heartbeat(heartbeat) => {
                 self.lessor.heartbeat(&heartbeat, deadline).await?.into()
             }

@@ -18,6 +18,7 @@
 //! | `background` | starts the background tasks; tells leases and waiting reads what has changed in the tables |
 //! | `catch_up` | a new replica's first callers wait until it has the whole log |
 //! | `moved` | tells the leader when this replica has another address |
+//! | `planted` | a wrapper around the dispatch, with bugs for tests |
 
 mod access;
 mod access_calls;
@@ -30,6 +31,7 @@ mod drains;
 pub(crate) mod forwarding;
 mod moved;
 pub(crate) mod overview;
+mod planted;
 pub(crate) mod request;
 mod signing_secrets;
 mod upgrade;
