@@ -203,8 +203,8 @@ async fn converge(testbed: &Testbed, when: &str, run: &mut Run) {
     };
     let (auditor, at) = (auditor(testbed, run, 1), testbed.now());
     run.convergences.push(Convergence { when: when.to_owned(), at, failed, replicas });
-    let chapter = Names::chapter(run.struck.1);
-    if !auditor.audit(chapter, testbed.now() + READY_TIMEOUT).await {
+    let period = Names::period(run.struck.1);
+    if !auditor.audit(period, testbed.now() + READY_TIMEOUT).await {
         let text = format!("{when}: not every replica answered every read in time");
         run.violations.push(Violation::new("convergence", text));
     }

@@ -46,6 +46,18 @@ impl Random {
         &from[at]
     }
 
+    /// One of these choices, each as often as its weight says. Not all weights are 0.
+    pub(crate) fn weighted<T: Copy>(&mut self, choices: &[(u64, T)]) -> T {
+        let mut left = self.below(choices.iter().map(|(weight, _)| weight).sum());
+        for (weight, choice) in choices {
+            match left.checked_sub(*weight) {
+                Some(rest) => left = rest,
+                None => return *choice,
+            }
+        }
+        unreachable!("the number is below the sum of the weights")
+    }
+
     /// Puts a list into another order (Fisher and Yates).
     pub fn shuffle<T>(&mut self, list: &mut [T]) {
         for at in (1..list.len()).rev() {

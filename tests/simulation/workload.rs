@@ -1,5 +1,5 @@
 //! What the clients do: each owns a broker, shares topics and keys with the others, and writes and reads at any
-//! replica. What a client remembers, and how it judges an answer, is the same as in a chaos run.
+//! replica. How a client chooses its calls, what it remembers, and how it judges an answer, is the same as in a chaos run.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,6 +8,7 @@ use std::time::Duration;
 use signpost_chaos::access::proofs::ClientProof;
 use signpost_chaos::history::{Answer, Call, Read, ReadTarget};
 use signpost_chaos::random::Random;
+use signpost_chaos::workload::mix::{CallKind, Mix, ReadKind, SharedNames};
 use signpost_chaos::workload::recorder::Recorder;
 use signpost_chaos::workload::session::{ClientIdentity, ClientSession};
 use signpost_local::http::Caller;
@@ -52,6 +53,29 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a broker is silent at times, while its client goes on.
 const SILENCE: Duration = Duration::from_millis(2_500);
 
+/// Heartbeats come at random, so that some leases end.
+const MIX: Mix = Mix {
+    calls: &[
+        (35, CallKind::LinearizableRead),
+        (15, CallKind::LocalRead),
+        (30, CallKind::WriteKey),
+        (1, CallKind::DeleteTopic),
+        (1, CallKind::SetWritePermission),
+        (2, CallKind::Unregister),
+        (4, CallKind::Patch),
+        (6, CallKind::Heartbeat),
+        (6, CallKind::Register),
+    ],
+    while_silent: CallKind::LinearizableRead,
+    reads: &[
+        (5, ReadKind::Route),
+        (1, ReadKind::ThreeRoutes),
+        (3, ReadKind::Key),
+        (1, ReadKind::Brokers),
+    ],
+    waiting_percent: 0,
+};
+
 /// What all clients of a run share. It is made on the clients' host when its clock begins.
 #[derive(Clone)]
 pub(crate) struct Shared {
@@ -85,8 +109,7 @@ pub(crate) struct Client {
     pause_ms: u64,
     /// How many of a thousand registrations have many topics.
     many_per_mille: u64,
-    topics: Vec<String>,
-    keys: Vec<String>,
+    names: SharedNames,
 }
 
 impl Client {
@@ -107,8 +130,10 @@ impl Client {
             silent_until: Duration::ZERO,
             pause_ms: *Random::fork(seed, 6).pick(&PAUSES_MS),
             many_per_mille: *Random::fork(seed, 7).pick(&MANY_PER_MILLE),
-            topics: TOPICS.map(str::to_owned).to_vec(),
-            keys: KEYS.map(str::to_owned).to_vec(),
+            names: SharedNames {
+                topics: TOPICS.map(str::to_owned).to_vec(),
+                keys: KEYS.map(str::to_owned).to_vec(),
+            },
         }
     }
 
@@ -137,7 +162,8 @@ impl Client {
     /// Sends a new registration until it is acknowledged, then reads everything at every replica; returns
     /// whether it got both done by these virtual times.
     pub(crate) async fn audit(mut self, registered_by: Duration, read_by: Duration) -> bool {
-        let register = self.register(false);
+        let mut register = self.session.register(&self.names.topics, false);
+        self.enlarge_at_times(&mut register);
         let mut failures = 0;
         loop {
             if self.shared.recorder.now() >= registered_by {
@@ -156,12 +182,9 @@ impl Client {
         }
         for replica in self.shared.members.all() {
             self.replica = replica;
-            let topics = TOPICS.map(|topic| ReadTarget::Route(topic.into()));
-            let keys = KEYS.map(|key| ReadTarget::Kv(NAMESPACE.into(), key.into()));
-            for what in topics.into_iter().chain(keys).chain([ReadTarget::Brokers]) {
-                let read = Read::linearizable(what);
+            for read in self.session.final_reads(&self.names) {
                 // A connection that a partition has stalled must be found out first.
-                while self.call(Call::Read(read.clone()), PATIENCE).await.is_none() {
+                while self.call(read.clone(), PATIENCE).await.is_none() {
                     if self.shared.recorder.now() >= read_by {
                         return false;
                     }
@@ -182,56 +205,28 @@ impl Client {
 
     fn choose(&mut self) -> Call {
         let now = self.shared.recorder.now();
-        let session = &mut self.session;
-        if let Some(register) = session.retry.take()
-            && now >= self.silent_until
-            && session.random.percent(50)
-        {
-            return Call::Write(RouteCommand::Register(register));
+        if let Some(retry) = self.session.choose_retry(now < self.silent_until) {
+            return retry;
         }
-        if session.random.percent(1) {
+        if self.session.random.percent(1) {
             self.silent_until = now + SILENCE;
             self.shared.silences.fetch_add(1, Ordering::Relaxed);
         }
-        let silent = now < self.silent_until;
-        match (session.random.below(100), session.epoch) {
-            (0..35, _) => Call::Read(self.read(true)),
-            (35..50, _) => Call::Read(self.read(false)),
-            (50..80, _) => Call::Write(session.write_key(&self.keys)),
-            (80, _) => {
-                let topic = session.random.pick(&self.topics).clone();
-                Call::Write(RouteCommand::DeleteTopic { topic, cluster: None })
-            }
-            _ if silent => Call::Read(self.read(true)),
-            (81, Some(_)) => Call::Write(session.set_write_permission()),
-            (82..84, Some(epoch)) => Call::Write(session.unregister(epoch)),
-            (84..88, Some(epoch)) => Call::Write(session.patch(epoch, &self.topics)),
-            (88..94, Some(epoch)) => session.heartbeat(epoch),
-            _ => Call::Write(RouteCommand::Register(self.register(true))),
+        let mut call = self.session.choose(&MIX, &self.names, now < self.silent_until);
+        if let Call::Write(RouteCommand::Register(register)) = &mut call {
+            self.enlarge_at_times(register);
         }
+        call
     }
 
-    fn read(&mut self, linearizable: bool) -> Read {
-        let (random, seen) = (&mut self.session.random, self.session.seen);
-        let what = match random.below(10) {
-            0..5 => ReadTarget::Route(random.pick(&self.topics).clone()),
-            5 => ReadTarget::Routes(self.topics[..3].to_vec()),
-            6..9 => ReadTarget::Kv(NAMESPACE.into(), random.pick(&self.keys).clone()),
-            _ => ReadTarget::Brokers,
-        };
-        let min_index = random.percent(if linearizable { 10 } else { 60 }).then_some(seen);
-        Read { what, linearizable, min_index, after: None }
-    }
-
-    fn register(&mut self, may_restart: bool) -> Register {
-        let mut register = self.session.register(&self.topics, may_restart);
+    /// Adds many topics to a few of the registrations.
+    fn enlarge_at_times(&mut self, register: &mut Register) {
         if self.session.random.below(1000) < self.many_per_mille {
             let queues = self.session.queues();
             let many = (0..MANY_TOPICS).map(|topic| format!("one-of-many-{topic}"));
             let own = register.topics.iter().map(|(topic, of)| (topic.to_owned(), of));
             register.topics = own.chain(many.map(|topic| (topic, &queues))).collect();
         }
-        register
     }
 
     async fn call(&mut self, call: Call, patience: Duration) -> Option<Answer> {

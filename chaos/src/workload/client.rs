@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Replicas;
 use super::dialer::ReplicaDialer;
+use super::mix::{CallKind, Mix, ReadKind, SharedNames};
 use super::names::Names;
 use super::recorder::Recorder;
 use super::session::{ClientIdentity, ClientSession};
@@ -32,6 +33,28 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(25);
 const SILENCE: Duration = Duration::from_secs(4);
 /// The longest pause of an intruder between two calls. Most of these calls take no effect, so a few are enough.
 const INTRUDER_PAUSE_MS: u64 = 1_000;
+
+/// Heartbeats are not in it, because they are sent by the clock.
+const MIX: Mix = Mix {
+    calls: &[
+        (46, CallKind::LinearizableRead),
+        (16, CallKind::LocalRead),
+        (27, CallKind::WriteKey),
+        (1, CallKind::DeleteTopic),
+        (1, CallKind::SetWritePermission),
+        (1, CallKind::Unregister),
+        (5, CallKind::Patch),
+        (3, CallKind::Register),
+    ],
+    while_silent: CallKind::ListBrokers,
+    reads: &[
+        (25, ReadKind::Route),
+        (5, ReadKind::ThreeRoutes),
+        (19, ReadKind::Key),
+        (1, ReadKind::Brokers),
+    ],
+    waiting_percent: 3,
+};
 
 /// What all clients of a run share.
 #[derive(Clone)]
@@ -77,12 +100,12 @@ impl ClientSettings {
 
     /// The topics that clients use at this moment.
     pub(crate) fn topics(&self) -> Vec<String> {
-        self.names.topics(Names::chapter(self.recorder.now()))
+        self.names.topics(Names::period(self.recorder.now()))
     }
 
-    /// The keys that clients use at this moment.
-    fn keys(&self) -> Vec<String> {
-        self.names.keys(Names::chapter(self.recorder.now()))
+    /// The topics and keys that clients use at this moment.
+    fn shared_names(&self) -> SharedNames {
+        self.names.shared(Names::period(self.recorder.now()))
     }
 }
 
@@ -193,18 +216,13 @@ impl Client {
         false
     }
 
-    /// Reads everything of the last chapter at every replica; answers whether all was answered by
+    /// Reads everything of the last period at every replica; answers whether all was answered by
     /// then.
-    pub(crate) async fn audit(mut self, chapter: u64, deadline: Duration) -> bool {
-        let names = self.settings.names.clone();
-        let topics = names.topics(chapter).into_iter().map(ReadTarget::Route);
-        let keys =
-            names.keys(chapter).into_iter().map(|key| ReadTarget::Kv(names.namespace(), key));
-        let all: Vec<ReadTarget> = topics.chain(keys).chain([ReadTarget::Brokers]).collect();
+    pub(crate) async fn audit(mut self, period: u64, deadline: Duration) -> bool {
+        let reads = self.session.final_reads(&self.settings.names.shared(period));
         for (node, address) in (self.settings.replicas)() {
-            for what in &all {
-                let ask = || Call::Read(Read::linearizable(what.clone()));
-                while self.session.call(node, address, ask(), PATIENCE).await.is_none() {
+            for read in &reads {
+                while self.session.call(node, address, read.clone(), PATIENCE).await.is_none() {
                     if self.settings.recorder.now() >= deadline {
                         return false;
                     }
@@ -234,7 +252,7 @@ impl Client {
     /// Reads a route and a key again and again, and writes nothing: a write would wait for a large registration.
     pub(crate) async fn keep_reading(mut self, stop: CancellationToken) {
         while !stop.is_cancelled() {
-            let (topics, keys) = (self.settings.topics(), self.settings.keys());
+            let SharedNames { topics, keys } = self.settings.shared_names();
             let random = &mut self.session.random;
             let what = match random.percent(75) {
                 true => ReadTarget::Route(random.pick(&topics).clone()),
@@ -250,11 +268,8 @@ impl Client {
     fn choose(&mut self) -> Call {
         let (now, lease_ttl) = (self.settings.recorder.now(), self.settings.lease_ttl);
         let session = &mut self.session;
-        if let Some(register) = session.retry.take()
-            && now >= self.silent_until
-            && session.random.percent(50)
-        {
-            return Call::Write(RouteCommand::Register(register));
+        if let Some(retry) = session.choose_retry(now < self.silent_until) {
+            return retry;
         }
         if now >= self.silent_until
             && session.epoch.is_some()
@@ -269,41 +284,7 @@ impl Client {
             self.next_heartbeat = now + lease_ttl / BEATS_PER_TTL;
             return session.heartbeat(epoch);
         }
-        let topics = self.settings.topics();
-        match (session.random.below(100), session.epoch) {
-            (0..42, _) => Call::Read(self.read(true)),
-            (42..58, _) => Call::Read(self.read(false)),
-            (58..85, _) => Call::Write(session.write_key(&self.settings.keys())),
-            (85, _) => {
-                let topic = session.random.pick(&topics).clone();
-                Call::Write(RouteCommand::DeleteTopic { topic, cluster: None })
-            }
-            // Is it still there?
-            _ if silent => Call::Read(Read::linearizable(ReadTarget::Brokers)),
-            (86, Some(_)) => Call::Write(session.set_write_permission()),
-            (87, Some(epoch)) => Call::Write(session.unregister(epoch)),
-            (88..93, Some(epoch)) => Call::Write(session.patch(epoch, &topics)),
-            (93..97, Some(_)) => Call::Read(self.read(true)),
-            _ => Call::Write(RouteCommand::Register(session.register(&topics, true))),
-        }
-    }
-
-    fn read(&mut self, linearizable: bool) -> Read {
-        let (mut topics, keys) = (self.settings.topics(), self.settings.keys());
-        let (random, seen) = (&mut self.session.random, self.session.seen);
-        let what = match random.below(50) {
-            0..25 => ReadTarget::Route(random.pick(&topics).clone()),
-            25..30 => {
-                topics.truncate(3);
-                ReadTarget::Routes(topics)
-            }
-            30..49 => ReadTarget::Kv(self.settings.names.namespace(), random.pick(&keys).clone()),
-            _ => ReadTarget::Brokers,
-        };
-        let asks = random.percent(if linearizable { 10 } else { 60 });
-        let waits = matches!(what, ReadTarget::Route(_)) && seen > 0 && random.percent(3);
-        let min_index = (asks && !waits).then_some(seen);
-        Read { what, linearizable, min_index, after: waits.then_some(seen) }
+        session.choose(&MIX, &self.settings.shared_names(), silent)
     }
 
     /// Makes a call at any replica. Returns the answer, if the call was done.

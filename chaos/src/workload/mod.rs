@@ -6,6 +6,7 @@
 //! | [`requests`] | the HTTP request of each call, and what its reply means |
 //! | [`recorder`] | the history, as it grows |
 //! | [`session`] | what every client does, also in simulations: calls, records, remembers |
+//! | [`mix`] | chooses a client's next call, also in simulations |
 //! | [`client`] | one client: shares topics and keys, writes and reads at any replica |
 //! | [`dialer`] | how clients connect to replicas, and which token they show |
 //! | [`fleet`] | a crowd of brokers that only keep their leases |
@@ -21,6 +22,7 @@ pub mod dialer;
 pub(crate) mod fleet;
 pub mod intruder;
 pub(crate) mod large;
+pub mod mix;
 pub(crate) mod names;
 pub mod recorder;
 pub mod remoting;

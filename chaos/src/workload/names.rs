@@ -1,7 +1,7 @@
 //! The names that a run uses. They begin with a prefix of the run's own, so that a run against a
 //! cluster in use touches nothing of anybody else's.
 //!
-//! Topics and keys come in chapters of a few seconds: the search for a linearization judges each
+//! Topics and keys come in periods of a few seconds: the search for a linearization judges each
 //! topic and key by itself, and takes short histories only.
 
 use std::fmt::Display;
@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use signpost_namesrv::routes::command::BrokerKey;
 
-/// Topics and keys of one chapter: few, so that the clients conflict.
+use super::mix::SharedNames;
+
+/// Topics and keys of one period: few, so that the clients conflict.
 const TOPICS: usize = 5;
 const KEYS: usize = 3;
 /// How long the clients use the same ones.
-const CHAPTER: Duration = Duration::from_secs(3);
+const PERIOD: Duration = Duration::from_secs(3);
 
 /// What the names of a run begin with that has a cluster of its own.
 pub(crate) const OWN_PREFIX: &str = "chaos";
@@ -39,17 +41,19 @@ impl Names {
         format!("{}-kv", self.prefix)
     }
 
-    /// The chapter at a moment of the run.
-    pub(crate) fn chapter(moment: Duration) -> u64 {
-        moment.as_secs() / CHAPTER.as_secs()
+    /// The period at a moment of the run.
+    pub(crate) fn period(moment: Duration) -> u64 {
+        moment.as_secs() / PERIOD.as_secs()
     }
 
-    pub(crate) fn topics(&self, chapter: u64) -> Vec<String> {
-        (0..TOPICS).map(|topic| format!("{}-topic-{chapter}-{topic}", self.prefix)).collect()
+    pub(crate) fn topics(&self, period: u64) -> Vec<String> {
+        (0..TOPICS).map(|topic| format!("{}-topic-{period}-{topic}", self.prefix)).collect()
     }
 
-    pub(crate) fn keys(&self, chapter: u64) -> Vec<String> {
-        (0..KEYS).map(|key| format!("key-{chapter}-{key}")).collect()
+    /// The topics and keys of a period.
+    pub(crate) fn shared(&self, period: u64) -> SharedNames {
+        let keys = (0..KEYS).map(|key| format!("key-{period}-{key}")).collect();
+        SharedNames { topics: self.topics(period), keys }
     }
 
     /// Where the producers send.

@@ -46,11 +46,11 @@ pub struct ClientSession<C> {
     /// The broker's claim, as of its latest write.
     claim: Claim,
     /// The registration that the broker holds, as far as the client knows.
-    pub epoch: Option<Index>,
+    pub(super) epoch: Option<Index>,
     /// A registration with an unknown outcome, to be repeated unchanged.
-    pub retry: Option<Register>,
+    pub(super) retry: Option<Register>,
     /// The highest index in any answer.
-    pub seen: Index,
+    pub(super) seen: Index,
     /// The index of each key's last change, as far as the client knows.
     modified: BTreeMap<String, Index>,
     values: u64,
@@ -97,7 +97,7 @@ impl<C: Connect> ClientSession<C> {
     }
 
     /// A change of one of these topics, or its removal from the broker.
-    pub fn patch(&mut self, epoch: Index, topics: &[String]) -> RouteCommand {
+    pub(super) fn patch(&mut self, epoch: Index, topics: &[String]) -> RouteCommand {
         let claim = self.next_claim();
         let topic = self.random.pick(topics).clone();
         let queues = self.random.percent(75).then(|| self.queues());
@@ -106,27 +106,26 @@ impl<C: Connect> ClientSession<C> {
     }
 
     /// The end of the broker's registration.
-    pub fn unregister(&mut self, epoch: Index) -> RouteCommand {
+    pub(super) fn unregister(&mut self, epoch: Index) -> RouteCommand {
         let (key, claim) = (self.identity.broker.clone(), Some(self.next_claim()));
         RouteCommand::Unregister(Unregister { key, claim, epoch: Some(epoch) })
     }
 
     /// A change of the broker's write permission.
-    pub fn set_write_permission(&mut self) -> RouteCommand {
+    pub(super) fn set_write_permission(&mut self) -> RouteCommand {
         let BrokerKey { cluster, name, .. } = self.identity.broker.clone();
         let writable = self.random.percent(50);
         RouteCommand::SetWritePermission { cluster: Some(cluster), broker_name: name, writable }
     }
 
     /// A heartbeat of the broker.
-    #[must_use]
-    pub fn heartbeat(&self, epoch: Index) -> Call {
+    pub(super) fn heartbeat(&self, epoch: Index) -> Call {
         let (key, incarnation) = (self.identity.broker.clone(), self.claim.incarnation);
         Call::Heartbeat(Heartbeat { key, incarnation, epoch })
     }
 
     /// A write or deletion of one of these keys; half of them only if the key has not changed.
-    pub fn write_key(&mut self, keys: &[String]) -> RouteCommand {
+    pub(super) fn write_key(&mut self, keys: &[String]) -> RouteCommand {
         let key = self.random.pick(keys).clone();
         let known = self.modified.get(&key).copied();
         let if_index = known.filter(|_| self.random.percent(50));
@@ -137,6 +136,11 @@ impl<C: Connect> ClientSession<C> {
         self.values += 1;
         let value = format!("{}-{}", self.identity.id, self.values);
         RouteCommand::PutKv { namespace, key, value, if_index }
+    }
+
+    /// The namespace of the keys that the client writes.
+    pub(super) fn namespace(&self) -> &str {
+        &self.identity.namespace
     }
 
     fn next_claim(&mut self) -> Claim {
