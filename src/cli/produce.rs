@@ -71,7 +71,7 @@ pub(crate) struct ProduceArgs {
     #[arg(long)]
     pub(crate) fault_avoidance: bool,
     /// The producer group
-    #[arg(long, value_name = "NAME", default_value = "SIGNPOST_PRODUCER")]
+    #[arg(long, value_name = "NAME", default_value_t = ProducerConfig::default().group)]
     pub(crate) group: String,
     /// At most this many messages a second [default: as fast as they are acknowledged]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
@@ -81,13 +81,15 @@ pub(crate) struct ProduceArgs {
           value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub(crate) concurrency: u16,
     /// How long one message may take, all attempts together
-    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration,
+          default_value = format!("{:?}", ProducerConfig::default().send_timeout))]
     pub(crate) send_timeout: Duration,
     /// How long one attempt may take that another one may follow
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration,
+          default_value = format!("{:?}", ProducerConfig::default().attempt_timeout))]
     pub(crate) attempt_timeout: Duration,
     /// Attempts after the first
-    #[arg(long, value_name = "N", default_value = "2")]
+    #[arg(long, value_name = "N", default_value_t = ProducerConfig::default().retries)]
     pub(crate) retries: u32,
 }
 
