@@ -98,7 +98,7 @@ impl Cluster {
     pub(crate) async fn enforce_access(&self) -> Result<Client> {
         let admin = self.finish_upgrade().await?;
         credentials::enforce(&admin).await?;
-        self.settled().await?;
+        self.converged().await?;
         Ok(admin)
     }
 
@@ -147,7 +147,7 @@ impl Cluster {
     }
 
     /// Waits until all running replicas have applied the same index.
-    pub(crate) async fn settled(&self) -> Result<u64> {
+    pub(crate) async fn converged(&self) -> Result<u64> {
         until(PATIENCE, || async {
             let applied: Vec<u64> = self.statuses().await?.iter().map(|one| one.applied).collect();
             match applied.iter().all(|index| *index == applied[0]) {

@@ -114,7 +114,7 @@ async fn kill_one_leader(cluster: &Cluster, round: usize) -> Result<KillOutcome>
     }
     let (_, term_after) = cluster.leader().await?;
     cluster.start_again(leader).await?;
-    cluster.settled().await?;
+    cluster.converged().await?;
     Ok(KillOutcome { outage, acknowledged, reads, terms: term_after - term })
 }
 

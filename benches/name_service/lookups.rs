@@ -92,7 +92,7 @@ pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
     let cluster = Cluster::start(&[("remoting-reads", "linearizable")]).await?;
     let (leader, _) = cluster.leader().await?;
     fixture::register(cluster.http(leader), BROKERS, TOPICS).await?;
-    cluster.settled().await?;
+    cluster.converged().await?;
     let Some(etcd) = Etcd::start(&options.etcd).await? else {
         report::figure("etcd", "SKIPPED, no such program: apt-get install etcd-server");
         return Ok(());

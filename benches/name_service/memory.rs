@@ -28,7 +28,7 @@ pub(crate) async fn run(options: &MemoryArgs) -> Result<()> {
     let (leader, _) = cluster.leader().await?;
     show(&cluster, "empty")?;
     fixture::register(cluster.http(leader), brokers, topics).await?;
-    cluster.settled().await?;
+    cluster.converged().await?;
     let registered = show(&cluster, "registered")?;
     read_all(&cluster, topics).await?;
     let read = show(&cluster, "and each route read once at each replica")?;

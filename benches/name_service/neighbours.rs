@@ -96,7 +96,7 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
     let at_leader = cluster.http(leader);
 
     let epoch = populate(at_leader, topics, brokers).await?;
-    cluster.settled().await?;
+    cluster.converged().await?;
     let log = cluster.dir.path().join("crowd.log");
     let crowd = crowd::gather(at_leader, AWAITED, waiting, &log).await?;
     waits(&cluster, leader, waiting).await?;

@@ -97,7 +97,7 @@ pub(crate) async fn linearizable(options: &ReadsArgs) -> Result<()> {
 async fn fill(cluster: &Cluster) -> Result<u64> {
     let (leader, _) = cluster.leader().await?;
     fixture::register(cluster.http(leader), BROKERS, TOPICS).await?;
-    cluster.settled().await?;
+    cluster.converged().await?;
     Ok(leader)
 }
 

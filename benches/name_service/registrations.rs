@@ -89,7 +89,7 @@ async fn signpost(options: &RegistrationsArgs) -> Result<Shown> {
     let cluster = Cluster::start(&[]).await?;
     cluster.leader().await?;
     let addresses = IDS.map(|id| cluster.remoting(id));
-    measure(&addresses, options, || cluster.cpu(), async || cluster.settled().await).await
+    measure(&addresses, options, || cluster.cpu(), async || cluster.converged().await).await
 }
 
 /// At a stock name server just started, which keeps them in memory; None when there is none.
@@ -99,12 +99,12 @@ async fn at_stock(options: &RegistrationsArgs) -> Result<Option<Shown>> {
     measure(&[stock.address], options, cpu, async || Ok(0)).await.map(Some)
 }
 
-/// `settled` waits until the servers have nothing left to do, and answers the index of their log.
+/// `converged` waits until the servers have nothing left to do, and answers the index of their log.
 async fn measure(
     addresses: &[SocketAddr],
     options: &RegistrationsArgs,
     cpu: impl Fn() -> Result<Duration>,
-    settled: impl AsyncFn() -> Result<u64>,
+    converged: impl AsyncFn() -> Result<u64>,
 ) -> Result<Shown> {
     let mut brokers = Vec::new();
     for n in 0..options.brokers {
@@ -116,17 +116,17 @@ async fn measure(
     all_at_once(&brokers).await?;
     let first_s = begun.elapsed().as_secs_f64();
     // Followers may still apply what is acknowledged; their work counts too.
-    settled().await?;
+    converged().await?;
     let first = cpu()? - before;
 
     // The first repeat is still read and compared; from then on its bytes are known.
     all_at_once(&brokers).await?;
-    let (index, before) = (settled().await?, cpu()?);
+    let (index, before) = (converged().await?, cpu()?);
     for _ in 0..options.repeats {
         all_at_once(&brokers).await?;
     }
     let repeats = cpu()? - before;
-    let written = settled().await? - index;
+    let written = converged().await? - index;
     if written > 0 {
         return Err(format!("repeats wrote {written} log entries").into());
     }

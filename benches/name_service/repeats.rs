@@ -49,7 +49,7 @@ pub(crate) async fn run(options: &RepeatsArgs) -> Result<()> {
             all_at_once(some).await?;
         }
     }
-    cluster.settled().await?;
+    cluster.converged().await?;
 
     let (leader, term) = cluster.leader().await?;
     let (before, cpu) = (cluster.log_counters(leader).await?, cluster.cpu()?);

@@ -12,8 +12,8 @@ use crate::local::plan::Plan;
 /// One replica may take this long to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long they may take to come to the same index, while nothing is written.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
-const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+const AGREEMENT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// One route as each replica answered it, at one index.
 pub(super) struct Routes {
@@ -34,7 +34,7 @@ impl Routes {
 
 /// The topic's route at each replica, by linearizable reads, once all answer at one index.
 pub(super) async fn routes(plan: &Plan, topic: &str) -> Result<Routes, Failure> {
-    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    let deadline = Instant::now() + AGREEMENT_TIMEOUT;
     let path = format!("/v1/routes/{topic}?consistency=linearizable");
     loop {
         let asked = REPLICAS.map(|id| {
@@ -56,7 +56,7 @@ pub(super) async fn routes(plan: &Plan, topic: &str) -> Result<Routes, Failure> 
         if Instant::now() > deadline {
             return Err(Failure::failed("the replicas do not come to the same index"));
         }
-        sleep(SETTLE_INTERVAL).await;
+        sleep(AGREEMENT_INTERVAL).await;
     }
 }
 

@@ -11,7 +11,7 @@ use crate::support::process::Process;
 async fn upgraded() -> Cluster {
     let cluster = Cluster::start(Settings::ttl(Duration::from_secs(120))).await;
     cluster.finish_upgrade().await;
-    cluster.settled().await;
+    cluster.converged().await;
     cluster
 }
 
@@ -68,7 +68,7 @@ async fn every_replica_tells_the_same_history_after_snapshots_and_restarts() {
     let explained = cluster.signpost("explain orders").await;
     explained.exits(1, &["has no route", "it was deleted", "anonymous caller from 127.0.0.1"]);
 
-    cluster.settled().await;
+    cluster.converged().await;
     cluster.admin(1).snapshot().await.expect("saved");
     cluster.kill_all();
     cluster.start_all().await;

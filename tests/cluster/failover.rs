@@ -34,7 +34,7 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
         let before = format!("before-{round}");
         register(&cluster.client(), &before, &["topic"], (1, 1)).await.expect("a write before");
         acknowledged.push(before);
-        cluster.settled().await;
+        cluster.converged().await;
         let survivors: Vec<_> =
             cluster.others(leader).into_iter().map(|id| cluster.http(id)).collect();
         let readers = Load::start(2, move |survivor, _| {
@@ -66,7 +66,7 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
 
         local_reads += readers.stop().await.len();
         cluster.start_replica(leader).await;
-        cluster.settled().await;
+        cluster.converged().await;
         times.push(done - killed);
         let lost = stalls.between(killed.into_std(), done.into_std());
         own_times.push((done - killed).saturating_sub(lost));

@@ -24,7 +24,7 @@ async fn upgraded() -> Cluster {
     let cluster =
         Cluster::start(Settings { scan_interval: Duration::from_secs(1), ..settings }).await;
     cluster.finish_upgrade().await;
-    cluster.settled().await;
+    cluster.converged().await;
     cluster
 }
 
@@ -115,7 +115,7 @@ async fn a_master_that_stops_is_told_of_its_successor_before_its_unregistration_
     let cluster = upgraded().await;
     let [first, second] = pair(&cluster.name_servers()).await;
     // The replica that is asked must know that the slave is in sync, and have heard both.
-    cluster.settled().await;
+    cluster.converged().await;
     tokio::time::sleep(5 * first.heartbeat_interval).await;
     let began = Instant::now();
     // Its heartbeats go on, as those of a stock broker do.

@@ -25,7 +25,7 @@ async fn heartbeats_leave_the_log_index_unchanged() {
     let epoch = registered.value.epoch;
 
     for _ in 0..TRIES {
-        let (index, before) = (cluster.settled().await, cluster.leader().await);
+        let (index, before) = (cluster.converged().await, cluster.leader().await);
         for keeper in &kept {
             renewed(keeper, 2).await;
         }
@@ -34,7 +34,7 @@ async fn heartbeats_leave_the_log_index_unchanged() {
             let again = client.register(&by_hand, &registration, false).await.expect("unchanged");
             assert_eq!(again.value.epoch, epoch);
         }
-        let (after_index, after) = (cluster.settled().await, cluster.leader().await);
+        let (after_index, after) = (cluster.converged().await, cluster.leader().await);
         if after == before {
             assert_eq!(after_index, index, "heartbeats wrote to the log");
             for keeper in &kept {

@@ -46,7 +46,7 @@ async fn a_follower_that_missed_more_than_the_log_holds_catches_up_under_load() 
     })
     .await;
     writers.stop().await;
-    cluster.settled().await;
+    cluster.converged().await;
     // It has never applied these itself: they came in a snapshot.
     let applied = journal::indices(&cluster.journal(lagging)).expect("a readable journal");
     let applied: Vec<u64> = applied.into_iter().collect();

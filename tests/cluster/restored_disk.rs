@@ -28,7 +28,7 @@ async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader
     client.put_kv("ns", "key", "new", None).await.expect("written");
     // It has acknowledged this.
     cluster.same_everywhere(KEY, |seen| seen.text().contains("new")).await;
-    cluster.settled().await;
+    cluster.converged().await;
 
     cluster.terminate(restored).ended().await;
     fs::remove_dir_all(&disk).expect("removed");
@@ -36,7 +36,7 @@ async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader
     cluster.start_replica(restored).await;
     let local = format!("{KEY}?consistency=local");
     cluster.same_everywhere(&local, |seen| seen.text().contains("new")).await;
-    cluster.settled().await;
+    cluster.converged().await;
     assert_eq!(
         cluster.leader().await,
         led,

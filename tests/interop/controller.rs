@@ -32,7 +32,7 @@ async fn upgraded() -> Option<Cluster> {
         Settings::default().allow("a later master holds this identity").allow("broker group");
     let cluster = start_cluster(settings).await?;
     cluster.finish_upgrade().await;
-    cluster.settled().await;
+    cluster.converged().await;
     Some(cluster)
 }
 

@@ -77,12 +77,12 @@ async fn followers_come_and_go(cluster: &Cluster) {
     let followers = cluster.others(leader);
     cluster.kill(followers[0]);
     cluster.start_replica(followers[0]).await;
-    cluster.settled().await;
+    cluster.converged().await;
     restart(cluster, followers[1]).await;
 }
 
 /// Stops a replica and starts it again.
 pub(crate) async fn restart(cluster: &Cluster, id: u64) {
     cluster.restart(id).await;
-    cluster.settled().await;
+    cluster.converged().await;
 }

@@ -74,7 +74,7 @@ async fn no_send_fails_and_no_live_broker_leaves() {
         cluster.leader().await;
     }
     quorum_is_lost(&cluster, &watch).await;
-    cluster.settled().await;
+    cluster.converged().await;
     tokio::join!(new.order(&["halt"]), old.order(&["halt"]));
 
     let WatchedRoutes { good, without, .. } = watch.stop().await;

@@ -116,7 +116,7 @@ impl Cluster {
 
     /// Waits until all that are up have applied the same log and hold the same tables; answers that
     /// index.
-    pub(crate) async fn settled(&self) -> u64 {
+    pub(crate) async fn converged(&self) -> u64 {
         until("equal tables at an equal index on all that are up", || async {
             let mut seen = Vec::new();
             for id in self.up() {
@@ -140,7 +140,7 @@ impl Cluster {
         for turn in 0..3 {
             let written = self.client().put_kv("test", "committed", &turn.to_string(), None).await;
             written.expect("a write");
-            self.settled().await;
+            self.converged().await;
         }
     }
 

@@ -168,7 +168,7 @@ impl Driver {
         self.tell.send_modify(|status| {
             status.epoch = self.lease.epoch();
             status.held_until = held_until;
-            status.settled = self.lease.is_settled() && self.inbox.is_empty();
+            status.settled = self.lease.is_up_to_date() && self.inbox.is_empty();
             status.last_error = error;
         });
     }

@@ -118,7 +118,7 @@ impl Lease {
     }
 
     /// Whether the registration and all changes have been acknowledged.
-    pub(crate) fn is_settled(&self) -> bool {
+    pub(crate) fn is_up_to_date(&self) -> bool {
         let writing =
             matches!(&self.in_flight, Some(sent) if !matches!(sent.kind, SentRequest::Heartbeat));
         !writing && !self.registration_due && !self.has_pending()

@@ -144,7 +144,7 @@ fn an_unknown_registration_is_repeated_under_its_seq_until_its_content_changes()
     let (seq, sent) = registration(sent);
     assert_eq!((seq, sent.topics.len()), (2, 2));
     lease.replied(at, registered(40));
-    assert!(lease.is_settled(), "the registration carried the change: no patch is left");
+    assert!(lease.is_up_to_date(), "the registration carried the change: no patch is left");
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn a_change_during_a_registration_goes_out_as_a_patch_after_it() {
     lease.change(change("b", Some(TopicConfig::default())));
     lease.change(change("a", None));
     lease.replied(at, registered(17));
-    assert!(!lease.is_settled());
+    assert!(!lease.is_up_to_date());
     let (again, sent) = next_sent(&mut lease, at);
     let sent = patch(sent);
     assert_eq!((again, sent.seq, sent.epoch), (at, 2, 17));

@@ -99,7 +99,7 @@ fn count(refusals: &Refusals) -> u64 {
 
 /// The digest of the tables that all replicas have.
 async fn digest(cluster: &Cluster) -> String {
-    cluster.settled().await;
+    cluster.converged().await;
     cluster.status(1).await.expect("a status").digest
 }
 

@@ -16,7 +16,7 @@ async fn an_administrator_observes_over_tls_and_others_are_told_what_they_lack()
     let token = cluster.path("observer-token");
     cluster.access(&format!("add observer --role admin --out {}", token.display())).await.ok();
     cluster.access("mode enforced --force").await.ok();
-    cluster.settled().await;
+    cluster.converged().await;
 
     let urls: Vec<String> =
         cluster.ids().into_iter().map(|id| format!("https://{}", cluster.http(id))).collect();

@@ -40,7 +40,7 @@ async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
     let forced = on_replica(&cluster, left, &words).await.json();
     cluster.start_all().await;
     put(&cluster, "after", "v").await;
-    cluster.settled().await;
+    cluster.converged().await;
     let took = begun.elapsed();
     eprintln!("three voters have equal tables and take writes after {took:?}");
     assert!(took < Duration::from_secs(60));
@@ -74,7 +74,7 @@ async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
 async fn nothing_is_changed_unless_everything_is_ready() {
     let cluster = Cluster::start(busy(Settings::default())).await;
     put(&cluster, "key", "v").await;
-    cluster.settled().await;
+    cluster.converged().await;
     let force = format!("force-new-cluster --confirm {}", uuid(&cluster, 1).await);
     let refused = async |words: &str, why: &str| {
         on_replica(&cluster, 1, words).await.exits(1, &[why]);

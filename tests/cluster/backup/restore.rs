@@ -40,7 +40,7 @@ async fn a_backup_under_load_gives_a_fresh_cluster_equal_tables() {
     // Replica 1 would bootstrap an empty cluster if it could.
     let cluster = Cluster::prepare(settings).await;
     restore(&cluster, 2, &file).await;
-    cluster.settled().await;
+    cluster.converged().await;
     for id in cluster.ids() {
         let status = cluster.status(id).await.expect("a status");
         assert_eq!(status.digest, format!("{digest:032x}"));
@@ -61,7 +61,7 @@ async fn a_backup_under_load_gives_a_fresh_cluster_equal_tables() {
     cluster.kill(2);
     put(&cluster, "without the first", "v").await;
     cluster.start_replica(2).await;
-    cluster.settled().await;
+    cluster.converged().await;
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ pub(crate) async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
 /// Makes a cluster a controller.
 pub(crate) async fn upgrade(cluster: &Cluster) {
     until("the upgrade is finished", || cluster.command(1, "finish-upgrade")).await;
-    cluster.settled().await;
+    cluster.converged().await;
 }
 
 /// An embedded broker, which may be started several times.

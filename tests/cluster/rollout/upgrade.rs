@@ -68,7 +68,7 @@ async fn up_and_back_and_up_again_under_load() {
     assert_eq!(epochs(&cluster).await, before, "no broker had to register again");
     load.judge(&cluster).await;
     cluster.signpost("produce stays-Killed --count 100").await.ok();
-    cluster.settled().await;
+    cluster.converged().await;
 }
 
 #[tokio::test]
@@ -92,7 +92,7 @@ async fn the_former_program_stops_once_the_upgrade_is_finished() {
         cluster.note_committed().await;
         if newcomer == 5 {
             cluster.access("add ops --role admin").await.ok();
-            cluster.settled().await;
+            cluster.converged().await;
             for id in cluster.ids() {
                 cluster.command(id, "snapshot").await.expect("a snapshot");
             }
@@ -109,7 +109,7 @@ async fn the_former_program_stops_once_the_upgrade_is_finished() {
         eprintln!("adding replica {newcomer}: {added:?}");
         stops_unserved(&cluster, newcomer, unreadable).await;
     }
-    cluster.settled().await;
+    cluster.converged().await;
 }
 
 /// Words before a command that run the former program in the place of the present one.

@@ -226,7 +226,7 @@ impl Group {
     }
 
     /// Changes what operators have changed.
-    pub(crate) fn settle_touched(&mut self) {
+    pub(crate) fn change_touched(&mut self) {
         let touched = std::mem::take(&mut self.touched);
         for topic in &touched {
             if let Some(config) = self.topics.get_mut(topic) {

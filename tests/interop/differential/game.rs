@@ -78,7 +78,7 @@ impl Game {
         if self.groups[group].contributor() == Some(at)
             && self.groups[group].members[at].stored != self.groups[group].data_version
         {
-            self.groups[group].settle_touched();
+            self.groups[group].change_touched();
         }
         let request = self.groups[group].registration(at);
         let answer = self.say(group, at, request).await;

@@ -49,7 +49,7 @@ fn what_callers_were_told_is_no_fault() {
     let mut model = model();
     let both = view(Some(FOUR), &[0, 1]);
     assert_eq!(model.judge(&both), []);
-    model.settle(&both);
+    model.accept(&both);
     assert_eq!(model.judge(&both), []);
     delete(&mut model);
     assert_eq!(model.judge(&view(None, &[])), []);
@@ -100,7 +100,7 @@ fn a_message_of_a_deleted_topic_may_not_be_read_in_the_next_one_of_that_name() {
     send(&mut model);
     assert_eq!(model.judge(&view(Some(FOUR), &[2])), []);
     assert_eq!(model.judge(&view(Some(FOUR), &[1, 2])), broken(Wrong::FromEarlierLife(1)));
-    model.settle(&view(Some(FOUR), &[2]));
+    model.accept(&view(Some(FOUR), &[2]));
     assert_eq!(model.judge(&view(Some(FOUR), &[1, 2])), broken(Wrong::FromEarlierLife(1)));
 }
 
@@ -119,21 +119,21 @@ fn a_message_that_nobody_may_read_is_not_lost_but_kept() {
     for hidden in [Queues { perm: 2, ..FOUR }, Queues { read: 0, ..FOUR }] {
         model.happened(&place(), &[Event::Put(hidden.into())]).unwrap();
         assert_eq!(model.judge(&view(Some(hidden), &[])), []);
-        model.settle(&view(Some(hidden), &[]));
+        model.accept(&view(Some(hidden), &[]));
     }
     create(&mut model);
     assert_eq!(model.judge(&view(Some(FOUR), &[0])), broken(Wrong::Lost(1)));
 }
 
 #[test]
-fn an_unknown_deletion_happens_wholly_or_not_at_all_until_a_quiet_moment_settles_it() {
+fn an_unknown_deletion_happens_wholly_or_not_at_all_until_a_quiet_moment_decides_it() {
     let mut model = model();
     model.may_happen(&place(), Event::Deleted);
     assert_eq!(model.certain(&place()), None);
     assert_eq!(model.judge(&view(None, &[])), []);
     assert_eq!(model.judge(&view(Some(FOUR), &[0, 1])), []);
     assert_eq!(model.judge(&view(Some(FOUR), &[1])), broken(Wrong::Lost(0)));
-    model.settle(&view(Some(FOUR), &[0, 1]));
+    model.accept(&view(Some(FOUR), &[0, 1]));
     assert_eq!(model.certain(&place()), Some(Some(FOUR)));
     assert_eq!(model.judge(&view(None, &[])), broken(Wrong::Vanished(FOUR)));
 }
@@ -147,7 +147,7 @@ fn an_unknown_change_may_come_later_than_what_was_asked_for_after_it() {
     assert_eq!(model.judge(&view(Some(EIGHT), &[])), []);
     assert_eq!(model.judge(&view(Some(EIGHT), &[0])), broken(Wrong::FromEarlierLife(0)));
     assert_eq!(model.judge(&view(Some(FOUR), &[])).len(), 1);
-    model.settle(&view(None, &[]));
+    model.accept(&view(None, &[]));
     assert_eq!(model.judge(&view(Some(EIGHT), &[])), broken(Wrong::Returned(EIGHT)));
 }
 
@@ -173,7 +173,7 @@ fn a_message_of_unknown_outcome_is_there_or_not_and_then_stays_so() {
         let number = model.number();
         model.sent(&place(), number, 0, false);
         assert_eq!(model.judge(&view(Some(FOUR), first)), []);
-        model.settle(&view(Some(FOUR), first));
+        model.accept(&view(Some(FOUR), first));
         assert_eq!(model.judge(&view(Some(FOUR), first)), []);
         assert_eq!(model.judge(&view(Some(FOUR), then)).len(), 1);
     }
@@ -188,7 +188,7 @@ fn a_message_of_unknown_outcome_may_come_late_into_the_next_topic_of_that_name()
     create(&mut model);
     let seen = view(Some(FOUR), &[number]);
     assert_eq!(model.judge(&seen), []);
-    model.settle(&seen);
+    model.accept(&seen);
     assert_eq!(model.judge(&seen), []);
     assert_eq!(model.judge(&view(Some(FOUR), &[])), broken(Wrong::Lost(number)));
     assert_eq!(model.judge(&view(Some(FOUR), &[1, number])), broken(Wrong::FromEarlierLife(1)));

@@ -124,9 +124,9 @@ impl Model {
     }
 
     /// What is seen, and is not wrong, is true from now on.
-    pub(crate) fn settle(&mut self, view: &View) {
+    pub(crate) fn accept(&mut self, view: &View) {
         for (place, share) in &mut self.shares {
-            share.settle(&seen(view, place));
+            share.accept(&seen(view, place));
         }
     }
 

@@ -253,7 +253,7 @@ impl Run {
             }
             sleep(Duration::from_millis(20)).await;
         };
-        self.model.settle(&view);
+        self.model.accept(&view);
         self.tally.quiet_moment(&view, begun.elapsed());
         let [earlier, since] = &mut self.history;
         since.push(("", format!("a quiet moment after {} steps", self.tally.steps)));

@@ -255,7 +255,7 @@ impl Share {
     }
 
     /// What is seen, and is not wrong, is true from now on; every call has had its effect, or never will.
-    pub(crate) fn settle(&mut self, seen: &Seen) {
+    pub(crate) fn accept(&mut self, seen: &Seen) {
         self.late.clear();
         let fits = |way: &&Option<Life>| self.wrong_if(**way, seen).is_empty();
         let ways: BTreeSet<Option<Life>> = self.ways.iter().filter(fits).copied().collect();

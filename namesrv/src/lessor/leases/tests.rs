@@ -67,7 +67,7 @@ fn rounds_may_come_in_any_order_and_old_terms_say_nothing() {
 }
 
 #[test]
-fn an_undecided_lease_is_settled_only_by_a_round_begun_later() {
+fn an_undecided_lease_is_decided_only_by_a_round_begun_later() {
     let (mut leases, start) = table();
     leases.grant(&master("a"), 7, TTL, start);
     leases.mark_expiring(&master("a"), 7, None);

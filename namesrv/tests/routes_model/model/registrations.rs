@@ -92,7 +92,7 @@ impl Model {
                     let is_its = |topic: &String| row(topic).is_some_and(|row| row.1);
                     before.retain(|t, _| !r.topics.contains(t) || is_its(t));
                 }
-                self.settle(index, r, after, &before);
+                self.store_registration(index, r, after, &before);
                 self.ok(&r.key, false, true)
             }
             live => {
@@ -142,13 +142,13 @@ impl Model {
                         stand.insert(topic.clone(), any_config());
                     }
                 }
-                self.settle(index, r, after, &stand);
+                self.store_registration(index, r, after, &stand);
                 self.ok(&r.key, true, true)
             }
         }
     }
 
-    fn settle(
+    fn store_registration(
         &mut self,
         index: u64,
         r: &Register,

@@ -39,7 +39,7 @@ impl Game {
         let topic = self.change_some(group, !whole);
         self.groups[group].bump();
         if whole {
-            self.groups[group].settle_touched();
+            self.groups[group].change_touched();
         }
         let topics = match whole {
             true => self.groups[group].topics.clone(),
@@ -85,7 +85,7 @@ impl Game {
     pub(crate) async fn split(&mut self) {
         let Some((group, at)) = self.some_contributor() else { return };
         self.change_some(group, false);
-        self.groups[group].settle_touched();
+        self.groups[group].change_touched();
         let all: Vec<(String, TopicConfig)> =
             self.groups[group].topics.clone().into_iter().collect();
         for half in all.chunks(all.len().div_ceil(2)) {
@@ -133,7 +133,7 @@ impl Game {
     /// An older data version, with other topics.
     pub(crate) async fn older(&mut self) {
         let Some((group, at)) = self.some_contributor() else { return };
-        self.groups[group].settle_touched();
+        self.groups[group].change_touched();
         self.register(group, at).await;
         let of = &self.groups[group];
         let now = of.data_version;
