@@ -19,6 +19,7 @@
 //! registration, and a member that does not answer. A replica that never had a connection of the broker says nothing.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -61,8 +62,8 @@ pub(crate) struct Probe {
     pub(crate) key: BrokerKey,
     /// The registration that is meant: its address is in the tables.
     pub(crate) epoch: Index,
-    /// Whether the asking replica may dial that address because of what it has seen itself.
-    pub(crate) is_vouched: bool,
+    /// The host at which another replica has dialled this broker. The replica that is asked may dial there, too.
+    pub(crate) allowed_host: Option<IpAddr>,
 }
 
 /// What a replica has found out. Sent between replicas.
@@ -74,8 +75,9 @@ pub(crate) struct Probed {
     pub(crate) heard_ms: Option<u64>,
     /// How long ago the peer has closed its last connection. None: that is not known.
     pub(crate) closed_ms: Option<u64>,
-    /// None: this replica may not dial there.
-    pub(crate) address: Option<Dialled>,
+    /// The host that this replica has dialled, and the result. It is the registered host or, if that may not be dialled,
+    /// the host where the broker was found to listen. None: this replica may dial neither.
+    pub(crate) dialled: Option<(IpAddr, Dialled)>,
     /// Whether connections of other brokers show that no load balancer has restarted when this broker's one ended.
     pub(crate) is_closed_alone: bool,
 }

@@ -2,6 +2,7 @@
 //! that are gone.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ struct Suspect {
     heard: Option<Instant>,
     /// When its last connection to each replica was closed. These are never earlier than the true times, either.
     closed: BTreeMap<NodeId, Instant>,
+    /// The host at which the first replica has dialled it. The other replicas may dial there, too.
+    dialled_host: Option<IpAddr>,
 }
 
 /// What one replica has found out about some suspects, and when its answer arrived.
@@ -144,7 +147,13 @@ impl NameService {
             LiveBroker::of(&view.tables, key).filter(|live| live.epoch == *epoch)?;
             let members = status.members.iter().map(|member| member.id);
             let evidence = Evidence::new(*epoch, self.config.node_id, members);
-            Some(Suspect { key: key.clone(), evidence, heard: None, closed: BTreeMap::new() })
+            Some(Suspect {
+                key: key.clone(),
+                evidence,
+                heard: None,
+                closed: BTreeMap::new(),
+                dialled_host: None,
+            })
         };
         brokers.iter().filter_map(suspect).collect()
     }
@@ -158,7 +167,7 @@ impl NameService {
             (member.id, self.ask_connection_states(member.id, &keys, deadline).await)
         });
         // Meanwhile this replica dials where it may.
-        let own: Vec<Probe> = suspects.iter().map(|of| of.probe(false)).collect();
+        let own: Vec<Probe> = suspects.iter().map(Suspect::probe).collect();
         let (answers, probed) = tokio::join!(join_all(asked), self.probe_here(&own));
         let here = self.config.node_id;
         let mut can_dial = Vec::new();
@@ -183,8 +192,7 @@ impl NameService {
         if doubtful.is_empty() {
             return clear;
         }
-        let questions: Vec<Probe> =
-            doubtful.iter().map(|suspect| suspect.probe(suspect.has_dialled(here))).collect();
+        let questions: Vec<Probe> = doubtful.iter().map(Suspect::probe).collect();
         let deadline = Instant::now() + PATIENCE;
         let asked = can_dial.iter().map(|member| async {
             let probed = self.ask_to_probe(*member, &questions, deadline).await;
@@ -198,11 +206,10 @@ impl NameService {
             }
         }
         // Where another replica may dial because of what it has seen, this one may dial, too.
-        let (mut vouched, mut rest): (Vec<Suspect>, Vec<Suspect>) =
-            doubtful.into_iter().partition(|suspect| {
-                !suspect.has_dialled(here) && can_dial.iter().any(|id| suspect.has_dialled(*id))
-            });
-        let questions: Vec<Probe> = vouched.iter().map(|suspect| suspect.probe(true)).collect();
+        let (mut vouched, mut rest): (Vec<Suspect>, Vec<Suspect>) = doubtful
+            .into_iter()
+            .partition(|suspect| !suspect.has_dialled(here) && suspect.dialled_host.is_some());
+        let questions: Vec<Probe> = vouched.iter().map(Suspect::probe).collect();
         let probed = self.probe_here(&questions).await;
         take_in(vouched.iter_mut(), here, probed);
         // A replica that could have dialled and does not say what it has found was not refused.
@@ -245,7 +252,9 @@ fn take_in<'s>(
     (probed, answered): Findings,
 ) {
     for (suspect, probed) in suspects.zip(probed) {
-        let Probed { open_ms, heard_ms, closed_ms, address, is_closed_alone } = probed;
+        let Probed { open_ms, heard_ms, closed_ms, dialled, is_closed_alone } = probed;
+        let (host, address) = dialled.unzip();
+        suspect.dialled_host = suspect.dialled_host.or(host);
         let closed = closed_ms.and_then(|ago| answered.checked_sub(Duration::from_millis(ago)));
         suspect.closed.extend(closed.map(|at| (replica, at)));
         let (open, last) =
@@ -259,8 +268,8 @@ fn take_in<'s>(
 }
 
 impl Suspect {
-    fn probe(&self, is_vouched: bool) -> Probe {
-        Probe { key: self.key.clone(), epoch: self.evidence.epoch, is_vouched }
+    fn probe(&self) -> Probe {
+        Probe { key: self.key.clone(), epoch: self.evidence.epoch, allowed_host: self.dialled_host }
     }
 
     fn observation(&mut self, replica: NodeId) -> &mut Observation {

@@ -71,11 +71,12 @@ impl NameService {
                 let heard = self.liveness.connections().heard(&probe.key, live, now);
                 let address = live.filter(|of| of.epoch == probe.epoch).map(|of| of.address);
                 let may_dial = |socket: &SocketAddr| {
-                    probe.is_vouched || self.liveness.may_dial(&probe.key, socket.ip())
+                    probe.allowed_host == Some(socket.ip())
+                        || self.liveness.may_dial(&probe.key, socket.ip())
                 };
                 let registered = address.and_then(socket_of).filter(may_dial);
                 let at_home = || {
-                    let home = self.liveness.home(&probe.key, probe.epoch)?;
+                    let home = self.liveness.home(&probe.key, probe.epoch).or(probe.allowed_host)?;
                     Some(SocketAddr::new(home, port_of(address?)?))
                 };
                 let socket = registered.or_else(at_home);
@@ -86,16 +87,16 @@ impl NameService {
                 let closed_ms = closed.map(|at| milliseconds(now.saturating_duration_since(at)));
                 let (open_ms, heard_ms) =
                     (heard.open.map(milliseconds), heard.last.map(milliseconds));
-                (Probed { open_ms, heard_ms, closed_ms, address: None, is_closed_alone }, socket)
+                (Probed { open_ms, heard_ms, closed_ms, dialled: None, is_closed_alone }, socket)
             };
             probes.iter().map(find).collect()
         };
         let probed = found.into_iter().map(|(probed, socket)| async move {
-            let address = match socket {
-                Some(socket) => Some(self.liveness.dial(socket).await),
+            let dialled = match socket {
+                Some(socket) => Some((socket.ip(), self.liveness.dial(socket).await)),
                 None => None,
             };
-            Probed { address, ..probed }
+            Probed { dialled, ..probed }
         });
         stream::iter(probed).buffered(DIALS_AT_ONCE).collect().await
     }

@@ -109,11 +109,12 @@ impl NameService {
             return false;
         }
         let deadline = Instant::now() + PATIENCE;
-        let probe = [Probe { key: key.clone(), epoch: master.epoch, is_vouched: false }];
+        let probe = [Probe { key: key.clone(), epoch: master.epoch, allowed_host: None }];
         let asked =
             self.other_members().into_iter().map(|id| self.ask_to_probe(id, &probe, deadline));
         let mut answers = join_all(asked).await.into_iter().flatten().flatten();
-        let may_call = answers.any(|probed| probed.address.is_some());
+        let may_call =
+            answers.any(|probed| probed.dialled.is_some_and(|(host, _)| host == socket.ip()));
         if may_call {
             self.heard_from(&key, Some(socket.ip()));
         }

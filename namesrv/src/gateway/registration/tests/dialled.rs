@@ -242,6 +242,23 @@ async fn nobody_can_have_another_host_dialled() {
     assert!(scene.hosts.dialled().iter().all(|dialled| *dialled == own));
 }
 
+/// That one replica has dialled the host of the connections allows the others to dial that host, and no other.
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_registers_another_host_is_dialled_only_where_it_came_from() {
+    let connected: [&[NodeId]; 3] = [&[1, 2, 3], &[1], &[2]];
+    for connected in connected {
+        let scene = ClusterScene::new();
+        scene.hosts.set(Port::Accepts);
+        let wires = scene.broker_at(connected, &at("192.0.2.2")).await;
+        scene.replicate().await;
+        sleep(Duration::from_millis(100)).await;
+        scene.kill(wires);
+        scene.is_gone_within(SOON).await;
+        let (dialled, own) = (scene.hosts.dialled(), format!("{HOST}:10911"));
+        assert!(dialled.iter().all(|one| *one == own), "connected to {connected:?}: {dialled:?}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn behind_a_load_balancer_that_hides_them_brokers_live_until_their_leases_end() {
     let scene = ClusterScene::new();

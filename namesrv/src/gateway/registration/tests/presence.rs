@@ -8,6 +8,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::scene::{ClusterScene, HOST, Port};
+use crate::answers::TopicChange;
 use crate::errors::ServiceError;
 use crate::fake_log::{master, registration};
 use crate::gateway::stock_broker::stock;
@@ -151,4 +152,17 @@ async fn the_presence_of_an_ended_registration_is_refused_and_dials_nobody() {
     let held = service.hold_presence((&key, ended), HOST.parse().ok(), Instant::now()).await;
     assert!(matches!(held, Err(ServiceError::Expired)), "{held:?}");
     assert_eq!(scene.hosts.dialled(), [""; 0]);
+}
+
+/// The follower has dialled the host that the request came from. That says nothing about the registered host.
+#[tokio::test(start_paused = true)]
+async fn a_change_of_a_topic_is_not_sent_to_another_host_that_the_broker_has_registered() {
+    let scene = ClusterScene::new();
+    let _presence = present(&scene, 2, register(&scene, 1, "192.0.2.2").await).await;
+    let service = &scene.leader().service;
+    let operator = service.by_operator();
+    let deleted = operator.change_topic("T".into(), TopicChange::Delete, service.deadline());
+    assert_eq!(deleted.await.expect("deleted in the routes").missing.len(), 1);
+    let (dialled, own) = (scene.hosts.dialled(), format!("{HOST}:10911"));
+    assert!(dialled.iter().all(|one| *one == own), "{dialled:?}");
 }
