@@ -40,7 +40,7 @@ struct BrokerRequests {
     /// The registrations that the leader has found unchanged.
     repeats: Option<Repeats>,
     /// Ends when the last request has been handled.
-    last: Option<oneshot::Receiver<()>>,
+    last: Option<Predecessor>,
 }
 
 #[derive(Debug)]
@@ -53,16 +53,28 @@ struct Repeats {
 /// The place of a request in the queue of its broker on its connection.
 #[derive(Debug)]
 pub(super) struct Turn {
-    before: Option<oneshot::Receiver<()>>,
-    _done: oneshot::Sender<()>,
+    before: Option<Predecessor>,
+    done: Option<oneshot::Sender<Predecessor>>,
 }
 
+/// An earlier request. Its channel closes when it has been handled. If it is dropped while it still waits, it sends its
+/// own predecessor instead.
+#[derive(Debug)]
+struct Predecessor(oneshot::Receiver<Predecessor>);
+
 impl Turn {
-    /// Waits until the request before this one has been handled. The next one waits until `self` is dropped.
+    /// Waits until all requests before this one have been handled. The next one waits until `self` is dropped.
     pub(super) async fn wait(&mut self) {
-        if let Some(before) = self.before.take() {
-            // Nothing is sent: the sender is dropped.
-            before.await.ok();
+        while let Some(Predecessor(before)) = &mut self.before {
+            self.before = before.await.ok();
+        }
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        if let (Some(done), Some(before)) = (self.done.take(), self.before.take()) {
+            done.send(before).ok();
         }
     }
 }
@@ -169,12 +181,14 @@ impl<C: Clone> RequestHistory<C> {
 impl BrokerRequests {
     fn turn(&mut self) -> Turn {
         let (done, last) = oneshot::channel();
-        Turn { before: self.last.replace(last), _done: done }
+        Turn { before: self.last.replace(Predecessor(last)), done: Some(done) }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
     use crate::fake_log::master as key;
 
@@ -250,5 +264,16 @@ mod tests {
             history.arrive_again(2, &key("a")).is_none(),
             "another connection knows nothing of it"
         );
+    }
+
+    #[test]
+    fn a_request_that_is_dropped_while_it_waits_lets_no_later_one_overtake() {
+        let mut history = RequestHistory::new();
+        let [first, mut second, third, mut last] = [(); 4].map(|()| arrive(&mut history, 1, None));
+        assert_eq!(second.wait().now_or_never(), None);
+        drop((third, second));
+        assert_eq!(last.wait().now_or_never(), None);
+        drop(first);
+        assert_eq!(last.wait().now_or_never(), Some(()));
     }
 }
