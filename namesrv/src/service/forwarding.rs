@@ -24,6 +24,10 @@ use crate::log::{CallError, Role, removed};
 /// The first words of the error for a call that the receiving replica cannot read, because it runs an earlier release.
 pub(super) const UNREADABLE_CALL: &str = "the forwarded call is wrong";
 
+/// The other replica's deadline is earlier by a tenth of the time, and at most by this. So its answer at the deadline,
+/// which names the cause, arrives before this replica gives up.
+const WAY_BACK_MAX: Duration = Duration::from_millis(100);
+
 impl NameService {
     /// Executes a request here if this replica leads, and otherwise forwards it to the leader. If `caller` is None,
     /// this replica makes the request in its own name. `T` is the type inside the [`Answer`] to this request.
@@ -107,7 +111,8 @@ impl NameService {
         deadline: Instant,
     ) -> Result<Reply, CallError> {
         let call = request.name();
-        let remaining_ms = milliseconds(deadline.saturating_duration_since(Instant::now()));
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let remaining_ms = milliseconds(remaining - (remaining / 10).min(WAY_BACK_MAX));
         let Ok(bytes) = encode(&Envelope { remaining_ms, request }) else {
             let what = "bytes of a forwarded call".into();
             return Ok(Err(ServiceError::TooLarge { what, limit: codec::RECORD_BYTES_MAX }));

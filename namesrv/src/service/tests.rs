@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_raft::machine::NodeId;
-use signpost_raft::replica::CallHandler;
+use signpost_raft::replica::{CallFuture, CallHandler};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::forwarding::{Envelope, Reply, decode, encode};
@@ -94,6 +94,29 @@ async fn the_callers_deadline_travels_with_the_call() {
     let reply = pair.send(encode(&envelope).expect("small")).await;
     assert_eq!(reply, Err(Unavailable::NoQuorum.into()));
     assert_eq!(begun.elapsed().as_millis(), 700, "the leader gives up when the caller does");
+}
+
+/// An answer that takes a moment on its way back.
+struct Distant(Forwarded);
+
+impl CallHandler for Distant {
+    fn handle(&self, from: NodeId, request: Vec<u8>) -> CallFuture {
+        let answer = self.0.handle(from, request);
+        Box::pin(async move {
+            let answer = answer.await;
+            sleep(Duration::from_millis(60)).await;
+            answer
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_caller_of_a_follower_learns_why_the_leader_has_given_up() {
+    let pair = Pair::new();
+    pair.leader_log.set_rounds(Rounds::Hold);
+    pair.follower_log.set_peer(Arc::new(Distant(Forwarded::to(&pair.leader))));
+    let answer = pair.follower.by_operator().heartbeat(heartbeat(1), pair.follower.deadline());
+    assert_eq!(answer.await, Err(Unavailable::NoQuorum.into()));
 }
 
 #[tokio::test(start_paused = true)]
