@@ -179,7 +179,8 @@ impl NameCluster {
     }
 
     /// Asks for the changes of topics that this broker still has to make. If the name cluster does not answer, the list is
-    /// empty, so that a broker without contact keeps serving the topics that it knows.
+    /// empty. Then the broker counts as caught up only if it holds no lease: a broker without contact keeps serving the
+    /// topics that it knows.
     pub(crate) async fn todos<'a>(
         &self,
         mut asked_at: MutexGuard<'a, Option<Instant>>,
@@ -188,6 +189,8 @@ impl NameCluster {
         let epoch = self.epoch();
         let asked = self.client.kv_namespace(PENDING_TOPICS, ReadMode::Linearizable).await;
         let Ok(answer) = asked else {
+            let epoch =
+                if self.holds_lease() { self.caught_up_in.load(Ordering::Acquire) } else { epoch };
             return Todos {
                 cluster: String::new(),
                 by_topic: Vec::new(),
@@ -217,6 +220,11 @@ impl NameCluster {
     /// Whether this broker's registration has begun or ended since the broker last asked for changes of topics.
     pub(crate) fn may_have_missed_changes(&self) -> bool {
         self.caught_up_in.load(Ordering::Acquire) != self.epoch()
+    }
+
+    /// Whether this broker is registered, and its lease has not run out.
+    pub(crate) fn holds_lease(&self) -> bool {
+        self.lease.borrow().held_until.is_some_and(|until| Instant::now() < until)
     }
 
     fn epoch(&self) -> u64 {

@@ -55,7 +55,7 @@ impl Service {
     /// Creates the topic of a send if it must, waits until the name cluster has it, and hands the messages to the store.
     async fn find_topic_and_store(&self, mut send: SendRequest) -> Result<BeingStored, Refused> {
         if self.names.may_have_missed_changes() {
-            self.catch_up().await;
+            self.catch_up().await?;
         }
         let known = self.topics.get(&send.header.topic);
         let mut topic = match known.filter(|topic| has_queue(topic, send.header.queue_id)) {

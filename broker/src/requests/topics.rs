@@ -233,14 +233,25 @@ impl Service {
     }
 
     /// Makes the changes that this broker has missed while it was not registered. Its registration may have brought a
-    /// deleted topic back into the routes, and messages to that topic would be deleted with it.
-    pub(super) async fn catch_up(&self) {
-        let came = Instant::now();
-        let turn = self.names.catching_up.lock().await;
-        // All that wait share the next question.
-        if self.names.may_have_missed_changes() && turn.is_none_or(|begun| begun < came) {
-            self.make_all_changes(self.names.todos(turn).await).await;
+    /// deleted topic back into the routes, and messages for that topic would be lost when the broker deletes it.
+    ///
+    /// # Errors
+    /// The broker is registered, and the name cluster has not said which changes there are.
+    pub(super) async fn catch_up(&self) -> Result<(), Refused> {
+        // A registration may be acknowledged during the first attempt, which then does not count.
+        for _ in 0..2 {
+            let came = Instant::now();
+            let last_begun = self.names.catching_up.lock().await;
+            // All sends that wait share the next request.
+            if self.names.may_have_missed_changes() && last_begun.is_none_or(|begun| begun < came) {
+                self.make_all_changes(self.names.todos(last_begun).await).await;
+            }
+            if !(self.names.may_have_missed_changes() && self.names.holds_lease()) {
+                return Ok(());
+            }
         }
+        let text = "the broker has just registered, and the name cluster cannot say now which of its topics were deleted; retry";
+        Err(Refused::new(response::SERVICE_NOT_AVAILABLE, text))
     }
 
     async fn make_all_changes(&self, mut asked: Todos<'_>) {

@@ -188,3 +188,20 @@ async fn a_topic_that_was_deleted_while_the_broker_was_away_takes_no_message() {
     stage.names.until("the topic has left the routes", is_gone).await;
     assert_eq!(producer.send("T", 0, "by an old route").await.code, response::TOPIC_NOT_EXIST);
 }
+
+#[tokio::test]
+async fn a_registered_broker_takes_no_message_before_it_knows_which_topics_were_deleted() {
+    let names = Names::start().await;
+    let pending = r#"{"values":{"T":"{\"broker-a\":{\"delete\":5,\"away\":true}}"}}"#;
+    names.set_route("SIGNPOST_PENDING_TOPICS", pending);
+    names.asked().fails_key_reads = true;
+    names.asked().lease_ttl_ms = Some(60_000);
+    let stage = Stage::start_knowing(names, &["T", "U"], &["--auto-create-topics=false"]).await;
+    stage.names.until("it has asked for changes", |asked| asked.failed_key_reads > 0).await;
+    let producer = stage.producer();
+    let refused = producer.send("T", 0, "would be deleted").await;
+    assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
+    stage.names.asked().fails_key_reads = false;
+    assert_eq!(producer.send("T", 0, "is deleted").await.code, response::TOPIC_NOT_EXIST);
+    producer.store("U", 0, &["stays"]).await;
+}

@@ -23,6 +23,12 @@ pub struct Asked {
     pub refuse_heartbeats: Option<(u16, &'static str)>,
     /// Answer registrations and patches with 504, as without a quorum.
     pub is_read_only: bool,
+    /// The ttl of the leases that are granted. None: 400 ms.
+    pub lease_ttl_ms: Option<u64>,
+    /// Answer reads of keys with 503.
+    pub fails_key_reads: bool,
+    /// How many reads of keys have failed since the first registration.
+    pub failed_key_reads: usize,
     /// So many of the next patches are acknowledged, but the topics in them are ignored.
     pub ignored_patches: usize,
     /// The identity was held under this incarnation; lower ones are refused.
@@ -99,6 +105,7 @@ async fn answer(State(asked): State<Arc<Mutex<Asked>>>, request: Request) -> Res
     let body: Bytes = axum::body::to_bytes(body, 1 << 20).await.unwrap();
     let mut asked = asked.lock().unwrap();
     let epoch = 7 + asked.registrations.len();
+    let ttl = asked.lease_ttl_ms.unwrap_or(400);
     let (status, text) = match (head.method.as_str(), head.uri.path()) {
         ("PUT" | "PATCH", _) if asked.is_read_only => {
             (504, r#"{"title":"no quorum","status":504,"reason":"unavailable"}"#.to_owned())
@@ -115,7 +122,7 @@ async fn answer(State(asked): State<Arc<Mutex<Asked>>>, request: Request) -> Res
                 let name = path.split('/').nth(4).unwrap().to_owned();
                 asked.registered = (name, registration.topics.clone());
                 asked.registrations.push(registration);
-                (200, format!(r#"{{"epoch":{epoch},"index":{epoch},"leaseTtlMs":400}}"#))
+                (200, format!(r#"{{"epoch":{epoch},"index":{epoch},"leaseTtlMs":{ttl}}}"#))
             }
         }
         // As a replica of the first release answers.
@@ -129,7 +136,7 @@ async fn answer(State(asked): State<Arc<Mutex<Asked>>>, request: Request) -> Res
             ),
             None => {
                 asked.heartbeats += 1;
-                (200, format!(r#"{{"epoch":{},"leaseTtlMs":400}}"#, epoch - 1))
+                (200, format!(r#"{{"epoch":{},"leaseTtlMs":{ttl}}}"#, epoch - 1))
             }
         },
         ("PATCH", _) => {
@@ -149,6 +156,10 @@ async fn answer(State(asked): State<Arc<Mutex<Asked>>>, request: Request) -> Res
         ("DELETE", _) => {
             asked.unregisters.push(head.uri.to_string());
             (200, r#"{"index":30}"#.to_owned())
+        }
+        (_, path) if asked.fails_key_reads && path.starts_with("/v1/kv/") => {
+            asked.failed_key_reads += usize::from(!asked.registrations.is_empty());
+            (503, r#"{"title":"no quorum","status":503,"reason":"unavailable"}"#.to_owned())
         }
         (_, path) => match asked.route(path.rsplit('/').next().unwrap()) {
             Some(route) => (200, route),
