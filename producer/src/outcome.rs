@@ -85,7 +85,7 @@ pub enum Cause {
         /// The topic.
         topic: String,
     },
-    /// More topics than one producer can watch.
+    /// Sends to more topics are in flight than one producer can watch: 999, with 48 KiB of names.
     #[error(transparent)]
     Watch(#[from] signpost_client::WatchError),
     /// The broker answered with an error.

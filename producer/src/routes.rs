@@ -1,11 +1,11 @@
 //! The route cache. A task of its own watches the routes of all topics that the producer uses. Sends read its latest
-//! table.
+//! table. If the watch is full, the topic that has been unused for the longest time gives way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use signpost_client::{RouteTable, RouteWatch};
+use signpost_client::{RouteTable, RouteWatch, WatchError};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -18,8 +18,17 @@ pub(crate) struct Routes {
     watch: RouteWatch,
     default_topic: String,
     default_topic_queue_nums: u32,
-    topics: Mutex<BTreeMap<String, Arc<Topic>>>,
+    topics: Mutex<WatchedTopics>,
     first_turn: usize,
+}
+
+/// The topics in the watch.
+#[derive(Default)]
+struct WatchedTopics {
+    /// Each topic, with the value of `uses` at its last use.
+    by_name: BTreeMap<String, (Arc<Topic>, u64)>,
+    /// How often any topic was used.
+    uses: u64,
 }
 
 /// What is remembered of a topic besides its route.
@@ -68,21 +77,39 @@ impl Routes {
 
     /// A topic. Its route is watched from now on.
     pub(crate) fn topic(&self, name: &str) -> Result<Arc<Topic>, Cause> {
-        if let Some(topic) = self.lock().get(name) {
+        let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        topics.uses += 1;
+        let now = topics.uses;
+        if let Some((topic, used)) = topics.by_name.get_mut(name) {
+            *used = now;
             return Ok(Arc::clone(topic));
         }
         check_topic(name)?;
-        self.watch.add(name)?;
         self.watch.add(&self.default_topic)?;
-        let mut topics = self.lock();
-        let topic = topics.entry(name.to_owned()).or_insert_with(|| {
-            Arc::new(Topic {
-                name: name.to_owned(),
-                turn: AtomicUsize::new(self.first_turn),
-                computed: Mutex::default(),
-            })
+        while let Err(error) = self.watch.add(name) {
+            if error != WatchError::TooMany || !self.forget_idle_topic(&mut topics) {
+                return Err(error.into());
+            }
+        }
+        let topic = Arc::new(Topic {
+            name: name.to_owned(),
+            turn: AtomicUsize::new(self.first_turn),
+            computed: Mutex::default(),
         });
-        Ok(Arc::clone(topic))
+        topics.by_name.insert(name.to_owned(), (Arc::clone(&topic), now));
+        Ok(topic)
+    }
+
+    /// Stops watching the topic that has been unused for the longest time. False: each topic has a send in flight.
+    fn forget_idle_topic(&self, topics: &mut WatchedTopics) -> bool {
+        let idle = topics.by_name.iter().filter(|(name, (topic, _))| {
+            Arc::strong_count(topic) == 1 && **name != self.default_topic
+        });
+        let oldest = idle.min_by_key(|(_, (_, used))| *used).map(|(name, _)| name.clone());
+        let Some(name) = oldest else { return false };
+        topics.by_name.remove(&name);
+        self.watch.remove(&name);
+        true
     }
 
     /// The topic's current queues. This waits only if the cache has no answer for the topic yet.
@@ -139,9 +166,5 @@ impl Routes {
         let queues = Arc::new(queues);
         *computed = Some((table, Arc::clone(&queues)));
         queues
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Arc<Topic>>> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

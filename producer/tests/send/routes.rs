@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use signpost_producer::{Cause, FaultAvoidance, Message, ProducerConfig};
 use signpost_testkit::name_cluster;
 use signpost_testkit::wait::PATIENCE;
@@ -49,6 +50,26 @@ async fn a_topic_that_does_not_exist_takes_the_default_topics_route() {
     let sent = stage.producer.send(&new).await.unwrap();
     assert!(sent.queue.queue_id < 4);
     assert_eq!(stage.brokers[0].stored()[0].header.topic, "new");
+}
+
+/// One watch holds 48 KiB of names, so about 380 of these.
+#[tokio::test]
+async fn a_producer_may_use_more_topics_in_its_life_than_it_can_watch_at_once() {
+    let stage = stage(1, config()).await;
+    let names: Vec<String> = (0..450).map(|number| format!("{number:0>127}")).collect();
+    for name in &names {
+        stage.names.put_route(name, &[("b0", &stage.brokers[0].address)]);
+    }
+    for some in names.chunks(50) {
+        let messages: Vec<Message> = some.iter().map(|name| Message::new(name, "x")).collect();
+        let sent = join_all(messages.iter().map(|message| stage.producer.send(message))).await;
+        assert!(sent.iter().all(Result::is_ok), "{sent:?}");
+        stage.producer.queues(&names[0]).await.unwrap();
+    }
+    let is_watched = |name: &String| stage.producer.routes().borrow().routes.contains_key(name);
+    assert!(is_watched(&names[0]), "it was used again and again");
+    assert!(!is_watched(&names[1]));
+    stage.producer.send(&Message::new(&names[1], "again")).await.unwrap();
 }
 
 #[tokio::test]
