@@ -59,7 +59,7 @@ impl<C: Connect> ClientSession<C> {
     pub fn choose_retry(&mut self, is_silent: bool) -> Option<Call> {
         let register = self.retry.take()?;
         (!is_silent && self.random.percent(50))
-            .then(|| Call::Write(RouteCommand::Register(register)))
+            .then_some(Call::Write(RouteCommand::Register(register)))
     }
 
     /// The next call. While the client's broker is silent, it is none that would renew the lease.
