@@ -61,6 +61,13 @@ impl Alarms {
         lock(&self.raised).remove(kind).is_some()
     }
 
+    /// Ends the alarms that an operator releases. Only the leader takes that call, so on a former leader they would stand
+    /// for ever.
+    pub(crate) fn clear_releasable(&self) {
+        self.clear(MASS_EXPIRY);
+        self.clear(NAME_IN_TWO_CLUSTERS);
+    }
+
     /// Raises the alarm that fits the log's trouble, and ends the other alarms about the log.
     pub(crate) fn follow(&self, trouble: Option<&Trouble>) {
         let called_for = trouble.map(|trouble| match trouble {

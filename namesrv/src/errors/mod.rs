@@ -46,8 +46,8 @@ pub enum Unavailable {
     /// This replica had not applied everything up to `min_index` before the deadline.
     #[error("this replica has applied up to {applied}, not yet {min_index}")]
     Behind { applied: Index, min_index: Index },
-    /// The expiry of a lease was being decided, and a change of leadership has made the outcome unknown.
-    #[error("this lease's expiry was being decided when the leadership changed; retry")]
+    /// The expiry of a lease was not decided before the deadline, or before the leadership changed.
+    #[error("this lease's expiry is not decided yet; retry")]
     ExpiryUndecided,
     #[error("the registration kept changing; retry")]
     Contended,

@@ -88,8 +88,8 @@ impl Brake {
         matches!(self.state, BrakeState::Holding { .. })
     }
 
-    /// A new term begins: every lease has its full ttl again, so nobody is silent. Removals of the last ttl still
-    /// count. Returns whether the brake held.
+    /// Arms the brake after a change of leadership: every lease has its full ttl again, so nobody is silent. Removals of
+    /// the last ttl still count. Returns whether the brake held.
     pub(super) fn rearm(&mut self) -> bool {
         let held = self.holds();
         self.state = BrakeState::Armed;
@@ -107,9 +107,14 @@ impl Brake {
         self.removed.remove(key);
     }
 
+    /// Forgets the brokers that were removed more than their ttl ago.
+    pub(super) fn forget_old_removals(&mut self, now: Instant) {
+        self.removed.retain(|_, removal| removal.at + removal.ttl > now);
+    }
+
     /// Counts the missing brokers.
     fn count(&mut self, leases: &Leases, now: Instant) -> MissingShare {
-        self.removed.retain(|_, removal| removal.at + removal.ttl > now);
+        self.forget_old_removals(now);
         let lost = self.removed.values().filter(|removal| !removal.own_request).count();
         MissingShare {
             missing: lost + leases.silent(now),

@@ -59,6 +59,11 @@ impl Lessor {
             if is_leader { self.rounds.confirm_in_background(deadline).await.ok() } else { None };
         let mut state = lock(&self.state);
         let state = &mut *state;
+        if !is_leader {
+            state.brake.rearm();
+            state.brake.forget_old_removals(Instant::now());
+            self.alarms.clear_releasable();
+        }
         let Some(round) = round.filter(|round| round.leader == self.node_id) else {
             return state.leases.forget_suspects();
         };

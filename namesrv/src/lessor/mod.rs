@@ -336,8 +336,7 @@ impl LessorState {
     }
 }
 
-/// Waits until the outcome of an expiry is known. It fails if the leadership changes before that: the
-/// caller tries again later.
+/// Waits until the outcome of an expiry is known. It fails if the deadline passes or the leadership changes before that.
 async fn wait_for(
     mut outcome: watch::Receiver<ExpiryOutcome>,
     deadline: Instant,

@@ -9,7 +9,7 @@ use signpost_raft::machine::Index;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, advance, sleep, timeout};
 
-use crate::alarms::MASS_EXPIRY;
+use crate::alarms::{MASS_EXPIRY, NAME_IN_TWO_CLUSTERS};
 use crate::answers::{Heartbeat, Renewed};
 use crate::config::NodeConfig;
 use crate::errors::{ServiceError, Unavailable};
@@ -244,6 +244,22 @@ async fn of_twenty_brokers_twelve_cut_off_lose_none_until_the_brake_is_released(
     sleep(TTL).await;
     assert_eq!(alive(), 8, "those who renewed stay");
     assert_eq!(release().await.expect_err("none stands").wire().status, 404);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_former_leader_keeps_no_brake_and_no_alarm_that_only_a_leader_can_release() {
+    let scene = Scene::new();
+    for number in 0..6 {
+        scene.add_broker(&format!("b{number}")).await;
+    }
+    let alarms = &scene.service.lessor.alarms;
+    alarms.raise(NAME_IN_TWO_CLUSTERS, "b0".into());
+    let raised = || [MASS_EXPIRY, NAME_IN_TWO_CLUSTERS].map(|kind| alarms.stands(kind));
+    sleep(TTL).await;
+    assert_eq!((scene.service.counters().brake_holds, raised()), (true, [true; 2]));
+    scene.log.begin_term(2, 2);
+    sleep(2 * SCAN).await;
+    assert_eq!((scene.service.counters().brake_holds, raised()), (false, [false; 2]));
 }
 
 #[tokio::test(start_paused = true)]
