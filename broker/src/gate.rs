@@ -5,7 +5,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::refused::Refused;
 
-/// Lets so many in at once and so many wait; turns the rest away.
+/// Limits how many requests run at the same time and how many wait. Further requests are refused as busy.
 #[derive(Debug)]
 pub(crate) struct Gate {
     /// Free places, inside or in the queue.

@@ -1,7 +1,8 @@
-//! An embedded RocketMQ broker. It takes messages over RocketMQ's protocol, has them on disk when it acknowledges them,
-//! serves them to consumer groups, and registers once with the name cluster.
+//! An embedded RocketMQ broker. It takes messages over RocketMQ's protocol, stores them, serves them to consumer groups,
+//! and keeps one registration with the name cluster. It syncs a message to disk before it acknowledges it, unless it runs
+//! with `--flush async`.
 //!
-//! Each layer uses only those below it:
+//! Each layer uses those below it. `replication/` and `service.rs` use each other.
 //!
 //! | files | hold |
 //! | --- | --- |

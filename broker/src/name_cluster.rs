@@ -1,7 +1,12 @@
 //! What the name cluster knows of this broker's topics.
 //!
-//! The broker asks the name cluster in two cases. One is a send to a topic or queue that its own table lacks. The other is
-//! the first message of a topic that it has created itself, because consumers find a topic only through the name cluster.
+//! The broker reads from the name cluster:
+//!
+//! - a topic's route, when a send names a topic or queue that the broker's own table lacks;
+//! - a topic's route, before it stores the first message of a topic that it has created itself, because consumers find a
+//!   topic only through the name cluster;
+//! - the pending topic changes, after each registration and every second;
+//! - a topic's readable queues on all brokers, when a consumer asks for its assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -19,12 +24,12 @@ use crate::mutex::lock;
 use crate::refused::Refused;
 use crate::topics::{Topic, perm};
 
-/// How long one question waits for the name cluster.
-const ASK_TIMEOUT: Duration = Duration::from_millis(500);
-/// Between two questions for the same topic.
-const ASK_AGAIN: Duration = Duration::from_millis(20);
-/// Topics that are asked for at once.
-const TOPICS_MAX: usize = 1024;
+/// One lookup waits at most this long for the name cluster.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
+/// Two lookups of the same topic begin at least this far apart.
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(20);
+/// At most this many topics are looked up at the same time.
+const LOOKUPS_MAX: usize = 1024;
 /// How long a message waits for the confirmation of its new topic: less than clients wait for their answer (3 s).
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// This and `NEVER` are sentinel values: no registration has either of them as its epoch.
@@ -32,7 +37,7 @@ const NOT_REGISTERED: u64 = 0;
 const NEVER: u64 = u64::MAX;
 
 /// The changes of topics that this broker has to make. Nobody else asks for them until this is dropped.
-pub(crate) struct Todos<'a> {
+pub(crate) struct PendingTopicChanges<'a> {
     /// The id of the name cluster.
     pub(crate) cluster: String,
     pub(crate) by_topic: Vec<(String, TopicTodo)>,
@@ -46,9 +51,9 @@ pub(crate) struct Todos<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum RouteAnswer {
     /// This broker has the topic, with these queues.
-    Here(Topic),
+    OnThisBroker(Topic),
     /// This broker does not have it.
-    NotHere,
+    NotOnThisBroker,
     /// There was no answer.
     Unknown,
 }
@@ -56,7 +61,7 @@ pub(crate) enum RouteAnswer {
 pub(crate) struct NameCluster {
     client: Client,
     broker_name: String,
-    questions: Mutex<BTreeMap<String, Arc<AsyncMutex<Option<Answered>>>>>,
+    lookups: Mutex<BTreeMap<String, Arc<AsyncMutex<Option<LastLookup>>>>>,
     /// The state of this broker's registration.
     pub(crate) lease: watch::Receiver<LeaseStatus>,
     /// Topics that this broker has created and the name cluster has not confirmed yet. Topics that were on disk at the
@@ -71,9 +76,9 @@ pub(crate) struct NameCluster {
     caught_up_in: AtomicU64,
 }
 
-/// The last question for a topic.
+/// The most recent lookup of a topic: when it began, and its answer.
 #[derive(Debug)]
-struct Answered {
+struct LastLookup {
     begun: Instant,
     answer: RouteAnswer,
 }
@@ -81,9 +86,9 @@ struct Answered {
 impl NameCluster {
     pub(crate) fn new(client: &Client, broker_name: &str) -> Self {
         Self {
-            client: client.with_timeout(ASK_TIMEOUT),
+            client: client.with_timeout(LOOKUP_TIMEOUT),
             broker_name: broker_name.to_owned(),
-            questions: Mutex::default(),
+            lookups: Mutex::default(),
             // Not registered. The start puts the real state here.
             lease: watch::Sender::default().subscribe(),
             unconfirmed: TopicSet::default(),
@@ -93,24 +98,24 @@ impl NameCluster {
         }
     }
 
-    /// Asks for a topic. Only one question for a topic is under way at a time, and all callers that arrive meanwhile
+    /// Looks up a topic. Only one lookup of a topic is under way at a time, and all callers that arrive meanwhile
     /// share the next one.
     pub(crate) async fn ask(&self, topic: &str) -> RouteAnswer {
         let came = Instant::now();
-        let Some(question) = self.question(topic) else {
-            sleep(ASK_AGAIN).await;
+        let Some(lookup) = self.lookup(topic) else {
+            sleep(LOOKUP_INTERVAL).await;
             return RouteAnswer::Unknown;
         };
-        let mut last = question.lock().await;
+        let mut last = lookup.lock().await;
         if let Some(last) = &*last {
             if last.begun >= came {
                 return last.answer.clone();
             }
-            sleep_until(last.begun + ASK_AGAIN).await;
+            sleep_until(last.begun + LOOKUP_INTERVAL).await;
         }
         let begun = Instant::now();
         let answer = self.route(topic).await;
-        *last = Some(Answered { begun, answer: answer.clone() });
+        *last = Some(LastLookup { begun, answer: answer.clone() });
         answer
     }
 
@@ -123,8 +128,8 @@ impl NameCluster {
             }
         };
         let ours = route.queue_datas.into_iter().find(|data| data.broker_name == self.broker_name);
-        ours.map_or(RouteAnswer::NotHere, |ours| {
-            RouteAnswer::Here(Topic {
+        ours.map_or(RouteAnswer::NotOnThisBroker, |ours| {
+            RouteAnswer::OnThisBroker(Topic {
                 read_queue_nums: ours.read_queue_nums,
                 write_queue_nums: ours.write_queue_nums,
                 perm: ours.perm,
@@ -135,7 +140,7 @@ impl NameCluster {
     }
 
     /// Returns whether the name cluster has acknowledged this broker's registration and all its changes, including those of
-    /// this topic. It waits up to `ASK_TIMEOUT` for that.
+    /// this topic. It waits up to `LOOKUP_TIMEOUT` for that.
     pub(crate) async fn is_up_to_date(&self, topic: &str) -> bool {
         let mut lease = self.lease.clone();
         let acknowledged = async {
@@ -144,11 +149,11 @@ impl NameCluster {
                     return true;
                 }
                 // The change is on its way to the task that reports it, or was acknowledged just now.
-                sleep(ASK_AGAIN).await;
+                sleep(LOOKUP_INTERVAL).await;
             }
             false
         };
-        timeout(ASK_TIMEOUT, acknowledged).await.unwrap_or(false)
+        timeout(LOOKUP_TIMEOUT, acknowledged).await.unwrap_or(false)
     }
 
     /// Waits until the name cluster has this topic on this broker.
@@ -156,7 +161,7 @@ impl NameCluster {
         let until = Instant::now() + CONFIRM_TIMEOUT;
         while self.unconfirmed.has(topic) {
             match self.ask(topic).await {
-                RouteAnswer::Here(_) => self.unconfirmed.remove(topic),
+                RouteAnswer::OnThisBroker(_) => self.unconfirmed.remove(topic),
                 _ if Instant::now() < until => {}
                 _ => return Err(not_confirmed(topic)),
             }
@@ -184,14 +189,14 @@ impl NameCluster {
     pub(crate) async fn todos<'a>(
         &self,
         mut asked_at: MutexGuard<'a, Option<Instant>>,
-    ) -> Todos<'a> {
+    ) -> PendingTopicChanges<'a> {
         *asked_at = Some(Instant::now());
         let epoch = self.epoch();
         let asked = self.client.kv_namespace(PENDING_TOPICS, ReadMode::Linearizable).await;
         let Ok(answer) = asked else {
             let epoch =
                 if self.holds_lease() { self.caught_up_in.load(Ordering::Acquire) } else { epoch };
-            return Todos {
+            return PendingTopicChanges {
                 cluster: String::new(),
                 by_topic: Vec::new(),
                 epoch,
@@ -203,17 +208,18 @@ impl NameCluster {
             let mut todos: TopicTodos = serde_json::from_str(&text).ok()?;
             Some((topic, todos.remove(&self.broker_name)?))
         };
-        Todos {
+        PendingTopicChanges {
             cluster: answer.freshness.cluster.unwrap_or_default(),
             by_topic: rows.filter_map(todo).collect(),
-            // A registration may be under way, and a topic may be deleted before it arrives.
+            // This answer never makes an unregistered broker count as caught up, because its registration may be under way,
+            // and a topic may be deleted after this answer but before the registration arrives.
             epoch: if epoch == NOT_REGISTERED { NEVER } else { epoch },
             _asked_at: asked_at,
         }
     }
 
     /// These changes have been made.
-    pub(crate) fn caught_up(&self, todos: Todos<'_>) {
+    pub(crate) fn caught_up(&self, todos: PendingTopicChanges<'_>) {
         self.caught_up_in.store(todos.epoch, Ordering::Release);
     }
 
@@ -231,19 +237,19 @@ impl NameCluster {
         self.lease.borrow().epoch.unwrap_or(NOT_REGISTERED)
     }
 
-    /// The question for a topic; None if too many topics are being asked for.
-    fn question(&self, topic: &str) -> Option<Arc<AsyncMutex<Option<Answered>>>> {
-        let mut questions = lock(&self.questions);
-        if let Some(question) = questions.get(topic) {
-            return Some(Arc::clone(question));
+    /// Returns the lock that serializes a topic's lookups, or None if too many topics are being looked up.
+    fn lookup(&self, topic: &str) -> Option<Arc<AsyncMutex<Option<LastLookup>>>> {
+        let mut lookups = lock(&self.lookups);
+        if let Some(lookup) = lookups.get(topic) {
+            return Some(Arc::clone(lookup));
         }
-        if questions.len() >= TOPICS_MAX {
-            questions.retain(|_, question| Arc::strong_count(question) > 1);
-            if questions.len() >= TOPICS_MAX {
+        if lookups.len() >= LOOKUPS_MAX {
+            lookups.retain(|_, lookup| Arc::strong_count(lookup) > 1);
+            if lookups.len() >= LOOKUPS_MAX {
                 return None;
             }
         }
-        Some(Arc::clone(questions.entry(topic.to_owned()).or_default()))
+        Some(Arc::clone(lookups.entry(topic.to_owned()).or_default()))
     }
 }
 

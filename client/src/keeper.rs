@@ -25,7 +25,7 @@ mod presence;
 #[derive(Debug)]
 pub struct LeaseKeeper {
     commands: mpsc::UnboundedSender<Command>,
-    tell: Arc<watch::Sender<LeaseStatus>>,
+    status_sender: Arc<watch::Sender<LeaseStatus>>,
     /// It waits for [`LeaseKeeper::with_presence`].
     presence: Option<Presence>,
     /// They end when the keeper is dropped.
@@ -82,17 +82,24 @@ impl LeaseKeeper {
     ) -> Self {
         client.follow_members();
         let (commands, inbox) = mpsc::unbounded_channel();
-        let tell = Arc::new(watch::Sender::new(LeaseStatus::default()));
+        let status_sender = Arc::new(watch::Sender::new(LeaseStatus::default()));
         let lease = Lease::new(registration, options.incarnation, options.takeover, options.seed);
         let origin = Instant::now();
-        let told = Arc::clone(&tell);
         let presence =
             Presence { client: client.clone(), broker: broker.clone(), commands: commands.clone() };
-        let driver =
-            Driver { client, broker, disk, lease, registered_in: None, origin, inbox, tell: told };
+        let driver = Driver {
+            client,
+            broker,
+            disk,
+            lease,
+            registered_in: None,
+            origin,
+            inbox,
+            status_sender: Arc::clone(&status_sender),
+        };
         let mut tasks = JoinSet::new();
         tasks.spawn(driver.run());
-        Self { commands, tell, presence: Some(presence), tasks }
+        Self { commands, status_sender, presence: Some(presence), tasks }
     }
 
     /// Also keeps a request open at a replica ([`Client::show_presence`]). So a broker that is killed leaves the routes
@@ -108,14 +115,14 @@ impl LeaseKeeper {
     /// The state of the registration, and its changes.
     #[must_use]
     pub fn status(&self) -> watch::Receiver<LeaseStatus> {
-        self.tell.subscribe()
+        self.status_sender.subscribe()
     }
 
     /// Reports a change of the broker's topics. [`LeaseStatus::settled`] tells when it has been acknowledged.
     pub fn change_topics(&self, change: TopicChange) {
         // Both happen under the lock of the status, as in `publish`. So a caller that waits for `settled` after this also
         // waits for this change. Sending fails only after the keeper has stopped.
-        self.tell.send_modify(|status| {
+        self.status_sender.send_modify(|status| {
             status.settled = false;
             let _ = self.commands.send(Command::Change(change));
         });

@@ -101,8 +101,9 @@ impl Client {
         check(&topics)?;
         self.follow_members();
         let options = WatchOptions { wait: options.wait.min(MAX_WAIT), ..options };
-        let watch = RouteWatch::with_task(|wanted, tell| {
-            task::WatchTask { client: self.clone(), options, wanted, tell, failures: 0 }.run()
+        let watch = RouteWatch::with_task(|wanted, table_sender| {
+            let client = self.clone();
+            task::WatchTask { client, options, wanted, table_sender, failures: 0 }.run()
         });
         watch.topics.send_replace(topics);
         Ok(watch)
@@ -119,9 +120,9 @@ impl RouteWatch {
         F: Future<Output = ()> + Send + 'static,
     {
         let (topics, wanted) = watch::channel(BTreeSet::new());
-        let (tell, routes) = watch::channel(Arc::new(RouteTable::default()));
+        let (table_sender, routes) = watch::channel(Arc::new(RouteTable::default()));
         let cancelled = CancellationToken::new();
-        tokio::spawn(cancelled.clone().run_until_cancelled_owned(task(wanted, tell)));
+        tokio::spawn(cancelled.clone().run_until_cancelled_owned(task(wanted, table_sender)));
         Self { topics, routes, _ends_task: cancelled.drop_guard() }
     }
 

@@ -19,12 +19,12 @@ use crate::queues::{Destination, MessageQueue};
 pub(crate) struct Failure {
     pub(crate) cause: Cause,
     /// The broker may have stored the message.
-    pub(crate) maybe_sent: bool,
+    pub(crate) maybe_stored: bool,
 }
 
 impl Failure {
-    fn surely(cause: Cause) -> Self {
-        Self { cause, maybe_sent: false }
+    fn not_stored(cause: Cause) -> Self {
+        Self { cause, maybe_stored: false }
     }
 }
 
@@ -51,7 +51,7 @@ impl Inner {
             notes: BTreeMap::new(),
             properties: outgoing.properties.clone(),
         };
-        hooks.before(&mut context).map_err(Failure::surely)?;
+        hooks.before(&mut context).map_err(Failure::not_stored)?;
         let request = self.request(outgoing, sys_flag, &to.queue, context.properties.clone());
         let ended = self.exchange(outgoing, to, request, number, until).await;
         hooks.after(&context, ended.as_deref().map_err(|failure| &failure.cause));
@@ -76,10 +76,12 @@ impl Inner {
         };
         let broker = || to.queue.broker_name.clone();
         let answer = answered.map_err(|error| match error {
-            RequestError::Hook { hook, reason } => Failure::surely(Cause::Hook { hook, reason }),
+            RequestError::Hook { hook, reason } => {
+                Failure::not_stored(Cause::Hook { hook, reason })
+            }
             RequestError::Invoke(error) => {
-                let maybe_sent = !error.is_definite();
-                Failure { cause: Cause::Transport { broker: broker(), error }, maybe_sent }
+                let maybe_stored = !error.is_definite();
+                Failure { cause: Cause::Transport { broker: broker(), error }, maybe_stored }
             }
         })?;
         let Some(answer) = answer else { return Ok(Vec::new()) };
@@ -91,13 +93,13 @@ impl Inner {
             code => {
                 let remark = answer.remark.unwrap_or_default();
                 let cause = Cause::Broker { broker: broker(), code, remark };
-                return Err(Failure { cause, maybe_sent: !is_before_storing(code) });
+                return Err(Failure { cause, maybe_stored: !is_before_storing(code) });
             }
         };
         let response = SendResponse::decode(&answer.ext).map_err(|error| {
             let cause = Cause::Answer { broker: broker(), problem: error.to_string() };
             // The response code says that the message is stored. So this cause is not retried, which would duplicate it.
-            Failure { cause, maybe_sent: true }
+            Failure { cause, maybe_stored: true }
         })?;
         Ok(stored(&outgoing.message_ids, &to.queue, &response, status, number))
     }

@@ -33,7 +33,7 @@ pub struct ProducerConfig {
     pub attempt_timeout: Duration,
     /// Attempts after the first (RocketMQ `retryTimesWhenSendFailed`).
     pub retries: u32,
-    /// The same for async sends, which are retried only when the broker was not reached or did not
+    /// This replaces [`Self::retries`] for async sends, which are retried only when the broker was not reached or did not
     /// answer (RocketMQ `retryTimesWhenSendAsyncFailed`).
     pub async_retries: u32,
     /// After these response codes another broker is tried (RocketMQ `retryResponseCodes`). After other codes

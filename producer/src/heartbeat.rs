@@ -22,7 +22,7 @@ use crate::routes::masters;
 
 /// How long a broker may take over a heartbeat (RocketMQ `mqClientApiTimeout`).
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same for the request that unregisters the producer, which a closing program waits for.
+/// How long a broker may take to unregister the producer. A program that closes the producer waits for this.
 const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Requests at once.
 const CONCURRENCY: usize = 64;

@@ -22,10 +22,12 @@
 //!
 //! 1. It is checked, and waits while too many sends are under way.
 //! 2. Its body is compressed.
-//! 3. The topic's queues are taken from the route cache, which a task of its own keeps up to date. Only the first send
-//!    to a topic waits for its route. If the topic does not exist yet, the default topic's route is used.
+//! 3. The topic's queues are taken from the route cache, which a task of its own keeps up to date. Every send waits
+//!    until the first answer about its topic's route has arrived. If the topic does not exist yet, the default topic's
+//!    route is used.
 //! 4. The next writable queue of a master is chosen, the hooks are called, and the message is sent to the broker.
-//! 5. After a failure another broker is tried.
+//! 5. After a failure the message is retried at another broker, or at the same one if there is no other. A message with
+//!    an order key or a selector never changes its queue: an async send is retried there, and a sync send is not retried.
 //!
 //! Sources: RocketMQ `DefaultMQProducerImpl`, `TopicPublishInfo`, `MQFaultStrategy`. Where 4.9 and 5.x differ, this
 //! producer does as 5.x. It has no transactions.

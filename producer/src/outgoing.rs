@@ -21,13 +21,13 @@ use crate::routes::Topic;
 use crate::selector::{ByKey, QueueSelector};
 
 /// Longer bodies are compressed on a blocking thread, because that takes milliseconds.
-const COMPRESS_ELSEWHERE_FROM_BYTES: usize = 64 << 10;
+const BLOCKING_COMPRESSION_BYTES: usize = 64 << 10;
 
 /// A message, or a batch of them, that has been checked and may be sent.
 pub(crate) struct Outgoing {
     pub(crate) topic: Arc<Topic>,
     /// The only queue that it may go to; None: any queue of the topic.
-    pub(crate) only: Option<Destination>,
+    pub(crate) fixed_queue: Option<Destination>,
     pub(crate) mode: CommunicationMode,
     /// All attempts end by then.
     pub(crate) deadline: Instant,
@@ -62,7 +62,7 @@ impl Inner {
         let topic = self.routes.topic(&message.topic).map_err(SendError::early)?;
         let _permits = self.permits(message.body.len(), deadline).await?;
         Ok(Outgoing {
-            only: self.only_queue(&topic, message, selector, deadline).await?,
+            fixed_queue: self.fixed_queue(&topic, message, selector, deadline).await?,
             topic,
             mode,
             deadline,
@@ -81,7 +81,7 @@ impl Inner {
         })
     }
 
-    /// The same for messages that go together.
+    /// Works like [`Self::prepare`], but for a batch of messages.
     pub(crate) async fn prepare_batch(
         &self,
         messages: &[Message],
@@ -100,7 +100,7 @@ impl Inner {
         let topic = self.routes.topic(&first.topic).map_err(SendError::early)?;
         let _permits = self.permits(body.len(), deadline).await?;
         Ok(Outgoing {
-            only: self.only_queue(&topic, first, selector, deadline).await?,
+            fixed_queue: self.fixed_queue(&topic, first, selector, deadline).await?,
             topic,
             mode,
             deadline,
@@ -122,7 +122,7 @@ impl Inner {
     }
 
     /// The queue that the selector chooses, or else the one of the message's order key; None if it has neither.
-    async fn only_queue(
+    async fn fixed_queue(
         &self,
         topic: &Topic,
         message: &Message,
@@ -174,7 +174,7 @@ impl Outgoing {
     pub(crate) async fn compress(&mut self) -> i32 {
         let Some(compression) = self.compression else { return 0 };
         let plain = self.body.clone();
-        let compressed = match plain.len() < COMPRESS_ELSEWHERE_FROM_BYTES {
+        let compressed = match plain.len() < BLOCKING_COMPRESSION_BYTES {
             true => Ok(compression.apply(&plain)),
             false => tokio::task::spawn_blocking(move || compression.apply(&plain)).await,
         };

@@ -32,8 +32,9 @@ pub(crate) struct Inner {
     pub(crate) config: ProducerConfig,
     pub(crate) routes: Routes,
     pub(crate) brokers: Arc<Brokers>,
-    /// One permit for each send that may be under way, and one for each byte of their bodies.
+    /// Each send that is under way holds one of these permits.
     pub(crate) sends: Arc<Semaphore>,
+    /// Each send that is under way holds one of these permits for each byte of its body.
     pub(crate) bytes: Arc<Semaphore>,
     faults: Option<Arc<Mutex<FaultTable>>>,
     heartbeats: Heartbeats,
@@ -65,7 +66,7 @@ impl Producer {
         Self::with_routes(watch, config)
     }
 
-    /// The same with any source of routes. [`ProducerConfig::watch`] is not used.
+    /// Works like [`Producer::start`], but takes its routes from `watch`. [`ProducerConfig::watch`] is not used.
     ///
     /// # Errors
     /// When the configuration cannot work.
@@ -116,11 +117,11 @@ impl Producer {
     /// once; at most [`ProducerConfig::max_in_flight`] of them send at a time, and the others wait.
     ///
     /// # Errors
-    /// [`SendError::Failed`]: the message was surely not stored. [`SendError::Unknown`]: it may have been stored. That
-    /// is also so if the future is dropped before it ends.
+    /// [`SendError::Failed`]: the message was surely not stored. [`SendError::Unknown`]: it may have been stored.
+    /// If the future is dropped before it completes, the message may have been stored, too.
     pub async fn send(&self, message: &Message) -> Result<Sent, SendError> {
         let outgoing = self.0.prepare(message, None, CommunicationMode::Sync).await?;
-        self.0.deliver(outgoing).await.map(only)
+        self.0.deliver(outgoing).await.map(single_outcome)
     }
 
     /// Sends a message to the queue that `selector` chooses. There is only one attempt: see [`QueueSelector`].
@@ -133,20 +134,21 @@ impl Producer {
         selector: &dyn QueueSelector,
     ) -> Result<Sent, SendError> {
         let outgoing = self.0.prepare(message, Some(selector), CommunicationMode::Sync).await?;
-        self.0.deliver(outgoing).await.map(only)
+        self.0.deliver(outgoing).await.map(single_outcome)
     }
 
     /// Begins to send a message (RocketMQ's async mode). This waits only until the send may begin. The send then goes
     /// on in the background, whether or not the returned future is awaited, and keeps the producer alive until it ends.
     ///
     /// # Errors
-    /// The send was not begun: the message is invalid, the topic's route does not allow it, or too many sends were
-    /// under way until the deadline. The message was surely not stored.
+    /// The send was not begun: the message is invalid, or too many sends were under way until the deadline. The message
+    /// was surely not stored. With an order key or a selector, this call also waits for the topic's route, and fails if no
+    /// queue can be chosen. For any other message, [`Pending`] reports a missing route.
     pub async fn send_async(&self, message: &Message) -> Result<Pending, SendError> {
         self.begin(message, None).await
     }
 
-    /// The same to the queue that `selector` chooses.
+    /// Works like [`Producer::send_async`], but sends to the queue that `selector` chooses.
     ///
     /// # Errors
     /// As [`Producer::send_async`].
@@ -165,7 +167,7 @@ impl Producer {
     ) -> Result<Pending, SendError> {
         let outgoing = self.0.prepare(message, selector, CommunicationMode::Async).await?;
         let inner = Arc::clone(&self.0);
-        Ok(Pending(tokio::spawn(async move { inner.deliver(outgoing).await.map(only) })))
+        Ok(Pending(tokio::spawn(async move { inner.deliver(outgoing).await.map(single_outcome) })))
     }
 
     /// Sends a message once, without waiting for an answer. `Ok` only means that it was handed to a connection.
@@ -189,7 +191,7 @@ impl Producer {
         self.0.deliver(outgoing).await
     }
 
-    /// The same to the queue that `selector` chooses for the first of them.
+    /// Works like [`Producer::send_batch`], but sends to the queue that `selector` chooses for the first message.
     ///
     /// # Errors
     /// As [`Producer::send_batch`].
@@ -203,7 +205,7 @@ impl Producer {
         self.0.deliver(outgoing).await
     }
 
-    /// The same as [`Producer::send_async`].
+    /// Sends a batch like [`Producer::send_batch`], but in the background like [`Producer::send_async`].
     ///
     /// # Errors
     /// As [`Producer::send_async`].
@@ -251,7 +253,7 @@ impl Inner {
     }
 }
 
-/// The outcome of the one message.
-fn only(sent: Vec<Sent>) -> Sent {
+/// Returns the outcome of a send that had exactly one message.
+fn single_outcome(sent: Vec<Sent>) -> Sent {
     sent.into_iter().next().expect("one message has one outcome")
 }

@@ -101,13 +101,13 @@ impl TopicQueues {
         Self { brokers: datas.iter().filter_map(broker).collect() }
     }
 
-    /// How many there are.
+    /// Returns the number of queues.
     #[must_use]
     pub fn len(&self) -> usize {
         self.brokers.iter().map(|broker| broker.count as usize).sum()
     }
 
-    /// Is there none?
+    /// Returns whether the topic has no writable queue.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.brokers.is_empty()
@@ -121,7 +121,7 @@ impl TopicQueues {
         self.brokers.iter().flat_map(queues)
     }
 
-    /// The `index`th of [`Self::queues`], and the address of its broker's master, if it has one.
+    /// Returns the queue at `index` in [`Self::queues`], and the address of its broker's master, if it has one.
     pub(crate) fn nth(
         &self,
         topic: &str,
@@ -140,39 +140,47 @@ impl TopicQueues {
         Some(Destination { queue: queue.clone(), address })
     }
 
-    /// The queue for a message that may go to any queue. Each `turn` takes the next one. `avoid` names the brokers that
-    /// have failed, in order. They are left out as long as there are others. If all have failed, only the last of them
-    /// is left out, unless it is the only one.
-    pub(crate) fn pick(&self, topic: &str, turn: usize, avoid: &[String]) -> Option<Destination> {
-        self.pick_among(topic, turn, avoid, |_| true)
-            .or_else(|| self.pick_if(topic, turn, |_| true))
+    /// Picks a queue by round robin, for a message that may go to any queue. `position` is the round-robin counter.
+    ///
+    /// `avoid` lists the brokers at which this send has failed, oldest first. A broker that is not in the list is
+    /// preferred. If all brokers are in it, any but the one that failed last is used. A sole broker is used again.
+    pub(crate) fn pick(
+        &self,
+        topic: &str,
+        position: usize,
+        avoid: &[String],
+    ) -> Option<Destination> {
+        self.pick_among(topic, position, avoid, |_| true)
+            .or_else(|| self.pick_if(topic, position, |_| true))
     }
 
-    /// The same, but only among good brokers. None: there is no good broker except the one that has just failed.
+    /// Works like [`Self::pick`], but uses only brokers that `is_good` accepts, and never the one that failed last. It
+    /// returns None if no such broker exists.
     pub(crate) fn pick_among(
         &self,
         topic: &str,
-        turn: usize,
+        position: usize,
         avoid: &[String],
         is_good: impl Fn(&str) -> bool,
     ) -> Option<Destination> {
         let is_avoided = |name: &str| avoid.iter().any(|other| other == name);
         let has_just_failed = |name: &str| avoid.last().is_some_and(|last| last == name);
-        self.pick_if(topic, turn, |name| !is_avoided(name) && is_good(name))
-            .or_else(|| self.pick_if(topic, turn, |name| !has_just_failed(name) && is_good(name)))
+        self.pick_if(topic, position, |name| !is_avoided(name) && is_good(name)).or_else(|| {
+            self.pick_if(topic, position, |name| !has_just_failed(name) && is_good(name))
+        })
     }
 
     fn pick_if(
         &self,
         topic: &str,
-        turn: usize,
+        position: usize,
         is_usable: impl Fn(&str) -> bool,
     ) -> Option<Destination> {
         let is_usable =
             |broker: &BrokerQueues| broker.address.is_some() && is_usable(&broker.broker_name);
         let usable = self.brokers.iter().filter(|broker| is_usable(broker));
         let count: usize = usable.map(|broker| broker.count as usize).sum();
-        let (broker, queue_id) = self.at(turn.checked_rem(count)?, is_usable)?;
+        let (broker, queue_id) = self.at(position.checked_rem(count)?, is_usable)?;
         Some(Destination { queue: broker.queue(topic, queue_id), address: broker.address.clone()? })
     }
 
@@ -228,13 +236,13 @@ mod tests {
         }
     }
 
-    fn picks(queues: &TopicQueues, turns: usize, avoid: &[&str]) -> Vec<String> {
+    fn picks(queues: &TopicQueues, count: usize, avoid: &[&str]) -> Vec<String> {
         let avoid: Vec<_> = avoid.iter().map(|name| (*name).to_owned()).collect();
-        let pick = |turn| {
-            let queue = queues.pick("t", turn, &avoid).expect("some queue").queue;
+        let pick = |position| {
+            let queue = queues.pick("t", position, &avoid).expect("some queue").queue;
             format!("{}{}", queue.broker_name, queue.queue_id)
         };
-        (0..turns).map(pick).collect()
+        (0..count).map(pick).collect()
     }
 
     #[test]

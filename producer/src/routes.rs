@@ -19,7 +19,7 @@ pub(crate) struct Routes {
     default_topic: String,
     default_topic_queue_nums: u32,
     topics: Mutex<WatchedTopics>,
-    first_turn: usize,
+    first_position: usize,
 }
 
 /// The topics in the watch.
@@ -35,7 +35,7 @@ struct WatchedTopics {
 pub(crate) struct Topic {
     pub(crate) name: String,
     /// Counts how often a queue of this topic was chosen, for round robin. Retries count too.
-    turn: AtomicUsize,
+    position: AtomicUsize,
     /// The queues that were computed last, and the route table that they were computed from.
     computed: Mutex<Option<(Arc<RouteTable>, Arc<TopicQueues>)>>,
 }
@@ -54,8 +54,8 @@ pub(crate) fn any_topic_of<'a>(table: &'a RouteTable, broker: &str) -> Option<(&
 
 impl Topic {
     /// Advances the round-robin counter, and returns its previous value.
-    pub(crate) fn next_turn(&self) -> usize {
-        self.turn.fetch_add(1, Ordering::Relaxed)
+    pub(crate) fn next_position(&self) -> usize {
+        self.position.fetch_add(1, Ordering::Relaxed)
     }
 }
 
@@ -64,10 +64,10 @@ impl Routes {
         watch: RouteWatch,
         default_topic: String,
         default_topic_queue_nums: u32,
-        first_turn: usize,
+        first_position: usize,
     ) -> Self {
         let topics = Mutex::default();
-        Self { watch, default_topic, default_topic_queue_nums, topics, first_turn }
+        Self { watch, default_topic, default_topic_queue_nums, topics, first_position }
     }
 
     /// Receives the new table after each change of a route.
@@ -93,7 +93,7 @@ impl Routes {
         }
         let topic = Arc::new(Topic {
             name: name.to_owned(),
-            turn: AtomicUsize::new(self.first_turn),
+            position: AtomicUsize::new(self.first_position),
             computed: Mutex::default(),
         });
         topics.by_name.insert(name.to_owned(), (Arc::clone(&topic), now));
@@ -119,12 +119,12 @@ impl Routes {
         deadline: Instant,
     ) -> Result<Arc<TopicQueues>, Cause> {
         let table = self.watch.routes();
-        let table = if self.is_told(topic, &table) {
+        let table = if self.has_answer(topic, &table) {
             table
         } else {
             let mut changes = self.watch.changes();
-            let told = changes.wait_for(|table| self.is_told(topic, table));
-            match timeout_at(deadline, told).await {
+            let answered = changes.wait_for(|table| self.has_answer(topic, table));
+            match timeout_at(deadline, answered).await {
                 Ok(Ok(table)) => Arc::clone(&table),
                 Ok(Err(_ended)) => return Err(Cause::Closed),
                 Err(_elapsed) => return Err(Cause::RouteUnknown { topic: topic.name.clone() }),
@@ -139,7 +139,7 @@ impl Routes {
 
     /// Whether the table has enough to send. It must have the topic's route. If the topic does not exist, it must have an
     /// answer for the default topic.
-    fn is_told(&self, topic: &Topic, table: &RouteTable) -> bool {
+    fn has_answer(&self, topic: &Topic, table: &RouteTable) -> bool {
         match table.routes.get(&topic.name) {
             Some(Some(_)) => true,
             Some(None) => table.routes.contains_key(&self.default_topic),

@@ -3,14 +3,16 @@
 //!
 //! | mode | attempts | tried again after |
 //! | --- | --- | --- |
-//! | sync | 1 + `retries` | no connection, no answer, a refusing hook, the codes of `retry_codes` |
-//! | sync, one queue | 1 | |
+//! | sync | 1 + `retries` | no connection, no answer, a `CheckForbiddenHook` that refuses, the codes of `retry_codes` |
+//! | sync, fixed queue | 1 | |
 //! | async | 1 + `async_retries` | no connection, no answer |
 //! | one-way | 1 | |
 //!
-//! A message that must go to one queue is tried again there, any other message at another broker. A stock producer's
-//! async retry still names the queue and the broker of the first attempt. This producer's retry names the queue and the
-//! broker that it goes to.
+//! An order key or a selector fixes the queue of a message. An async send of such a message is retried at that queue, and
+//! a sync send has one attempt. Any other message is retried at another broker, if there is one.
+//!
+//! When a stock producer retries an async send at another broker, the request header keeps the queue id and the broker
+//! name of the first attempt. This producer writes a new header, with the queue id and the broker name of the retry.
 
 use std::time::Duration;
 
@@ -31,7 +33,7 @@ struct Tried {
     /// Brokers that failed, in order.
     avoid: Vec<String>,
     /// A broker may have stored the message.
-    maybe_sent: bool,
+    maybe_stored: bool,
     /// A broker has stored the message, but has not confirmed its flush or its copy on a slave.
     stored: Option<Vec<Sent>>,
 }
@@ -49,9 +51,9 @@ impl Inner {
             if Instant::now() >= deadline {
                 break;
             }
-            let to = match &outgoing.only {
-                Some(only) if number == 1 => Ok(only.clone()),
-                // Looked up for each attempt: the failure of the last one may have changed the route.
+            let to = match &outgoing.fixed_queue {
+                Some(fixed) if number == 1 => Ok(fixed.clone()),
+                // The queue is looked up for each attempt, because the route may have changed since the last one.
                 _ => self.choose(outgoing, &tried.avoid).await,
             };
             let to = match to {
@@ -61,7 +63,7 @@ impl Inner {
                     break;
                 }
             };
-            // The time of the attempt begins here, because the broker is not to blame for a wait for the route.
+            // The attempt is timed from here, so that a wait for the route does not count as the broker's latency.
             let begun = Instant::now();
             let until = match number < attempts {
                 true => deadline.min(begun + self.config.attempt_timeout),
@@ -70,10 +72,10 @@ impl Inner {
             let ended = self.attempt(outgoing, sys_flag, &to, number, until).await;
             let broker = to.queue.broker_name.clone();
             self.record(&broker, begun.elapsed(), &ended);
-            let Failure { cause, maybe_sent } = match ended {
+            let Failure { cause, maybe_stored } = match ended {
                 Ok(sent) => {
-                    let is_safe = sent.iter().all(|sent| sent.status == SendStatus::Ok);
-                    if is_safe || !self.config.retry_not_store_ok {
+                    let is_confirmed = sent.iter().all(|sent| sent.status == SendStatus::Ok);
+                    if is_confirmed || !self.config.retry_not_store_ok {
                         return Ok(sent);
                     }
                     tried.stored = Some(sent);
@@ -84,12 +86,12 @@ impl Inner {
             };
             tracing::debug!(message_id = ?outgoing.message_ids.first(), %cause, broker,
                 attempt = number, "attempt to send failed");
-            tried.maybe_sent |= maybe_sent;
+            tried.maybe_stored |= maybe_stored;
             let (queue, address) = (to.queue, to.address.to_string());
             tried.attempts.push(Attempt { queue, address, cause: cause.clone() });
             let again = self.may_try_again(&cause, outgoing.mode);
             last = cause;
-            if !again || (tried.maybe_sent && !self.config.retry_unknown) {
+            if !again || (tried.maybe_stored && !self.config.retry_unknown) {
                 break;
             }
             tried.avoid.push(broker);
@@ -97,11 +99,11 @@ impl Inner {
         tried.outcome(last)
     }
 
-    /// How often it may be tried.
+    /// Returns the maximum number of attempts for this send, including the first one.
     fn attempts(&self, outgoing: &Outgoing) -> u32 {
         let retries = match outgoing.mode {
             CommunicationMode::Async => self.config.async_retries,
-            CommunicationMode::Sync if outgoing.only.is_none() => self.config.retries,
+            CommunicationMode::Sync if outgoing.fixed_queue.is_none() => self.config.retries,
             CommunicationMode::Sync | CommunicationMode::OneWay => 0,
         };
         retries.saturating_add(1)
@@ -122,18 +124,19 @@ impl Inner {
     async fn choose(&self, outgoing: &Outgoing, avoid: &[String]) -> Result<Destination, Cause> {
         let topic = &outgoing.topic;
         let queues = self.routes.queues(topic, outgoing.deadline).await?;
-        if let Some(Destination { queue, .. }) = &outgoing.only {
+        if let Some(Destination { queue, .. }) = &outgoing.fixed_queue {
             return queues.find(queue).ok_or_else(|| Cause::QueueGone(queue.clone()));
         }
-        let (name, turn) = (&*topic.name, topic.next_turn());
+        let (name, position) = (&*topic.name, topic.next_position());
         let preferred = self.faults().and_then(|faults| {
             let now = Instant::now();
             let available = |broker: &str| faults.is_available(broker, now);
+            let reachable = |broker: &str| faults.is_reachable(broker);
             queues
-                .pick_among(name, turn, avoid, available)
-                .or_else(|| queues.pick_among(name, turn, avoid, |one| faults.is_reachable(one)))
+                .pick_among(name, position, avoid, available)
+                .or_else(|| queues.pick_among(name, position, avoid, reachable))
         });
-        let picked = preferred.or_else(|| queues.pick(name, turn, avoid));
+        let picked = preferred.or_else(|| queues.pick(name, position, avoid));
         picked.ok_or_else(|| Cause::NoRoute { topic: name.to_owned() })
     }
 
@@ -155,10 +158,10 @@ impl Inner {
 
 impl Tried {
     fn outcome(self, cause: Cause) -> Result<Vec<Sent>, SendError> {
-        let Self { attempts, maybe_sent, stored, .. } = self;
+        let Self { attempts, maybe_stored, stored, .. } = self;
         match stored {
             Some(stored) => Ok(stored),
-            None if maybe_sent => Err(SendError::Unknown { cause, attempts }),
+            None if maybe_stored => Err(SendError::Unknown { cause, attempts }),
             None => Err(SendError::Failed { cause, attempts }),
         }
     }

@@ -43,7 +43,7 @@ use tokio::time::timeout;
 
 use self::mastership::Mastership;
 pub(crate) use self::member::{Member, Membership};
-pub(crate) use self::storing::{Storing, shared};
+pub(crate) use self::storing::{Storing, wait_for_slaves};
 use self::traffic::Traffic;
 use crate::refused::Refused;
 use crate::store::epochs::Epoch;

@@ -15,24 +15,27 @@ const CONFIRM_GRACE: Duration = Duration::from_secs(5);
 /// Records that have been handed to the store, and in a group to the slaves.
 pub(crate) struct Storing {
     appending: Appending,
-    /// In a group: the epoch in which they must be confirmed, and how long that may take.
-    copies: Option<(watch::Receiver<Confirmed>, i32, Duration)>,
+    /// This is None outside a broker group. In a group it holds the confirm offset's updates, the master epoch in which the
+    /// records must be confirmed, and the timeout for that.
+    replication: Option<(watch::Receiver<Confirmed>, i32, Duration)>,
 }
 
 impl Storing {
     /// Removes the timeout, so that the wait for the slaves lasts until the epoch ends. This is for callers that would
     /// store the records again after a timeout.
     pub(crate) fn without_time_limit(self) -> Self {
-        let copies =
-            self.copies.map(|(confirmations, epoch, _)| (confirmations, epoch, Duration::MAX));
-        Self { copies, ..self }
+        let replication =
+            self.replication.map(|(confirmations, epoch, _)| (confirmations, epoch, Duration::MAX));
+        Self { replication, ..self }
     }
 
     /// Waits until the records may be acknowledged, and returns their offsets.
     pub(crate) async fn confirmed(self) -> Result<Vec<Placed>, StoreError> {
         let (placed, end) = self.appending.with_end().await?;
-        let Some((mut confirmations, epoch, patience)) = self.copies else { return Ok(placed) };
-        // In another epoch other records may have come to these offsets.
+        let Some((mut confirmations, epoch, patience)) = self.replication else {
+            return Ok(placed);
+        };
+        // The wait fails if the master epoch changes, because a new master may have put other records at these offsets.
         let decided =
             confirmations.wait_for(|confirmed| confirmed.epoch != epoch || confirmed.offset >= end);
         match timeout(patience, decided).await {
@@ -48,21 +51,21 @@ impl Service {
         &self,
         append: impl FnOnce(&Store) -> Result<Appending, StoreError>,
     ) -> Result<Storing, StoreError> {
-        let mut copies = None;
-        if let Some(replication) = &self.replication {
-            let epoch = replication.mastership().ok_or(StoreError::NotMaster)?.epoch;
-            copies = Some((
+        let mut replication = None;
+        if let Some(group) = &self.replication {
+            let epoch = group.mastership().ok_or(StoreError::NotMaster)?.epoch;
+            replication = Some((
                 self.reader.confirmations(),
                 epoch,
                 self.config.slave_lag_max + CONFIRM_GRACE,
             ));
         }
-        Ok(Storing { appending: append(&self.store)?, copies })
+        Ok(Storing { appending: append(&self.store)?, replication })
     }
 }
 
 /// Waits until the slaves have a change of the tables.
-pub(crate) async fn shared(change: Option<Storing>) -> Result<(), Refused> {
+pub(crate) async fn wait_for_slaves(change: Option<Storing>) -> Result<(), Refused> {
     if let Some(change) = change {
         change.confirmed().await?;
     }

@@ -16,7 +16,7 @@ use signpost_remoting::broker::{
 use signpost_remoting::response;
 
 use crate::refused::{Answer, Refused, done};
-use crate::replication::shared;
+use crate::replication::wait_for_slaves;
 use crate::service::Service;
 use crate::topics::Topic;
 
@@ -30,7 +30,7 @@ impl Service {
         let group = SubscriptionGroup::from_json(&asked.body)?;
         let name = group.group_name.clone();
         self.groups.set(group).await?;
-        shared(self.share_group(&name)?).await?;
+        wait_for_slaves(self.share_group(&name)?).await?;
         Ok(done())
     }
 
@@ -56,7 +56,7 @@ impl Service {
         let header = DeleteGroupHeader::from_ext(&asked.ext)?;
         self.may_change()?;
         self.groups.remove(&header.group_name).await?;
-        shared(self.share_group(&header.group_name)?).await?;
+        wait_for_slaves(self.share_group(&header.group_name)?).await?;
         if header.clean_offset {
             self.offsets.forget(|_, group| group == header.group_name);
             self.offsets.flushed().await?;

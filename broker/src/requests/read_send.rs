@@ -45,7 +45,7 @@ impl Service {
         }
         if asked.body.len() as u64 > self.config.message_size_max {
             let (size, limit) = (asked.body.len(), self.config.message_size_max);
-            return Err(illegal(format!("the body has {size} bytes, at most {limit} are taken")));
+            return Err(illegal(format!("the body has {size} bytes, the limit is {limit}")));
         }
         let is_batch = asked.code == request::SEND_BATCH_MESSAGE;
         let inner = match is_batch {
@@ -94,8 +94,8 @@ impl Service {
         if !is_delayed && properties::TIMER.into_iter().any(has) {
             return Err(not_served::TIMERS.refused(response::MESSAGE_ILLEGAL));
         }
-        // The request would be consumed, but its sender would never get the reply. A consumer may send back a request
-        // that another broker has taken.
+        // This broker does not serve request-reply: a request message would be consumed, but its sender would never get
+        // the reply. A retry topic is exempt, because a consumer may send back a request that another broker has accepted.
         if has(properties::REPLY_TO_CLIENT) && !is_retry(header) {
             return Err(not_served::REQUEST_REPLY.refused(response::MESSAGE_ILLEGAL));
         }
@@ -116,7 +116,7 @@ impl Service {
         let text = self.stored_properties(&message.properties, is_batch);
         if text.len() > MAX_PROPERTIES_BYTES {
             let (bytes, limit) = (text.len(), MAX_PROPERTIES_BYTES);
-            let text = format!("the properties have {bytes} bytes, at most {limit} are taken");
+            let text = format!("the properties have {bytes} bytes, the limit is {limit}");
             return Err(Refused::new(response::MESSAGE_ILLEGAL, text));
         }
         Ok(StoredMessage {

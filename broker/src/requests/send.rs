@@ -25,10 +25,10 @@ impl Service {
             Ok(send) => send,
             Err(refused) => return Reply::Now(refused.into()),
         };
-        let is_current = !self.names.may_have_missed_changes();
+        let is_caught_up = !self.names.may_have_missed_changes();
         match self.topics.get(&send.header.topic) {
             Some(topic)
-                if is_current
+                if is_caught_up
                     && has_queue(&topic, send.header.queue_id)
                     && !is_retry(&send.header)
                     && !self.names.unconfirmed.has(&send.header.topic) =>
@@ -52,7 +52,8 @@ impl Service {
         }
     }
 
-    /// Creates the topic of a send if it must, waits until the name cluster has it, and hands the messages to the store.
+    /// Handles a send that has to wait first. It applies missed topic changes, finds or creates the topic, and waits until
+    /// the name cluster has a new topic in its routes. Then it hands the messages to the store.
     async fn find_topic_and_store(&self, mut send: SendRequest) -> Result<BeingStored, Refused> {
         if self.names.may_have_missed_changes() {
             self.catch_up().await?;
@@ -82,7 +83,7 @@ impl Service {
     async fn find_topic(&self, header: &SendHeader) -> Result<Topic, Refused> {
         let known = self.topics.get(&header.topic);
         let may_be_older = known.is_some() || self.names.changed_here.has(&header.topic);
-        let is_current = !may_be_older || self.names.is_up_to_date(&header.topic).await;
+        let is_answer_fresh = !may_be_older || self.names.is_up_to_date(&header.topic).await;
         let answer = self.names.ask(&header.topic).await;
         let may_create = is_retry(header) || self.config.auto_create_topics;
         let is_known = || self.topics.get(&header.topic).is_some();
@@ -92,16 +93,16 @@ impl Service {
         let decide = |table: &TopicTable| {
             let present = table.topics.get(&header.topic);
             match (answer, present) {
-                (RouteAnswer::Here(topic), None) if is_current && known.is_none() => {
+                (RouteAnswer::OnThisBroker(topic), None) if is_answer_fresh && known.is_none() => {
                     Ok(Some(topic))
                 }
-                (RouteAnswer::Here(topic), Some(present)) => {
+                (RouteAnswer::OnThisBroker(topic), Some(present)) => {
                     // The local order flag and write permission are kept. A route has no order flag, and it lacks
                     // the write permission while this broker is drained.
                     let perm = topic.perm | (present.perm & perm::WRITE);
                     let topic = Topic { order: present.order, perm, ..topic };
                     let is_newer =
-                        is_current && known.as_ref() == Some(present) && topic != *present;
+                        is_answer_fresh && known.as_ref() == Some(present) && topic != *present;
                     Ok(is_newer.then_some(topic))
                 }
                 (_, Some(_)) => Ok(None),
@@ -196,8 +197,8 @@ async fn answer(
     }
 }
 
-/// The answer when storing has failed. Each response code means either "stored" or "not stored". So if that is not known,
-/// the connection is closed, which means neither.
+/// Answers a request after an error of the store. If the messages were certainly not stored, it returns a refusal. If
+/// they may have been stored, it closes the connection and returns None, because no response code means "unknown".
 pub(super) fn refuse_or_close(
     connection: &Connection,
     error: StoreError,

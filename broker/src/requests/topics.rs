@@ -15,10 +15,10 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::attributes::{self, Attributes};
-use crate::name_cluster::{RouteAnswer, Todos};
+use crate::name_cluster::{PendingTopicChanges, RouteAnswer};
 use crate::names;
 use crate::refused::{Answer, Refused, done};
-use crate::replication::shared;
+use crate::replication::wait_for_slaves;
 use crate::service::Service;
 use crate::topic_changes::LogPosition;
 use crate::topic_listing::{ListedTopic, TopicListing};
@@ -176,7 +176,7 @@ impl Service {
         let changed = self.topics.change(name, decide).await;
         changed.inspect_err(|_| self.names.changed_here.remove(name))?;
         self.attributes.set(name, attributes).await?;
-        shared(self.share_topic(name)?).await?;
+        wait_for_slaves(self.share_topic(name)?).await?;
         changes.add(name, position);
         Ok(())
     }
@@ -254,7 +254,7 @@ impl Service {
         Err(Refused::new(response::SERVICE_NOT_AVAILABLE, text))
     }
 
-    async fn make_all_changes(&self, mut asked: Todos<'_>) {
+    async fn make_all_changes(&self, mut asked: PendingTopicChanges<'_>) {
         for (topic, todo) in std::mem::take(&mut asked.by_topic) {
             if let Err(refused) = self.make_changes(&asked.cluster, &topic, todo).await {
                 let reason = refused.remark;
@@ -272,8 +272,8 @@ impl Service {
                 return;
             }
             match self.names.ask(&topic).await {
-                RouteAnswer::Here(_) => self.names.unconfirmed.remove(&topic),
-                RouteAnswer::NotHere => self.topics.report_again(&topic).await,
+                RouteAnswer::OnThisBroker(_) => self.names.unconfirmed.remove(&topic),
+                RouteAnswer::NotOnThisBroker => self.topics.report_again(&topic).await,
                 RouteAnswer::Unknown => return,
             }
         }

@@ -11,8 +11,8 @@ use super::files::Dirty;
 use super::flush::{Failure, LogEnd};
 use super::{StoreError, io_error};
 
-/// A full disk is tried again after this.
-const AGAIN: Duration = Duration::from_secs(1);
+/// After a failed task, for example on a full disk, the next checkpoint is tried within this time.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Tells the thread that waits for a task how the task ended.
 pub(super) type Done = SyncSender<Result<(), StoreError>>;
@@ -74,7 +74,7 @@ impl Keeper {
             }
             if let Err(error) = &outcome {
                 tracing::warn!(%error, "cannot write queues and index; trying again");
-                wait = wait.min(since.elapsed() + AGAIN);
+                wait = wait.min(since.elapsed() + RETRY_PAUSE);
             }
             if let Some(done) = done {
                 // The caller may no longer wait for it.
@@ -87,7 +87,7 @@ impl Keeper {
     pub(super) fn write_out(&mut self) -> Result<(), StoreError> {
         self.failure.check()?;
         let written = self.derived.write_out(&mut self.dirty);
-        written.map_err(|error| self.judge(error.into()))
+        written.map_err(|error| self.classify_error(error.into()))
     }
 
     /// See [`Task::Checkpoint`].
@@ -101,8 +101,8 @@ impl Keeper {
             return Ok(());
         }
         let (log, dirty) = (&self.log, &mut self.dirty);
-        let reached = self.derived.checkpoint(dirty, || log.sync().map_err(Trouble::Store));
-        self.reached = reached.map_err(|trouble| self.judge(trouble))?;
+        let reached = self.derived.checkpoint(dirty, || log.sync().map_err(QueueFileError::Store));
+        self.reached = reached.map_err(|error| self.classify_error(error))?;
         Ok(())
     }
 
@@ -114,30 +114,30 @@ impl Keeper {
         }
         let (log, dirty) = (&self.log, &mut self.dirty);
         let dropped =
-            self.derived.drop_before(offset, dirty, || log.sync().map_err(Trouble::Store));
-        dropped.map_err(|trouble| self.judge(trouble))
+            self.derived.drop_before(offset, dirty, || log.sync().map_err(QueueFileError::Store));
+        dropped.map_err(|error| self.classify_error(error))
     }
 
-    /// A full disk may have room again. After any other error the content of the files is unknown, so the store fails for
-    /// good.
-    fn judge(&self, trouble: Trouble) -> StoreError {
-        match trouble {
-            Trouble::Store(error) => error,
-            Trouble::Io(error) => match io_error("write queues and index", error) {
+    /// Decides whether an I/O error is temporary. A full disk is temporary, because space may be freed. After any other I/O
+    /// error the content of the files is unknown, so the store fails permanently.
+    fn classify_error(&self, error: QueueFileError) -> StoreError {
+        match error {
+            QueueFileError::Store(error) => error,
+            QueueFileError::Io(error) => match io_error("write queues and index", error) {
                 full @ StoreError::Full(_) => full,
-                other => self.failure.set("go on", &other),
+                other => self.failure.set("update the queue files", &other),
             },
         }
     }
 }
 
 /// What can stop the keeper's work.
-enum Trouble {
+enum QueueFileError {
     Io(io::Error),
     Store(StoreError),
 }
 
-impl From<io::Error> for Trouble {
+impl From<io::Error> for QueueFileError {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }

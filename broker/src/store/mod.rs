@@ -17,17 +17,19 @@
 //! | [`retention`], `clean.rs`, `aging.rs` | which segments are removed, and when; what is removed with them |
 //! | [`read`], `find.rs`, `records.rs`, [`tags`] | reads by queue, offset, key and time; filters by tag |
 //! | `replica.rs`, `truncate.rs`, `replica_file.rs` | in a broker group: a master begins an epoch, a slave copies and cuts its log; what the disk keeps of that |
-//! | `epochs.rs`, `piece.rs`, `confirmed.rs` | where two logs part (pure); a master's bytes as records (pure); how far consumers may read |
+//! | `epochs.rs`, `piece.rs`, `confirmed.rs` | where two logs diverge (pure); a master's bytes as records (pure); how far consumers may read |
 //! | `positions.rs` | log offsets and epochs, for comparing the members of a group |
 //! | `disk.rs`, `files.rs` | the interface to the file system; which files are open, and which are not synced yet |
 //!
 //! An append is acknowledged in three steps. Its batch is written with a commit mark, and synced (with asynchronous
 //! flush only written). Then its queue entries are added in memory. Then the sender is answered.
 //!
-//! The keeper writes these entries to the queues' files later. Every few seconds a checkpoint says up to which log offset
-//! the files are durable. A start takes queues and index as of the checkpoint, and replays the log from there. Without a
-//! valid checkpoint it replays the whole log. What the files hold beyond the checkpoint is ignored. So memory holds a
-//! bounded number of entries, however many messages wait for consumers.
+//! The keeper later moves these entries to the queues' files. So memory holds a bounded number of entries, however many
+//! messages wait for consumers.
+//!
+//! Every few seconds a checkpoint says up to which log offset the files are durable. A start takes queues and index as of
+//! the checkpoint, and replays the log from there. Without a valid checkpoint it replays the whole log. What the files hold
+//! beyond the checkpoint is ignored.
 
 mod aging;
 mod append;
@@ -79,7 +81,7 @@ use flush::Failure;
 use keeper::Task;
 use read::Reader;
 use retention::Ages;
-use writer::Order;
+use writer::WriterCommand;
 
 pub use append::{Appending, Placed};
 pub use error::StoreError;
@@ -102,7 +104,7 @@ pub type OnMessage = Box<dyn FnMut(&StoredMessage) + Send>;
 
 /// The open store. Appends go through one writer thread.
 pub struct Store {
-    appends: mpsc::UnboundedSender<Order>,
+    appends: mpsc::UnboundedSender<WriterCommand>,
     pending_bytes: Arc<AtomicUsize>,
     options: StoreOptions,
     failure: Failure,
@@ -112,7 +114,7 @@ pub struct Store {
     keeper_thread: JoinHandle<()>,
     /// The thread that syncs the log with asynchronous flush. It ends when this channel's sender is dropped.
     flusher: Option<(Sender<()>, JoinHandle<()>)>,
-    /// Used share of the disk at the last look, in percent, if it is too much; otherwise 0.
+    /// This is the disk usage in percent if the last check found it above `refuse_above`, and otherwise 0.
     used_percent: AtomicU32,
     ages: Mutex<Ages>,
 }
@@ -156,7 +158,7 @@ impl Store {
     fn hand_over(&self, pending: Pending) -> Result<Appending, StoreError> {
         let (reply, stored) = oneshot::channel();
         self.appends
-            .send(Order::Append(Append { pending, reply }))
+            .send(WriterCommand::Append(Append { pending, reply }))
             .map_err(|_| StoreError::Closed)?;
         Ok(Appending(stored))
     }

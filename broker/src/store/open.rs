@@ -22,7 +22,7 @@ use super::recovery::{Part, Refusal, first_offset, replay};
 use super::replica_file::ReplicaFile;
 use super::retention::{AGES_FILE, Ages};
 use super::segment::{self, create, cut_log, prepare};
-use super::writer::{Authorship, OpenBatch, Writer};
+use super::writer::{OpenBatch, Writer, WriterRole};
 use super::{LOG_DIRECTORY, OnMessage, Store, StoreError, StoreOptions, io_error};
 use crate::checked;
 
@@ -147,7 +147,7 @@ impl Store {
             batch: OpenBatch::default(),
             reader: reader.clone(),
             replica: left,
-            authorship: Authorship::Alone,
+            role: WriterRole::Standalone,
         };
         let every = options.checkpoint_every;
         let writer_thread = spawn("commit-log", move || writer.run(inbox))?;

@@ -133,8 +133,8 @@ impl Queues {
         queues.map(|queue| (queue.next() - queue.min).cast_unsigned()).sum()
     }
 
-    /// Takes in the next message of the log.
-    /// Fails when the queue has no such next offset: then the log is not one that was written here.
+    /// Applies the next record of the log. It fails if a message's queue offset is not the next offset of its queue, which
+    /// means that this store did not write the log. Only an empty queue may skip forward.
     pub(super) fn add(&mut self, message: &StoredMessage) -> Result<(), String> {
         match own::kind(message) {
             Kind::Message => self.add_message(message),
@@ -146,7 +146,7 @@ impl Queues {
             Kind::Ends(ends) => {
                 for QueueEnd { topic, queue_id, next } in ends {
                     let queue = self.ensure(&topic, queue_id);
-                    // Otherwise the log still has messages of it.
+                    // Only an empty queue is moved forward. Any other queue gets its end from its messages in the log.
                     if queue.next() < next && queue.min == queue.next() {
                         queue.begin_at(next);
                     }

@@ -14,7 +14,7 @@ use super::piece::Piece;
 use super::read::Confirmed;
 use super::replica_file::{ReplicaFile, may_be_torn};
 use super::segment::BLANK_BYTES;
-use super::writer::{Authorship, OpenBatch, Order, Writer};
+use super::writer::{OpenBatch, Writer, WriterCommand, WriterRole};
 use super::{Store, StoreError, io_error, own};
 
 /// What a log holds.
@@ -40,7 +40,8 @@ impl Store {
         let work = move |writer: &mut Writer| {
             let _ = done.send(writer.failure.check().and_then(|()| work(writer)));
         };
-        let sent = self.appends.send(Order::Run(Box::new(work))).map_err(|_| StoreError::Closed);
+        let sent =
+            self.appends.send(WriterCommand::Run(Box::new(work))).map_err(|_| StoreError::Closed);
         async {
             sent?;
             outcome.await.map_err(|_| writer_has_gone())?
@@ -50,11 +51,11 @@ impl Store {
     /// Refuses all further appends, until [`Self::begin_epoch`].
     pub(crate) async fn stand_by(&self) -> Result<LogState, StoreError> {
         self.in_writer(|writer| {
-            if writer.authorship == Authorship::Alone {
+            if writer.role == WriterRole::Standalone {
                 let known = writer.replica.as_ref().map_or(0, |file| file.confirmed);
                 writer.reader.confirm(|confirmed| confirmed.offset = known);
             }
-            writer.authorship = Authorship::Others;
+            writer.role = WriterRole::Slave;
             writer.reader.end_confirming();
             Ok(writer.log_state())
         })
@@ -119,22 +120,23 @@ impl Writer {
     /// Checks that this broker may append. A store that has left its group forgets its epochs first: they would pass its
     /// new messages off as those of a master.
     pub(super) fn may_append(&mut self) -> Result<(), StoreError> {
-        match self.authorship {
-            Authorship::Others => Err(StoreError::NotMaster),
-            Authorship::Alone
+        match self.role {
+            WriterRole::Slave => Err(StoreError::NotMaster),
+            WriterRole::Standalone
                 if self.replica.as_ref().is_some_and(|file| file.epochs.last().is_some()) =>
             {
                 self.change_replica(|file| file.epochs = Epochs::default())
             }
-            Authorship::Alone | Authorship::Master => Ok(()),
+            WriterRole::Standalone | WriterRole::Master => Ok(()),
         }
     }
 
-    /// Keeps a start from cutting off the records before this offset, of which one looks torn.
-    pub(super) fn vouch_for(&mut self, end: u64) -> Result<(), StoreError> {
+    /// Syncs the log and notes in the file `replica` that all records before `end` are complete. This is needed after a
+    /// record that only looks like a torn write ([`may_be_torn`]), because recovery would otherwise cut the log there.
+    pub(super) fn mark_trusted_up_to(&mut self, end: u64) -> Result<(), StoreError> {
         self.log.sync()?;
-        let vouched = self.change_replica(|file| file.trusted_to = end);
-        vouched.map_err(|error| self.failure.set("go on", &error))
+        let marked = self.change_replica(|file| file.trusted_to = end);
+        marked.map_err(|error| self.failure.set("mark the log as trusted", &error))
     }
 
     pub(super) fn keep_confirmed(&mut self) -> Result<(), StoreError> {
@@ -163,13 +165,13 @@ impl Writer {
             Ok(()) | Err(StoreError::Full(_)) => {}
             Err(error) => return Err(error),
         }
-        self.authorship = Authorship::Master;
+        self.role = WriterRole::Master;
         self.reader.confirm(|confirmed| *confirmed = Confirmed { epoch: number, offset: u64::MAX });
         Ok(self.log_state())
     }
 
     fn copy(&mut self, piece: &Piece, epochs: Epochs) -> Result<(), StoreError> {
-        if self.authorship != Authorship::Others || piece.offset != self.end {
+        if self.role != WriterRole::Slave || piece.offset != self.end {
             let (end, offset) = (self.end, piece.offset);
             return Err(StoreError::Diverged(format!(
                 "it ends at {end}, and cannot go on at {offset}"
@@ -184,12 +186,12 @@ impl Writer {
         self.fit_segment(piece)?;
         self.write_at_end(&piece.bytes)?;
         if piece.messages.iter().any(may_be_torn) {
-            self.vouch_for(piece.end())?;
+            self.mark_trusted_up_to(piece.end())?;
         } else if piece.ends_segment || self.options.flush == Flush::Sync {
             self.log.sync()?;
         }
         self.end = piece.end();
-        self.take_in(piece).map_err(|error| self.failure.set("go on", &error))
+        self.take_in(piece).map_err(|error| self.failure.set("apply copied records", &error))
     }
 
     /// Segments end where the master's do, whatever size this broker would give them.

@@ -14,7 +14,7 @@ use super::open::take_in;
 use super::own::{self, Kind};
 use super::recovery::{Part, replay};
 use super::segment::{Segment, create, cut_log};
-use super::writer::{Authorship, Writer};
+use super::writer::{Writer, WriterRole};
 use super::{LOG_DIRECTORY, Store, StoreError, StoreOptions, io_error};
 
 impl Store {
@@ -37,7 +37,7 @@ impl Store {
 impl Writer {
     fn truncate(&mut self, end: u64) -> Result<(), StoreError> {
         let log_min = self.derived.queues().log_min;
-        if self.authorship != Authorship::Others || !(log_min..=self.end).contains(&end) {
+        if self.role != WriterRole::Slave || !(log_min..=self.end).contains(&end) {
             return Err(StoreError::Diverged(format!("it cannot be cut at {end}")));
         }
         if end == self.end {
@@ -75,7 +75,7 @@ impl Writer {
     }
 
     fn start_over(&mut self, offset: u64) -> Result<(), StoreError> {
-        if self.authorship != Authorship::Others {
+        if self.role != WriterRole::Slave {
             return Err(StoreError::Diverged("it is not that of a slave".to_owned()));
         }
         self.reader.confirm(|confirmed| confirmed.offset = 0);

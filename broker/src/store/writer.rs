@@ -26,21 +26,21 @@ use super::{OnMessage, StoreError, StoreOptions, io_error};
 const KEPT_BYTES: usize = 1024 * 1024;
 
 /// What the writer is asked for.
-pub(super) enum Order {
+pub(super) enum WriterCommand {
     Append(Append),
     /// Do this between two batches.
     Run(Box<dyn FnOnce(&mut Writer) + Send>),
 }
 
-/// Who writes the log.
+/// The role of this broker, which decides who may append to the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Authorship {
-    /// This broker, which is in no group.
-    Alone,
-    /// This broker, as the master.
+pub(super) enum WriterRole {
+    /// This broker is in no group, and appends itself.
+    Standalone,
+    /// This broker is the master of its group, and appends itself.
     Master,
-    /// Another broker, or nobody yet.
-    Others,
+    /// This broker only copies its master's log, or waits until the group has a master.
+    Slave,
 }
 
 pub(super) struct Writer {
@@ -58,7 +58,7 @@ pub(super) struct Writer {
     pub(super) reader: Reader,
     /// As it is on the disk. None: the store has never been in a group.
     pub(super) replica: Option<ReplicaFile>,
-    pub(super) authorship: Authorship,
+    pub(super) role: WriterRole,
 }
 
 /// The batch that is written next.
@@ -72,32 +72,32 @@ pub(super) struct OpenBatch {
     /// Up to this number of messages, [`Writer::make_room`] need not check again.
     messages_max: usize,
     /// When its first append was added. This is the store timestamp of all its messages.
-    taken_ms: i64,
+    store_time_ms: i64,
     /// The next offset of each queue that has messages in it.
     next_offsets: NextOffsets,
     /// The keeper has been asked to write entries to files, and has not done so yet.
-    asked: bool,
+    write_out_requested: bool,
 }
 
 impl Writer {
     /// Stores appends until all senders are dropped and the last append is stored.
-    pub(super) fn run(mut self, mut inbox: UnboundedReceiver<Order>) {
+    pub(super) fn run(mut self, mut inbox: UnboundedReceiver<WriterCommand>) {
         while let Some(first) = inbox.blocking_recv() {
-            self.obey(first);
+            self.handle(first);
             while self.batch.buffer.len() < BATCH_BYTES
                 && let Ok(next) = inbox.try_recv()
             {
-                self.obey(next);
+                self.handle(next);
             }
             self.commit();
         }
         self.close();
     }
 
-    fn obey(&mut self, order: Order) {
-        match order {
-            Order::Append(append) => self.add(append),
-            Order::Run(work) => {
+    fn handle(&mut self, command: WriterCommand) {
+        match command {
+            WriterCommand::Append(append) => self.add(append),
+            WriterCommand::Run(work) => {
                 self.commit();
                 work(self);
             }
@@ -107,7 +107,7 @@ impl Writer {
     /// Ends the log with the commit mark of an empty batch. If the last real batch is damaged later, the next start then
     /// knows that it was complete, and does not cut it off as an interrupted write.
     fn close(&mut self) {
-        if self.replica.is_some() || self.authorship != Authorship::Alone {
+        if self.replica.is_some() || self.role != WriterRole::Standalone {
             // A replicated log gets no final mark, because it must stay identical on all members.
             if self.failure.check().is_ok()
                 && let Err(error) = self.keep_confirmed()
@@ -137,7 +137,7 @@ impl Writer {
             }
         }
         if self.batch.appends.is_empty() {
-            self.batch.taken_ms = (self.options.wall_ms)();
+            self.batch.store_time_ms = (self.options.wall_ms)();
         }
         let start = self.batch.buffer.len();
         let mut ends_batch = false;
@@ -145,7 +145,7 @@ impl Writer {
         for at in 0..messages.len() {
             let message = &mut messages[at];
             message.physical_offset = (self.end + self.batch.buffer.len() as u64).cast_signed();
-            message.store_timestamp_ms = self.batch.taken_ms;
+            message.store_timestamp_ms = self.batch.store_time_ms;
             let (topic, queue_id) = (&*message.topic, message.queue_id);
             let known = || self.derived.queues().bounds(topic, queue_id);
             message.queue_offset = self.batch.next_offsets.take(topic, queue_id, known);
@@ -191,16 +191,16 @@ impl Writer {
             false if is_full => Task::WriteOut,
             false => return Ok(()),
         };
-        self.batch.asked = false;
+        self.batch.write_out_requested = false;
         keeper::ask(&self.keeper, |done| task(Some(done))).map_err(|error| match error {
             StoreError::Closed => {
-                self.failure.set("go on", &"the thread that writes queues has gone")
+                self.failure.set("write queues and index", &"their thread has ended")
             }
             other => other,
         })
     }
 
-    /// Fills the rest of this segment with a blank, and begins the next segment.
+    /// Fills the rest of this segment with a padding record (a "blank"), and begins the next segment.
     pub(super) fn roll(&mut self) -> Result<(), StoreError> {
         self.failure.check()?;
         let next = self.segment.end();
@@ -213,7 +213,7 @@ impl Writer {
                 .map_err(|error| io_error("end a segment", error))?;
             // This segment is synced first, because recovery assumes that a segment is complete if the next one exists.
             file.sync().map_err(|error| self.failure.set("sync the log", &error))?;
-            // From now on nothing may overwrite the blank, even if the next segment cannot be created yet.
+            // From now on nothing may overwrite the padding, even if the next segment cannot be created yet.
             self.end = next;
             self.log.roll(file.clone(), next);
             self.reader.0.written.send_replace(next);
@@ -232,7 +232,7 @@ impl Writer {
         let appends = std::mem::take(&mut self.batch.appends);
         let mut messages = appends.iter().flat_map(|append| &append.pending.messages);
         if outcome.is_ok() && self.replica.is_some() && messages.any(may_be_torn) {
-            outcome = self.vouch_for(self.end + self.batch.buffer.len() as u64);
+            outcome = self.mark_trusted_up_to(self.end + self.batch.buffer.len() as u64);
         }
         (self.batch.messages, self.batch.messages_max) = (0, 0);
         match outcome {
@@ -311,7 +311,7 @@ impl Writer {
             let mut queues = self.derived.queues_mut();
             for message in messages() {
                 if let Err(reason) = queues.add(message) {
-                    self.failure.set("go on", &reason);
+                    self.failure.set("add a message to its queue", &reason);
                 }
                 if let Kind::Deletion(topic) = own::kind(message) {
                     self.batch.next_offsets.forget(topic);
@@ -324,11 +324,11 @@ impl Writer {
             self.on_message.iter_mut().for_each(|callback| callback(message));
         }
         let is_much = unwritten >= self.options.write_out_at;
-        if is_much && !self.batch.asked {
+        if is_much && !self.batch.write_out_requested {
             // If the keeper's thread has ended, the next append fails.
             let _ = self.keeper.send(Task::WriteOut(None));
         }
-        self.batch.asked = is_much;
+        self.batch.write_out_requested = is_much;
         for Append { pending, reply } in appends {
             // The sender's connection may have closed. Its messages stay stored.
             let _ = reply.send(Ok(pending));

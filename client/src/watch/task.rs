@@ -27,7 +27,7 @@ pub(super) struct WatchTask {
     pub(super) client: Client,
     pub(super) options: WatchOptions,
     pub(super) wanted: watch::Receiver<BTreeSet<String>>,
-    pub(super) tell: watch::Sender<Arc<RouteTable>>,
+    pub(super) table_sender: watch::Sender<Arc<RouteTable>>,
     pub(super) failures: u32,
 }
 
@@ -35,10 +35,10 @@ pub(super) struct WatchTask {
 enum WaitEnd {
     /// Routes were answered.
     Answered(Answer<Routes>),
-    /// The routes must be read anew: the poll is due, or the topics have changed.
+    /// The routes must be read anew: the periodic full read is due, or the topics have changed.
     Due,
     /// The replica cannot answer, so another one must be asked.
-    Useless(Cause),
+    ReplicaFailed(Cause),
 }
 
 impl WatchTask {
@@ -57,10 +57,10 @@ impl WatchTask {
                 Ok(answer) => {
                     self.failures = 0;
                     self.publish(&topics, generation, answer);
-                    self.wait_while_useful(&topics).await;
+                    self.long_poll(&topics).await;
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "routes could not be read; the last ones stand");
+                    tracing::debug!(%error, "cannot read routes; the cached routes stay in use");
                     self.pause().await;
                 }
             }
@@ -77,11 +77,11 @@ impl WatchTask {
         }
     }
 
-    /// Waits for changes until the poll is due, the topics change or the replica fails.
-    async fn wait_while_useful(&mut self, topics: &BTreeSet<String>) {
+    /// Waits for changes until the periodic full read is due, the topics change or the replica fails.
+    async fn long_poll(&mut self, topics: &BTreeSet<String>) {
         let poll_at = Instant::now() + self.options.poll;
         loop {
-            let table = self.tell.borrow().clone();
+            let table = self.table_sender.borrow().clone();
             let generation = self.client.history().borrow().generation;
             if generation != table.generation {
                 return;
@@ -94,7 +94,7 @@ impl WatchTask {
                     self.publish(topics, generation, answer);
                 }
                 WaitEnd::Due => return,
-                WaitEnd::Useless(cause) => {
+                WaitEnd::ReplicaFailed(cause) => {
                     let replica = &endpoint.authority;
                     tracing::debug!(%replica, %cause, "no longer waiting at this replica");
                     self.client.shared.replicas().failed(at, Instant::now());
@@ -127,9 +127,9 @@ impl WatchTask {
                 let value = answer.and_then(|(raw, freshness)| {
                     Ok(Answer { value: parse(&raw, &freshness.replica)?, freshness })
                 });
-                value.map_or_else(WaitEnd::Useless, WaitEnd::Answered)
+                value.map_or_else(WaitEnd::ReplicaFailed, WaitEnd::Answered)
             }
-            cause = probes => WaitEnd::Useless(cause),
+            cause = probes => WaitEnd::ReplicaFailed(cause),
             // `wanted` is a clone, so the change stays unseen in the receiver that `run` uses.
             _ = wanted.changed() => WaitEnd::Due,
             () = sleep_until(poll_at) => WaitEnd::Due,
@@ -171,7 +171,7 @@ impl WatchTask {
         }
         let index = answer.freshness.index;
         let mut answered = answer.value.routes;
-        self.tell.send_if_modified(|table| {
+        self.table_sender.send_if_modified(|table| {
             let same_history = table.generation == generation;
             if same_history && index < table.index {
                 return false;
