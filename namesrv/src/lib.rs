@@ -9,7 +9,8 @@
 //!                             └───────► reads  ◄────────────────┘
 //! ```
 //!
-//! Two arrows are left out: `http` and `gateway` also ask `reads` directly, and `reads` asks `log` for read-index rounds.
+//! The diagram shows only the main paths. For example, `http` and `gateway` also ask `reads` directly, and `reads` asks
+//! `log` for read-index rounds. It leaves out `liveness`, `topics`, `controller` and the smaller modules.
 //!
 //! | module | holds |
 //! | --- | --- |

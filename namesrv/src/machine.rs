@@ -41,7 +41,7 @@ pub(crate) struct Published {
 }
 
 impl Published {
-    /// The replica has caught up with a leader.
+    /// Records that the replica has caught up with a leader.
     pub(crate) fn set_current(&self) {
         self.is_current.store(true, Ordering::Relaxed);
     }
@@ -127,7 +127,8 @@ impl RouteMachine {
         self.published.clone()
     }
 
-    /// The tables, with the time for log entries that have none.
+    /// Returns the tables and the pace for applying an entry. First it sets the time that the history records for
+    /// entries without a timestamp: the wall clock if this replica has caught up, otherwise none.
     fn tables_now(&mut self) -> (&mut RouteTables, &mut Pace) {
         let is_current = self.published.is_current.load(Ordering::Relaxed);
         self.tables.set_time(is_current.then(wall_clock_ms));

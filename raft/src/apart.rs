@@ -1,5 +1,6 @@
-//! Runs long work without blocking the other tasks of the thread. The runtime moves those tasks to another thread
-//! meanwhile. The single thread of a simulation cannot do that, and simply does the work.
+//! Runs long work "apart" from the async tasks, that is, as what tokio calls *blocking* work ([`block_in_place`],
+//! [`spawn_blocking`]). The other tasks continue on another thread meanwhile. A single-threaded runtime, as in a
+//! simulation, cannot do that and runs the work directly.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -16,19 +17,21 @@ fn can_move_tasks() -> bool {
     matches!(flavor, Ok(RuntimeFlavor::MultiThread))
 }
 
-/// Does this work. If it `is_long`, the other tasks of this thread go on meanwhile.
+/// Runs `work` on this thread. If it `is_long`, it runs as blocking work ([`block_in_place`]), so that the other tasks
+/// of this thread continue on another thread.
 pub fn apart<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
     if is_long && can_move_tasks() { block_in_place(work) } else { work() }
 }
 
-/// Awaits a future that computes much and waits seldom. If it `is_long`, the other tasks of this thread go on meanwhile.
+/// Awaits a future that computes much and seldom waits. If it `is_long`, each poll runs as blocking work ([`apart`]).
 pub async fn polled_apart<F: Future>(is_long: bool, future: F) -> F::Output {
     let mut future = pin!(future);
     poll_fn(|context| apart(is_long, || future.as_mut().poll(context))).await
 }
 
-/// Does work that may block on another thread, and leaves this thread's tasks where they are. Use it for many short
-/// steps. [`apart`] would start a thread for most steps, because the previous thread is not idle yet.
+/// Runs `work` on one of tokio's blocking threads ([`spawn_blocking`]), and leaves this thread's tasks where they are.
+/// Use it for many short steps. [`apart`] would start a thread for most steps, because the previous thread is not idle
+/// yet.
 ///
 /// # Errors
 /// The work has panicked, or the runtime is shutting down.
@@ -38,7 +41,7 @@ pub(crate) async fn on_blocking_thread<T: Send + 'static>(
     if can_move_tasks() { spawn_blocking(work).await } else { Ok(work()) }
 }
 
-/// Drops a value on another thread, because it may consist of a hundred thousand pieces.
+/// Drops a value on one of tokio's blocking threads, because it may consist of a hundred thousand allocations.
 pub fn drop_apart<T: Send + 'static>(value: T) {
     if can_move_tasks() {
         spawn_blocking(move || drop(value));

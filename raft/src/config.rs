@@ -21,7 +21,8 @@ pub struct Config {
     pub peers: BTreeMap<NodeId, String>,
     /// The address of this replica's HTTP port, which the other replicas tell to clients.
     pub http_advertise: String,
-    /// The same for its port for the application's own protocol. Empty if it has none.
+    /// The address of this replica's port for the application's own protocol, which the other replicas tell to clients.
+    /// It is empty if there is no such port.
     pub remoting_advertise: String,
     /// Whether an empty replica waits to be added to a running cluster, instead of taking part in the bootstrap.
     pub join: bool,

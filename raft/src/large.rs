@@ -20,12 +20,12 @@ pub(crate) fn time_for(bytes: usize) -> Duration {
     Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND)
 }
 
-/// Until when large entries may be on their way to the disks.
+/// The time by which all large entries are expected to be sent and synced.
 #[derive(Debug, Default)]
 pub(crate) struct LargeEntries(Mutex<Option<Instant>>);
 
 impl LargeEntries {
-    /// Notes that so many bytes begin their way. Small ones are ignored.
+    /// Records that sending or syncing this many bytes begins now. Sizes below [`LARGE_BYTES`] are ignored.
     pub(crate) fn note(&self, bytes: usize) {
         if bytes >= LARGE_BYTES {
             let mut until = lock(&self.0);
@@ -33,7 +33,7 @@ impl LargeEntries {
         }
     }
 
-    /// Whether one may still be on its way.
+    /// Whether the sending or syncing of a large entry may still be in progress.
     pub(crate) fn are_in_flight(&self) -> bool {
         lock(&self.0).is_some_and(|until| Instant::now() < until)
     }

@@ -60,8 +60,8 @@ mod types;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Locks `mutex`. A panic elsewhere cannot have left the small states of this crate half changed. A disk's state may be,
-/// but its callers take a panic for a failure, and do not use the disk again.
+/// Locks `mutex` and ignores poisoning. The small states of this crate cannot be left half changed by a panic. A disk's
+/// state can, but its callers treat a panic as a disk failure and do not use the disk again.
 fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

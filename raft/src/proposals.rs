@@ -3,9 +3,10 @@
 //! While one batch is being committed, later commands wait and form the next. This adds little latency, because a
 //! follower gets only one append at a time anyway. In return, the leader syncs, replicates and publishes once per batch.
 //!
-//! A command that takes long to apply ends its batch, and the next batch waits until it is applied. Later commands could
-//! not be answered sooner anyway. But once they were committed, every linearizable read would have to wait for them,
-//! although the machine can show the long command's result early.
+//! A command that takes long to apply ends its batch, and the next batch waits until it is applied. This keeps reads
+//! fast. While the long command is the last committed one, the machine can show its result to readers early. If later
+//! commands were committed, every linearizable read would have to wait until they were applied too. The later commands
+//! lose little by waiting, because they cannot be applied before the long one anyway.
 
 pub(crate) mod queue;
 
@@ -36,7 +37,7 @@ pub(crate) const BATCH_MAX: usize = 256;
 /// The longest time that a batch waits for the previous one. It limits the delay from a slow network.
 const HOLD_MAX: Duration = Duration::from_millis(2);
 
-/// The same if the previous batch ends with a command that takes long.
+/// Replaces [`HOLD_MAX`] if the previous batch ends with a command that takes long to apply.
 const LONG_HOLD_MAX: Duration = Duration::from_secs(5);
 
 /// An applied command.
@@ -120,7 +121,7 @@ impl Core {
             }
             let is_busy = self.store.log.large_entries().are_in_flight();
             let patience = if is_busy { LONG_HOLD_MAX } else { self.round_timeout() };
-            if rounds::confirm_patiently(self, Instant::now() + patience).await.is_err() {
+            if rounds::confirm_with_retries(self, Instant::now() + patience).await.is_err() {
                 return Some(written);
             }
         }
@@ -162,8 +163,8 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
     }
 }
 
-/// Waits until this replica does not lead any more. Commands that are held back must then be refused: if it led again
-/// later, they would be decisions of a former term.
+/// Waits until this replica's current leadership ends. The commands that wait for the next batch must then be refused.
+/// Otherwise, if this replica became leader again, it would propose commands that it had decided on in an earlier term.
 async fn leadership_ends(core: &Core) {
     let mut metrics = core.raft.server_metrics();
     let vote = metrics.borrow_watched().vote;

@@ -33,12 +33,15 @@ use crate::types::{LogId, Vote};
 /// How many times to yield before a round, so that more reads can join it.
 const YIELDS_MAX: usize = 8;
 
-/// The pause after a round that has failed beside a large entry.
+/// The pause before a round is retried, if it has failed while a large entry was being replicated.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// Waits for a round that begins after this call. If one fails while the followers may be syncing a large entry, this
 /// waits for another.
-pub(crate) async fn confirm_patiently(core: &Core, deadline: Instant) -> Result<Round, ReadError> {
+pub(crate) async fn confirm_with_retries(
+    core: &Core,
+    deadline: Instant,
+) -> Result<Round, ReadError> {
     loop {
         match core.rounds.confirm(deadline).await {
             Err(ReadError::NoQuorum)
@@ -158,8 +161,9 @@ impl Leadership<'_> {
     /// Returns the read index, if the `vote` of `asker` confirms this replica as the leader. Every write that was
     /// acknowledged before `asker` read its vote is at or below that index.
     ///
-    /// When `asker` read its vote, it had not voted for a later leader. This replica has not voted for one either. Both
-    /// moments are after the read began. So if the two are a quorum, no later leader was elected before the read began.
+    /// A later leader needs the votes of a quorum. `asker` had not voted for a later leader when it read its vote, and
+    /// this replica has not voted for one now. Both votes were read after the client's read began. Any two quorums
+    /// overlap. So if these two replicas are a quorum, no later leader was elected before the client's read began.
     fn confirmed_by(&self, this: NodeId, asker: NodeId, vote: Vote) -> Option<(Index, Term)> {
         let leads = vote == self.vote && vote.committed && vote.leader_id.voted_for == this;
         // A leader knows what earlier leaders have committed only after it has committed an entry of its own term.

@@ -54,7 +54,7 @@ impl RunningReplica {
             if self.core.status.borrow().removed {
                 return Err(ReadError::Removed);
             }
-            let round = rounds::confirm_patiently(&self.core, deadline).await?;
+            let round = rounds::confirm_with_retries(&self.core, deadline).await?;
             self.core.wait_until_applied(round.index, early, deadline).await?;
             self.core.note_caught_up();
             Ok(round)

@@ -171,8 +171,8 @@ impl Core {
         Ok(())
     }
 
-    /// Declares that this replica cannot go on. The first reason stays. A failure of the disk takes the place of
-    /// `reason`, because it causes everything that fails after it.
+    /// Records that this replica must stop. Only the reason of the first call is kept. If the disk has failed, that
+    /// failure is recorded instead of `reason`, because it is the cause of all later failures.
     ///
     /// During a shutdown this does nothing, because the replica then stops openraft and closes its disk on purpose.
     pub(crate) fn stop_for(&self, reason: StopReason) {

@@ -64,7 +64,7 @@ impl AccessTable {
         self.credentials.iter()
     }
 
-    /// The same without a reference to the table. This takes constant time.
+    /// Like [`Self::credentials`], but returns a copy that does not borrow the table. This takes constant time.
     pub(crate) fn frozen_credentials(&self) -> OrdMap<Name, Arc<Credential>> {
         self.credentials.clone()
     }

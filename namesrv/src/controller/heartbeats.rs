@@ -36,7 +36,7 @@ pub(crate) struct Beat {
     pub(crate) is_callable: bool,
 }
 
-/// The same, as it stands in a request.
+/// A heartbeat as it appears in a request, before it is checked. [`Beat`] is the checked form.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RepeatedBeat<'r> {
     pub(crate) cluster: &'r str,

@@ -129,13 +129,14 @@ impl Controller {
         memory
     }
 
-    /// A broker has sent a heartbeat on this connection.
+    /// Records that a broker has sent a heartbeat on this connection.
     pub(crate) fn hear(&self, connection: u64, name: &str, beat: Beat) {
         let now = self.now();
         self.heartbeats().hear(connection, name, beat, now);
     }
 
-    /// The same for a heartbeat that has not been checked. Returns whether it needs no check, and was noted.
+    /// Like [`Self::hear`], but for a heartbeat that has not been checked. Returns whether it needs no check, and was
+    /// noted.
     pub(crate) fn hear_again(
         &self,
         connection: u64,

@@ -36,7 +36,7 @@ pub enum Unavailable {
     #[error("no leader is known; retry")]
     NoLeader,
     /// A forwarded call has reached a replica that does not lead. Calls are forwarded only once.
-    #[error("the replica that was to do it {}", describe_leader(.leader))]
+    #[error("the replica that received the call {}", describe_leader(.leader))]
     NotLeader { leader: Option<NodeId> },
     #[error("the leader cannot be reached: {0}")]
     LeaderUnreachable(String),
@@ -57,7 +57,7 @@ pub enum Unavailable {
     #[error("this replica is stopping; ask another")]
     Stopping,
     #[error(
-        "the cluster's version is {current}, for which this is too new: once all replicas are upgraded, run \
+        "this call needs a cluster version above {current}: once all replicas are upgraded, run \
          `signpost cluster finish-upgrade`"
     )]
     ClusterVersion { current: u32 },

@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::samples::member;
 use super::{Calls, FakeLog, HeldProposal, Proposals, ProposedOutcome, Rounds};
 use crate::log::{
-    Administered, CallError, Confirmed, Log, Member, MemberError, MemberRole, ProposeError,
-    Proposed, ReadError, Round, Status,
+    AdminFuture, CallError, Log, Member, MemberError, MemberRole, ProposeError, ProposeFuture,
+    ReadError, Round, RoundFuture, Status,
 };
 use crate::routes::command::RouteCommand;
 
@@ -77,20 +77,20 @@ impl FakeLog {
     }
 
     /// A change of the membership is an entry in the log.
-    fn done(&self) -> Administered<'_> {
+    fn done(&self) -> AdminFuture<'_> {
         let index = self.append_blank();
         Box::pin(async move { Ok(index) })
     }
 }
 
 impl Log for FakeLog {
-    fn propose(&self, command: RouteCommand, deadline: Instant) -> Proposed<'_> {
+    fn propose(&self, command: RouteCommand, deadline: Instant) -> ProposeFuture<'_> {
         let proposed = self.propose_until_known(command);
         let late = |_| Err(ProposeError::Unknown);
         Box::pin(async move { timeout_at(deadline, proposed).await.unwrap_or_else(late) })
     }
 
-    fn propose_until_known(&self, command: RouteCommand) -> Proposed<'_> {
+    fn propose_until_known(&self, command: RouteCommand) -> ProposeFuture<'_> {
         let proposed = self.begin(command);
         Box::pin(async move { proposed.await.unwrap_or(Err(ProposeError::Unknown)) })
     }
@@ -99,7 +99,7 @@ impl Log for FakeLog {
         &'a self,
         deadline: Instant,
         _: Option<&watch::Sender<Index>>,
-    ) -> Confirmed<'a> {
+    ) -> RoundFuture<'a> {
         Box::pin(self.confirm(deadline))
     }
 
@@ -137,14 +137,14 @@ impl Log for FakeLog {
         })
     }
 
-    fn add_learner(&self, id: NodeId, peer: String, _deadline: Instant) -> Administered<'_> {
+    fn add_learner(&self, id: NodeId, peer: String, _deadline: Instant) -> AdminFuture<'_> {
         let learner = member(id, &format!("http-{id}:8876"));
         let learner = Member { role: MemberRole::Learner, peer, ..learner };
         self.status.send_modify(|status| status.members.push(learner));
         self.done()
     }
 
-    fn promote(&self, id: NodeId, _deadline: Instant) -> Administered<'_> {
+    fn promote(&self, id: NodeId, _deadline: Instant) -> AdminFuture<'_> {
         let mut found = false;
         self.status.send_modify(|status| {
             for member in status.members.iter_mut().filter(|member| member.id == id) {
@@ -158,7 +158,7 @@ impl Log for FakeLog {
         }
     }
 
-    fn remove(&self, id: NodeId, _deadline: Instant) -> Administered<'_> {
+    fn remove(&self, id: NodeId, _deadline: Instant) -> AdminFuture<'_> {
         self.status.send_modify(|status| status.members.retain(|member| member.id != id));
         self.done()
     }
@@ -173,7 +173,7 @@ impl Log for FakeLog {
         Box::pin(async { Ok(()) })
     }
 
-    fn snapshot(&self, _deadline: Instant) -> Administered<'_> {
+    fn snapshot(&self, _deadline: Instant) -> AdminFuture<'_> {
         let index = self.last_index();
         Box::pin(async move { Ok(index) })
     }

@@ -97,7 +97,7 @@ impl FakeLog {
         Self::lead_with(config, Vec::new())
     }
 
-    /// The same with these commands in the log already when the service starts.
+    /// Like [`Self::lead`], but these commands are already in the log when the service starts.
     pub fn lead_with(
         config: NodeConfig,
         commands: Vec<RouteCommand>,

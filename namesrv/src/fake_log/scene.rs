@@ -26,7 +26,7 @@ impl Scene {
         Self::with(|_| ())
     }
 
-    /// The same with other settings.
+    /// Like [`Self::new`], but `change` adjusts the settings first.
     pub(crate) fn with(change: impl FnOnce(&mut NodeConfig)) -> Self {
         let mut config = NodeConfig::new(1, "test");
         change(&mut config);

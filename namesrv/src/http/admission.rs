@@ -15,7 +15,7 @@ use crate::service::caller::AdmittedCaller;
 /// What a call needs its caller to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallRole {
-    /// Anyone, always. Such calls are also served in plain text where a port speaks TLS alone.
+    /// Anyone may call, in every mode. Such calls are served in plain text even on a port that otherwise requires TLS.
     Anyone,
     /// A reader. Anonymous callers are readers, too, unless that is switched off.
     Reader,
@@ -50,7 +50,7 @@ pub(super) struct RequestHead<'r> {
 }
 
 impl RequestHead<'_> {
-    /// How logs and refusals call it.
+    /// Returns the name of this call in logs and errors: its method and its path pattern.
     fn call(&self) -> String {
         format!("{} {}", self.method, self.route)
     }
@@ -88,8 +88,8 @@ impl RequestSender for AdmittedCaller {
     }
 }
 
-/// Whoever has the token of this request, else whoever has the certificate of its connection. An unknown token identifies
-/// nobody.
+/// Identifies the sender by the request's token. If the token is missing or unknown, the connection's certificate is
+/// used. If neither is known, the sender is anonymous.
 pub(super) fn identity(
     api: &ApiState,
     headers: &HeaderMap,

@@ -50,7 +50,7 @@ impl AnswerHeaders {
         self.added_to(Json(body))
     }
 
-    /// The same for a body that is encoded already.
+    /// Like [`Self::json`], but for a body that is encoded already.
     pub(super) fn encoded_json(&self, json: Bytes) -> Response {
         let mut response = Response::new(Body::from(json));
         *response.headers_mut() = self.to_map();

@@ -1,5 +1,5 @@
-//! `/v1/brokers` and `/v1/clusters`: registrations and their leases, and the lists of both. A body is refused whole,
-//! at its first wrong field.
+//! The handlers of `/v1/brokers` and `/v1/clusters`. They change registrations, renew leases, and list brokers and
+//! clusters. If a field of a body is invalid, the whole request is refused, and the error names the first such field.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::routes::{Registration, RouteTables};
 use crate::service::Heartbeat;
 use crate::service::forwarding::milliseconds;
 
-/// Most filter servers of one broker.
+/// The maximum number of filter servers that one broker may register.
 const FILTER_SERVERS_MAX: usize = 64;
 
 /// The default seq for a write that has an incarnation but no seq.
@@ -94,7 +94,7 @@ pub(super) async fn unregister(mut request: CallerRequest<BrokerPath>) -> HttpRe
     let query = request.query(&["incarnation", "seq", "epoch"])?;
     let (incarnation, seq) = (query.number("incarnation")?, query.number("seq")?);
     if incarnation.is_some() && seq.is_none() {
-        let expected = "given, as incarnation is: it orders the process's writes";
+        let expected = "a value, because incarnation is given; seq orders the process's writes";
         return Err(ServiceError::invalid("seq", expected).into());
     }
     let epoch = query.number("epoch")?;
@@ -198,7 +198,7 @@ fn patch_of(key: BrokerKey, body: types::Patch, limits: &Limits) -> Result<Patch
 
 fn claim(incarnation: Option<u64>, seq: Option<u64>) -> Result<Option<Claim>, ServiceError> {
     let Some(incarnation) = incarnation else {
-        let expected = "given, as seq is: seq orders one process's writes";
+        let expected = "a value, because seq is given; seq orders the writes of one process";
         return match seq {
             None => Ok(None),
             Some(_) => Err(ServiceError::invalid("incarnation", expected)),

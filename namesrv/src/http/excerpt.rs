@@ -18,7 +18,7 @@ impl Display for Excerpt<'_> {
     }
 }
 
-/// The same for a sentence that has such strings in it.
+/// Like [`Excerpt`], but for a whole sentence that contains such strings.
 pub(super) struct LongExcerpt<'a>(pub(super) &'a str);
 
 impl Display for LongExcerpt<'_> {

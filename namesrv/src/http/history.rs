@@ -30,7 +30,9 @@ pub(super) async fn events(request: ApiRequest) -> HttpResult {
     let (after, limit) = (query.number("after")?, query.number("limit")?.unwrap_or(LIMIT));
     names::within("limit", limit, 1, LIMIT_MAX)?;
     let wait = match (query.text("wait"), after) {
-        (Some(_), None) => return Err(ServiceError::invalid("after", "given, as wait is").into()),
+        (Some(_), None) => {
+            return Err(ServiceError::invalid("after", "an index, because wait is given").into());
+        }
         (Some(wait), _) => api.wait_until(wait, &deadline)?,
         (None, _) => deadline.begun,
     };

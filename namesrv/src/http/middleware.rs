@@ -28,7 +28,8 @@ pub(super) struct Deadline {
     pub(super) begun: Instant,
     /// `Signpost-Deadline-Ms`: how long the caller waits.
     pub(super) asked: Option<Duration>,
-    /// When the answer is due: after what the caller asked for, within limits, or else after the call timeout.
+    /// When the answer is due: `begun` plus `asked`, or plus the default call timeout if `asked` is None. The added time
+    /// is at most `call_timeout_max`.
     pub(super) at: Instant,
 }
 

@@ -77,7 +77,7 @@ use self::state::{Api, ApiState, Leaderless};
 pub use self::token::{ADMIN_TOKEN_FILE, AdminToken, admin_token};
 use crate::service::NameService;
 
-/// All large bodies together may take as much memory as this many of the largest.
+/// The memory budget for all large request bodies together, as a multiple of the size limit of one registration.
 const LARGE_BODIES: u64 = 4;
 
 /// All calls, each with the role that it needs.
@@ -180,7 +180,7 @@ pub fn router(service: Arc<NameService>, token: AdminToken) -> HttpApi {
     build(service, token, Box::new(|| None))
 }
 
-/// The same, with metrics of the log and the disk. `storage` is called at each scrape.
+/// Like [`router`], but adds metrics of the log and the disk. `storage` is called at each scrape.
 pub fn router_with_storage(
     service: Arc<NameService>,
     token: AdminToken,

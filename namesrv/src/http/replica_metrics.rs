@@ -149,7 +149,7 @@ impl ReplicaMetrics {
             ("leases_renewed", "Leases renewed here", counters.renewed),
             ("scans", "Scans that judged leases here", counters.scans),
             ("expiries_proposed", "Expiries proposed here", counters.proposed_expiries),
-            ("rounds_missed", renewed_at_once, counters.runs_broken),
+            ("rounds_missed", renewed_at_once, counters.long_gaps),
             ("registrations_begun", "Registrations that began", counters.registered),
             (
                 "rounds_confirmed",

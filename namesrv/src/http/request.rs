@@ -119,7 +119,8 @@ impl<P, S> ApiRequest<P, S> {
         Ok((value, due))
     }
 
-    /// The same for a body that may hold a secret: if it is wrong, the refusal repeats nothing of it.
+    /// Like [`Self::json`], but for a body that may hold a secret: if the body is invalid, the error quotes nothing of
+    /// it.
     pub(super) async fn secret_json<T: DeserializeOwned>(
         &mut self,
     ) -> Result<(T, Instant), HttpError> {
@@ -174,7 +175,8 @@ impl<P, S> ApiRequest<P, S> {
         self.view_of(None).await
     }
 
-    /// The same for an answer that does not depend on topics. It need not wait until a long command is fully applied.
+    /// Like [`Self::view`], but for an answer that does not depend on topics. It need not wait until a long command is
+    /// fully applied.
     pub(super) async fn view_without_topics(self) -> Result<(Arc<View>, AnswerHeaders), HttpError> {
         self.view_of(Some(&[])).await
     }

@@ -79,9 +79,11 @@ impl ApiState {
         let (index, wait) = match (query.number("index")?, query.text("wait")) {
             (None, None) => return Ok(None),
             (Some(index), Some(wait)) => (index, wait),
-            (Some(_), None) => return invalid("wait", "given, as index is: wait=30s"),
+            (Some(_), None) => {
+                return invalid("wait", "a duration such as 30s, because index is given");
+            }
             (None, Some(_)) => {
-                return invalid("index", "given, as wait is: the index already seen");
+                return invalid("index", "the last index that you have seen, because wait is given");
             }
         };
         Ok(Some(Wait { index, until: self.wait_until(wait, deadline)? }))
@@ -120,7 +122,7 @@ fn topics_of(query: &Query<'_>, topics_max: usize) -> Result<Vec<Topic>, Service
     Ok(topics)
 }
 
-/// Puts answers that are encoded already together to `{"routes":{…}}`.
+/// Joins routes that are already encoded as JSON into one body, `{"routes":{…}}`.
 fn joined(answers: &RouteAnswers) -> Bytes {
     let part =
         |answer: &RouteAnswer| answer.topic.len() + 8 + answer.json.as_ref().map_or(0, Bytes::len);

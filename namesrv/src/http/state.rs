@@ -26,8 +26,8 @@ pub(super) struct ApiState {
     pub(super) metrics: Metrics,
     pub(super) bodies: BodyBudget,
     pub(super) leaderless: Leaderless,
-    /// The paths that anyone may call. They are served in plain text where a port speaks TLS alone, and by a replica that
-    /// has not caught up yet.
+    /// The paths that anyone may call. They are served in plain text even on a port that otherwise requires TLS. A
+    /// replica serves them even before it has caught up.
     pub(super) for_anyone: Vec<&'static str>,
 }
 
@@ -39,7 +39,7 @@ impl ApiState {
         self.headers(index, Consistency::Linearizable).json(body)
     }
 
-    /// The same for a write that returns nothing but its index.
+    /// Like [`Self::answer`], but for a write that returns nothing but its index.
     pub(super) fn written(&self, index: Index) -> Response {
         self.answer(index, Written { index })
     }

@@ -17,7 +17,8 @@ use crate::routes::command::BrokerKey;
 struct RecentRemoval {
     at: Instant,
     ttl: Duration,
-    own_request: bool,
+    /// Whether it counts as expired. False if it unregistered or was deposed, or another broker took its address.
+    is_expiry: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,10 +43,7 @@ pub(super) struct MissingShare {
 impl Display for MissingShare {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
         let Self { missing, registered } = self;
-        write!(
-            formatter,
-            "{missing} of the {registered} brokers registered within a ttl are missing"
-        )
+        write!(formatter, "{missing} of {registered} recently registered brokers are missing")
     }
 }
 
@@ -96,13 +94,13 @@ impl Brake {
         held
     }
 
-    /// A broker was removed.
-    pub(super) fn removed(&mut self, lease: EndedLease, own_request: bool, now: Instant) {
+    /// Records that a broker was removed. It counts as missing only if `is_expiry` is true.
+    pub(super) fn removed(&mut self, lease: EndedLease, is_expiry: bool, now: Instant) {
         let EndedLease { key, ttl } = lease;
-        self.removed.insert(key, RecentRemoval { at: now, ttl, own_request });
+        self.removed.insert(key, RecentRemoval { at: now, ttl, is_expiry });
     }
 
-    /// A broker has registered.
+    /// Records that a broker has registered, so that its earlier removal no longer counts.
     pub(super) fn registered(&mut self, key: &BrokerKey) {
         self.removed.remove(key);
     }
@@ -115,9 +113,9 @@ impl Brake {
     /// Counts the missing brokers.
     fn count(&mut self, leases: &Leases, now: Instant) -> MissingShare {
         self.forget_old_removals(now);
-        let lost = self.removed.values().filter(|removal| !removal.own_request).count();
+        let lost = self.removed.values().filter(|removal| removal.is_expiry).count();
         MissingShare {
-            missing: lost + leases.silent(now),
+            missing: lost + leases.missing(now),
             registered: self.removed.len() + leases.len(),
         }
     }
@@ -146,7 +144,8 @@ impl Brake {
         }
     }
 
-    /// An operator confirms that the missing brokers have really ended. False: the brake did not hold.
+    /// Releases the brake, after an operator has confirmed that the missing brokers have really ended. Returns false if
+    /// the brake did not hold.
     pub(super) fn release(&mut self) -> bool {
         let held = self.holds();
         if held {

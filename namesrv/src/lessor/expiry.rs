@@ -23,7 +23,8 @@ use crate::routes::command::{BrokerKey, Expire, ExpiryCause, RouteCommand, Route
 /// The longest pause between two scans. It is chosen so that two scans, their rounds and a commit fit into 2 s.
 const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(800);
 
-/// How many expiries are proposed at once. The others wait, and are marked as expiring already.
+/// The maximum number of expiries that are proposed concurrently. Further expiries wait for their turn, but their leases
+/// are already marked as expiring.
 const PROPOSALS_AT_ONCE: usize = 256;
 
 /// What is known of a proposed expiry.
@@ -32,7 +33,7 @@ pub(super) enum ExpiryOutcome {
     /// It is not decided yet.
     Pending,
     /// It is decided, and the tables show how.
-    Known,
+    Decided,
     /// A change of leadership has made the outcome unknown.
     Unknown,
 }
@@ -98,13 +99,13 @@ impl Lessor {
         self.expire(&mut state, due, Some(round.started), ExpiryCause::Closed)
     }
 
-    /// Ends these leases, unless the brake holds or they were renewed after `quiet_since`. Returns those whose expiry
-    /// is proposed.
+    /// Ends these leases, except those that were renewed after the time `unless_renewed_after`. While the brake holds,
+    /// it ends none. Returns the leases whose expiry is proposed.
     fn expire(
         self: &Arc<Self>,
         state: &mut LessorState,
         mut brokers: Vec<(BrokerKey, Index)>,
-        quiet_since: Option<Instant>,
+        unless_renewed_after: Option<Instant>,
         cause: ExpiryCause,
     ) -> Vec<(BrokerKey, Index)> {
         let verdict = state.brake.judge(&state.leases, Instant::now());
@@ -112,7 +113,8 @@ impl Lessor {
         if !verdict.allows_removal() {
             return Vec::new();
         }
-        brokers.retain(|(key, epoch)| state.leases.mark_expiring(key, *epoch, quiet_since));
+        brokers
+            .retain(|(key, epoch)| state.leases.mark_expiring(key, *epoch, unless_renewed_after));
         for broker in &brokers {
             let outcome = watch::Sender::new(ExpiryOutcome::Pending);
             state.pending.insert(broker.clone(), outcome);
@@ -161,8 +163,8 @@ impl Lessor {
             }
             // If it was applied, `observe` has removed the lease. If it was not, the lease goes on.
             Ok(_) | Err(_) => {
-                state.leases.revive(&key, epoch);
-                ExpiryOutcome::Known
+                state.leases.cancel_expiry(&key, epoch);
+                ExpiryOutcome::Decided
             }
         };
         if let Some(waiting) = state.pending.remove(&(key, epoch)) {
@@ -188,8 +190,8 @@ impl Lessor {
                 let (missing, registered) = (share.missing, share.registered);
                 tracing::warn!(missing, registered, "mass-expiry brake holds");
                 format!(
-                    "{share}; nothing is removed until they are back, or the brake is released, or for \
-                     its longest time"
+                    "{share}; no broker is removed until they return, an operator releases the brake, \
+                     or --brake-hold has passed"
                 )
             }
             BrakeVerdict::Holds(share) => format!("{share}; the brake holds, nothing is removed"),
@@ -197,7 +199,7 @@ impl Lessor {
                 let (missing, registered) = (share.missing, share.registered);
                 tracing::warn!(missing, registered, "mass-expiry brake timed out");
                 format!(
-                    "{share}; the brake has held for its longest time and let go, they are removed; \
+                    "{share}; --brake-hold has passed, so the missing brokers are being removed; \
                      release this alarm when you have seen it"
                 )
             }

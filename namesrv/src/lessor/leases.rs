@@ -24,7 +24,7 @@ struct Lease {
     /// Whether it was overdue at the previous scan.
     suspected: bool,
     /// Whether the broker's connections and port show that its process has ended. The brake then counts it as missing.
-    closed: bool,
+    process_ended: bool,
     state: LeaseState,
     /// The sequence number of the last call of [`Leases::reconcile`] that found this lease's registration.
     seen: u64,
@@ -51,7 +51,7 @@ pub(super) enum Confirmation {
     /// A new term: every lease has its full ttl again. The caller adds the leases that the table lacks.
     NewTerm,
     /// The last confirmed round was too long ago. `extended` is the number of leases that got their full ttl again.
-    Broken { extended: usize },
+    AfterLongGap { extended: usize },
 }
 
 /// A lease that has ended, as the brake counts it.
@@ -85,7 +85,7 @@ impl Lease {
 
     /// Gives the lease its full ttl in a new term, because this replica does not know when it was last renewed.
     fn begin_term(&mut self, now: Instant) {
-        self.closed = false;
+        self.process_ended = false;
         self.state = LeaseState::Live;
         self.restart(now);
     }
@@ -143,7 +143,7 @@ impl Leases {
             self.resolve_undecided(started);
         }
         let extended = if gap > self.tolerated_gap { self.extend_after(gap, now) } else { 0 };
-        if extended > 0 { Confirmation::Broken { extended } } else { Confirmation::Continued }
+        if extended > 0 { Confirmation::AfterLongGap { extended } } else { Confirmation::Continued }
     }
 
     fn extend_after(&mut self, gap: Duration, now: Instant) -> usize {
@@ -176,7 +176,7 @@ impl Leases {
             ttl,
             deadline: now + ttl,
             suspected: false,
-            closed: false,
+            process_ended: false,
             state: LeaseState::Live,
             seen: self.reconciled,
         };
@@ -205,7 +205,7 @@ impl Leases {
                     return false;
                 }
                 lease.ttl = ttl;
-                lease.closed = false;
+                lease.process_ended = false;
                 lease.restart(now);
             }
             _ => self.grant(key, epoch, ttl, now),
@@ -259,21 +259,22 @@ impl Leases {
         overdue
     }
 
-    /// A scan was skipped: a lease must again be overdue in two consecutive scans.
+    /// Forgets which leases were overdue, after a scan was skipped. A lease must again be overdue in two consecutive
+    /// scans.
     pub(super) fn forget_suspects(&mut self) {
         self.by_key.values_mut().for_each(|lease| lease.suspected = false);
     }
 
     /// Marks a lease as expiring, before its expiry is proposed. False: this epoch has no lease, it is expiring
-    /// already, or it was renewed after `quiet_since`.
+    /// already, or it was renewed after the time `unless_renewed_after`.
     pub(super) fn mark_expiring(
         &mut self,
         key: &BrokerKey,
         epoch: Index,
-        quiet_since: Option<Instant>,
+        unless_renewed_after: Option<Instant>,
     ) -> bool {
         let Some(lease) = self.lease_in(key, epoch, LeaseState::Live) else { return false };
-        if quiet_since.is_some_and(|since| lease.deadline > since + lease.ttl) {
+        if unless_renewed_after.is_some_and(|since| lease.deadline > since + lease.ttl) {
             return false;
         }
         lease.state = LeaseState::Expiring;
@@ -281,13 +282,13 @@ impl Leases {
     }
 
     /// Notes whether the broker's connections and port show that its process has ended.
-    pub(super) fn set_closed(&mut self, key: &BrokerKey, epoch: Index, closed: bool) {
+    pub(super) fn set_closed(&mut self, key: &BrokerKey, epoch: Index, process_ended: bool) {
         if let Some(lease) = self.lease_in(key, epoch, LeaseState::Live) {
-            lease.closed = closed;
+            lease.process_ended = process_ended;
         }
     }
 
-    /// A change of leadership has made the outcome of the proposed expiry unknown.
+    /// Records that a change of leadership has made the outcome of the proposed expiry unknown.
     pub(super) fn mark_undecided(&mut self, key: &BrokerKey, epoch: Index, now: Instant) {
         if let Some(lease) = self.lease_in(key, epoch, LeaseState::Expiring) {
             lease.state = LeaseState::Undecided { since: now };
@@ -295,8 +296,9 @@ impl Leases {
         }
     }
 
-    /// The expiry was refused and never happens. The lease goes on and is still overdue.
-    pub(super) fn revive(&mut self, key: &BrokerKey, epoch: Index) {
+    /// Makes an expiring lease live again, after its expiry was refused. The deadline stays, so an overdue lease is
+    /// still overdue.
+    pub(super) fn cancel_expiry(&mut self, key: &BrokerKey, epoch: Index) {
         if let Some(lease) = self.lease_in(key, epoch, LeaseState::Expiring) {
             lease.state = LeaseState::Live;
         }
@@ -318,9 +320,10 @@ impl Leases {
     }
 
     /// How many brokers have not renewed for more than half their ttl, or have lost their process.
-    pub(super) fn silent(&self, now: Instant) -> usize {
-        let is_silent = |lease: &&Lease| lease.closed || lease.deadline < now + lease.ttl / 2;
-        self.by_key.values().filter(is_silent).count()
+    pub(super) fn missing(&self, now: Instant) -> usize {
+        let is_missing =
+            |lease: &&Lease| lease.process_ended || lease.deadline < now + lease.ttl / 2;
+        self.by_key.values().filter(is_missing).count()
     }
 }
 

@@ -60,7 +60,7 @@ pub(crate) struct LessorCounters {
     pub(crate) renewed: AtomicU64,
     pub(crate) proposed_expiries: AtomicU64,
     pub(crate) scans: AtomicU64,
-    pub(crate) runs_broken: AtomicU64,
+    pub(crate) long_gaps: AtomicU64,
 }
 
 /// The owner of one replica's leases.
@@ -120,7 +120,7 @@ impl Lessor {
     /// the tables of that moment hold the registration.
     ///
     /// # Errors
-    /// The refusal of the tables, or that no quorum answered in time.
+    /// Fails if the tables refuse the heartbeat, or if no quorum answers in time.
     pub(crate) async fn heartbeat(
         &self,
         heartbeat: &Heartbeat,
@@ -144,7 +144,7 @@ impl Lessor {
     ///
     /// # Errors
     /// The expiry of the lease was not decided in time.
-    pub(crate) async fn renew_compared(
+    pub(crate) async fn renew_after_comparison(
         &self,
         round: &Round,
         heartbeat: &Heartbeat,
@@ -162,7 +162,7 @@ impl Lessor {
     /// Checks a renewal against tables that have reached the round's index (possibly early tables), and renews the lease.
     ///
     /// # Errors
-    /// The refusal of the tables, or that another replica leads.
+    /// Fails if the tables refuse the heartbeat, or if another replica leads.
     fn renew(&self, round: &Round, heartbeat: &Heartbeat) -> Result<RenewalOutcome, ServiceError> {
         if round.leader != self.node_id {
             return Err(Unavailable::NotLeader { leader: Some(round.leader) }.into());
@@ -172,8 +172,9 @@ impl Lessor {
         if !self.note_round_locked(&mut state, round, now) {
             return Ok(RenewalOutcome::Outdated);
         }
-        // While the lock is held, no expiry can be missed. One that this replica has proposed is in these tables or still
-        // pending. One that a former leader has committed is in these tables, because they have reached the round's index.
+        // While the lock is held, this check sees every expiry. An expiry that this replica has proposed is either
+        // applied in these tables or still pending. An expiry that an earlier leader has committed is applied in these
+        // tables, because they have reached the round's index.
         let view = self.published.load_for(&[], round.index);
         let Heartbeat { key, incarnation, epoch } = heartbeat;
         let lease_ttl_ms = view.tables.admit_heartbeat(key, *incarnation, *epoch)?;
@@ -185,13 +186,14 @@ impl Lessor {
         Ok(RenewalOutcome::Renewed(renewed))
     }
 
-    /// Renews the lease of a registration whose write has been applied. The write counts as a heartbeat. An expiry that was
-    /// proposed at about the same time may still remove the registration.
+    /// Renews a lease after a write to its registration has been applied, because the write counts as a heartbeat. If an
+    /// expiry of the lease is being decided, this waits for the outcome, because the expiry may still remove the
+    /// registration.
     ///
     /// # Errors
     /// [`ServiceError::Unknown`] if the registration is gone, or may be. Readers may have seen the write, so the
     /// caller must not be told that it failed.
-    pub(crate) async fn renew_written(
+    pub(crate) async fn renew_after_write(
         &self,
         key: &BrokerKey,
         epoch: Index,
@@ -243,11 +245,11 @@ impl Lessor {
                 tracing::info!(
                     term = round.term,
                     leases = state.leases.len(),
-                    "leases begin anew under this leader: each broker has its full ttl"
+                    "this replica leads a new term: every lease restarts with its full ttl"
                 );
             }
-            Confirmation::Broken { extended } => {
-                self.counters.runs_broken.fetch_add(1, Ordering::Relaxed);
+            Confirmation::AfterLongGap { extended } => {
+                self.counters.long_gaps.fetch_add(1, Ordering::Relaxed);
                 tracing::warn!(
                     extended,
                     "no quorum confirmed this leader for a while: each broker has its full ttl again"
@@ -287,8 +289,8 @@ impl Lessor {
                 | RegistrationEvent::Deposed
                 | RegistrationEvent::Expired(_) => {
                     if let Some(ended) = state.leases.end(&change.key, change.epoch) {
-                        let own_request = !matches!(change.what, RegistrationEvent::Expired(_));
-                        state.brake.removed(ended, own_request, now);
+                        let is_expiry = matches!(change.what, RegistrationEvent::Expired(_));
+                        state.brake.removed(ended, is_expiry, now);
                     }
                 }
             }
@@ -323,7 +325,8 @@ impl LessorState {
         let alive =
             tables.registrations().map(|live| (&*live.key, live.epoch, ttl_of(live.lease_ttl_ms)));
         for ended in self.leases.reconcile(alive, now) {
-            self.brake.removed(ended, false, now);
+            // The cause of the removal is not known here, so it counts as an expiry.
+            self.brake.removed(ended, true, now);
         }
     }
 
@@ -343,7 +346,7 @@ async fn wait_for(
 ) -> Result<(), ServiceError> {
     let decided = outcome.wait_for(|outcome| *outcome != ExpiryOutcome::Pending);
     match timeout_at(deadline, decided).await {
-        Ok(Ok(outcome)) if *outcome == ExpiryOutcome::Known => Ok(()),
+        Ok(Ok(outcome)) if *outcome == ExpiryOutcome::Decided => Ok(()),
         _ => Err(Unavailable::ExpiryUndecided.into()),
     }
 }

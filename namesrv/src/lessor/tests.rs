@@ -177,7 +177,7 @@ async fn a_paused_leader_takes_nobody_away_when_it_goes_on() {
     let resumed = Instant::now();
     sleep(TTL - Duration::from_secs(1)).await;
     assert!(scene.is_alive("kept") && scene.is_alive("silent"));
-    assert!(scene.service.counters().runs_broken >= 1);
+    assert!(scene.service.counters().long_gaps >= 1);
     until(|| !scene.is_alive("silent")).await;
     assert!(resumed.elapsed() <= TTL + 2 * SCAN + Duration::from_secs(1));
     assert!(scene.is_alive("kept"));

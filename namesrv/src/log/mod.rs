@@ -3,6 +3,9 @@
 //! [`Log`] is the interface to [`signpost_raft`]. Tests replace it by a log that delays, refuses and forgets
 //! (`fake_log`). [`ReadRounds`] confirms read-index rounds, and [`Proposer`] proposes commands. Both limit the number
 //! of calls in progress, and turn the log's errors into [`ServiceError`]s.
+//!
+//! [`Log::read_index`] goes through `planted.rs`, which holds planted bugs for tests. In a release build it only passes
+//! the call on.
 
 mod planted;
 mod rounds;
@@ -31,21 +34,22 @@ use crate::machine::{Published, RouteMachine, wall_clock_ms};
 use crate::routes::command::{Refusal, RouteCommand, RouteOutcome};
 
 /// A future that returns the outcome of a proposed command.
-pub(crate) type Proposed<'a> = BoxFuture<'a, Result<Applied<RouteOutcome>, ProposeError>>;
+pub(crate) type ProposeFuture<'a> = BoxFuture<'a, Result<Applied<RouteOutcome>, ProposeError>>;
 
 /// A future that returns a confirmed read-index round.
-pub(crate) type Confirmed<'a> = BoxFuture<'a, Result<Round, ReadError>>;
+pub(crate) type RoundFuture<'a> = BoxFuture<'a, Result<Round, ReadError>>;
 
 /// A future that returns the log index of a membership change or of a snapshot.
-pub(crate) type Administered<'a> = BoxFuture<'a, Result<Index, MemberError>>;
+pub(crate) type AdminFuture<'a> = BoxFuture<'a, Result<Index, MemberError>>;
 
-/// One replica's log. Every operation has a deadline, except [`Log::propose_until_known`].
+/// One replica's log. Every asynchronous operation takes a deadline, except [`Log::propose_until_known`] and
+/// [`Log::look_for`].
 pub(crate) trait Log: Send + Sync + 'static {
     /// Proposes a command. Returns when it is applied and published here. Only the leader can do this.
-    fn propose(&self, command: RouteCommand, deadline: Instant) -> Proposed<'_>;
+    fn propose(&self, command: RouteCommand, deadline: Instant) -> ProposeFuture<'_>;
 
     /// Proposes a command. Returns when it is applied here, or when this replica can no longer learn its outcome.
-    fn propose_until_known(&self, command: RouteCommand) -> Proposed<'_>;
+    fn propose_until_known(&self, command: RouteCommand) -> ProposeFuture<'_>;
 
     /// Confirms a read-index round that begins after this call (Raft thesis, section 6.4). Returns when this
     /// replica has applied and published everything up to the round's index.
@@ -56,7 +60,7 @@ pub(crate) trait Log: Send + Sync + 'static {
         &'a self,
         deadline: Instant,
         early: Option<&'a watch::Sender<Index>>,
-    ) -> Confirmed<'a>;
+    ) -> RoundFuture<'a>;
 
     /// What this replica knows of itself and its cluster. This call is cheap.
     fn status(&self) -> Status;
@@ -81,13 +85,13 @@ pub(crate) trait Log: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Vec<u8>, CallError>>;
 
     /// Adds a replica as a learner.
-    fn add_learner(&self, id: NodeId, peer: String, deadline: Instant) -> Administered<'_>;
+    fn add_learner(&self, id: NodeId, peer: String, deadline: Instant) -> AdminFuture<'_>;
 
     /// Makes a learner a voter.
-    fn promote(&self, id: NodeId, deadline: Instant) -> Administered<'_>;
+    fn promote(&self, id: NodeId, deadline: Instant) -> AdminFuture<'_>;
 
     /// Removes a member.
-    fn remove(&self, id: NodeId, deadline: Instant) -> Administered<'_>;
+    fn remove(&self, id: NodeId, deadline: Instant) -> AdminFuture<'_>;
 
     /// Checks whether a member answers at this address, and if so uses the address from now on. This needs no leader.
     fn look_for<'a>(&'a self, id: NodeId, peer: &'a str) -> BoxFuture<'a, ()>;
@@ -96,15 +100,15 @@ pub(crate) trait Log: Send + Sync + 'static {
     fn transfer(&self, to: NodeId, deadline: Instant) -> BoxFuture<'_, Result<(), MemberError>>;
 
     /// Saves a snapshot of this replica's tables.
-    fn snapshot(&self, deadline: Instant) -> Administered<'_>;
+    fn snapshot(&self, deadline: Instant) -> AdminFuture<'_>;
 }
 
 impl Log for Replica<RouteMachine> {
-    fn propose(&self, command: RouteCommand, deadline: Instant) -> Proposed<'_> {
+    fn propose(&self, command: RouteCommand, deadline: Instant) -> ProposeFuture<'_> {
         Box::pin(Replica::propose(self, command, deadline))
     }
 
-    fn propose_until_known(&self, command: RouteCommand) -> Proposed<'_> {
+    fn propose_until_known(&self, command: RouteCommand) -> ProposeFuture<'_> {
         Box::pin(Replica::propose_until_known(self, command))
     }
 
@@ -112,7 +116,7 @@ impl Log for Replica<RouteMachine> {
         &'a self,
         deadline: Instant,
         early: Option<&'a watch::Sender<Index>>,
-    ) -> Confirmed<'a> {
+    ) -> RoundFuture<'a> {
         planted::read_index(self, deadline, early)
     }
 
@@ -141,15 +145,15 @@ impl Log for Replica<RouteMachine> {
         Box::pin(RunningReplica::call(self, to, request, deadline))
     }
 
-    fn add_learner(&self, id: NodeId, peer: String, deadline: Instant) -> Administered<'_> {
+    fn add_learner(&self, id: NodeId, peer: String, deadline: Instant) -> AdminFuture<'_> {
         Box::pin(RunningReplica::add_learner(self, id, peer, deadline))
     }
 
-    fn promote(&self, id: NodeId, deadline: Instant) -> Administered<'_> {
+    fn promote(&self, id: NodeId, deadline: Instant) -> AdminFuture<'_> {
         Box::pin(RunningReplica::promote(self, id, deadline))
     }
 
-    fn remove(&self, id: NodeId, deadline: Instant) -> Administered<'_> {
+    fn remove(&self, id: NodeId, deadline: Instant) -> AdminFuture<'_> {
         Box::pin(RunningReplica::remove(self, id, deadline))
     }
 
@@ -161,7 +165,7 @@ impl Log for Replica<RouteMachine> {
         Box::pin(RunningReplica::transfer(self, to, deadline))
     }
 
-    fn snapshot(&self, deadline: Instant) -> Administered<'_> {
+    fn snapshot(&self, deadline: Instant) -> AdminFuture<'_> {
         Box::pin(RunningReplica::snapshot(self, deadline))
     }
 }
@@ -269,6 +273,6 @@ impl Proposer {
 
 /// Logs an outcome that does not fit its command, and returns the error for the caller. Only a bug can cause this.
 pub(crate) fn unexpected(outcome: &RouteOutcome) -> ServiceError {
-    tracing::error!(?outcome, "a command was answered with an outcome of another");
+    tracing::error!(?outcome, "the type of an outcome does not match its command");
     ServiceError::unknown("the command was applied, but its outcome makes no sense")
 }

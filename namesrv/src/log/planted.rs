@@ -9,7 +9,7 @@ use signpost_raft::replica::RunningReplica;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{Confirmed, Role, Round};
+use super::{Role, Round, RoundFuture};
 
 /// As the index of early tables, this makes every read believe that it need not wait.
 static EVERY_INDEX: LazyLock<watch::Sender<Index>> =
@@ -20,7 +20,7 @@ pub(super) fn read_index<'a>(
     replica: &'a RunningReplica,
     deadline: Instant,
     early: Option<&'a watch::Sender<Index>>,
-) -> Confirmed<'a> {
+) -> RoundFuture<'a> {
     if planted(Bug::ReadIndexWithoutQuorum) {
         let (status, now) = (replica.status(), Instant::now());
         if status.role == Role::Leader && status.caught_up {

@@ -27,7 +27,7 @@ pub(super) struct RouteCache {
 #[derive(Debug, Default)]
 struct Entries {
     by_topic: HashMap<Name, EncodedRoute>,
-    /// Topics in the order of their first entry.
+    /// The cached topics in the order in which they were added. The oldest is evicted first.
     order: VecDeque<Name>,
     bytes: usize,
 }

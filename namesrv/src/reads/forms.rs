@@ -30,7 +30,7 @@ pub(crate) fn encode(topic: &str, mut route: RouteView, form: RouteForm) -> Byte
         show_acting_masters(topic, &mut route);
     }
     let json = if form.legacy {
-        route.speak_to_former_clients();
+        route.make_legacy_form();
         json::legacy(&route)
     } else {
         json::standard(&route)

@@ -80,8 +80,9 @@ pub(crate) struct RouteAnswer {
     pub(crate) topic: Topic,
     /// Its route as RocketMQ's JSON. None: the topic does not exist.
     pub(crate) json: Option<Bytes>,
-    /// The index of the route's last change. For a topic that does not exist, it is the index of the deletion. If this
-    /// replica remembers no such deletion, it is the floor: the index below which deletions are forgotten.
+    /// The index of the route's last change. For a deleted topic, it is the index of the deletion. A replica forgets
+    /// deletions below a certain index, the floor. For a topic that does not exist and has no remembered deletion, this
+    /// is the floor.
     pub(crate) modified: Index,
 }
 
@@ -179,7 +180,7 @@ impl Reads {
             return Ok(self.answer(topics, &view));
         }
         drop(view);
-        let view = match self.changed(topics, wait).await? {
+        let view = match self.wait_for_change(topics, wait).await? {
             Some(view) => view,
             // Nothing has changed. The answer must still be as fresh as the caller asked for.
             None => {
@@ -245,7 +246,7 @@ impl Reads {
         }
         if self.waiters.count() > 0 {
             if view.tables.have_many_changed(changes) {
-                self.wake_beside(changes.everything, view);
+                self.wake_in_background(changes.everything, view);
             } else {
                 let routes = view.tables.changed_routes(changes, self.with_order_conf);
                 self.waiters.wake(routes.iter().map(|topic| &**topic));
@@ -254,7 +255,7 @@ impl Reads {
     }
 
     /// Wakes reads when too many routes have changed to list them. A new task checks each topic that a read waits for.
-    fn wake_beside(&self, everything: bool, view: &View) {
+    fn wake_in_background(&self, everything: bool, view: &View) {
         let (waiters, before) = (Arc::clone(&self.waiters), self.published.applied_before());
         let (tables, with_order_conf) = (view.tables.clone(), self.with_order_conf);
         self.runtime.spawn(async move {
@@ -286,7 +287,7 @@ impl Reads {
         if let Some(min_index) = planted::min_index(read, &self.rounds)
             && self.published.applied() < min_index
         {
-            self.reach(min_index, read.deadline).await?;
+            self.wait_for_index(min_index, read.deadline).await?;
         }
         Ok(match topics {
             Some(topics) => self.published.load_for(topics, index),
@@ -294,7 +295,11 @@ impl Reads {
         })
     }
 
-    async fn reach(&self, min_index: Index, deadline: Instant) -> Result<(), ServiceError> {
+    async fn wait_for_index(
+        &self,
+        min_index: Index,
+        deadline: Instant,
+    ) -> Result<(), ServiceError> {
         let _place = self.waiting.enter()?;
         tokio::select! {
             () = self.stop.cancelled() => Err(Unavailable::Stopping.into()),
@@ -305,7 +310,7 @@ impl Reads {
     }
 
     /// Waits until one of these topics changes after the index. None: none has changed in time.
-    async fn changed(
+    async fn wait_for_change(
         &self,
         topics: &[Topic],
         wait: Wait,

@@ -16,8 +16,9 @@ use crate::routes::command::Topic;
 /// How many topics are looked at before other tasks may run.
 const TOPICS_AT_ONCE: usize = 1024;
 
-/// How many reads are woken before other tasks may run. Each of them writes an answer, which takes some 40 µs. A
-/// linearizable read passes through a dozen tasks, and may wait for one portion at each of them.
+/// How many waiting reads are woken before other tasks may run. The number is small to keep linearizable reads fast.
+/// Each woken read takes about 40 µs to write its answer. A linearizable read passes through about a dozen tasks, and
+/// each of those tasks may have to wait for one portion.
 const PORTION: usize = 8;
 
 /// The signals of all reads that wait for one topic, by the read's number.

@@ -28,9 +28,11 @@ impl NameService {
     /// Registers a broker with its whole content. One registration of a broker is compared at a time.
     ///
     /// `former` is set only for a stock broker's first registration on a connection. It is the epoch that the broker
-    /// last renewed over an earlier connection to the same replica. If that epoch is still live, the broker was
-    /// restarted or has reconnected, and gets a new epoch. Otherwise the registration joins the live epoch. Without
-    /// this rule, a broker's connections to different replicas would keep superseding each other.
+    /// last renewed over an earlier connection to the same replica.
+    ///
+    /// If `former` is still the live epoch, the broker has restarted or reconnected, so it gets a new epoch. Otherwise
+    /// the registration keeps the live epoch. A stock broker has connections to several replicas. If every new
+    /// connection began a new epoch, these connections would keep superseding each other.
     ///
     /// [`Topics::without_deleted`](crate::topics::Topics::without_deleted) explains `can_be_told`.
     ///
@@ -58,7 +60,7 @@ impl NameService {
             let is_whole = std::ptr::eq(register, listed);
             let register = &*successor(&view.tables, register, former);
             let command = match (view.tables.admit(register), confirmed.take()) {
-                (Admission::Change(change), _) => change.narrow(register),
+                (Admission::Change(change), _) => change.to_difference(register),
                 (Admission::NewEpoch { .. }, _) => register.clone(),
                 (Admission::Unchanged { .. } | Admission::Refused(_), None) => {
                     drop(view);
@@ -70,7 +72,8 @@ impl NameService {
                     let live = view.tables.registration(&key).filter(|_| is_whole);
                     let content_digest = live.map(|live| live.content_digest);
                     let heartbeat = Heartbeat { key, incarnation: None, epoch };
-                    let renewed = self.lessor.renew_compared(&round, &heartbeat, deadline).await?;
+                    let renewed =
+                        self.lessor.renew_after_comparison(&round, &heartbeat, deadline).await?;
                     let Some(Renewed { index, lease_ttl_ms, .. }) = renewed else { continue };
                     let master = self.published.load().tables.master_of(&register.key);
                     let registered =
@@ -83,23 +86,23 @@ impl NameService {
             };
             // Old tables take memory, so they are not kept during the wait.
             drop(view);
-            let is_narrow = command.base.is_some();
+            let is_difference = command.base.is_some();
             let is_successor = former.is_some() && command.claim.is_some();
             let Applied { index, outcome } =
                 self.proposals.propose(caller, RouteCommand::Register(command), deadline).await?;
             match outcome {
                 RouteOutcome::Registered { epoch, new_epoch, changed, master } => {
                     if new_epoch {
-                        self.look_for_namesake(register);
+                        self.check_duplicate_name(register);
                     } else {
-                        self.lessor.renew_written(&register.key, epoch, deadline).await?;
+                        self.lessor.renew_after_write(&register.key, epoch, deadline).await?;
                     }
                     let lease_ttl_ms = register.lease_ttl_ms;
                     let registered = Registered { epoch, index, lease_ttl_ms, changed, master };
                     return Ok(Compared { registered, content_digest: None });
                 }
                 RouteOutcome::Refused(Refusal::Moved { .. } | Refusal::NotRegistered)
-                    if is_narrow => {}
+                    if is_difference => {}
                 // The tables were old: another registration has already replaced the epoch `former`. Compare again.
                 RouteOutcome::Refused(Refusal::Superseded { .. } | Refusal::Stale { .. })
                     if is_successor => {}
@@ -131,7 +134,7 @@ impl NameService {
                 Admission::Unchanged { epoch } => {
                     let incarnation = Some(patch.claim.incarnation);
                     let heartbeat = Heartbeat { key: patch.key.clone(), incarnation, epoch };
-                    match self.lessor.renew_compared(&round, &heartbeat, deadline).await? {
+                    match self.lessor.renew_after_comparison(&round, &heartbeat, deadline).await? {
                         Some(renewed) => return Ok(Patched { epoch, index: renewed.index }),
                         None => continue,
                     }
@@ -145,7 +148,7 @@ impl NameService {
                 self.proposals.propose(caller, command, deadline).await?;
             return match outcome {
                 RouteOutcome::Registered { epoch, .. } => {
-                    self.lessor.renew_written(&patch.key, epoch, deadline).await?;
+                    self.lessor.renew_after_write(&patch.key, epoch, deadline).await?;
                     Ok(Patched { epoch, index })
                 }
                 RouteOutcome::Refused(refusal) => Err(refusal.into()),
@@ -169,32 +172,32 @@ impl NameService {
             return Err(ServiceError::invalid("topics", expected));
         }
         if register.base.is_some() {
-            return Err(ServiceError::invalid("base", "none: the leader compares"));
+            return Err(ServiceError::invalid("base", "no value: only the leader sets it"));
         }
         Ok(())
     }
 
     fn refuse_registration(&self, key: &BrokerKey, refusal: Refusal) -> ServiceError {
         if let Refusal::NameInOtherCluster { cluster } = &refusal {
-            self.warn_of_namesake(key, cluster);
+            self.warn_of_duplicate_name(key, cluster);
         }
         refusal.into()
     }
 
     /// Raises an alarm if this broker name is also registered in another cluster. Port 9876 allows that, as stock name
     /// servers do, but the routes lead to only one of the two brokers.
-    fn look_for_namesake(&self, register: &Register) {
+    fn check_duplicate_name(&self, register: &Register) {
         let view = self.published.load();
         let mut live = view.tables.registrations_of(&register.key.name);
-        let namesake = live.find(|live| {
+        let duplicate = live.find(|live| {
             live.key.cluster != register.key.cluster && *live.address != *register.address
         });
-        if let Some(namesake) = namesake {
-            self.warn_of_namesake(&register.key, &namesake.key.cluster);
+        if let Some(duplicate) = duplicate {
+            self.warn_of_duplicate_name(&register.key, &duplicate.key.cluster);
         }
     }
 
-    fn warn_of_namesake(&self, key: &BrokerKey, cluster: &str) {
+    fn warn_of_duplicate_name(&self, key: &BrokerKey, cluster: &str) {
         let detail = format!(
             "broker name {} is registered in cluster {cluster} and was claimed for cluster {}; \
              rename one of them",

@@ -65,7 +65,7 @@ impl RouteTables {
         Ok(())
     }
 
-    /// The same, but only where the present mode enforces the rules.
+    /// Like [`Self::judge`], but refuses only where the present mode enforces the rules.
     pub(crate) fn admit_caller(&self, identity: &Identity, need: &Need<'_>) -> Result<(), Denial> {
         if self.access.enforces(need) { self.judge(identity, need) } else { Ok(()) }
     }

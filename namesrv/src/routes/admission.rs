@@ -24,8 +24,8 @@ use super::tables::RouteTables;
 /// What a registration or a patch means for the tables.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Admission<'a> {
-    /// Nothing is written, and the lease is renewed. There are three cases: a retry; a registration that has no claim
-    /// and says nothing new; on port 9876, a registration with an older data version.
+    /// Nothing is written, and the lease is renewed. There are three cases: a retry; an unchanged registration that has
+    /// no claim; on port 9876, a registration with an older data version.
     Unchanged { epoch: Index },
     /// The live registration changes and keeps its epoch.
     Change(Change<'a>),
@@ -48,9 +48,9 @@ pub struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// The registration with only what differs, and with the base that it was compared with. The leader proposes this
-    /// instead of the whole registration.
-    pub fn narrow(&self, whole: &Register) -> Register {
+    /// Reduces `whole` to what differs from the live registration, and adds the base that it was compared with. The
+    /// leader proposes the result instead of the whole registration.
+    pub fn to_difference(&self, whole: &Register) -> Register {
         let topics = self.difference.topics.iter();
         Register {
             key: whole.key.clone(),
@@ -89,8 +89,9 @@ impl Registration {
 }
 
 impl DataVersion {
-    /// Whether this version is certainly older than `other`. If the state versions are equal, neither the counter nor the
-    /// timestamp may be higher. One of them is not enough: a lost disk resets the counter, and a clock can be set back.
+    /// Whether this version is certainly older than `other`. Different state versions decide alone. If they are equal,
+    /// this version is older only if its counter or its timestamp is lower, and neither is higher. Both are compared
+    /// because a lost disk resets the counter, and a clock can be set back.
     pub(crate) fn is_older_than(&self, other: &Self) -> bool {
         if self.state_version != other.state_version {
             return self.state_version < other.state_version;
@@ -105,7 +106,7 @@ impl RouteTables {
         at_once(self.admit_in_steps(register, &mut Pace::default()))
     }
 
-    /// The same in steps, because it may compare many topics.
+    /// Like [`Self::admit`], but works in steps, because it may compare many topics.
     pub(super) async fn admit_in_steps<'a>(
         &self,
         register: &'a Register,
@@ -186,8 +187,8 @@ impl RouteTables {
         if let Some(live) = live {
             let keeps_place = match register.protocol {
                 Protocol::Http => !register.takeover,
-                // RocketMQ 5.x, registerBroker: the new process takes the identity over, unless the one that holds it
-                // was made master later.
+                // As in RocketMQ 5.x, registerBroker: the new process replaces the registered one, unless the registered
+                // one has a higher state version, which means that it became master later.
                 Protocol::Remoting => {
                     live.data_version.state_version > register.data_version.state_version
                 }
@@ -218,7 +219,7 @@ impl RouteTables {
         at_once(self.admit_patch_in_steps(patch, &mut Pace::default()))
     }
 
-    /// The same in steps.
+    /// Like [`Self::admit_patch`], but works in steps.
     pub(super) async fn admit_patch_in_steps<'a>(
         &self,
         patch: &'a Patch,

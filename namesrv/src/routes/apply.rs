@@ -1,5 +1,6 @@
-//! The one place where the route tables change: [`RouteTables::apply`], a pure function of the
-//! tables, the log index and the command.
+//! Every command changes the route tables through [`RouteTables::apply_in_steps`], a pure function of the tables, the
+//! log index and the command. [`RouteTables::apply`] runs all its steps at once. Apart from commands, `note_members`
+//! adds changes of membership to the history, and [`RouteTables::restore`] replaces the tables with a snapshot.
 //!
 //! It uses no clock, no random numbers and no order of a hash map. So every replica comes to the same tables and the
 //! same outcome (docs/GUARANTEES.md, claims 2 and 9). A refused command changes nothing.
@@ -21,8 +22,8 @@ impl RouteTables {
         at_once(self.apply_in_steps(index, command, &mut Pace::default()))
     }
 
-    /// The same in steps: each poll touches a bounded number of rows. Until the future is ready, the tables are
-    /// neither those before nor those after the command.
+    /// Like [`Self::apply`], but works in steps: each poll touches a bounded number of rows. Until the future is ready,
+    /// the tables are neither those before nor those after the command.
     pub async fn apply_in_steps(
         &mut self,
         index: Index,

@@ -225,7 +225,7 @@ pub enum Refusal {
     NotRegistered,
     /// The same broker name is registered in this other cluster (HTTP only).
     NameInOtherCluster { cluster: ClusterName },
-    /// A broker does not exist that a command names.
+    /// The command names a broker that does not exist.
     UnknownBroker { broker_name: BrokerName },
     /// The key's `modified` is not the `if_index` of the command. 0: the key does not exist.
     IndexMismatch { modified: Index },

@@ -13,7 +13,8 @@ use super::command::{Protocol, QueueMapping, Register, RouteCommand, Topic, Topi
 use super::row::Name;
 use super::tables::RouteTables;
 
-/// A command with more topics than this takes long: more than a tenth of a second.
+/// A command with more topics than this takes more than a tenth of a second, so the leader holds later commands back
+/// until it is applied. Early tables have a different, lower threshold: `ROWS_PER_STEP` (2,048) in `pace.rs`.
 const LONG_TOPICS: usize = 32 * 1024;
 
 /// Tables at an index that is still being applied.
@@ -26,7 +27,7 @@ pub struct EarlyTables {
 
 /// What a command does to each topic that it concerns.
 pub(super) enum ChangeOfTopics {
-    /// A registration has begun. Without `perm_mask` it brings no queues.
+    /// A new registration begins. If `perm_mask` is None, it adds no queues to its topics.
     Began { register: Arc<Register>, broker: Name, perm_mask: Option<u32> },
     /// A live registration has changed in these topics. `gone` is sorted.
     Changed {
@@ -37,7 +38,7 @@ pub(super) enum ChangeOfTopics {
         perm_mask: Option<u32>,
     },
     /// The queues of a broker name change in all its topics.
-    Name { broker: Name, change: NameChange },
+    AllTopicsOfBroker { broker: Name, change: NameChange },
 }
 
 /// How a broker name's queues change in all its topics.
@@ -125,10 +126,10 @@ impl RouteTables {
                     self.unregister_queue(index, topic, broker);
                 }
             }
-            ChangeOfTopics::Name { broker, change: NameChange::Removed } => {
+            ChangeOfTopics::AllTopicsOfBroker { broker, change: NameChange::Removed } => {
                 self.take_queue(index, topic, broker);
             }
-            ChangeOfTopics::Name { broker, change } => {
+            ChangeOfTopics::AllTopicsOfBroker { broker, change } => {
                 self.set_write_bit(index, topic, broker, *change == NameChange::Writable);
             }
         }

@@ -66,7 +66,8 @@ pub enum Mastership {
     FirstToAsk,
     /// The group has worked without this controller, and its master was at this address.
     Awaited(String),
-    /// The same, but nobody knows which broker has all messages. An operator must choose.
+    /// The group has worked without this controller, and nobody knows which broker has all messages. An operator must
+    /// choose.
     Unknown,
 }
 

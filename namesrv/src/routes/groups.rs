@@ -93,7 +93,7 @@ impl RouteTables {
         });
         self.put_group(self.name(name), after);
         if is_deposed {
-            self.remove_alone(index, &key, None, RegistrationEvent::Deposed, pace).await;
+            self.remove_with_queues(index, &key, None, RegistrationEvent::Deposed, pace).await;
         }
         RouteOutcome::Written { changed: 1 }
     }

@@ -39,8 +39,8 @@ impl Pace {
         Self { early: Some(Box::new(show)), ..self }
     }
 
-    /// Where early tables go, if a command with this many topics takes several steps.
-    pub(super) fn early_reader(&self, topics: usize) -> Option<&ShowEarly> {
+    /// Returns the function that publishes early tables, if a command with this many topics takes several steps.
+    pub(super) fn early_publisher(&self, topics: usize) -> Option<&ShowEarly> {
         self.early.as_ref().filter(|_| topics > self.rows_per_step)
     }
 

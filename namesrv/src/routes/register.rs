@@ -138,7 +138,7 @@ impl RouteTables {
     /// Shows early tables to readers, if this new registration takes several steps.
     fn show_early_begin(&self, index: Index, register: &Arc<Register>, claim: Claim, pace: &Pace) {
         let topics = register.topics.len().max(self.topics_of_len(&register.key.name));
-        let Some(show) = pace.early_reader(topics) else { return };
+        let Some(show) = pace.early_publisher(topics) else { return };
         let registration = self.registration_of(register, claim, index);
         if self.others_at_address(&registration).next().is_some() {
             // Replacing another registration would change a topic twice, which early tables cannot show. It is rare.
@@ -153,7 +153,8 @@ impl RouteTables {
         show(EarlyTables::new(index, tables, change));
     }
 
-    /// The same for a change of a live registration. `put` does what the command does to the other tables.
+    /// Like [`Self::show_early_begin`], but for a change of a live registration. `put` does what the command does to the
+    /// other tables.
     fn show_early_change(
         &self,
         index: Index,
@@ -163,12 +164,13 @@ impl RouteTables {
         put: impl FnOnce(&mut RouteTables),
     ) {
         let Difference { topics, gone, .. } = &change.difference;
-        let Some(show) = pace.early_reader(topics.len() + gone.len()) else { return };
+        let Some(show) = pace.early_publisher(topics.len() + gone.len()) else { return };
         let mut tables = self.clone();
         put(&mut tables);
         let (perm_mask, mut gone) = (tables.queue_permissions(registration), gone.clone());
         gone.sort_unstable();
-        // Steps would let other tasks run, but the readers would wait even longer.
+        // This work blocks the thread instead of running in steps, because readers wait for it and steps would take
+        // longer.
         let change = apart(true, || ChangeOfTopics::Changed {
             topics: topics.iter().map(|(topic, queues, _)| (topic, *queues)).collect(),
             mappings: change.mappings.cloned().unwrap_or_default(),

@@ -28,7 +28,7 @@ impl RouteTables {
         };
         if removed {
             let why = RegistrationEvent::Unregistered;
-            self.remove_alone(index, key, unregister.claim, why, pace).await;
+            self.remove_with_queues(index, key, unregister.claim, why, pace).await;
         } else if let Some(claim) = unregister.claim {
             self.raise_fence(index, key, claim);
         }
@@ -55,12 +55,13 @@ impl RouteTables {
             return RouteOutcome::Refused(Refusal::Moved { epoch: live.epoch });
         }
         let why = RegistrationEvent::Expired(expire.cause);
-        self.remove_alone(index, &expire.key, None, why, pace).await;
+        self.remove_with_queues(index, &expire.key, None, why, pace).await;
         RouteOutcome::Expired
     }
 
-    /// Removes a registration as the last thing that a command does.
-    pub(super) async fn remove_alone(
+    /// Removes a registration, and then updates the queues of its broker name in all topics. This must be the last
+    /// change that a command makes, because it may show early tables, which must contain all other changes.
+    pub(super) async fn remove_with_queues(
         &mut self,
         index: Index,
         key: &BrokerKey,

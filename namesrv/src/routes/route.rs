@@ -68,9 +68,9 @@ pub struct QueueData {
 }
 
 impl RouteView {
-    /// Changes it to what the name servers of earlier clients have sent. Some of these clients read every field that
-    /// is there, and need all fields that they know.
-    pub(crate) fn speak_to_former_clients(&mut self) {
+    /// Converts the route to the form that earlier name servers sent, for the clients of that time. Some of these
+    /// clients read every field that is there, and need all fields that they know.
+    pub(crate) fn make_legacy_form(&mut self) {
         for broker in &mut self.broker_datas {
             broker.enable_acting_master = broker.enable_acting_master.filter(|may_act| *may_act);
         }

@@ -79,8 +79,8 @@ impl RouteTables {
     /// Shows early tables to readers, if this change of a broker's topics takes several steps. `self` must have
     /// everything else that the command does.
     pub(super) fn show_early(&self, index: Index, broker: &Name, change: NameChange, pace: &Pace) {
-        if let Some(show) = pace.early_reader(self.topics_of_len(broker)) {
-            let change = ChangeOfTopics::Name { broker: broker.clone(), change };
+        if let Some(show) = pace.early_publisher(self.topics_of_len(broker)) {
+            let change = ChangeOfTopics::AllTopicsOfBroker { broker: broker.clone(), change };
             show(EarlyTables::new(index, self.clone(), change));
         }
     }
@@ -102,7 +102,7 @@ impl RouteTables {
         changed
     }
 
-    /// The same in one topic.
+    /// Like [`Self::set_write_bits`], but for one topic.
     pub(super) fn set_write_bit(
         &mut self,
         index: Index,

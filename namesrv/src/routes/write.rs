@@ -186,7 +186,7 @@ impl RouteTables {
         stored_name(&self.topics, topic)
     }
 
-    /// The same for a broker name.
+    /// This broker name as the tables hold it.
     pub(super) fn name(&self, broker: &str) -> Name {
         stored_name(&self.names, broker)
     }

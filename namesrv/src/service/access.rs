@@ -117,7 +117,7 @@ impl AccessControl {
         judged.map_err(|denial| refusal(&caller.identity, need, &caller.call, &denial))
     }
 
-    /// The same without a reason.
+    /// Whether this identity may make the call. Unlike [`Self::judge`], it gives no reason for a refusal.
     pub(crate) fn allows(&self, identity: &Identity, need: &Need<'_>) -> bool {
         self.published.peek().tables.admit_caller(identity, need).is_ok()
     }

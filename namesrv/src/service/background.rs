@@ -40,9 +40,9 @@ impl NameService {
         self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(task));
     }
 
-    /// Confirms read-index rounds regularly, and at once when the leadership changes. After a long gap between two
-    /// rounds, the leader would give its leases a full ttl again. On every replica, the rounds keep the quorum age (the
-    /// time since the last confirmed round) low.
+    /// Confirms read-index rounds regularly, and at once when the leadership changes. The leader needs regular rounds
+    /// because a long gap between two rounds restarts the ttl of its leases, which delays expiries. On every replica,
+    /// the rounds keep the quorum age (the time since the last confirmed round) low.
     async fn run_rounds(self: Arc<Self>) {
         let mut status = self.log.watch();
         loop {

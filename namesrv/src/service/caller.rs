@@ -52,8 +52,8 @@ impl NameService {
         Ok(AdmittedCaller { service: Arc::clone(self), caller })
     }
 
-    /// Renews the leases of brokers that say nothing new. The answers are in the order of the renewals, and there is one
-    /// for each.
+    /// Renews the leases of brokers whose registrations are unchanged. Returns one answer for each renewal, in the same
+    /// order.
     pub(crate) async fn renew_unchanged(
         self: &Arc<Self>,
         asked: Vec<AskedRenewal>,

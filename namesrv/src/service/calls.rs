@@ -19,7 +19,7 @@ use crate::topics::pending::PENDING_TOPICS;
 impl NameService {
     /// Executes a call here, if its caller may make it. This replica must be the leader, unless each replica answers
     /// the request for itself ([`Request::is_for_each_replica`]).
-    pub(super) async fn lead(
+    pub(super) async fn execute_here(
         self: &Arc<Self>,
         caller: Option<Caller>,
         request: Request,
@@ -43,7 +43,8 @@ impl NameService {
                 let why = format!("only replicas ask for {}", request.name());
                 Err(Unavailable::Refused(why).into())
             }
-            // The request is a replica's own. This includes `AddMember`, by which a replica reports its new address.
+            // A replica makes this request in its own name. That includes `AddMember`, by which it reports its new
+            // address.
             (None, _) if is_of_replica(request) => Ok(self.own_caller(request.name())),
             // The forwarding replica has named no caller: its tables do not show yet that the rules are enforced.
             (None, _) if self.access.mode() == AccessMode::Enforced => {

@@ -10,7 +10,7 @@ use super::NameService;
 
 /// How long the endpoints wait at most. After that the replica answers by the part of the log that it has.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// The pause after a round that has failed meanwhile.
+/// The pause before a failed read-index round is retried.
 const PAUSE: Duration = Duration::from_millis(10);
 
 impl NameService {

@@ -22,6 +22,7 @@ use crate::errors::{ServiceError, Unavailable};
 use crate::log::{CallError, Role, removed};
 
 /// The first words of the error for a call that the receiving replica cannot read, because it runs an earlier release.
+/// Do not change this text: replicas of different releases recognize the error by it.
 pub(super) const UNREADABLE_CALL: &str = "the forwarded call is wrong";
 
 /// The other replica's deadline is earlier by a tenth of the time, and at most by this. So its answer at the deadline,
@@ -43,7 +44,7 @@ impl NameService {
         self.look_for_moved(&request).await;
         let answer = match self.rounds.leader()? {
             Some(leader) if leader == self.config.node_id => {
-                self.lead(caller.cloned(), request, deadline).await
+                self.execute_here(caller.cloned(), request, deadline).await
             }
             Some(leader) => self.forward(leader, self.name_caller(caller, request), deadline).await,
             None => Err(Unavailable::NoLeader.into()),
@@ -120,7 +121,7 @@ impl NameService {
         let reply = self.log.call(to, bytes, deadline).await?;
         Ok(decode::<Reply>(&reply).unwrap_or_else(|error| {
             tracing::warn!(replica = to, call, error, "a replica's answer cannot be read");
-            Err(ServiceError::unknown("the leader's answer could not be read"))
+            Err(ServiceError::unknown("the other replica's answer could not be read"))
         }))
     }
 
@@ -146,7 +147,7 @@ impl NameService {
             let leader = status.leader.filter(|leader| *leader != self.config.node_id);
             return Err(Unavailable::NotLeader { leader }.into());
         }
-        self.lead(caller, request, deadline).await
+        self.execute_here(caller, request, deadline).await
     }
 }
 
@@ -226,6 +227,6 @@ pub(crate) fn decode<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<T, Stri
 
 /// Logs an answer whose type does not fit the request, and returns the error for the caller. Only a bug can cause this.
 pub(super) fn mismatch(answer: &Answer) -> ServiceError {
-    tracing::error!(?answer, "a call was answered with the answer to another");
+    tracing::error!(?answer, "the type of an answer does not match its request");
     ServiceError::unknown("the leader's answer makes no sense")
 }

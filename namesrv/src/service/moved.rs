@@ -66,7 +66,7 @@ impl NameService {
         let request = Request::AddMember { id: *node_id, peer };
         let deadline = Instant::now() + MOVE_TIMEOUT;
         if *leader == Some(*node_id) {
-            return index_of(self.lead(None, request, deadline).await);
+            return index_of(self.execute_here(None, request, deadline).await);
         }
         // A leader that looks for this replica at its former address is not known here. So all others are asked, and
         // the answer of the one that leads counts.

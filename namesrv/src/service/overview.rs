@@ -13,7 +13,8 @@ use crate::log::Role;
 
 /// How long a replica has to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The same for one that has not answered lately, so that a frozen replica does not hold up every look.
+/// How long a replica has to answer if it has not answered lately. It is short, so that a frozen replica does not delay
+/// every overview.
 const PATIENCE_IF_SILENT: Duration = Duration::from_millis(150);
 
 /// Why the state of a replica is not known.

@@ -57,7 +57,7 @@ pub(crate) enum Request {
     ReleaseAlarm(String),
     /// Registers a stock broker; `NameService::lead_registration` explains `former`.
     RegisterStock { register: Register, former: Option<Index> },
-    /// Renews each of these leases, if the broker says nothing new.
+    /// Renews each of these leases, if the broker's registration is unchanged.
     RenewUnchanged(Vec<Renewal>),
     /// These brokers, which had renewed these epochs, have no connection to the calling replica any more.
     Left(Vec<(BrokerKey, Index)>),
@@ -92,7 +92,9 @@ pub(crate) enum Request {
     ReplicaAccess { forget: bool },
     /// Drains a broker name for so many milliseconds and for this reason, or ends its drain.
     SetDrain { broker: BrokerName, begin: Option<(u64, String)>, force: bool },
-    /// This broker has called the asking replica from the host of its own address.
+    /// Reports that replicas may connect to this broker at this host, which is the host of its registered address. It
+    /// is sent if the broker has called the asking replica from that host, if a connection to any replica has shown
+    /// the host, or if the host is in `probe_networks`.
     CallableAt(BrokerKey, IpAddr),
     /// A call about a broker group. Some requests do not name its cluster.
     CallGroup { cluster: Option<ClusterName>, name: BrokerName, call: GroupCall },

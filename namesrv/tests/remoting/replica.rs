@@ -76,7 +76,7 @@ impl Replica {
         self.register(registration(name, 1, topics));
     }
 
-    /// The same in cluster `D`.
+    /// Like [`Self::master`], but in cluster `D`.
     pub(crate) fn master_elsewhere(&self, name: &str, topics: &[&str]) {
         let key = BrokerKey { cluster: "D".into(), ..master(name) };
         self.register(Register { key, ..registration(name, 1, topics) });

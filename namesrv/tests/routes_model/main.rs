@@ -143,7 +143,7 @@ fn check_narrowing(
         return;
     }
     let Admission::Change(change) = tables.admit(register) else { return };
-    let narrow = change.narrow(register);
+    let narrow = change.to_difference(register);
     assert!(narrow.topics.len() <= register.topics.len());
     let (mut whole_tables, mut narrow_tables) = (tables.clone(), tables.clone());
     let whole = whole_tables.apply(index, command.clone());

@@ -18,7 +18,7 @@ impl Log {
         Self { tables: RouteTables::new(), index: 0 }
     }
 
-    /// The same with this registration, under epoch 1.
+    /// A log that holds this registration, under epoch 1.
     pub(crate) fn of(register: &Register) -> Self {
         let mut log = Self::new();
         log.begin(register);

@@ -95,7 +95,7 @@ pub trait Disk: Send + Sync + 'static {
     fn size_bytes(&self) -> u64;
 }
 
-/// Whether the error can be temporary, for example a full disk. Damaged data stays damaged.
+/// Whether the error may be transient, for example a full disk. An error that reports damaged data is permanent.
 #[must_use]
 pub fn may_pass(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, Other};

@@ -90,8 +90,8 @@ impl SledDisk {
         SledDisk::open_with(dir, cache_bytes, SledOptions { flush_bytes, ..SledOptions::default() })
     }
 
-    /// The same with other options. The power-cut test flushes often, and shows that it would notice a
-    /// missing `fdatasync`.
+    /// Like [`SledDisk::open`], but with other options. The power-cut test flushes often, and shows that it would notice
+    /// a missing `fdatasync`.
     ///
     /// # Errors
     /// As [`SledDisk::open`].

@@ -34,7 +34,7 @@ pub fn secured(
     (network, Box::new(TlsListener { listener, keys, needs_tls }))
 }
 
-/// The same for a program that dials replicas, and does not listen.
+/// Makes a program that dials replicas, and does not listen, dial them as `security` says.
 #[must_use]
 pub fn secured_dialling(network: Arc<dyn Network>, security: &PortSecurity) -> Arc<dyn Network> {
     let Some(keys) = security.keys() else { return network };

@@ -153,7 +153,7 @@ async fn exchange(
     loop {
         if let Some(call) = next.take() {
             if call.min_version > frames.version() {
-                let why = "the other replica is of an earlier release, and does not know it";
+                let why = "the other replica runs an earlier release that lacks this request";
                 call.answer.send(Err(CallError::NotSent(why.into()))).ok();
                 continue;
             }

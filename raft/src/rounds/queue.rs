@@ -68,8 +68,9 @@ impl RoundQueue {
             mpsc::error::TrySendError::Full(_) => ReadError::Overloaded,
             mpsc::error::TrySendError::Closed(_) => ReadError::Stopped,
         })?;
-        // If the deadline is this far away, the current round and the next one both end before it. Then the read needs
-        // no timer, which would double its cost.
+        // Each round has its own timeout. If the deadline is more than three such timeouts away, the current round and
+        // the next one both end before it. Then the read needs no timer of its own. A timer would double the cost of the
+        // read.
         if deadline > Instant::now() + self.round_timeout * 3 {
             return round.await.unwrap_or(Err(ReadError::Stopped));
         }

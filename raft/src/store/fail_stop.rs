@@ -38,7 +38,7 @@ impl FailStopDisk {
         note(&self.failure, write(&*self.disk))
     }
 
-    /// The same for what takes a while.
+    /// Like [`Self::checked`], but for an asynchronous operation.
     fn checked_later(&self, write: impl FnOnce(&dyn Disk) -> DiskFuture<()>) -> DiskFuture<()> {
         if let Err(error) = self.check() {
             return Box::pin(std::future::ready(Err(error)));

@@ -67,12 +67,13 @@ impl Flusher {
         self.wait(FlushRequest::Wait).await
     }
 
-    /// The same, and then waits until the mark is durable, too.
+    /// Like [`Self::sync`], but also waits until the mark is durable.
     pub(super) async fn sync_and_mark(&self) -> io::Result<()> {
         self.wait(FlushRequest::Mark).await
     }
 
-    /// Lets everything that was written before this call become durable soon.
+    /// Requests a sync within [`LAZY_SYNC`] of everything that was written before this call. It does not wait for the
+    /// sync.
     pub(super) fn sync_lazily(&self) {
         // If the task has stopped, those who wait for a sync get the error. Nobody waits here.
         let _ = self.requests.send(FlushRequest::Lazily);

@@ -198,7 +198,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         // First the mark is lowered and synced, because the disk will hold less.
         self.flusher.sync_and_mark().await?;
-        // It goes backwards from the end, so that a crash leaves no hole.
+        // Entries are removed from the last one backwards, so that a crash leaves no gap in the log.
         loop {
             let _no_readers = self.sweeper.removing();
             if entries::truncate_step(&*self.log.disk, first)? {

@@ -184,7 +184,7 @@ impl Cluster {
         nodes
     }
 
-    /// The same on simulated disks.
+    /// Like [`Self::start_all`], but on simulated disks.
     pub(crate) async fn start_all_simulated(
         &mut self,
     ) -> (Vec<Node>, BTreeMap<NodeId, SimulatedDisk>) {

@@ -27,10 +27,10 @@ impl BrakeScene {
         }
     }
 
-    fn remove(&mut self, brokers: Range<usize>, own_request: bool) {
+    fn remove(&mut self, brokers: Range<usize>, is_expiry: bool) {
         for number in brokers {
             let ended = self.leases.end(&key(number), 1).expect("it has a lease");
-            self.brake.removed(ended, own_request, self.now);
+            self.brake.removed(ended, is_expiry, self.now);
         }
     }
 
@@ -81,11 +81,11 @@ fn fewer_than_five_missing_never_hold_it() {
 #[test]
 fn removals_count_for_a_ttl_and_those_on_request_do_not() {
     let mut scene = BrakeScene::of(20);
-    scene.remove(0..6, true);
-    scene.remove(6..16, false);
+    scene.remove(0..6, false);
+    scene.remove(6..16, true);
     assert_eq!(scene.count(), MissingShare { missing: 10, registered: 20 });
     assert_eq!(scene.judge(), BrakeVerdict::Free);
-    scene.remove(16..17, false);
+    scene.remove(16..17, true);
     assert_eq!(scene.judge(), BrakeVerdict::Began(MissingShare { missing: 11, registered: 20 }));
     scene.now += TTL;
     scene.hear(17..20);
@@ -96,7 +96,7 @@ fn removals_count_for_a_ttl_and_those_on_request_do_not() {
 #[test]
 fn a_broker_that_came_back_is_not_missing_and_counts_once() {
     let mut scene = BrakeScene::of(6);
-    scene.remove(0..5, false);
+    scene.remove(0..5, true);
     for number in 0..5 {
         scene.brake.registered(&key(number));
         scene.leases.grant(&key(number), 2, TTL, scene.now);
@@ -109,7 +109,7 @@ fn five_of_sixty_do_not_hold_it_however_young_they_all_are() {
     let mut scene = BrakeScene::of(60);
     scene.close(0..5);
     assert_eq!(scene.judge(), BrakeVerdict::Free);
-    scene.remove(0..5, false);
+    scene.remove(0..5, true);
     assert_eq!(scene.count(), MissingShare { missing: 5, registered: 60 });
     assert_eq!(scene.judge(), BrakeVerdict::Free);
 }

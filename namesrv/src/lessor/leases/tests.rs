@@ -30,8 +30,8 @@ fn the_run_is_measured_from_a_rounds_start_to_the_next_ones_end() {
     assert_eq!(leases.confirm(1, start + quarter, start + quarter), Confirmation::Continued);
     // It began in time and ended late: what lay between is unknown.
     let ended = start + 2 * quarter + Duration::from_millis(1);
-    let broken = leases.confirm(1, start + quarter + seconds(1), ended);
-    assert_eq!(broken, Confirmation::Broken { extended: 1 });
+    let after_gap = leases.confirm(1, start + quarter + seconds(1), ended);
+    assert_eq!(after_gap, Confirmation::AfterLongGap { extended: 1 });
     assert_eq!(overdue_twice(&mut leases, ended + TTL - seconds(2)), []);
     assert_eq!(overdue_twice(&mut leases, ended + TTL + seconds(1)).len(), 1);
 }
@@ -45,7 +45,7 @@ fn each_lease_breaks_at_a_quarter_of_its_own_ttl_but_never_below_an_election() {
     let gap = TOLERATED_GAP;
     assert_eq!(leases.confirm(1, start + gap, start + gap), Confirmation::Continued);
     let later = start + gap + seconds(2);
-    assert_eq!(leases.confirm(1, later, later), Confirmation::Broken { extended: 2 });
+    assert_eq!(leases.confirm(1, later, later), Confirmation::AfterLongGap { extended: 2 });
     assert_eq!(
         overdue_twice(&mut leases, later + seconds(3)).len(),
         1,
@@ -123,20 +123,20 @@ fn a_broker_whose_process_is_gone_is_missing_at_once_until_it_renews() {
     let (mut leases, start) = table();
     leases.grant(&master("a"), 7, TTL, start);
     leases.grant(&master("b"), 7, TTL, start);
-    assert_eq!(leases.silent(start), 0);
+    assert_eq!(leases.missing(start), 0);
     leases.set_closed(&master("b"), 6, true);
     leases.set_closed(&master("c"), 7, true);
-    assert_eq!(leases.silent(start), 0, "another epoch, and nobody");
+    assert_eq!(leases.missing(start), 0, "another epoch, and nobody");
     leases.set_closed(&master("a"), 7, true);
-    assert_eq!(leases.silent(start), 1);
+    assert_eq!(leases.missing(start), 1);
     assert!(leases.renew(&master("a"), 7, TTL, start));
-    assert_eq!(leases.silent(start), 0);
+    assert_eq!(leases.missing(start), 0);
     leases.set_closed(&master("a"), 7, true);
     leases.confirm(2, start, start);
-    assert_eq!(leases.silent(start), 0, "in a new term everything is told anew");
+    assert_eq!(leases.missing(start), 0, "in a new term everything is told anew");
     leases.set_closed(&master("a"), 7, true);
     leases.set_closed(&master("a"), 7, false);
-    assert_eq!(leases.silent(start), 0, "it has a connection after all");
+    assert_eq!(leases.missing(start), 0, "it has a connection after all");
 }
 
 #[test]
