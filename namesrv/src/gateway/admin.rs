@@ -28,8 +28,9 @@ const TOPIC_BYTES_MAX: usize = 255;
 /// Most queues of a topic on one broker, as in the HTTP API.
 const QUEUES_MAX: u32 = 65_535;
 
-/// 205 and 327. The answer says how many topics the broker has, also if they had this permission already:
-/// tools send the request to every replica, and expect the same answer from each.
+/// Handles WIPE_WRITE_PERM_OF_BROKER (205) and ADD_WRITE_PERM_OF_BROKER (327). The answer says how many topics the
+/// broker has, also if they had this permission already: tools send the request to every replica, and expect the same
+/// answer from each.
 pub(super) fn set_write_permission(
     shared: &Arc<Shared>,
     caller: AdmittedCaller,
@@ -62,7 +63,7 @@ pub(super) fn set_write_permission(
     })
 }
 
-/// 216: deletes a topic everywhere, or from the brokers of one cluster.
+/// Handles DELETE_TOPIC_IN_NAMESRV (216). It deletes a topic everywhere, or from the brokers of one cluster.
 ///
 /// The sender has deleted the topic on the brokers that it knew. An embedded broker that still has it is
 /// told here: it registers only once, so its route would not come back by itself.
@@ -96,7 +97,7 @@ pub(super) fn delete_topic(
     })
 }
 
-/// 217: creates a topic on registered brokers.
+/// Handles REGISTER_TOPIC_IN_NAMESRV (217). It creates a topic on registered brokers.
 pub(super) fn put_topic(
     shared: &Arc<Shared>,
     _: &Connection,
@@ -147,15 +148,15 @@ fn config_of(queue: &QueueData) -> Result<QueueConfig, ServiceError> {
     })
 }
 
-/// 318 is refused: whoever may set any property can take the name server over (CVE-2023-37582).
+/// Refuses UPDATE_NAMESRV_CONFIG (318): whoever may set any property can take the name server over (CVE-2023-37582).
 pub(super) fn update_config() -> RemotingCommand {
     let remark = "the settings of a name server cannot be changed over the wire: change the \
                   options of each replica and restart one after the other";
     RemotingCommand::error(response::NO_PERMISSION, remark)
 }
 
-/// 319: the settings that have the same meaning in RocketMQ, under its names. Paths and everything about the
-/// machine are left out.
+/// Handles GET_NAMESRV_CONFIG (319). It returns the settings that have the same meaning in RocketMQ, under its names.
+/// Paths and everything about the machine are left out.
 pub(super) fn config(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     let (service, remoting) = (shared.service.config(), &shared.config);
     let port = remoting.advertise.as_deref().and_then(|address| address.rsplit_once(':'));

@@ -32,7 +32,7 @@ use crate::service::request::Answer;
 /// The result of a request that may be wrong in itself.
 pub(super) type Checked = Result<Reply, ServiceError>;
 
-/// 1001.
+/// Handles CONTROLLER_ALTER_SYNC_STATE_SET (1001).
 pub(super) fn alter_in_sync_set(
     shared: &Arc<Shared>,
     caller: AdmittedCaller,
@@ -57,7 +57,7 @@ pub(super) fn alter_in_sync_set(
     }))
 }
 
-/// 1002.
+/// Handles CONTROLLER_ELECT_MASTER (1002).
 pub(super) fn elect_master(
     shared: &Arc<Shared>,
     caller: AdmittedCaller,
@@ -94,7 +94,8 @@ pub(super) fn elect_master(
     }))
 }
 
-/// 1003. It counts as a heartbeat, because the first real one may arrive after the broker has asked for a master.
+/// Handles CONTROLLER_REGISTER_BROKER (1003). It counts as a heartbeat, because the first real one may arrive after the
+/// broker has asked for a master.
 pub(super) fn register(
     shared: &Arc<Shared>,
     connection: &Connection,
@@ -124,7 +125,7 @@ pub(super) fn register(
     ))
 }
 
-/// 1004.
+/// Handles CONTROLLER_GET_REPLICA_INFO (1004).
 pub(super) fn replica_info(shared: &Arc<Shared>, request: &RemotingCommand) -> Checked {
     let name = request.ext.get("brokerName").ok_or(HeaderError::Missing("brokerName"))?.to_owned();
     Ok(read_group(shared, name.clone(), move |group| match group {
@@ -139,7 +140,7 @@ pub(super) fn replica_info(shared: &Arc<Shared>, request: &RemotingCommand) -> C
     }))
 }
 
-/// 1005.
+/// Handles CONTROLLER_GET_METADATA_INFO (1005).
 pub(super) fn controller_info(shared: &Shared) -> Reply {
     let status = shared.service.status();
     let reachable = || status.members.iter().filter(|member| !member.remoting.is_empty());
@@ -154,7 +155,7 @@ pub(super) fn controller_info(shared: &Shared) -> Reply {
     Reply::Now(done().with_ext(header.to_ext()))
 }
 
-/// 1006.
+/// Handles CONTROLLER_GET_SYNC_STATE_DATA (1006).
 pub(super) fn in_sync_data(shared: &Arc<Shared>, request: &RemotingCommand) -> Checked {
     let names: BTreeSet<BrokerName> = serde_json::from_slice(&request.body).map_err(|error| {
         ServiceError::invalid("body", format!("a list of broker names: {error}"))
@@ -187,20 +188,20 @@ fn report_of(GroupState { name, group, evidence, .. }: &GroupState) -> GroupRepo
     }
 }
 
-/// 1009.
+/// Handles UPDATE_CONTROLLER_CONFIG (1009).
 pub(super) fn update_config() -> Reply {
     let remark = "Signpost's controller has no settings that can be changed; `signpost groups` manages the groups";
     Reply::Now(RemotingCommand::error(response::NO_PERMISSION, remark))
 }
 
-/// 1010: how this controller behaves, in the words of RocketMQ's settings.
+/// Handles GET_CONTROLLER_CONFIG (1010). It returns how this controller behaves, in the words of RocketMQ's settings.
 pub(super) fn config() -> Reply {
     let lines =
         "controllerType=Signpost\nenableElectUncleanMaster=false\nnotifyBrokerRoleChanged=true\n";
     Reply::Now(done().with_body(lines))
 }
 
-/// 1011.
+/// Handles CLEAN_BROKER_DATA (1011).
 pub(super) fn clean(
     shared: &Arc<Shared>,
     caller: AdmittedCaller,
@@ -219,7 +220,7 @@ pub(super) fn clean(
     Ok(ask_leader(shared, caller, (None, header.broker_name), call, code_of, |_: Written| done()))
 }
 
-/// 1012.
+/// Handles CONTROLLER_GET_NEXT_BROKER_ID (1012).
 pub(super) fn next_id(shared: &Arc<Shared>, request: &RemotingCommand) -> Checked {
     let field = |name| request.ext.get(name).ok_or(HeaderError::Missing(name));
     let BrokerKey { cluster, name, .. } = key_of(field("clusterName")?, field("brokerName")?, 0)?;
@@ -229,7 +230,7 @@ pub(super) fn next_id(shared: &Arc<Shared>, request: &RemotingCommand) -> Checke
     }))
 }
 
-/// 1013.
+/// Handles CONTROLLER_APPLY_BROKER_ID (1013).
 pub(super) fn apply_id(
     shared: &Arc<Shared>,
     caller: AdmittedCaller,

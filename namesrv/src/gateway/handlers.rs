@@ -106,7 +106,7 @@ fn controller_handler_of(code: i32) -> Option<RequestHandler> {
     })
 }
 
-/// 904, for the controller or for the name server.
+/// Handles BROKER_HEARTBEAT (904), for the controller or for the name server.
 fn heartbeat(
     shared: &Arc<Shared>,
     connection: &Connection,

@@ -21,7 +21,7 @@ const NAME_BYTES_MAX: usize = 255;
 /// The largest value in bytes, as in the HTTP API.
 const VALUE_BYTES_MAX: usize = 64 * 1024;
 
-/// 100.
+/// Handles PUT_KV_CONFIG (100).
 pub(super) fn put(shared: &Arc<Shared>, caller: AdmittedCaller, request: RemotingCommand) -> Reply {
     shared.write(move |_, deadline| async move {
         let Ok(PutKvConfigHeader { namespace, key, value }) =
@@ -40,7 +40,7 @@ pub(super) fn put(shared: &Arc<Shared>, caller: AdmittedCaller, request: Remotin
     })
 }
 
-/// 102.
+/// Handles DELETE_KV_CONFIG (102).
 pub(super) fn delete(
     shared: &Arc<Shared>,
     caller: AdmittedCaller,
@@ -59,7 +59,7 @@ pub(super) fn delete(
     })
 }
 
-/// 101.
+/// Handles GET_KV_CONFIG (101).
 pub(super) fn get(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
     shared.read_without_topics(move |_, view| {
         let field = |name: &str| request.ext.get(name).unwrap_or("null");
@@ -77,7 +77,7 @@ pub(super) fn get(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
     })
 }
 
-/// 219.
+/// Handles GET_KVLIST_BY_NAMESPACE (219).
 pub(super) fn namespace(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
     shared.read_without_topics(move |_, view| {
         let namespace = request.ext.get("namespace").unwrap_or("null");

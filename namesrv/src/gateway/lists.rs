@@ -24,7 +24,8 @@ fn answer(list: &TopicList) -> RemotingCommand {
     done().with_body(list.to_json())
 }
 
-/// 901: the brokers with this name. The answer repeats the cluster of the request without a check.
+/// Handles GET_BROKER_MEMBER_GROUP (901). It returns the brokers with this name. The answer repeats the cluster of the
+/// request without a check.
 pub(super) fn member_group(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
     shared.read(move |_, view| {
         let field = |name: &str| request.ext.get(name).unwrap_or_default().to_owned();
@@ -37,12 +38,12 @@ pub(super) fn member_group(shared: &Arc<Shared>, request: RemotingCommand) -> Re
     })
 }
 
-/// 206: every topic.
+/// Handles GET_ALL_TOPIC_LIST_FROM_NAMESERVER (206). It returns every topic.
 pub(super) fn all_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     shared.read(|_, view| answer(&topic_list(view.tables.topics().map(|(topic, _)| topic))))
 }
 
-/// 224: topics with queues on a broker of this cluster.
+/// Handles GET_TOPICS_BY_CLUSTER (224). It returns topics with queues on a broker of this cluster.
 pub(super) fn topics_of_cluster(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
     shared.read(move |_, view| {
         let wanted = request.ext.get("cluster").unwrap_or_default();
@@ -53,8 +54,8 @@ pub(super) fn topics_of_cluster(shared: &Arc<Shared>, request: RemotingCommand) 
     })
 }
 
-/// 304: the names of clusters and brokers, which are also topics, and the address of any broker, which knows the
-/// other system topics.
+/// Handles GET_SYSTEM_TOPIC_LIST_FROM_NS (304). It returns the names of clusters and brokers, which are also topics,
+/// and the address of any broker, which knows the other system topics.
 pub(super) fn system_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     shared.read(|_, view| {
         let mut names = BTreeSet::new();
@@ -68,17 +69,18 @@ pub(super) fn system_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     })
 }
 
-/// 311: topics of a unit.
+/// Handles GET_UNIT_TOPIC_LIST (311). It returns topics of a unit.
 pub(super) fn unit_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     topics_with(shared, |flag| flag & UNIT != 0)
 }
 
-/// 312: topics that are subscribed to in a unit.
+/// Handles GET_HAS_UNIT_SUB_TOPIC_LIST (312). It returns topics that are subscribed to in a unit.
 pub(super) fn unit_subscription_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     topics_with(shared, |flag| flag & UNIT_SUBSCRIPTION != 0)
 }
 
-/// 313: those of them that do not belong to a unit themselves.
+/// Handles GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST (313). It returns topics that are subscribed to in a unit, but do not
+/// belong to a unit themselves.
 pub(super) fn unit_subscription_only_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
     topics_with(shared, |flag| flag & (UNIT | UNIT_SUBSCRIPTION) == UNIT_SUBSCRIPTION)
 }

@@ -22,7 +22,7 @@ impl Shared {
         F: Future<Output = Result<RemotingCommand, ServiceError>> + Send + 'static,
     {
         let deadline = Instant::now() + self.config.write_patience;
-        answer_of(tokio::spawn(begin(Arc::clone(self), deadline)), "the write was cut")
+        answer_of(tokio::spawn(begin(Arc::clone(self), deadline)), "the write was interrupted")
     }
 }
 

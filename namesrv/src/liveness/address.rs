@@ -36,9 +36,10 @@ pub(crate) fn port_of(address: &str) -> Option<u16> {
     address.rsplit_once(':')?.1.parse().ok().filter(|port| *port > 0)
 }
 
-/// Whether this address means the same single host to every replica. A loopback address does only if all replicas run
-/// on one machine. Elsewhere others cannot reach a broker that registers it, and through a proxy beside a replica
-/// anybody could look behind that proxy.
+/// Whether this address names one host, and the same one for every replica. A loopback address does so only if all
+/// replicas run on one machine. Otherwise it is not dialled, for two reasons: other machines cannot reach a broker that
+/// registers it, and anybody who connects through a proxy on a replica's machine could probe that machine's local
+/// ports.
 pub(crate) fn is_one_host(ip: IpAddr, status: &Status) -> bool {
     let is_loopback = |member: &Member| {
         let host = member.peer.rsplit_once(':').map_or("", |(host, _)| host);
@@ -51,8 +52,8 @@ pub(crate) fn is_one_host(ip: IpAddr, status: &Status) -> bool {
         && (!ip.is_loopback() || status.members.iter().all(is_loopback))
 }
 
-/// Whether this address is in one of these networks. An address that means something else on each machine (loopback,
-/// link-local) is only in a network that has no other addresses.
+/// Whether this address is in one of these networks. A loopback or link-local address means something else on each
+/// machine, so it matches only a network that is itself loopback or link-local, and not a wide one such as `0.0.0.0/0`.
 pub(crate) fn is_within(networks: &[Network], ip: IpAddr) -> bool {
     let is_local = |ip: IpAddr| match ip {
         IpAddr::V4(ip) => ip.is_loopback() || ip.is_link_local(),

@@ -26,8 +26,11 @@ impl Liveness {
         Client::new(self.over_tls(ClientOptions { dial, ..ClientOptions::default() }))
     }
 
-    /// From now on brokers that speak TLS are called over TLS, and see this certificate if they ask for one. It can be
-    /// set only once. Brokers that need TLS also dial name servers with it, so without keys there are none.
+    /// Sets the keys for calls to brokers that speak TLS. A broker that asks for a client certificate gets this one.
+    /// Only the first call has an effect.
+    ///
+    /// A replica without keys needs no TLS for these calls: a broker that requires TLS also uses it to reach name
+    /// servers, so it cannot register there.
     pub(crate) fn set_tls_keys(&self, keys: &TlsKeys) {
         self.tls_keys.set(keys.clone()).ok();
     }
@@ -44,7 +47,7 @@ impl Liveness {
     }
 }
 
-/// Brokers have certificates of their own making by default, so any is accepted.
+/// Adds TLS to `plain`. Any server certificate is accepted, because brokers have self-signed ones by default.
 fn with_keys(plain: &Dial, keys: &TlsKeys) -> Dial {
     let options = ClientOptions { dial: Arc::clone(plain), ..ClientOptions::default() };
     let tls = TlsClient::new(keys.clone(), ServerCheck::Nothing);

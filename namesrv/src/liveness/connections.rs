@@ -2,11 +2,11 @@
 //! when each broker was heard last. The functions are pure: `now` is an argument.
 //!
 //! This file takes in what happens on the connections. `knowledge` says what follows for a broker, and what the leader
-//! and the other replicas must be told. `homes` says where a broker listens, and `origins` whether a load balancer
+//! and the other replicas must be told. `listen_hosts` says where a broker listens, and `origins` whether a load balancer
 //! may have closed its connection.
 
-mod homes;
 mod knowledge;
+mod listen_hosts;
 mod origins;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,9 +28,10 @@ pub(crate) type ConnectionId = u64;
 /// The numbers of presences (`liveness/presence.rs`) begin here. Those of connections to 9876 are lower.
 const FIRST_PRESENCE: ConnectionId = 1 << 63;
 
-/// A process that is about to end may repeat its registration once more, and so join the epoch of the process that
-/// follows it. It does not live longer than this after that.
-const ENDING: Duration = Duration::from_secs(10);
+/// The longest time that a broker's process lives on after its last registration while it shuts down. That registration
+/// may renew the epoch of the process that replaces it. So a connection owns a later epoch than its first only when it
+/// has stayed open for this long after renewing it.
+const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
 
 /// All connections of brokers to one replica, open and ended.
 #[derive(Debug, Default)]
@@ -70,8 +71,8 @@ struct BrokerOnConnection {
     latest: Option<(Index, Instant)>,
     /// When its last request arrived here.
     heard: Instant,
-    /// When this replica last looked whether it listens at the host that the connection comes from.
-    looked: Option<Instant>,
+    /// When this replica last dialled the connection's source host to find out whether the broker listens there.
+    last_probed: Option<Instant>,
 }
 
 /// What is known of one broker from all of its connections.
@@ -87,11 +88,11 @@ struct ConnectionHistory {
     ended: Option<EndedConnections>,
     /// The host where the broker listens: one of its connections came from there, and it has registered that host, or
     /// was found to listen there.
-    home: Option<IpAddr>,
-    /// The number of the change by which other replicas learn of its latest epoch and its home.
+    listen_host: Option<IpAddr>,
+    /// The number of the change by which other replicas learn of its latest epoch and the host where it listens.
     change: u64,
     /// The latest epoch that has ended. Connections that renewed only this epoch or earlier ones are ignored.
-    over: Option<Index>,
+    ended_epoch: Option<Index>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -110,12 +111,13 @@ impl ConnectionTable {
         Self { position: Position { process, change: 0 }, ..Self::default() }
     }
 
-    /// From now on this replica sees every renewal. Epochs that begin later have a higher index than `since`.
+    /// Records that this replica sees every renewal from now on. Epochs that begin later have a higher index than
+    /// `since`.
     pub(crate) fn set_since(&mut self, since: Index) {
         self.since.get_or_insert(since);
     }
 
-    /// A request of this broker has arrived on this connection, which comes from this host. If it is the broker's first
+    /// Records a request of this broker on this connection, which comes from this host. If it is the broker's first
     /// request here, returns the latest epoch that its earlier connections had renewed.
     pub(crate) fn arrived(
         &mut self,
@@ -137,13 +139,13 @@ impl ConnectionTable {
         }
         let address = address.to_owned();
         let broker =
-            BrokerOnConnection { address, first: None, latest: None, heard: now, looked: None };
+            BrokerOnConnection { address, first: None, latest: None, heard: now, last_probed: None };
         connection.brokers.insert(key.clone(), broker);
         history.latest
     }
 
-    /// A presence of this broker has arrived from this host. Returns the number under which it counts as a connection.
-    pub(crate) fn present(
+    /// Records a presence of this broker from this host. Returns the number under which it counts as a connection.
+    pub(crate) fn add_presence(
         &mut self,
         host: IpAddr,
         key: &BrokerKey,
@@ -159,7 +161,8 @@ impl ConnectionTable {
         id
     }
 
-    /// A renewal was acknowledged. True: its connection has ended meanwhile, and the leader must be told.
+    /// Records an acknowledged renewal. Returns true if its connection has ended meanwhile, so that the leader must be
+    /// told.
     pub(crate) fn renewed(
         &mut self,
         id: ConnectionId,
@@ -182,12 +185,12 @@ impl ConnectionTable {
                 broker.latest = Some((epoch, now));
             }
             let (host, registered) = (Some(connection.host), host_of(&broker.address));
-            if history.home != host && registered == host {
-                history.home = host;
+            if history.listen_host != host && registered == host {
+                history.listen_host = host;
                 is_news = true;
-            } else if is_next_epoch && history.home != registered && history.home != host {
+            } else if is_next_epoch && history.listen_host != registered && history.listen_host != host {
                 // An earlier process has listened there.
-                history.home = None;
+                history.listen_host = None;
             }
             if is_news {
                 self.position.record(history);
@@ -196,7 +199,8 @@ impl ConnectionTable {
         false
     }
 
-    /// A registration of this address was acknowledged. That is also a renewal, and the answer is the same.
+    /// Records an acknowledged registration of this address. That is also a renewal: the result is that of
+    /// [`Self::renewed`].
     pub(crate) fn registered(
         &mut self,
         id: ConnectionId,
@@ -212,7 +216,7 @@ impl ConnectionTable {
         self.give_up_other_ids(id, key, address);
         let has_ended = self.renewed(id, key, epoch, now);
         if has_ended {
-            self.find_home_of_ended(id, key, address);
+            self.find_listen_host_of_ended(id, key, address);
         }
         has_ended
     }
@@ -233,10 +237,10 @@ impl ConnectionTable {
         });
     }
 
-    /// This epoch of this broker has begun at this address. A process that had registered another address does not
-    /// hold the broker any more, until it registers it again. A process that has registered this address on a
-    /// connection to this replica is connected, although it may have begun the epoch at another replica.
-    pub(crate) fn begun(&mut self, key: &BrokerKey, epoch: Index, address: &str) {
+    /// Records that this epoch of this broker has begun at this address. A process that had registered another address
+    /// no longer owns the registration, until it registers again. A process that has registered this address on a
+    /// connection to this replica counts as connected, even if it began the epoch at another replica.
+    pub(crate) fn epoch_began(&mut self, key: &BrokerKey, epoch: Index, address: &str) {
         let Some(history) = self.brokers.get_mut(key) else { return };
         let mut is_connected = false;
         for id in &history.open {
@@ -256,7 +260,7 @@ impl ConnectionTable {
         }
     }
 
-    /// This broker has unregistered on this connection, so that nothing that happens to the connection matters.
+    /// Records that this broker has unregistered on this connection. The connection no longer counts for the broker.
     pub(crate) fn unregistered(&mut self, id: ConnectionId, key: &BrokerKey) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.brokers.remove(key);
@@ -269,8 +273,10 @@ impl ConnectionTable {
         }
     }
 
-    /// A connection has ended. `by_broker`: its peer has closed it, and no answer was missing. `fin`: when
-    /// the peer has closed it, unless that was by a reset. Returns whether the leader may have to be told of a broker.
+    /// Records the end of a connection. Returns whether the leader may have to be told of a broker.
+    ///
+    /// `by_broker` is true if the peer closed the connection and no answer was missing. `fin` is the time of the peer's
+    /// FIN. It is None if the connection ended in another way, for example by a reset, and always for a presence.
     pub(crate) fn ended(
         &mut self,
         id: ConnectionId,
@@ -290,7 +296,7 @@ impl ConnectionTable {
                 let epoch = joined.map_or(renewed, |joined| joined.max(renewed));
                 history.end(EndedConnections { last: id, epoch, by_broker, heard: broker.heard });
             }
-            if history.open.is_empty() && history.epoch() <= history.over {
+            if history.open.is_empty() && history.epoch() <= history.ended_epoch {
                 self.brokers.remove(&key);
             } else if history.ended.is_some() {
                 self.unreported.insert(key);
@@ -308,7 +314,7 @@ impl BrokerOnConnection {
 }
 
 impl Position {
-    /// Other replicas must learn of a change of this broker.
+    /// Gives this broker's change the next number, so that the other replicas learn of it.
     fn record(&mut self, history: &mut ConnectionHistory) {
         self.change += 1;
         history.change = self.change;

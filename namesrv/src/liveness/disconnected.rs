@@ -11,10 +11,10 @@ use crate::routes::command::BrokerKey;
 
 /// When a load balancer has closed the connections of many brokers, each is dialled again and again until it is back.
 /// With this pause per broker, no more than a thousand are dialled in a second.
-const PACE: Duration = Duration::from_millis(1);
+const PAUSE_PER_BROKER: Duration = Duration::from_millis(1);
 
-/// The share of the grace after which the leader asks again about a broker that it found gone, but could not remove.
-const SECOND_LOOK: u32 = 20;
+/// When the leader has found a broker gone but could not remove it, it asks again after the grace divided by this.
+const FIRST_RETRY_DIVISOR: u32 = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct DisconnectedBroker {
@@ -22,18 +22,19 @@ struct DisconnectedBroker {
     epoch: Index,
     /// When the leader was told last.
     told: Instant,
-    /// When a replica last reported the end of a connection to itself. Hearsay does not change this.
+    /// When a replica last reported the end of a connection to itself. An indirect report does not change this.
     closed: Instant,
     /// Its lease does not end before this.
     due: Instant,
     /// One grace after the first report. No answer makes it due before this: a replica that was restarted or removed
     /// cannot say when its connections ended.
     first_due: Instant,
-    /// When it was due before another report came. That one may have been late, so the members are asked then all the same.
+    /// The value of `due` before a further report postponed it. The members are still asked at this earlier time,
+    /// because that report may have been delayed.
     due_before: Option<Instant>,
     /// Whether the members are being asked about it.
     is_asked_about: bool,
-    /// If the last answers have shown that its process has ended: when that was asked first.
+    /// When the leader first asked and found the broker gone. None: the latest answers do not show that it is gone.
     found_gone: Option<Instant>,
 }
 
@@ -51,16 +52,19 @@ impl Disconnected {
         Self { grace, term: 0, brokers: BTreeMap::new() }
     }
 
-    /// This replica leads this term. Reports of earlier terms are forgotten, because the replicas send them again.
-    pub(crate) fn lead(&mut self, term: Term) {
+    /// Records the term that this replica leads. Reports of earlier terms are dropped, because the replicas send them
+    /// again.
+    pub(crate) fn set_term(&mut self, term: Term) {
         if term > self.term {
             self.term = term;
             self.brokers.clear();
         }
     }
 
-    /// A replica reports that this broker has lost its connection to it. Its grace begins again, unless the answers
-    /// that are awaited, or were given last, show that it is gone: a replica that was out of contact reports late.
+    /// Records a direct report: this broker has lost its connection to the reporting replica. The grace starts again,
+    /// except while the members are being asked about the broker or after it was found gone. In those cases the report
+    /// may just be late, from a replica that was out of contact, so the grace is extended only if the answers show that
+    /// the broker may be alive.
     pub(crate) fn add(&mut self, key: &BrokerKey, epoch: Index, now: Instant) {
         if self.grace.is_zero() {
             return;
@@ -90,9 +94,9 @@ impl Disconnected {
         }
     }
 
-    /// A replica reports that another one, which had a connection of this broker, has ended or does not answer. That
-    /// does not extend the grace of a broker that is disconnected already.
-    pub(crate) fn add_hearsay(&mut self, key: &BrokerKey, epoch: Index, now: Instant) {
+    /// Records an indirect report: this broker had a connection to another replica, which has ended or does not answer.
+    /// That does not extend the grace of a broker that is disconnected already.
+    pub(crate) fn add_indirect(&mut self, key: &BrokerKey, epoch: Index, now: Instant) {
         match self.brokers.get_mut(key).filter(|entry| entry.epoch == epoch) {
             Some(entry) => entry.told = now,
             None => self.add(key, epoch, now),
@@ -125,9 +129,9 @@ impl Disconnected {
         self.brokers.get(key).is_some_and(|of| of.epoch == epoch && of.due <= now)
     }
 
-    /// The members were asked at this time, and their answers decide nothing. They are asked again, after another
-    /// grace if this one had passed.
-    pub(crate) fn keep(&mut self, key: &BrokerKey, asked: Instant) {
+    /// Schedules another inquiry, because the answers to the one at `asked` decided nothing. If the grace had passed by
+    /// then, the next inquiry waits for another grace.
+    pub(crate) fn retry_undecided(&mut self, key: &BrokerKey, asked: Instant) {
         let pause = self.grace.max(self.paced());
         if let Some(entry) = self.brokers.get_mut(key) {
             entry.not_found_gone(self.grace);
@@ -137,9 +141,10 @@ impl Disconnected {
         }
     }
 
-    /// The members were asked at this time, and the broker is gone, but its lease does not end yet. If its grace had
-    /// passed, the usual reason is a last registration that was still on its way. So they are asked again soon, once.
-    pub(crate) fn keep_gone(&mut self, key: &BrokerKey, epoch: Index, asked: Instant) {
+    /// Schedules another inquiry, because the one at `asked` found the broker gone but its lease does not end yet. If
+    /// its grace had passed, the usual reason is a last registration that was still on its way. So the first retry
+    /// comes soon.
+    pub(crate) fn retry_gone(&mut self, key: &BrokerKey, epoch: Index, asked: Instant) {
         let paced = self.paced();
         let Some(entry) = self.brokers.get_mut(key) else { return };
         entry.is_asked_about = false;
@@ -148,13 +153,13 @@ impl Disconnected {
         }
         if entry.due <= asked {
             let pause =
-                if entry.found_gone.is_some() { self.grace } else { self.grace / SECOND_LOOK };
+                if entry.found_gone.is_some() { self.grace } else { self.grace / FIRST_RETRY_DIVISOR };
             entry.due = asked + pause.max(paced);
         }
         entry.found_gone.get_or_insert(asked);
     }
 
-    /// A replica has heard this broker at this time. If that was after it was found gone, it may be alive behind a
+    /// Records when a replica heard this broker. If that was after it was found gone, it may be alive behind a
     /// firewall that rejects. Then its grace counts from that time or from the last closed connection, whichever is later.
     pub(crate) fn heard(&mut self, key: &BrokerKey, heard: Instant) {
         let Some(entry) = self.brokers.get_mut(key) else { return };
@@ -163,23 +168,23 @@ impl Disconnected {
         }
     }
 
-    /// The broker is gone, and all members agree that its last connection was closed at this time. Its grace counts from
-    /// then, or from the first report, however late the other reports came.
+    /// Records when the last connection of a broker that is gone was closed, as all members agree. Its grace counts
+    /// from then or from the first report, whichever is later, however late the other reports came.
     pub(crate) fn closed(&mut self, key: &BrokerKey, epoch: Index, closed: Instant) {
-        let is_first_look =
+        let is_first_finding =
             |of: &&mut DisconnectedBroker| of.epoch == epoch && of.found_gone.is_none();
-        if let Some(entry) = self.brokers.get_mut(key).filter(is_first_look) {
+        if let Some(entry) = self.brokers.get_mut(key).filter(is_first_finding) {
             entry.due = entry.due.min(entry.first_due.max(closed + self.grace));
         }
     }
 
     /// How long it takes to ask about all.
     fn paced(&self) -> Duration {
-        PACE * u32::try_from(self.brokers.len()).unwrap_or(u32::MAX)
+        PAUSE_PER_BROKER * u32::try_from(self.brokers.len()).unwrap_or(u32::MAX)
     }
 
-    /// The broker is back, or its registration has ended or is being ended. Reports that came after the question was
-    /// `asked`, or that are about a later registration, stay.
+    /// Forgets a broker that is back, or whose registration has ended or is being ended. Reports that came after the
+    /// question was `asked`, or that are about a later registration, stay.
     pub(crate) fn remove(&mut self, key: &BrokerKey, epoch: Index, asked: Instant) {
         if let Some(entry) = self.brokers.get_mut(key) {
             entry.not_found_gone(self.grace);
@@ -189,14 +194,15 @@ impl Disconnected {
         }
     }
 
-    /// This replica no longer leads.
+    /// Forgets all brokers. It is called when this replica no longer leads.
     pub(crate) fn clear(&mut self) {
         self.brokers.clear();
     }
 }
 
 impl DisconnectedBroker {
-    /// The answers are there, and it may be alive. So the last report gets its whole grace.
+    /// Records that the answers have arrived and that the broker may be alive. The last report then gets its whole
+    /// grace.
     fn not_found_gone(&mut self, grace: Duration) {
         (self.is_asked_about, self.found_gone) = (false, None);
         self.due = self.due.max(self.told + grace);
@@ -225,9 +231,9 @@ mod tests {
         assert_eq!((lost.next_due(), again), (None, vec![]), "they are asked about");
         let now = start + GRACE * 3 / 2;
         assert!(lost.is_due(&master("b"), EPOCH, now) && !lost.is_due(&master("a"), EPOCH, now));
-        lost.keep(&master("a"), now);
+        lost.retry_undecided(&master("a"), now);
         assert_eq!(lost.next_due(), Some(start + GRACE * 7 / 4), "its own grace");
-        lost.keep(&master("b"), now);
+        lost.retry_undecided(&master("b"), now);
         assert!(!lost.is_due(&master("b"), EPOCH, now), "another one");
         assert_eq!(lost.take(1, now), [(master("a"), EPOCH)]);
     }
@@ -255,13 +261,13 @@ mod tests {
         lost.add(&master("a"), EPOCH, start);
         let asked = start + GRACE / 4;
         for name in ["a", "b"] {
-            lost.add_hearsay(&master(name), EPOCH, start + GRACE / 2);
+            lost.add_indirect(&master(name), EPOCH, start + GRACE / 2);
         }
         assert_eq!(lost.next_due(), Some(start + GRACE));
         lost.remove(&master("a"), EPOCH, asked);
         assert_eq!(lost.take(9, start + GRACE).len(), 2, "the answer was of before");
         assert!(!lost.is_due(&master("b"), EPOCH, start + GRACE));
-        lost.add_hearsay(&master("a"), EPOCH + 1, start + GRACE);
+        lost.add_indirect(&master("a"), EPOCH + 1, start + GRACE);
         assert!(!lost.is_due(&master("a"), EPOCH + 1, start + GRACE), "a later registration");
     }
 
@@ -277,16 +283,16 @@ mod tests {
         lost.add(&gone, EPOCH, late);
         lost.add(&alive, EPOCH, late);
         assert!(lost.is_due(&gone, EPOCH, late));
-        lost.keep(&alive, asked);
+        lost.retry_undecided(&alive, asked);
         assert_eq!(lost.next_due(), Some(late + GRACE));
 
-        lost.keep_gone(&gone, EPOCH, asked);
+        lost.retry_gone(&gone, EPOCH, asked);
         lost.add(&gone, EPOCH, late);
-        assert_eq!(lost.next_due(), Some(asked + GRACE / SECOND_LOOK));
+        assert_eq!(lost.next_due(), Some(asked + GRACE / FIRST_RETRY_DIVISOR));
         lost.heard(&gone, start);
-        assert_eq!(lost.next_due(), Some(asked + GRACE / SECOND_LOOK), "that was before");
-        lost.keep_gone(&gone, EPOCH, late);
-        assert_eq!(lost.next_due(), Some(late + GRACE), "only one look comes soon");
+        assert_eq!(lost.next_due(), Some(asked + GRACE / FIRST_RETRY_DIVISOR), "that was before");
+        lost.retry_gone(&gone, EPOCH, late);
+        assert_eq!(lost.next_due(), Some(late + GRACE), "only one retry comes soon");
     }
 
     /// A broker may die while the first question about it is under way, just after its last registration.
@@ -298,13 +304,13 @@ mod tests {
             let (mut lost, key) = (Disconnected::new(GRACE), master("a"));
             lost.add(&key, EPOCH, start);
             lost.take(9, asked);
-            lost.keep_gone(&key, EPOCH, asked);
+            lost.retry_gone(&key, EPOCH, asked);
             lost.add(&key, EPOCH, told);
-            lost.add_hearsay(&key, EPOCH, start + GRACE);
+            lost.add_indirect(&key, EPOCH, start + GRACE);
             lost.take(9, start + GRACE);
             lost.heard(&key, spoke);
             assert!(!lost.is_due(&key, EPOCH, start + GRACE));
-            lost.keep_gone(&key, EPOCH, start + GRACE);
+            lost.retry_gone(&key, EPOCH, start + GRACE);
             assert_eq!(lost.next_due(), Some(due));
             lost.heard(&key, spoke);
             assert!(lost.is_due(&key, EPOCH, due));
@@ -319,7 +325,7 @@ mod tests {
         names.iter().for_each(|name| lost.add(&master(name), EPOCH, start));
         let asked = start + GRACE;
         assert_eq!(lost.take(4_000, asked).len(), 4_000);
-        names.iter().for_each(|name| lost.keep(&master(name), asked));
+        names.iter().for_each(|name| lost.retry_undecided(&master(name), asked));
         assert_eq!(lost.take(9, asked + 3 * GRACE), []);
         assert_eq!(lost.next_due(), Some(asked + 5 * GRACE));
     }
@@ -347,11 +353,11 @@ mod tests {
     fn a_new_term_begins_with_nobody_and_without_a_grace_nothing_is_kept() {
         let mut lost = Disconnected::new(GRACE);
         let start = Instant::now();
-        lost.lead(1);
+        lost.set_term(1);
         lost.add(&master("a"), EPOCH, start);
-        lost.lead(1);
+        lost.set_term(1);
         assert_eq!(lost.next_due(), Some(start + GRACE));
-        lost.lead(2);
+        lost.set_term(2);
         assert_eq!(lost.next_due(), None);
         let mut lost = Disconnected::new(Duration::ZERO);
         lost.add(&master("a"), EPOCH, start);

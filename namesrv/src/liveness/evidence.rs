@@ -8,15 +8,19 @@
 //! | --- | --- |
 //! | it has a connection to some replica | it lives |
 //! | its address accepts a connection | it lives, and will be back |
-//! | its address refuses the leader and one other replica | its process is gone, even if other replicas are silent |
-//! | the same in a cluster of one replica, which has no other to ask | its process is gone |
-//! | only one replica could dial its address, and was refused | the connections decide: every member must answer, and none may speak against it |
-//! | no replica may dial its address | the connections decide in the same way, but only if they were closed alone, and not with all of a load balancer (`connections/origins.rs`) |
+//! | the leader and one other replica both get "connection refused" at its address | its process is gone, even if other replicas are silent |
+//! | the cluster has only one replica, and it gets "connection refused" | its process is gone |
+//! | only one replica could dial its address, and got "connection refused" | the connections decide: every member must answer, and none may contradict |
+//! | no replica may dial its address | the connections decide in the same way, but only if they were *closed alone* (see below) |
 //! | anything else | its lease decides |
 //!
-//! Where the connections decide, these speak against it: a connection that the broker has not closed itself (a
-//! replica closed it, an answer was missing, or the last answer was an error), a connection that has renewed a later
-//! registration, and a member that does not answer. A replica that never had a connection of the broker says nothing.
+//! Where the connections decide, each of these contradicts that the broker is gone: a connection that the broker has
+//! not closed itself (a replica closed it, an answer was missing, or the last answer was an error), a connection that
+//! has renewed a later registration, and a member that does not answer. A replica that never had a connection of the
+//! broker counts neither for nor against.
+//!
+//! A connection was *closed alone* if an older connection of another broker from the same host is still open. That
+//! shows that no load balancer has restarted and closed all its connections (`connections/origins.rs`).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -27,23 +31,24 @@ use signpost_raft::machine::{Index, NodeId};
 
 use crate::routes::command::BrokerKey;
 
-/// Brokers speak to all replicas at once. If a replica has not heard a broker for so much longer than another one, its
-/// connection is dead although it looks open: a firewall has dropped it silently.
-const MISSED: Duration = Duration::from_secs(5);
+/// An open connection is stale if another replica has heard the broker more recently, by more than this time. Brokers
+/// send to all replicas at once, so a firewall must have dropped that connection silently. A stale connection is
+/// ignored only if the broker's port refuses connections.
+const STALE_CONNECTION_AFTER: Duration = Duration::from_secs(5);
 
 /// What one replica knows of one broker's connections to it. Sent between replicas: variants are only ever appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ConnectionState {
-    /// There was no connection. Replicas of the first release need `since`: this replica would know of a connection
-    /// that had renewed an epoch begun after that index.
-    Unseen { since: Option<Index> },
+    /// This replica knows of no connection of the broker. Only replicas of the first release use `since`: this replica
+    /// has seen every renewal of the epochs that began after that log index.
+    NoConnection { since: Option<Index> },
     /// A connection is open.
     Open,
-    /// No connection is open. The broker itself has closed the latest, which had renewed this epoch last.
-    Left { epoch: Index },
-    /// No connection is open. The latest, which had renewed this epoch last, has ended in a way that says nothing
-    /// about the broker.
-    Lost { epoch: Index },
+    /// No connection is open, and the broker itself closed the latest one. `epoch` is the last epoch renewed on it.
+    ClosedByBroker { epoch: Index },
+    /// No connection is open, and the latest one ended in a way that says nothing about the broker. `epoch` is the last
+    /// epoch renewed on it.
+    ClosedOtherwise { epoch: Index },
 }
 
 /// The result of dialling a broker's address. Sent between replicas: variants are only ever appended.
@@ -78,13 +83,17 @@ pub(crate) struct Probed {
     /// The host that this replica has dialled, and the result. It is the registered host or, if that may not be dialled,
     /// the host where the broker was found to listen. None: this replica may dial neither.
     pub(crate) dialled: Option<(IpAddr, Dialled)>,
-    /// Whether connections of other brokers show that no load balancer has restarted when this broker's one ended.
+    /// Whether an older connection of another broker from the same host is still open. If so, this broker's connection
+    /// was not closed by the restart of a load balancer.
     pub(crate) is_closed_alone: bool,
 }
 
-/// The broker without a name, which nobody can register. In a list of brokers it asks whether a replica knows
-/// [`Probe`], and it separates the two parts of a report.
-pub(super) fn nobody() -> BrokerKey {
+/// A key with an empty name, which no broker can register. It has two uses:
+/// - In `Request::ConnectionStates` it tests whether a replica supports [`Probe`]. Such a replica answers `Open` for
+///   it.
+/// - In a report to the leader it separates the direct entries (connections to the reporting replica) from the indirect
+///   ones (connections to other replicas).
+pub(super) fn marker_key() -> BrokerKey {
     BrokerKey { cluster: String::new(), name: String::new(), id: 0 }
 }
 
@@ -139,7 +148,7 @@ impl Evidence {
 
     /// Decides by the table at the top of this file.
     pub(crate) fn judge(&self) -> Judgement {
-        let is_refused = self.refuses_two();
+        let is_refused = self.is_refused_at_two_replicas();
         if self.is_connected(is_refused) {
             return Judgement::Connected;
         }
@@ -154,8 +163,9 @@ impl Evidence {
         if is_gone { Judgement::Gone } else { Judgement::Undecided }
     }
 
-    /// Whether the leader and another replica have found that nobody listens at its address.
-    fn refuses_two(&self) -> bool {
+    /// Whether the leader and another replica both got "connection refused" at the broker's address. In a cluster of
+    /// one, the leader alone is enough.
+    fn is_refused_at_two_replicas(&self) -> bool {
         let of_leader = self.by_replica.get(&self.leader).and_then(|of| of.address);
         let needed = self.by_replica.len().min(2);
         of_leader == Some(Dialled::Refused) && self.count(Dialled::Refused) >= needed
@@ -173,33 +183,33 @@ impl Evidence {
     fn is_connected(&self, is_refused: bool) -> bool {
         let last = self.last_heard();
         self.by_replica.values().any(|of| {
-            let has_missed_it = match (of.heard.open, last) {
-                (Some(open), Some(last)) => is_refused && open > last + MISSED,
+            let is_stale = match (of.heard.open, last) {
+                (Some(open), Some(last)) => is_refused && open > last + STALE_CONNECTION_AFTER,
                 _ => false,
             };
-            of.state == Some(ConnectionState::Open) && !has_missed_it
+            of.state == Some(ConnectionState::Open) && !is_stale
         })
     }
 
     /// Whether its connection was closed alone at every replica that the broker has left in this epoch.
     fn are_all_closed_alone(&self) -> bool {
-        let left = Some(ConnectionState::Left { epoch: self.epoch });
+        let left = Some(ConnectionState::ClosedByBroker { epoch: self.epoch });
         self.by_replica.values().all(|of| of.state != left || of.is_closed_alone)
     }
 
     pub(super) fn has_left_somewhere(&self) -> bool {
-        let left = Some(ConnectionState::Left { epoch: self.epoch });
+        let left = Some(ConnectionState::ClosedByBroker { epoch: self.epoch });
         self.by_replica.values().any(|of| of.state == left)
     }
 
     fn has_left_everywhere(&self) -> bool {
-        let speaks_against = |of: &Observation| match of.state {
-            Some(ConnectionState::Left { epoch }) => epoch > self.epoch,
-            Some(ConnectionState::Lost { epoch }) => epoch >= self.epoch,
-            Some(ConnectionState::Unseen { .. }) => false,
+        let contradicts = |of: &Observation| match of.state {
+            Some(ConnectionState::ClosedByBroker { epoch }) => epoch > self.epoch,
+            Some(ConnectionState::ClosedOtherwise { epoch }) => epoch >= self.epoch,
+            Some(ConnectionState::NoConnection { .. }) => false,
             Some(ConnectionState::Open) | None => true,
         };
-        self.has_left_somewhere() && !self.by_replica.values().any(speaks_against)
+        self.has_left_somewhere() && !self.by_replica.values().any(contradicts)
     }
 }
 

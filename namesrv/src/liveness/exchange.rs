@@ -14,7 +14,7 @@ use crate::service::request::Request;
 /// The pause between two questions.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a replica has to answer.
-const PATIENCE: Duration = Duration::from_millis(500);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How many brokers are in one answer. The others are in the next one.
 const BROKERS_MAX: usize = 4_096;
 
@@ -24,7 +24,7 @@ impl NameService {
         loop {
             sleep(INTERVAL).await;
             let others = self.other_members();
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + ANSWER_TIMEOUT;
             let asked = others.iter().map(|id| self.ask_connected(*id, deadline));
             let answers = join_all(asked).await;
             let has_unreported = {
@@ -34,7 +34,7 @@ impl NameService {
                 }
                 for (id, answer) in others.into_iter().zip(answers) {
                     match answer {
-                        Some(connected) => known.tell(id, connected),
+                        Some(connected) => known.record_answer(id, connected),
                         None => known.silent(id),
                     }
                 }

@@ -12,17 +12,18 @@ use crate::routes::command::BrokerKey;
 use crate::service::NameService;
 
 impl NameService {
-    /// This broker has renewed its registration on this connection.
-    pub(crate) fn look_for_home(self: &Arc<Self>, id: ConnectionId, key: &BrokerKey) {
-        let Ok(permit) = Arc::clone(&self.liveness.looks).try_acquire_owned() else { return };
-        let home = self.liveness.connections().possible_home(id, key, Instant::now());
-        let Some(home) = home.filter(|home| is_one_host(home.ip(), &self.log.status())) else {
+    /// Dials the source host of this connection in the background, and records it if the broker listens there. It is
+    /// called after each renewal on the connection.
+    pub(crate) fn probe_source_host(self: &Arc<Self>, id: ConnectionId, key: &BrokerKey) {
+        let Ok(permit) = Arc::clone(&self.liveness.host_probes).try_acquire_owned() else { return };
+        let socket = self.liveness.connections().source_socket_to_probe(id, key, Instant::now());
+        let Some(socket) = socket.filter(|at| is_one_host(at.ip(), &self.log.status())) else {
             return;
         };
         let (this, key) = (Arc::clone(self), key.clone());
         self.spawn(async move {
-            if this.liveness.dial(home).await == Dialled::Accepted {
-                this.liveness.connections().listens_at_home(id, &key);
+            if this.liveness.dial(socket).await == Dialled::Accepted {
+                this.liveness.connections().set_listen_host(id, &key);
             }
             drop(permit);
         });

@@ -12,7 +12,9 @@ use crate::service::NameService;
 use crate::service::request::Request;
 
 impl NameService {
-    /// Records the host from which a broker has sent a registration (even a refused one) or renewed its lease over HTTP.
+    /// Records a host at which this broker may be dialled. It is the host from which the broker has sent a registration
+    /// (even a refused one) or renewed its lease over HTTP, or one that another replica may dial
+    /// ([`Request::CallableAt`], or the answer to a probe).
     pub(crate) fn heard_from(&self, key: &BrokerKey, host: Option<IpAddr>) {
         let Some(host) = host else { return };
         let view = self.published.load();
@@ -37,8 +39,8 @@ impl NameService {
         is_callable.then_some(host)
     }
 
-    /// Before a broker registers over HTTP, this tells the leader that replicas may connect to that broker. The leader
-    /// then keeps topics out of the routes that were deleted while the broker was away.
+    /// Before a broker registers over HTTP, this tells the leader that replicas may connect to that broker. If topics
+    /// were deleted while the broker was away, the leader then leaves them out of its registration.
     pub(crate) async fn report_callable(self: &Arc<Self>, register: &Register, deadline: Instant) {
         if let Some(host) = self.callable_host(register) {
             let request = Request::CallableAt(register.key.clone(), host);

@@ -21,9 +21,9 @@ use crate::service::NameService;
 /// How many brokers are asked about at once. The others wait.
 const BROKERS_MAX: usize = 4_096;
 /// How long a member has to answer.
-const PATIENCE: Duration = Duration::from_millis(200);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long a quorum has to confirm this leader. Without it no lease can be ended.
-const ROUND_PATIENCE: Duration = Duration::from_secs(1);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A broker whose process may be gone.
 struct Suspect {
@@ -59,38 +59,38 @@ impl NameService {
 
     async fn inquiry_due(&self) {
         loop {
-            let told = self.liveness.told.notified();
+            let woken = self.liveness.wake_inquiry.notified();
             let due = self.liveness.disconnected().next_due();
             match due {
                 Some(due) if due <= Instant::now() => return,
                 Some(due) => tokio::select! {
-                    () = told => {}
+                    () = woken => {}
                     () = sleep_until(due) => {}
                 },
-                None => told.await,
+                None => woken.await,
             }
         }
     }
 
     /// Asks about these brokers, and ends the leases of those that are gone.
     async fn inquire(&self, brokers: Vec<(BrokerKey, Index)>) {
-        // The round begins before the first question, so that a lease which is renewed after the questions does not
-        // end.
-        let round = self.rounds.confirm_in_background(Instant::now() + ROUND_PATIENCE).await;
+        // The read-index round starts before any member is asked. Only leases that were last renewed before the round
+        // can end, so a broker that renews during the inquiry keeps its lease.
+        let round = self.rounds.confirm_in_background(Instant::now() + ROUND_TIMEOUT).await;
         match round {
             Ok(round) if round.leader == self.config.node_id => {
-                self.liveness.disconnected().lead(round.term);
+                self.liveness.disconnected().set_term(round.term);
                 let suspects = self.suspects(&brokers);
                 let suspects = self.gather(suspects).await;
                 self.conclude(&round, &brokers, suspects);
             }
             _ => {
                 let (mut disconnected, now) = (self.liveness.disconnected(), Instant::now());
-                brokers.iter().for_each(|(key, _)| disconnected.keep(key, now));
+                brokers.iter().for_each(|(key, _)| disconnected.retry_undecided(key, now));
             }
         }
         // Some of them may be due again.
-        self.liveness.told.notify_one();
+        self.liveness.wake_inquiry.notify_one();
     }
 
     fn conclude(&self, round: &Round, brokers: &[(BrokerKey, Index)], suspects: Vec<Suspect>) {
@@ -122,8 +122,8 @@ impl NameService {
                     Some(Judgement::Gone) if disconnected.is_due(key, *epoch, now) => {
                         due.push((key.clone(), *epoch));
                     }
-                    Some(Judgement::Gone) => disconnected.keep_gone(key, *epoch, round.started),
-                    Some(Judgement::Undecided) => disconnected.keep(key, round.started),
+                    Some(Judgement::Gone) => disconnected.retry_gone(key, *epoch, round.started),
+                    Some(Judgement::Undecided) => disconnected.retry_undecided(key, round.started),
                 }
             }
         }
@@ -135,7 +135,7 @@ impl NameService {
             if ended.contains(&broker) {
                 disconnected.remove(&broker.0, broker.1, round.started);
             } else {
-                disconnected.keep_gone(&broker.0, broker.1, round.started);
+                disconnected.retry_gone(&broker.0, broker.1, round.started);
             }
         }
     }
@@ -160,7 +160,7 @@ impl NameService {
 
     /// Asks every member what it knows, and dials the brokers.
     async fn gather(&self, mut suspects: Vec<Suspect>) -> Vec<Suspect> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
         let status = self.log.status();
         let keys: Vec<BrokerKey> = suspects.iter().map(|of| of.key.clone()).collect();
         let asked = status.members.iter().map(|member| async {
@@ -193,7 +193,7 @@ impl NameService {
             return clear;
         }
         let questions: Vec<Probe> = doubtful.iter().map(Suspect::probe).collect();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
         let asked = can_dial.iter().map(|member| async {
             let probed = self.ask_to_probe(*member, &questions, deadline).await;
             (*member, probed.map(|probed| (probed, Instant::now())))
@@ -205,35 +205,37 @@ impl NameService {
                 None => silent.push(member),
             }
         }
-        // Where another replica may dial because of what it has seen, this one may dial, too.
-        let (mut vouched, mut rest): (Vec<Suspect>, Vec<Suspect>) = doubtful
+        // If another replica was allowed to dial a broker, this replica may dial the same host.
+        let (mut allowed_by_others, mut rest): (Vec<Suspect>, Vec<Suspect>) = doubtful
             .into_iter()
             .partition(|suspect| !suspect.has_dialled(here) && suspect.dialled_host.is_some());
-        let questions: Vec<Probe> = vouched.iter().map(Suspect::probe).collect();
+        let questions: Vec<Probe> = allowed_by_others.iter().map(Suspect::probe).collect();
         let probed = self.probe_here(&questions).await;
-        take_in(vouched.iter_mut(), here, probed);
-        // A replica that could have dialled and does not say what it has found was not refused.
-        for suspect in vouched.iter_mut().chain(&mut rest) {
+        take_in(allowed_by_others.iter_mut(), here, probed);
+        // A replica that was asked to dial and did not answer counts as `Unanswered`.
+        for suspect in allowed_by_others.iter_mut().chain(&mut rest) {
             for member in &silent {
                 suspect.observation(*member).address = Some(Dialled::Unanswered);
             }
         }
-        clear.into_iter().chain(vouched).chain(rest).collect()
+        clear.into_iter().chain(allowed_by_others).chain(rest).collect()
     }
 
     async fn probe_here(&self, probes: &[Probe]) -> Findings {
         (self.probe(probes).await, Instant::now())
     }
 
-    /// The epoch of a stock broker at this address, if it has no connection to any replica that answers. Then a new
-    /// connection that speaks for the broker belongs to its process: the others were closed by a load balancer or by
-    /// replicas that were restarted. Another process would be connected.
-    pub(crate) async fn abandoned(&self, key: &BrokerKey, address: &str) -> Option<Index> {
+    /// Returns the epoch of the stock broker at this address, if no replica that answers has a connection of it.
+    ///
+    /// A request for that broker on a new connection then comes from the registered process, whose earlier connections
+    /// were closed by a load balancer or by restarts of replicas. If another process held the registration, that
+    /// process would be connected.
+    pub(crate) async fn epoch_if_disconnected(&self, key: &BrokerKey, address: &str) -> Option<Index> {
         let epoch = {
             let view = self.published.load();
             LiveBroker::stock(&view.tables, key).filter(|live| *live.address == *address)?.epoch
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
         let members = self.log.status().members;
         let keys = std::slice::from_ref(key);
         let asked =
@@ -281,9 +283,9 @@ impl Suspect {
         let mut last = None;
         for (replica, observation) in &self.evidence.by_replica {
             match observation.state? {
-                ConnectionState::Unseen { .. } => {}
+                ConnectionState::NoConnection { .. } => {}
                 ConnectionState::Open => return None,
-                ConnectionState::Left { .. } | ConnectionState::Lost { .. } => {
+                ConnectionState::ClosedByBroker { .. } | ConnectionState::ClosedOtherwise { .. } => {
                     last = last.max(Some(*self.closed.get(replica)?));
                 }
             }

@@ -4,8 +4,8 @@
 //! stay in the routes until its lease ends (docs/GUARANTEES.md, "Closed connections"):
 //!
 //! ```text
-//! a connection ends ──► the leader is told ──grace──► it asks every member, and dials the broker
-//!                                                          └──► evidence ──► end of the lease, or not
+//! a connection ends ──► its replica reports it to the leader ──grace──► the leader asks every member
+//!                       ──► the leader and the other members dial the broker ──► evidence ──► the lease ends, or not
 //! ```
 //!
 //! | file | holds |
@@ -63,10 +63,11 @@ use crate::mutex::lock;
 use crate::routes::command::BrokerKey;
 
 /// How long a broker's host has to answer.
-const DIAL_PATIENCE: Duration = Duration::from_millis(150);
+const DIAL_TIMEOUT: Duration = Duration::from_millis(150);
 
-/// How many brokers are dialled at once to find their hosts. The others are dialled when they register again.
-const LOOKS_MAX: usize = 256;
+/// How many brokers are dialled at once to find the hosts where they listen. The others are dialled when they register
+/// again.
+const HOST_PROBES_MAX: usize = 256;
 
 /// What one replica knows about the processes of brokers.
 pub(crate) struct Liveness {
@@ -75,11 +76,11 @@ pub(crate) struct Liveness {
     /// Used by the leader.
     disconnected: Mutex<Disconnected>,
     /// Wakes the task that tells the leader of ended connections.
-    ended: Notify,
+    wake_reporter: Notify,
     /// Wakes the leader's task that asks about disconnected brokers.
-    told: Notify,
-    /// Bounds the search for the hosts of brokers.
-    looks: Arc<Semaphore>,
+    wake_inquiry: Notify,
+    /// Limits how many brokers are dialled at once to find the hosts where they listen.
+    host_probes: Arc<Semaphore>,
     /// The network over which brokers are dialled. TCP, unless a simulation has set another one.
     network: Arc<OnceLock<Arc<dyn Network>>>,
     /// The keys for TLS with brokers. Unset: brokers are called in plain text.
@@ -95,9 +96,9 @@ impl Liveness {
             connections: Mutex::new(ConnectionTable::new(RandomState::new().hash_one(()))),
             others: Mutex::default(),
             disconnected: Mutex::new(Disconnected::new(config.close_grace)),
-            ended: Notify::new(),
-            told: Notify::new(),
-            looks: Arc::new(Semaphore::new(LOOKS_MAX)),
+            wake_reporter: Notify::new(),
+            wake_inquiry: Notify::new(),
+            host_probes: Arc::new(Semaphore::new(HOST_PROBES_MAX)),
             network: Arc::default(),
             tls_keys: Arc::default(),
             probe_networks: config.probe_networks.clone(),
@@ -120,28 +121,28 @@ impl Liveness {
 
     /// Whether this replica may dial this broker at this host: see `address`.
     pub(crate) fn may_dial(&self, key: &BrokerKey, host: IpAddr) -> bool {
-        self.connections().is_home(key, host)
-            || self.others().is_home(key, host)
+        self.connections().is_listen_host(key, host)
+            || self.others().is_listen_host(key, host)
             || lock(&self.hosts).get(key) == Some(&host)
             || address::is_within(&self.probe_networks, host)
     }
 
     /// The host where the process of this epoch listens, if a connection to any replica has shown it.
-    fn home(&self, key: &BrokerKey, epoch: Index) -> Option<IpAddr> {
-        let home = self.connections().home(key, epoch);
-        home.or_else(|| self.others().home(key, epoch))
+    fn listen_host(&self, key: &BrokerKey, epoch: Index) -> Option<IpAddr> {
+        let listen_host = self.connections().listen_host(key, epoch);
+        listen_host.or_else(|| self.others().listen_host(key, epoch))
     }
 
-    /// The leader may have to be told of a broker.
+    /// Wakes the task that reports disconnected brokers to the leader.
     pub(crate) fn tell_leader(&self) {
-        self.ended.notify_one();
+        self.wake_reporter.notify_one();
     }
 
     /// Finds out whether anybody listens there. The connection is closed at once, and nothing is sent.
     pub(crate) async fn dial(&self, socket: SocketAddr) -> Dialled {
         let address = socket.to_string();
         let dialling = self.network.get().map_or(&Tcp as &dyn Network, AsRef::as_ref);
-        match timeout(DIAL_PATIENCE, dialling.dial(&address)).await {
+        match timeout(DIAL_TIMEOUT, dialling.dial(&address)).await {
             Ok(Ok(_connection)) => Dialled::Accepted,
             Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
                 Dialled::Refused

@@ -12,10 +12,10 @@ use signpost_raft::machine::{Index, NodeId};
 
 use crate::routes::command::BrokerKey;
 
-/// Up to where another replica knows the connections to a replica.
+/// A cursor into the numbered changes of one replica's connections. Another replica sends it to get only later changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Position {
-    /// The process of that replica. Another process has other connections.
+    /// Identifies the process of that replica. After a restart it has other connections, and the numbers start again.
     pub(crate) process: u64,
     /// The changes up to this number are known.
     pub(crate) change: u64,
@@ -28,7 +28,7 @@ pub(crate) struct ConnectedBroker {
     /// The latest epoch that it has renewed there.
     pub(crate) epoch: Index,
     /// The host where it listens, if known.
-    pub(crate) home: Option<IpAddr>,
+    pub(crate) listen_host: Option<IpAddr>,
 }
 
 /// The brokers that have connected to a replica after some position. Sent between replicas.
@@ -56,7 +56,7 @@ struct OtherReplica {
 #[derive(Debug, Clone, Copy)]
 struct KnownBroker {
     epoch: Index,
-    home: Option<IpAddr>,
+    listen_host: Option<IpAddr>,
     /// The process of the replica that it had connected to.
     process: u64,
 }
@@ -84,19 +84,19 @@ impl OtherReplicas {
         self.replicas.get(&replica).map(|of| of.known).unwrap_or_default()
     }
 
-    /// A replica has answered.
-    pub(crate) fn tell(&mut self, replica: NodeId, Connected { upto, brokers }: Connected) {
+    /// Records the answer of a replica.
+    pub(crate) fn record_answer(&mut self, replica: NodeId, Connected { upto, brokers }: Connected) {
         let of = self.replicas.entry(replica).or_default();
         if of.known.process != upto.process {
             self.unreported.extend(of.brokers.keys().cloned());
         }
         (of.known, of.is_silent) = (upto, false);
-        for ConnectedBroker { key, epoch, home } in brokers {
-            of.brokers.insert(key, KnownBroker { epoch, home, process: upto.process });
+        for ConnectedBroker { key, epoch, listen_host } in brokers {
+            of.brokers.insert(key, KnownBroker { epoch, listen_host, process: upto.process });
         }
     }
 
-    /// A replica does not answer, or is no member any more.
+    /// Records that a replica does not answer, or is no longer a member.
     pub(crate) fn silent(&mut self, replica: NodeId) {
         if let Some(of) = self.replicas.get_mut(&replica)
             && !of.is_silent
@@ -107,15 +107,15 @@ impl OtherReplicas {
     }
 
     /// The host where the process of this epoch listens, if one of them knows it.
-    pub(crate) fn home(&self, key: &BrokerKey, epoch: Index) -> Option<IpAddr> {
+    pub(crate) fn listen_host(&self, key: &BrokerKey, epoch: Index) -> Option<IpAddr> {
         let told = self.replicas.values().filter_map(|of| of.brokers.get(key));
-        told.filter(|told| told.epoch >= epoch).find_map(|told| told.home)
+        told.filter(|told| told.epoch >= epoch).find_map(|told| told.listen_host)
     }
 
     /// Whether one of them says that this broker listens at this host.
-    pub(crate) fn is_home(&self, key: &BrokerKey, host: IpAddr) -> bool {
+    pub(crate) fn is_listen_host(&self, key: &BrokerKey, host: IpAddr) -> bool {
         let mut told = self.replicas.values().filter_map(|of| of.brokers.get(key));
-        told.any(|told| told.home == Some(host))
+        told.any(|told| told.listen_host == Some(host))
     }
 
     /// Whether the leader may have to be told of a broker.
@@ -147,12 +147,12 @@ impl OtherReplicas {
         taken
     }
 
-    /// The leader could not be told of these brokers.
+    /// Marks these brokers as unreported again, because the leader could not be told of them.
     pub(crate) fn return_unreported(&mut self, brokers: &[(BrokerKey, Index)]) {
         self.unreported.extend(brokers.iter().map(|(key, _)| key.clone()));
     }
 
-    /// There is a new leader, which must be told of all brokers.
+    /// Marks all brokers that have lost a connection as unreported, so that a new leader is told of them.
     pub(crate) fn report_all(&mut self) {
         for of in self.replicas.values() {
             let lost = of.brokers.iter().filter(|(_, told)| of.has_lost(told));
@@ -160,7 +160,7 @@ impl OtherReplicas {
         }
     }
 
-    /// Registrations of this broker up to this epoch have ended.
+    /// Forgets the registrations of this broker up to this epoch, which have ended.
     pub(crate) fn forget(&mut self, key: &BrokerKey, epoch: Index) {
         for of in self.replicas.values_mut() {
             if of.brokers.get(key).is_some_and(|told| told.epoch <= epoch) {
@@ -186,7 +186,7 @@ mod tests {
 
     fn connected(process: u64, names: &[&str]) -> Connected {
         let broker =
-            |name: &&str| ConnectedBroker { key: master(name), epoch: 50, home: Some(HOST) };
+            |name: &&str| ConnectedBroker { key: master(name), epoch: 50, listen_host: Some(HOST) };
         let upto = Position { process, change: names.len() as u64 };
         Connected { upto, brokers: names.iter().map(broker).collect() }
     }
@@ -200,11 +200,11 @@ mod tests {
     fn who_was_connected_to_a_replica_is_reported_when_that_ends_or_is_another_process() {
         for is_restarted in [true, false] {
             let mut others = OtherReplicas::default();
-            others.tell(2, connected(7, &["both", "two"]));
-            others.tell(3, connected(8, &["both"]));
+            others.record_answer(2, connected(7, &["both", "two"]));
+            others.record_answer(3, connected(8, &["both"]));
             assert!(!others.has_unreported());
             let lose = |others: &mut OtherReplicas| match is_restarted {
-                true => others.tell(2, connected(9, &[])),
+                true => others.record_answer(2, connected(9, &[])),
                 false => others.silent(2),
             };
             lose(&mut others);
@@ -215,22 +215,22 @@ mod tests {
             assert_eq!(unreported(&mut others), ["both", "two"], "a new leader is told, too");
             others.return_unreported(&[(master("two"), 50)]);
             assert_eq!(unreported(&mut others), ["two"]);
-            assert!(others.is_home(&master("two"), HOST), "so that it can be dialled");
+            assert!(others.is_listen_host(&master("two"), HOST), "so that it can be dialled");
             others.forget(&master("two"), 50);
             others.report_all();
             assert_eq!(unreported(&mut others), ["both"]);
-            assert!(!others.is_home(&master("two"), HOST));
+            assert!(!others.is_listen_host(&master("two"), HOST));
         }
     }
 
     #[test]
     fn who_has_come_back_or_is_here_is_not_reported() {
         let mut others = OtherReplicas::default();
-        others.tell(2, connected(7, &["a", "b"]));
+        others.record_answer(2, connected(7, &["a", "b"]));
         others.silent(2);
-        others.tell(2, connected(7, &[]));
+        others.record_answer(2, connected(7, &[]));
         assert_eq!(unreported(&mut others), [""; 0], "the same process: it had only been slow");
-        others.tell(2, connected(8, &["a"]));
+        others.record_answer(2, connected(8, &["a"]));
         assert_eq!(others.take_unreported(9, |key| *key.name == *"b"), []);
         assert_eq!(others.position(2), Position { process: 8, change: 1 });
         others.sweep(|_, _| false);

@@ -1,8 +1,9 @@
 //! A broker that registers over HTTP may keep one request open at any replica: its *presence*. That request counts as a
 //! connection of the broker, so its end makes the leader look whether the process is still there.
 //!
-//! Its end alone never removes a broker: two replicas must be refused at the broker's port. And it counts only if that
-//! port has accepted this replica while the broker lived, so that a firewall which rejects all replicas removes nobody.
+//! The end of a presence alone never removes a broker: two replicas must get "connection refused" at the broker's port
+//! (one is enough in a cluster of one). And a presence counts only if that port has accepted a connection from this
+//! replica while the broker lived, so that a firewall which rejects all replicas removes nobody.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use crate::reads::{Consistency, Read};
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
 
-/// An answered request counts for so much longer. The next one has arrived by then, and the leader need not be told.
+/// A presence still counts as open for this long after it was answered. The broker's next presence arrives within that
+/// time, so the leader need not be told.
 const OVERLAP: Duration = Duration::from_millis(200);
 
 /// How often a port that does not answer is dialled for one request. One lost packet must not leave a broker unwatched.
@@ -54,7 +56,7 @@ impl NameService {
     ) -> Result<bool, ServiceError> {
         let address = self.address_of(key, epoch).await?;
         let Some(host) = host else { return Ok(false) };
-        let id = self.liveness.connections().present(host, key, &address, Instant::now());
+        let id = self.liveness.connections().add_presence(host, key, &address, Instant::now());
         let request = OpenRequest { service: Arc::clone(self), id };
         let is_reachable = self.find_port(id, (key, epoch), &address, host).await;
         self.stop.run_until_cancelled(sleep_until(until)).await.ok_or(Unavailable::Stopping)?;
@@ -100,7 +102,7 @@ impl NameService {
         let mut connections = self.liveness.connections();
         connections.renewed(id, key, epoch, Instant::now());
         if registered.is_none() {
-            connections.listens_at_home(id, key);
+            connections.set_listen_host(id, key);
         }
         true
     }

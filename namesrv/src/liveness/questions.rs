@@ -1,8 +1,8 @@
 //! The two questions that a replica asks another one about brokers, and how they are answered.
 //!
-//! Members of the first release know only one: which connections of a broker they have
-//! ([`Request::ConnectionStates`]). So all members are asked that, and the list ends with a broker that cannot exist. A
-//! member that knows what this means says that this broker is connected, and can be asked to dial, too.
+//! Members of the first release support only [`Request::ConnectionStates`], which asks which connections of some
+//! brokers they have. So all members are asked that first, with [`marker_key`] at the end of the list. A member that
+//! also supports [`Request::Probe`] answers `Open` for that key, and can then be asked to dial.
 
 use std::net::SocketAddr;
 
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::address::{is_one_host, port_of, socket_of};
 use super::connections::LiveBroker;
-use super::evidence::{ConnectionState, Probe, Probed, nobody};
+use super::evidence::{ConnectionState, Probe, Probed, marker_key};
 use crate::answers::milliseconds;
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
@@ -33,7 +33,7 @@ impl NameService {
         if member == self.config.node_id {
             return Some((self.connection_states(keys), true));
         }
-        let asked = Request::ConnectionStates(keys.iter().cloned().chain([nobody()]).collect());
+        let asked = Request::ConnectionStates(keys.iter().cloned().chain([marker_key()]).collect());
         let mut states: Vec<ConnectionState> = self.ask(member, asked, deadline).await?;
         let dials = states.pop() == Some(ConnectionState::Open);
         (states.len() == keys.len()).then_some((states, dials))
@@ -54,7 +54,7 @@ impl NameService {
     pub(crate) fn connection_states(&self, keys: &[BrokerKey]) -> Vec<ConnectionState> {
         let view = self.published.load();
         let connections = self.liveness.connections();
-        let state = |key: &BrokerKey| match *key == nobody() {
+        let state = |key: &BrokerKey| match *key == marker_key() {
             true => ConnectionState::Open,
             false => connections.state_of(key, LiveBroker::of(&view.tables, key)),
         };
@@ -75,11 +75,11 @@ impl NameService {
                         || self.liveness.may_dial(&probe.key, socket.ip())
                 };
                 let registered = address.and_then(socket_of).filter(may_dial);
-                let at_home = || {
-                    let home = self.liveness.home(&probe.key, probe.epoch).or(probe.allowed_host)?;
-                    Some(SocketAddr::new(home, port_of(address?)?))
+                let at_listen_host = || {
+                    let listen_host = self.liveness.listen_host(&probe.key, probe.epoch).or(probe.allowed_host)?;
+                    Some(SocketAddr::new(listen_host, port_of(address?)?))
                 };
-                let socket = registered.or_else(at_home);
+                let socket = registered.or_else(at_listen_host);
                 let socket = socket.filter(|socket| is_one_host(socket.ip(), &status));
                 let is_closed_alone = socket.is_none()
                     && self.liveness.connections().is_closed_alone(&probe.key, now);

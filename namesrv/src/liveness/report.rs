@@ -7,7 +7,7 @@ use signpost_raft::machine::Index;
 use tokio::time::{Instant, sleep};
 
 use super::connections::LiveBroker;
-use super::evidence::{ConnectionState, nobody};
+use super::evidence::{ConnectionState, marker_key};
 use crate::errors::ServiceError;
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
@@ -16,7 +16,7 @@ use crate::service::request::Request;
 /// How many brokers are in one call.
 const REPORT_MAX: usize = 4_096;
 /// How long the leader has to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before a failed call is made again.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -29,7 +29,7 @@ impl NameService {
     pub(crate) async fn report_disconnected(self: Arc<Self>) {
         // Every epoch that was renewed here before now began at or below the index of this round.
         loop {
-            match self.rounds.confirm_in_background(Instant::now() + PATIENCE).await {
+            match self.rounds.confirm_in_background(Instant::now() + LEADER_TIMEOUT).await {
                 Ok(round) => break self.liveness.connections().set_since(round.index),
                 Err(_) => sleep(PAUSE).await,
             }
@@ -49,7 +49,7 @@ impl NameService {
             let (own, of_others) = self.take_unreported();
             if own.is_empty() && of_others.is_empty() {
                 tokio::select! {
-                    () = self.liveness.ended.notified() => {}
+                    () = self.liveness.wake_reporter.notified() => {}
                     changed = status.changed() => {
                         if changed.is_err() {
                             return;
@@ -59,9 +59,9 @@ impl NameService {
                 continue;
             }
             // A leader of the first release ignores the separator and treats all brokers alike.
-            let separator = [(nobody(), 0)];
+            let separator = [(marker_key(), 0)];
             let report = [&own[..], &separator, &of_others].concat();
-            let reported = self.call::<()>(None, Request::Left(report), Instant::now() + PATIENCE);
+            let reported = self.call::<()>(None, Request::Left(report), Instant::now() + LEADER_TIMEOUT);
             if let Err(error) = reported.await {
                 tracing::debug!(%error, "the leader could not be told of disconnected brokers");
                 self.liveness.others().return_unreported(&of_others);
@@ -86,7 +86,7 @@ impl NameService {
     }
 
     /// Takes in, at the leader, a report that these brokers may have no connection any more. They had renewed these
-    /// epochs. The brokers after [`nobody`] had their connections to other replicas.
+    /// epochs. The brokers after [`marker_key`] had their connections to other replicas.
     ///
     /// # Errors
     /// No quorum has confirmed that this replica leads. The report must be sent again.
@@ -101,23 +101,23 @@ impl NameService {
         let now = Instant::now();
         {
             let mut disconnected = self.liveness.disconnected();
-            disconnected.lead(round.term);
-            let mut is_hearsay = false;
+            disconnected.set_term(round.term);
+            let mut is_indirect = false;
             for (key, renewed) in brokers {
-                is_hearsay |= *key == nobody();
+                is_indirect |= *key == marker_key();
                 // A stock broker's connection may have renewed an earlier epoch: the one that began the live epoch may
                 // have been to a replica that is down. A registration over HTTP is judged by its own presence alone.
                 let stock = LiveBroker::stock(&view.tables, key);
                 let own = LiveBroker::of(&view.tables, key).filter(|live| live.epoch == *renewed);
                 if let Some(live) = stock.filter(|live| live.epoch >= *renewed).or(own) {
-                    match is_hearsay {
-                        true => disconnected.add_hearsay(key, live.epoch, now),
+                    match is_indirect {
+                        true => disconnected.add_indirect(key, live.epoch, now),
                         false => disconnected.add(key, live.epoch, now),
                     }
                 }
             }
         }
-        self.liveness.told.notify_one();
+        self.liveness.wake_inquiry.notify_one();
         Ok(())
     }
 }

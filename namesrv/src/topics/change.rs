@@ -13,7 +13,7 @@ use super::holders::{Reach, away, holders, live_master};
 use super::pending::{self, PENDING_TOPICS, Todo, Todos};
 use super::settings::config_of;
 use super::telling::BrokerCall;
-use super::{Listing, Listings, settings, system};
+use super::{OverrideGuard, TopicOverride, settings, system};
 use crate::access::Caller;
 use crate::answers::{MissingBroker, QueueChange, TopicChange, TopicChanged, Written};
 use crate::errors::{Missing, ServiceError};
@@ -93,7 +93,7 @@ impl NameService {
         let (this, caller) = (Arc::clone(self), caller.clone());
         let task = async move { this.change_locked(&caller, &topic, change, deadline).await };
         let changed = self.tasks.spawn(task).await;
-        changed.unwrap_or_else(|_| Err(ServiceError::unknown("the change was cut")))
+        changed.unwrap_or_else(|_| Err(ServiceError::unknown("the change was interrupted")))
     }
 
     async fn change_locked(
@@ -127,9 +127,9 @@ impl NameService {
         }
         let brokers = settings::changed(&view.tables, topic, changes);
         let reaches = self.reaches(view, brokers.keys()).await;
-        let listings = Listings::new(&self.topics, topic, brokers.keys());
+        let overrides = OverrideGuard::new(&self.topics, topic, brokers.keys());
         let mut left = pending::of_topic(&view.tables, topic);
-        let missing = self.delete_former(&listings, &reaches, &mut left, deadline).await?;
+        let missing = self.delete_former(&overrides, &reaches, &mut left, deadline).await?;
 
         // No route leads to a broker that still has the former topic.
         let (former, routed): (BTreeMap<_, _>, BTreeMap<_, _>) =
@@ -143,7 +143,7 @@ impl NameService {
         }
         let todo = |(name, queues)| (name, Todo { put: put(&queues), ..Todo::default() });
         let todos: Todos = routed.into_iter().map(todo).collect();
-        let told = self.tell_brokers(&listings, todos, &reaches, deadline).await;
+        let told = self.tell_brokers(&overrides, todos, &reaches, deadline).await;
         self.answer_change(topic, written, told, left, missing, deadline).await
     }
 
@@ -152,7 +152,7 @@ impl NameService {
     /// the new topic could be deleted later. Returns why some brokers have not deleted it.
     async fn delete_former(
         &self,
-        listings: &Listings<'_>,
+        overrides: &OverrideGuard<'_>,
         reaches: &BTreeMap<BrokerName, Reach>,
         left: &mut Todos,
         deadline: Instant,
@@ -169,17 +169,17 @@ impl NameService {
         let asks = |name: &BrokerName| matches!(reaches[name], Reach::Asks(_));
         let (asking, called): (Todos, Todos) = former.into_iter().partition(|(name, _)| asks(name));
         let until = patience(deadline);
-        let deletions = asking.keys().map(|name| self.await_deletion(listings.topic, name, until));
+        let deletions = asking.keys().map(|name| self.await_deletion(overrides.topic, name, until));
         join_all(deletions).await;
         // A broker that has not deleted it by now was registered by hand.
         left.retain(|name, _| !asking.contains_key(name));
-        for (name, todo, why) in self.tell_brokers(listings, called, reaches, deadline).await {
+        for (name, todo, why) in self.tell_brokers(overrides, called, reaches, deadline).await {
             match why {
                 Some(why) if !todo.is_done() => drop(missing.insert(name, why)),
                 _ => drop(left.remove(&name)),
             }
         }
-        self.remember(listings.topic, left, deadline).await?;
+        self.remember(overrides.topic, left, deadline).await?;
         Ok(missing)
     }
 
@@ -198,20 +198,20 @@ impl NameService {
         let reaches = self.reaches(view, names.iter()).await;
         let mut away = if names.is_empty() { BTreeSet::new() } else { away(&view.tables) };
         away.retain(|name| !names.contains(name));
-        let listings = Listings::new(&self.topics, topic, names.iter().chain(&away));
+        let overrides = OverrideGuard::new(&self.topics, topic, names.iter().chain(&away));
         // One of these may come back before the deletion is remembered for it.
-        away.iter().for_each(|name| listings.set(name, Listing::IgnoredIfTold));
+        away.iter().for_each(|name| overrides.set(name, TopicOverride::IgnoredIfCallable));
         // Until a broker has confirmed the deletion, the topic is ignored in its registrations. That is not so for
         // brokers that were registered by hand, as far as is known.
         let ignored = reaches.iter().filter(|(_, reach)| !matches!(reach, Reach::Asks(_)));
-        ignored.for_each(|(name, _)| listings.set(name, Listing::Ignored));
+        ignored.for_each(|(name, _)| overrides.set(name, TopicOverride::Ignored));
         let command = RouteCommand::DeleteTopic { topic: topic.clone(), cluster: None };
         let written = self.proposals.write(caller, command, deadline).await?;
         let delete = Some(written.index);
         left.extend(away.into_iter().map(|name| (name, Todo { delete, put: None, away: true })));
         let todo = |name| (name, Todo { delete, ..Todo::default() });
         let todos = names.into_iter().map(todo).collect();
-        let told = self.tell_brokers(&listings, todos, &reaches, deadline).await;
+        let told = self.tell_brokers(&overrides, todos, &reaches, deadline).await;
         self.answer_change(topic, written, told, left, BTreeMap::new(), deadline).await
     }
 
@@ -263,7 +263,7 @@ impl NameService {
     /// Has these brokers do what is left to do, all at once. Returns what is still left then.
     async fn tell_brokers(
         &self,
-        listings: &Listings<'_>,
+        overrides: &OverrideGuard<'_>,
         todos: Todos,
         reaches: &BTreeMap<BrokerName, Reach>,
         deadline: Instant,
@@ -271,7 +271,7 @@ impl NameService {
         let until = patience(deadline);
         let telling = todos.into_iter().map(|(name, mut todo)| async move {
             let reach = &reaches[&name];
-            let outcome = self.tell_broker(listings, &name, &mut todo, reach, until).await;
+            let outcome = self.tell_broker(overrides, &name, &mut todo, reach, until).await;
             (name, todo, outcome.err())
         });
         join_all(telling).await
@@ -294,7 +294,7 @@ impl NameService {
     /// Why something is left, and what happens next.
     pub(super) async fn tell_broker(
         &self,
-        listings: &Listings<'_>,
+        overrides: &OverrideGuard<'_>,
         name: &BrokerName,
         todo: &mut Todo,
         reach: &Reach,
@@ -317,11 +317,11 @@ impl NameService {
         let later = |why| format!("{why}; it gets the change when it is back");
         let cluster = self.log.status().cluster.map(|uuid| uuid.to_string()).unwrap_or_default();
         let key = self.key_for_brokers();
-        let call = BrokerCall { broker, topic: listings.topic, cluster, key, until };
+        let call = BrokerCall { broker, topic: overrides.topic, cluster, key, until };
         if let Some(index) = todo.delete {
             self.topics.delete_at(&call, index).await.map_err(later)?;
             todo.delete = None;
-            listings.set(name, Listing::Counts);
+            overrides.set(name, TopicOverride::Accepted);
         }
         if let Some(put) = &todo.put {
             self.topics.put_at(&call, put).await.map_err(later)?;

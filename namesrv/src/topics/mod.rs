@@ -54,9 +54,10 @@ use crate::routes::command::{BrokerName, Patch, Register, Topic};
 /// How many changes of topics may be in progress or wait.
 const CHANGES_MAX: usize = 4_096;
 
-/// Stock brokers repeat their registrations at least once a minute.
+/// A broker that has not registered a topic for this long no longer has it. Stock brokers repeat their registrations at
+/// least once a minute.
 const LISTED_FOR: Duration = Duration::from_secs(70);
-/// When there are so many, older listings are forgotten.
+/// When `Topics::last_registered` would grow beyond this size, entries older than [`LISTED_FOR`] are dropped.
 const LISTED_MAX: usize = 10_000;
 
 /// What the leader keeps to change topics on brokers.
@@ -65,21 +66,21 @@ pub(crate) struct Topics {
     locks: KeyedLocks<Topic>,
     /// For each broker that is being told of a change of a topic: whether the topic is accepted in its registrations.
     /// This takes precedence over the pending row.
-    telling: Mutex<BTreeMap<(Topic, BrokerName), Listing>>,
+    overrides: Mutex<BTreeMap<(Topic, BrokerName), TopicOverride>>,
     /// When brokers have last registered topics that count as deleted there.
-    listed: Mutex<BTreeMap<(Topic, BrokerName), Instant>>,
+    last_registered: Mutex<BTreeMap<(Topic, BrokerName), Instant>>,
     lags: lag::RecentLags,
 }
 
-/// Whether a topic counts in the registrations of a broker.
+/// Whether a topic is accepted in the registrations of a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Listing {
-    Counts,
+enum TopicOverride {
+    Accepted,
     /// The broker has not confirmed its deletion.
     Ignored,
     /// The topic was deleted while the broker was away. It is ignored only if the broker can be told of the deletion.
     /// Otherwise, for example after a manual registration, it is accepted.
-    IgnoredIfTold,
+    IgnoredIfCallable,
 }
 
 impl Topics {
@@ -88,8 +89,8 @@ impl Topics {
         Self {
             client,
             locks,
-            telling: Mutex::default(),
-            listed: Mutex::default(),
+            overrides: Mutex::default(),
+            last_registered: Mutex::default(),
             lags: Default::default(),
         }
     }
@@ -116,7 +117,8 @@ impl Topics {
         Cow::Owned(register)
     }
 
-    /// The patch without such topics.
+    /// The patch without the topics whose deletion this broker has not confirmed. Topics that were deleted while the
+    /// broker was away stay in the patch, as in [`Self::without_deleted`] with `can_be_told` false.
     pub(crate) fn patch_without_deleted<'p>(
         &self,
         tables: &RouteTables,
@@ -138,16 +140,17 @@ impl Topics {
     }
 
     fn note_listed(&self, broker: &BrokerName, topics: &BTreeSet<Topic>) {
-        let (mut listed, now) = (lock(&self.listed), Instant::now());
-        if listed.len() + topics.len() > LISTED_MAX {
-            listed.retain(|_, last| now < *last + LISTED_FOR);
+        let (mut last_registered, now) = (lock(&self.last_registered), Instant::now());
+        if last_registered.len() + topics.len() > LISTED_MAX {
+            last_registered.retain(|_, last| now < *last + LISTED_FOR);
         }
-        listed.extend(topics.iter().map(|topic| ((topic.clone(), broker.clone()), now)));
+        last_registered.extend(topics.iter().map(|topic| ((topic.clone(), broker.clone()), now)));
     }
 
-    /// Whether this broker has not registered the topic for so long that it cannot have it any more.
+    /// Whether this broker has left the deleted topic out of its registrations for [`LISTED_FOR`], or is not known to
+    /// have registered it at all. Then the broker no longer has the topic.
     fn is_unlisted(&self, broker: &BrokerName, topic: &Topic) -> bool {
-        let last = lock(&self.listed).get(&(topic.clone(), broker.clone())).copied();
+        let last = lock(&self.last_registered).get(&(topic.clone(), broker.clone())).copied();
         last.is_none_or(|last| last + LISTED_FOR <= Instant::now())
     }
 
@@ -165,12 +168,12 @@ impl Topics {
                 deleted.insert(topic.to_owned());
             }
         }
-        for ((topic, of), listing) in &*lock(&self.telling) {
+        for ((topic, of), rule) in &*lock(&self.overrides) {
             if of == broker && lists(topic) {
-                match listing {
-                    Listing::Ignored => deleted.insert(topic.clone()),
-                    Listing::IgnoredIfTold => can_be_told && deleted.insert(topic.clone()),
-                    Listing::Counts => deleted.remove(topic),
+                match rule {
+                    TopicOverride::Ignored => deleted.insert(topic.clone()),
+                    TopicOverride::IgnoredIfCallable => can_be_told && deleted.insert(topic.clone()),
+                    TopicOverride::Accepted => deleted.remove(topic),
                 };
             }
         }
@@ -178,14 +181,14 @@ impl Topics {
     }
 }
 
-/// Decides whether a topic counts in the registrations of some brokers, until this is dropped.
-struct Listings<'t> {
+/// Overrides whether a topic is accepted in the registrations of some brokers. The overrides end when this is dropped.
+struct OverrideGuard<'t> {
     topics: &'t Topics,
     topic: &'t Topic,
     brokers: Vec<BrokerName>,
 }
 
-impl<'t> Listings<'t> {
+impl<'t> OverrideGuard<'t> {
     fn new<'n>(
         topics: &'t Topics,
         topic: &'t Topic,
@@ -194,16 +197,16 @@ impl<'t> Listings<'t> {
         Self { topics, topic, brokers: brokers.cloned().collect() }
     }
 
-    fn set(&self, broker: &BrokerName, listing: Listing) {
-        lock(&self.topics.telling).insert((self.topic.clone(), broker.clone()), listing);
+    fn set(&self, broker: &BrokerName, rule: TopicOverride) {
+        lock(&self.topics.overrides).insert((self.topic.clone(), broker.clone()), rule);
     }
 }
 
-impl Drop for Listings<'_> {
+impl Drop for OverrideGuard<'_> {
     fn drop(&mut self) {
-        let mut telling = lock(&self.topics.telling);
+        let mut overrides = lock(&self.topics.overrides);
         for broker in std::mem::take(&mut self.brokers) {
-            telling.remove(&(self.topic.clone(), broker));
+            overrides.remove(&(self.topic.clone(), broker));
         }
     }
 }

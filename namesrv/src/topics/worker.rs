@@ -14,7 +14,7 @@ use super::change::patience;
 use super::holders::{Reach, live_master};
 use super::pending::{self, PENDING_TOPICS, Todo, Todos};
 use super::settings::queues_of;
-use super::{Listing, Listings};
+use super::{OverrideGuard, TopicOverride};
 use crate::answers::Written;
 use crate::errors::ServiceError;
 use crate::log::Role;
@@ -145,14 +145,14 @@ impl NameService {
             }
             return self.remember_one(topic, &mut todos, name, &Todo::default(), deadline).await;
         }
-        let listings = Listings::new(&self.topics, topic, [name].into_iter());
+        let overrides = OverrideGuard::new(&self.topics, topic, [name].into_iter());
         drop(view);
         // The deletion is removed from the pending row before the topic is created again.
         let Todo { delete, put, .. } = todo;
         if delete.is_some() {
-            listings.set(name, Listing::Ignored);
+            overrides.set(name, TopicOverride::Ignored);
             let mut left = Todo { delete, ..Todo::default() };
-            self.tell_broker(&listings, name, &mut left, &reach, patience(deadline)).await?;
+            self.tell_broker(&overrides, name, &mut left, &reach, patience(deadline)).await?;
             left.put.clone_from(&put);
             self.remember_one(topic, &mut todos, name, &left, deadline).await?;
         }
@@ -164,7 +164,7 @@ impl NameService {
             let Written { index, .. } =
                 self.proposals.write(&caller, command, deadline).await.map_err(failed)?;
             let mut left = Todo { put: Some(TopicPut { index, queues }), ..Todo::default() };
-            self.tell_broker(&listings, name, &mut left, &reach, patience(deadline)).await?;
+            self.tell_broker(&overrides, name, &mut left, &reach, patience(deadline)).await?;
             self.remember_one(topic, &mut todos, name, &left, deadline).await?;
         }
         tracing::info!(broker = %name, topic, "a broker has caught up with a topic's change");

@@ -9,7 +9,7 @@ use signpost_remoting::connection::CloseReason;
 use signpost_remoting::connection::Ended;
 use tokio::time::Instant;
 
-use super::history::{RegistrationHash, RequestHistory, Turn};
+use super::history::{QueueTicket, RegistrationHash, RequestHistory};
 use crate::errors::ServiceError;
 use crate::mutex::lock;
 use crate::routes::command::BrokerKey;
@@ -30,7 +30,7 @@ impl BrokerConnections {
         lock(&self.history)
     }
 
-    /// A request of this broker has arrived.
+    /// Records a request of this broker, and returns its place in the queue.
     ///
     /// # Errors
     /// There are too many brokers on this connection.
@@ -39,7 +39,7 @@ impl BrokerConnections {
         connection: &Connection,
         key: &BrokerKey,
         address: &str,
-    ) -> Result<Turn, ServiceError> {
+    ) -> Result<QueueTicket, ServiceError> {
         // The client's host, also behind a load balancer that is trusted to name it.
         let (id, host) = (connection.id(), connection.origin().ip().to_canonical());
         let arrived = || {
@@ -49,8 +49,8 @@ impl BrokerConnections {
         self.history().arrive(id, connection, key, arrived)
     }
 
-    /// A registration was answered with success. `unchanged`: its hash, and the digest of the content to which
-    /// it was equal.
+    /// Records a successful registration. If the leader found it unchanged, `unchanged` holds its hash and the digest
+    /// of the registered content.
     pub(super) fn registered(
         &self,
         id: u64,
@@ -66,7 +66,7 @@ impl BrokerConnections {
         self.after_renewal(id, key, has_ended);
     }
 
-    /// A heartbeat, or another request that renews the lease, was answered with success.
+    /// Records that a heartbeat, or another request that renews the lease, has succeeded.
     pub(super) fn renewed(&self, id: u64, key: &BrokerKey, epoch: Index) {
         let now = Instant::now();
         let has_ended = self.service.liveness.connections().renewed(id, key, epoch, now);
@@ -77,17 +77,17 @@ impl BrokerConnections {
         if has_ended {
             self.service.liveness.tell_leader();
         } else {
-            self.service.look_for_home(id, key);
+            self.service.probe_source_host(id, key);
         }
     }
 
-    /// This broker has unregistered.
+    /// Records that this broker has unregistered on this connection.
     pub(super) fn leave(&self, id: u64, key: &BrokerKey) {
         self.history().leave(id, key);
         self.service.liveness.connections().unregistered(id, key);
     }
 
-    /// A connection has ended.
+    /// Records the end of a connection.
     pub(super) fn ended(&self, id: u64, ended: &Ended) {
         self.history().end(id);
         let by_broker = ended.is_clean_close_by_peer();

@@ -1,4 +1,5 @@
-//! Limits the memory and the time for reading registrations. The inflated size counts.
+//! Limits the memory and the CPU time that parsing registrations takes. A compressed registration counts with its size
+//! after decompression.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -10,35 +11,35 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::config::NodeConfig;
 
-/// Each registration that is being read and compared holds a permit for this many of its bytes, so that a few
+/// Each registration that is being parsed and compared holds a permit for this many of its bytes, so that a few
 /// large ones do not take all memory.
 const BYTES_PER_PERMIT: usize = 64 * 1024;
 
-/// How many of the largest uncompressed registrations may be read at once.
+/// How many of the largest uncompressed registrations may be parsed at once.
 const LARGEST_AT_ONCE: u32 = 4;
 
-/// Larger registrations are read on a thread of their own, because the runtime's threads serve all other
+/// Larger registrations are parsed on a thread of their own, because the runtime's threads serve all other
 /// requests. This many bytes take about a millisecond.
 const SMALL_BYTES: usize = 256 * 1024;
 
 /// A registration gets one more second for so many bytes. A stock broker waits 24 s for its answer.
 const BYTES_PER_SECOND: usize = 4 * 1024 * 1024;
 
-/// Reads registrations.
+/// Parses registrations.
 pub(super) struct RegistrationDecoder {
-    /// Memory for registrations that are being read and compared.
+    /// Memory for registrations that are being parsed and compared.
     permits: Semaphore,
     permits_max: u32,
-    /// One large registration is read at a time, because two would take all cores of a small machine.
-    turn: Arc<Semaphore>,
+    /// One large registration is parsed at a time, because two would take all cores of a small machine.
+    large_decode_permit: Arc<Semaphore>,
     inflated_bytes_max: usize,
 }
 
 /// Memory for one registration, until this is dropped.
 pub(super) struct ReadPermit<'d> {
-    /// Whether it takes long to read and to compare the registration.
+    /// Whether it takes long to parse and to compare the registration.
     pub(super) is_large: bool,
-    /// How much longer than other writes it may take to read, to replicate and to apply.
+    /// How much longer than other writes it may take to parse, to replicate and to apply.
     pub(super) more_time: Duration,
     _permits: SemaphorePermit<'d>,
 }
@@ -50,12 +51,12 @@ impl RegistrationDecoder {
         Self {
             permits: Semaphore::new(permits_max as usize),
             permits_max,
-            turn: Arc::new(Semaphore::new(1)),
+            large_decode_permit: Arc::new(Semaphore::new(1)),
             inflated_bytes_max: config.remoting.inflated_bytes,
         }
     }
 
-    /// Waits for the memory that reading this body takes.
+    /// Waits for the memory that parsing this body takes.
     ///
     /// # Errors
     /// The body cannot be inflated, or inflates to more than is allowed.
@@ -73,7 +74,7 @@ impl RegistrationDecoder {
         Ok(ReadPermit { is_large: bytes > SMALL_BYTES, more_time, _permits: permits })
     }
 
-    /// How many bytes have to be read.
+    /// How many bytes have to be parsed.
     async fn measure(&self, version: i32, body: &Bytes) -> Result<usize, BodyError> {
         match RegisterBody::bytes_to_read(version, body, SMALL_BYTES) {
             Err(BodyError::TooLarge { .. }) => {
@@ -85,7 +86,7 @@ impl RegistrationDecoder {
         }
     }
 
-    /// Runs the work of reading an admitted registration.
+    /// Runs the work of parsing an admitted registration.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         permit: &ReadPermit<'_>,
@@ -99,11 +100,11 @@ impl RegistrationDecoder {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        let turn = Arc::clone(&self.turn).acquire_owned().await;
+        let large_decode_permit = Arc::clone(&self.large_decode_permit).acquire_owned().await;
         let done = tokio::task::spawn_blocking(move || {
             let done = work();
             // The next one begins after this one, even if the caller no longer waits.
-            drop(turn);
+            drop(large_decode_permit);
             done
         });
         match done.await {

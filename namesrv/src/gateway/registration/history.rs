@@ -52,7 +52,7 @@ struct Repeats {
 
 /// The place of a request in the queue of its broker on its connection.
 #[derive(Debug)]
-pub(super) struct Turn {
+pub(super) struct QueueTicket {
     before: Option<Predecessor>,
     done: Option<oneshot::Sender<Predecessor>>,
 }
@@ -62,7 +62,7 @@ pub(super) struct Turn {
 #[derive(Debug)]
 struct Predecessor(oneshot::Receiver<Predecessor>);
 
-impl Turn {
+impl QueueTicket {
     /// Waits until all requests before this one have been handled. The next one waits until `self` is dropped.
     pub(super) async fn wait(&mut self) {
         while let Some(Predecessor(before)) = &mut self.before {
@@ -71,7 +71,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for QueueTicket {
     fn drop(&mut self) {
         if let (Some(done), Some(before)) = (self.done.take(), self.before.take()) {
             done.send(before).ok();
@@ -84,8 +84,8 @@ impl<C: Clone> RequestHistory<C> {
         Self { connections: BTreeMap::new() }
     }
 
-    /// A request of this broker has arrived on this connection. `former` returns the epoch that earlier
-    /// connections have renewed last; `Registrar::register` says what it is for.
+    /// Queues a request of this broker on this connection. `former` returns the epoch that earlier connections have
+    /// renewed last; `NameService::lead_registration` says what it is for.
     ///
     /// # Errors
     /// There are too many brokers on this connection.
@@ -95,21 +95,21 @@ impl<C: Clone> RequestHistory<C> {
         connection: &C,
         key: &BrokerKey,
         former: impl FnOnce() -> Option<Index>,
-    ) -> Result<Turn, ServiceError> {
+    ) -> Result<QueueTicket, ServiceError> {
         let opened = || OpenConnection { connection: connection.clone(), brokers: BTreeMap::new() };
         let brokers = &mut self.connections.entry(id).or_insert_with(opened).brokers;
         if !brokers.contains_key(key) && brokers.len() >= BROKERS_PER_CONNECTION_MAX {
             return Err(ServiceError::overloaded("brokers on one connection"));
         }
-        // This is called for every request, because it also notes them.
+        // `former` is called for every request, not only the first, because it also records the request in `liveness`.
         let former = former();
         let new = BrokerRequests { former, repeats: None, last: None };
-        Ok(brokers.entry(key.clone()).or_insert(new).turn())
+        Ok(brokers.entry(key.clone()).or_insert(new).next_ticket())
     }
 
-    /// The same for a request that has no effect without earlier ones on this connection.
-    pub(super) fn arrive_again(&mut self, id: u64, key: &BrokerKey) -> Option<Turn> {
-        Some(self.broker(id, key)?.turn())
+    /// Like [`Self::arrive`], for a request that has no effect without earlier ones on this connection.
+    pub(super) fn arrive_again(&mut self, id: u64, key: &BrokerKey) -> Option<QueueTicket> {
+        Some(self.broker(id, key)?.next_ticket())
     }
 
     /// The epoch and the content digest at which the leader found this registration unchanged.
@@ -123,13 +123,13 @@ impl<C: Clone> RequestHistory<C> {
         repeats.hashes.contains(&hash).then_some((repeats.epoch, repeats.content_digest))
     }
 
-    /// The epoch that earlier connections had renewed last; see `Registrar::register`.
+    /// The epoch that earlier connections had renewed last; see `NameService::lead_registration`.
     pub(super) fn former(&mut self, id: u64, key: &BrokerKey) -> Option<Index> {
         self.broker(id, key)?.former
     }
 
-    /// A registration was answered with success. `unchanged`: its hash, and the digest of the content to which
-    /// it was equal.
+    /// Records a successful registration. If the leader found it unchanged, `unchanged` holds its hash and the digest
+    /// of the registered content.
     pub(super) fn registered(
         &mut self,
         id: u64,
@@ -156,14 +156,14 @@ impl<C: Clone> RequestHistory<C> {
         }
     }
 
-    /// This broker has unregistered on this connection.
+    /// Records that this broker has unregistered on this connection.
     pub(super) fn leave(&mut self, id: u64, key: &BrokerKey) {
         if let Some(open) = self.connections.get_mut(&id) {
             open.brokers.remove(key);
         }
     }
 
-    /// A connection has ended.
+    /// Records the end of a connection.
     pub(super) fn end(&mut self, id: u64) {
         self.connections.remove(&id);
     }
@@ -179,9 +179,9 @@ impl<C: Clone> RequestHistory<C> {
 }
 
 impl BrokerRequests {
-    fn turn(&mut self) -> Turn {
+    fn next_ticket(&mut self) -> QueueTicket {
         let (done, last) = oneshot::channel();
-        Turn { before: self.last.replace(Predecessor(last)), done: Some(done) }
+        QueueTicket { before: self.last.replace(Predecessor(last)), done: Some(done) }
     }
 }
 
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
     use crate::fake_log::master as key;
 
-    fn arrive(history: &mut RequestHistory<u64>, id: u64, former: Option<Index>) -> Turn {
+    fn arrive(history: &mut RequestHistory<u64>, id: u64, former: Option<Index>) -> QueueTicket {
         history.arrive(id, &id, &key("a"), || former).expect("few brokers")
     }
 

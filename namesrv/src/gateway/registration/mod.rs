@@ -4,17 +4,18 @@
 //! | file | holds |
 //! | --- | --- |
 //! | this file | one function for each request, and [`Registrations`], which they share |
-//! | `registering` | 103 |
+//! | `registering` | the handling of REGISTER_BROKER (103) |
 //! | `convert` | from header and body to the command of the log |
-//! | `decoding` | how many registrations are read at once, and on which threads |
+//! | `decoding` | how many registrations are parsed at once, and on which threads |
 //! | `connections`, `history` | which requests have arrived on which connection |
 //! | `renewals` | sends repeated registrations to the leader, many in one call |
 //! | `watch` | reports lost connections to the leader, and closes those of expired brokers |
 //!
-//! A broker sends its whole registration to every replica every 30 s. The first one on a connection is read
-//! and compared at the leader. If the leader finds it unchanged, this replica keeps its hash, with the epoch
-//! and the content digest. When the same bytes arrive again, they are not read: key, epoch and digest go to
-//! the leader, which renews the lease if they are still what is registered.
+//! A broker sends its whole registration to every replica every 30 s. The first one on a connection is parsed here and
+//! compared at the leader. If the leader finds it unchanged, this replica keeps its hash, with the epoch and the
+//! content digest. When the same bytes arrive again, they are not parsed: only key, epoch and digest go to the leader.
+//! The leader renews the lease if key and epoch are still registered. The digest only decides whether the registration
+//! must be parsed and compared again.
 //!
 //! Sources: RocketMQ 5.3.3 `DefaultRequestProcessor`, `RouteInfoManager`, `BrokerOuterAPI`.
 
@@ -39,7 +40,7 @@ use tokio::time::{Instant, timeout_at};
 use self::connections::BrokerConnections;
 pub(super) use self::convert::{check_address, key_of};
 use self::decoding::RegistrationDecoder;
-use self::history::Turn;
+use self::history::QueueTicket;
 use self::renewals::Renewals;
 use super::writing::{answer_of, retry};
 use super::{Handled, Shared, done};
@@ -63,10 +64,10 @@ pub(super) struct Registrations {
 struct BegunRenewal {
     caller: AdmittedCaller,
     epoch: Index,
-    turn: Turn,
+    ticket: QueueTicket,
 }
 
-/// 103.
+/// Handles REGISTER_BROKER (103).
 pub(super) fn register(
     shared: &Arc<Shared>,
     connection: &Connection,
@@ -74,12 +75,12 @@ pub(super) fn register(
     request: RemotingCommand,
 ) -> Handled {
     let is_oneway = request.is_oneway();
-    let (arrived, turn) = shared.registrations.arrive(connection, caller, request)?;
-    let answer = Arc::clone(&shared.registrations).answer_registration(arrived, turn);
+    let (pending, ticket) = shared.registrations.arrive(connection, caller, request)?;
+    let answer = Arc::clone(&shared.registrations).answer_registration(pending, ticket);
     Ok(if is_oneway { unanswered(tokio::spawn(answer)) } else { Reply::later(answer) })
 }
 
-/// 104.
+/// Handles UNREGISTER_BROKER (104).
 pub(super) fn unregister(
     shared: &Arc<Shared>,
     connection: &Connection,
@@ -89,16 +90,17 @@ pub(super) fn unregister(
     let header = BrokerIdentityHeader::from_ext(&request.ext)?;
     let key = key_of(&header.cluster_name, &header.broker_name, header.broker_id)?;
     let (registrations, id) = (Arc::clone(&shared.registrations), connection.id());
-    let turn = registrations.connections.history().arrive_again(id, &key);
+    let ticket = registrations.connections.history().arrive_again(id, &key);
     // This runs on a task of its own, because the broker may close the connection at once.
     let task = tokio::spawn(async move {
-        registrations.unregister_own(id, caller, key, &header.broker_addr, turn).await?;
+        registrations.unregister_own(id, caller, key, &header.broker_addr, ticket).await?;
         Ok(done())
     });
-    Ok(answer_of(task, "the unregistration was cut"))
+    Ok(answer_of(task, "the unregistration was interrupted"))
 }
 
-/// 904. As at stock name servers, the answer is always a success, and brokers do not wait for it.
+/// Handles BROKER_HEARTBEAT (904). As at stock name servers, the answer is always a success, and brokers do not wait
+/// for it.
 pub(super) fn heartbeat(
     shared: &Shared,
     connection: &Connection,
@@ -179,8 +181,8 @@ impl Registrations {
         };
         let latest = self.service.liveness.connections().latest(connection.id(), key);
         let Some(epoch) = latest.max(registered) else { return Ok(None) };
-        let turn = self.connections.arrive(connection, key, address)?;
-        Ok(Some(BegunRenewal { caller, epoch, turn }))
+        let ticket = self.connections.arrive(connection, key, address)?;
+        Ok(Some(BegunRenewal { caller, epoch, ticket }))
     }
 
     async fn end_renewal(
@@ -189,8 +191,8 @@ impl Registrations {
         key: &BrokerKey,
         begun: Result<Option<BegunRenewal>, ServiceError>,
     ) -> Result<bool, ServiceError> {
-        let Some(BegunRenewal { caller, epoch, mut turn }) = begun? else { return Ok(false) };
-        turn.wait().await;
+        let Some(BegunRenewal { caller, epoch, mut ticket }) = begun? else { return Ok(false) };
+        ticket.wait().await;
         let renewal = Renewal { key: key.clone(), epoch, content_digest: None };
         let deadline = self.deadline();
         match self.renewal(caller.renewal(renewal), deadline).await? {
@@ -202,7 +204,7 @@ impl Registrations {
         }
     }
 
-    /// A connection has ended.
+    /// Records the end of a connection.
     pub(super) fn ended(&self, connection: &Connection, ended: &Ended) {
         tracing::debug!(
             peer = %connection.peer(), connection = connection.id(), reason = %ended.reason,
@@ -211,7 +213,7 @@ impl Registrations {
         self.connections.ended(connection.id(), ended);
     }
 
-    /// How many registrations were recognised by their hash, and how many had to be read.
+    /// How many registrations were recognised by their hash, and how many had to be parsed.
     #[cfg(test)]
     fn counts(&self) -> (u64, u64) {
         use std::sync::atomic::Ordering::Relaxed;
@@ -224,21 +226,21 @@ impl Registrations {
         caller: AdmittedCaller,
         key: BrokerKey,
         address: &str,
-        mut turn: Option<Turn>,
+        mut ticket: Option<QueueTicket>,
     ) -> Result<(), ServiceError> {
-        if let Some(turn) = &mut turn {
-            turn.wait().await;
+        if let Some(ticket) = &mut ticket {
+            ticket.wait().await;
         }
         let now = Instant::now();
-        let own = self.service.liveness.connections().own(connection, &key, address, now);
+        let own = self.service.liveness.connections().owned_epoch(connection, &key, address, now);
         let own = match own {
             Some(own) => Some(own),
-            None => self.service.abandoned(&key, address).await,
+            None => self.service.epoch_if_disconnected(&key, address).await,
         };
         let Some(epoch) = own else {
             tracing::debug!(
                 broker = %key.name, cluster = %key.cluster, id = key.id, address,
-                "an unregistration of a broker that is another process's, or not registered"
+                "ignored an unregistration: the broker is not registered, or another process has registered it"
             );
             return Ok(());
         };
@@ -258,7 +260,7 @@ impl Registrations {
             Err(ServiceError::Moved { epoch: live }) => {
                 tracing::info!(
                     broker = %key.name, cluster = %key.cluster, id = key.id, epoch, live,
-                    "a late unregistration was passed over: a later registration lives"
+                    "ignored a late unregistration: the broker has a newer registration"
                 );
                 Ok(())
             }

@@ -1,4 +1,4 @@
-//! Registrations (103): a repeated one is recognised by its hash, any other is read and compared at the leader.
+//! Registrations (103): a repeated one is recognised by its hash, any other is parsed and compared at the leader.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::convert::{key_of, register_of};
 use super::decoding::ReadPermit;
-use super::history::{RegistrationHash, Turn};
+use super::history::{QueueTicket, RegistrationHash};
 use super::{Registrations, is_temporary};
 use crate::answers::{Renewal, RenewalAnswer};
 use crate::errors::ServiceError;
@@ -23,7 +23,7 @@ use crate::routes::command::{BrokerKey, Register};
 use crate::service::caller::AdmittedCaller;
 
 /// A registration that has not been answered.
-pub(super) struct Arrived {
+pub(super) struct PendingRegistration {
     connection: u64,
     caller: AdmittedCaller,
     request: RemotingCommand,
@@ -39,7 +39,7 @@ impl Registrations {
         connection: &Connection,
         caller: AdmittedCaller,
         request: RemotingCommand,
-    ) -> Result<(Arrived, Turn), ServiceError> {
+    ) -> Result<(PendingRegistration, QueueTicket), ServiceError> {
         let limit = self.service.config().limits.registration_bytes;
         if request.body.len() > limit {
             let (what, limit) = ("bytes of this registration", limit as u64);
@@ -48,20 +48,20 @@ impl Registrations {
         let header = RegisterBrokerHeader::from_ext(&request.ext)?;
         let key = key_of(&header.cluster_name, &header.broker_name, header.broker_id)?;
         let id = connection.id();
-        let turn = self.connections.arrive(connection, &key, &header.broker_addr)?;
+        let ticket = self.connections.arrive(connection, &key, &header.broker_addr)?;
         let hash = hash_of(&request);
-        Ok((Arrived { connection: id, caller, request, header, key, hash }, turn))
+        Ok((PendingRegistration { connection: id, caller, request, header, key, hash }, ticket))
     }
 
     /// Answers a registration after the requests before it.
     pub(super) async fn answer_registration(
         self: Arc<Self>,
-        arrived: Arrived,
-        mut turn: Turn,
+        pending: PendingRegistration,
+        mut ticket: QueueTicket,
     ) -> RemotingCommand {
-        turn.wait().await;
+        ticket.wait().await;
         let deadline = self.deadline();
-        match self.answer_repeat(&arrived, deadline).await {
+        match self.answer_repeat(&pending, deadline).await {
             Ok(Some(master)) => return self.registered(master),
             Ok(None) => {}
             Err(error) => return failed(&error),
@@ -70,21 +70,21 @@ impl Registrations {
         // it does after a one-way registration.
         let this = Arc::clone(&self);
         let task = tokio::spawn(async move {
-            let answer = this.compare(Arc::new(arrived), deadline).await;
-            drop(turn);
+            let answer = this.compare(Arc::new(pending), deadline).await;
+            drop(ticket);
             answer
         });
-        task.await.unwrap_or_else(|_| failed(&ServiceError::unknown("the registration was cut")))
+        task.await.unwrap_or_else(|_| failed(&ServiceError::unknown("the registration was interrupted")))
     }
 
-    /// Renews a registration that has arrived on this connection before, without reading it. Returns the
-    /// master's addresses for slaves. None: it must be read and compared.
+    /// Renews a registration that has arrived on this connection before, without parsing it. Returns the
+    /// master's addresses for slaves. None: it must be parsed and compared.
     async fn answer_repeat(
         &self,
-        arrived: &Arrived,
+        pending: &PendingRegistration,
         deadline: Instant,
     ) -> Result<Option<Option<(String, String)>>, ServiceError> {
-        let Arrived { connection, caller, key, hash, .. } = arrived;
+        let PendingRegistration { connection, caller, key, hash, .. } = pending;
         let Some((epoch, digest)) = self.connections.history().repeat(*connection, key, *hash)
         else {
             return Ok(None);
@@ -100,13 +100,13 @@ impl Registrations {
         }
     }
 
-    /// Reads a registration and lets the leader compare it.
+    /// Parses a registration and lets the leader compare it.
     async fn compare(
         self: &Arc<Self>,
-        arrived: Arc<Arrived>,
+        pending: Arc<PendingRegistration>,
         deadline: Instant,
     ) -> RemotingCommand {
-        let Arrived { connection, caller, request, header, key, hash } = &*arrived;
+        let PendingRegistration { connection, caller, request, header, key, hash } = &*pending;
         let permit = self.decoder.admit(request.version, &request.body);
         let permit = match timeout_at(deadline, permit).await {
             Ok(Ok(permit)) => permit,
@@ -115,8 +115,8 @@ impl Registrations {
         };
         let deadline = deadline + permit.more_time;
         self.compared.fetch_add(1, Ordering::Relaxed);
-        let compared = retry(deadline, Refused::is_temporary, || async {
-            let read = timeout_at(deadline, self.read(&arrived, &permit)).await;
+        let compared = retry(deadline, RegistrationError::is_temporary, || async {
+            let read = timeout_at(deadline, self.read(&pending, &permit)).await;
             let register =
                 read.unwrap_or_else(|_| Err(ServiceError::overloaded("registrations").into()))?;
             let former = self.connections.history().former(*connection, key);
@@ -130,10 +130,10 @@ impl Registrations {
                 self.connections.registered(*connection, key, address, epoch, unchanged);
                 self.registered(compared.registered.master)
             }
-            Err(Refused::Body(error)) => unreadable(&error),
+            Err(RegistrationError::Body(error)) => unreadable(&error),
             // Another broker became master later and holds the address. RocketMQ answers with success, and does
             // nothing.
-            Err(Refused::Service(ServiceError::LiveElsewhere { address })) => {
+            Err(RegistrationError::Service(ServiceError::LiveElsewhere { address })) => {
                 tracing::warn!(
                     broker = %key.name, cluster = %key.cluster, id = key.id, holder = %address,
                     claimed_by = %header.broker_addr,
@@ -142,26 +142,26 @@ impl Registrations {
                 );
                 self.registered(None)
             }
-            Err(Refused::Service(ServiceError::Expired)) => {
+            Err(RegistrationError::Service(ServiceError::Expired)) => {
                 RemotingCommand::error(response::SYSTEM_ERROR, "register broker failed")
             }
-            Err(Refused::Service(error)) => failed(&error),
+            Err(RegistrationError::Service(error)) => failed(&error),
         }
     }
 
     async fn read(
         &self,
-        arrived: &Arc<Arrived>,
+        pending: &Arc<PendingRegistration>,
         permit: &ReadPermit<'_>,
-    ) -> Result<Register, Refused> {
-        let (arrived, service) = (Arc::clone(arrived), Arc::clone(&self.service));
+    ) -> Result<Register, RegistrationError> {
+        let (pending, service) = (Arc::clone(pending), Arc::clone(&self.service));
         let read = move || {
-            let Arrived { request, header, key, .. } = &*arrived;
+            let PendingRegistration { request, header, key, .. } = &*pending;
             let config = service.config();
             let inflated_bytes_max = config.remoting.inflated_bytes;
             let version = request.version;
             let body = RegisterBody::decode(header, version, &request.body, inflated_bytes_max)
-                .map_err(Refused::Body)?;
+                .map_err(RegistrationError::Body)?;
             Ok(register_of(key.clone(), header, body, &config.timings, &config.limits)?)
         };
         self.decoder.read(permit, read).await
@@ -182,32 +182,32 @@ impl Registrations {
     }
 }
 
-/// The answer to a registration that cannot be read.
+/// The answer to a registration that cannot be parsed.
 fn unreadable(error: &BodyError) -> RemotingCommand {
     RemotingCommand::error(response::SYSTEM_ERROR, error.to_string())
 }
 
-/// Why a registration was refused.
-enum Refused {
-    /// The body cannot be read.
+/// Why a registration failed.
+enum RegistrationError {
+    /// The body cannot be parsed.
     Body(BodyError),
     /// The name service has refused it.
     Service(ServiceError),
 }
 
-impl From<ServiceError> for Refused {
+impl From<ServiceError> for RegistrationError {
     fn from(error: ServiceError) -> Self {
         Self::Service(error)
     }
 }
 
-impl Refused {
+impl RegistrationError {
     fn is_temporary(&self) -> bool {
         matches!(self, Self::Service(error) if is_temporary(error))
     }
 }
 
-/// The hash of everything that a registration is read from.
+/// The hash of everything that a registration is parsed from.
 fn hash_of(request: &RemotingCommand) -> RegistrationHash {
     let mut hash = Xxh3::new();
     hash.update(&request.version.to_le_bytes());

@@ -16,7 +16,8 @@ use crate::service::caller::AskedRenewal;
 /// Most renewals in one call.
 const BATCH_MAX: usize = 4_096;
 
-/// The time limit of one call. Renewals that wait behind it have time for another one.
+/// The time limit of one call to the leader. It is short, so that renewals which are queued behind a call that hangs
+/// still have time for their own call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 type RenewalResult = Result<RenewalAnswer, ServiceError>;
@@ -41,8 +42,8 @@ impl Renewals {
         Self { service, queue: Mutex::default(), waiting_max }
     }
 
-    /// Renews a registration if it has not changed. The leader decides that in a call that begins after this
-    /// one.
+    /// Queues a renewal, and returns the leader's answer: whether the registration is unchanged. The renewal is sent in
+    /// a call to the leader that starts after it was queued, so the answer is never out of date.
     ///
     /// # Errors
     /// Too many renewals wait, or the leader cannot be reached.

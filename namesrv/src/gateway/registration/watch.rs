@@ -1,5 +1,8 @@
-//! Background tasks: one tells the leader which brokers have lost their connections, and one closes the
-//! connections of expired brokers, so that those which are alive register again.
+//! Three background tasks:
+//! - `report_disconnected` tells the leader which brokers have lost their connections. That includes the presences of
+//!   brokers that register over HTTP.
+//! - `follow_connections` asks the other replicas which brokers have connections or presences there.
+//! - `follow` closes the connections of expired brokers, so that those which are alive register again.
 
 use std::sync::Arc;
 
@@ -44,7 +47,7 @@ async fn follow(
                     // A registration over HTTP takes over no connection: it has none until it shows its presence.
                     if LiveBroker::stock(&service.reads().peek().tables, &change.key).is_some() {
                         let mut known = service.liveness.connections();
-                        known.begun(&change.key, change.epoch, &change.address);
+                        known.epoch_began(&change.key, change.epoch, &change.address);
                     }
                 }
                 RegistrationEvent::Expired(cause) => {
@@ -72,7 +75,7 @@ async fn follow(
                     let mut known = service.liveness.connections();
                     let all = view.tables.registrations();
                     for live in all.filter(|live| live.protocol == Protocol::Remoting) {
-                        known.begun(&live.key, live.epoch, &live.address);
+                        known.epoch_began(&live.key, live.epoch, &live.address);
                     }
                     known.sweep(is_live)
                 };

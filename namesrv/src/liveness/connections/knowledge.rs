@@ -6,7 +6,7 @@ use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
 use super::{
-    BrokerOnConnection, ConnectionHistory, ConnectionId, ConnectionTable, ENDING, EndedConnections,
+    BrokerOnConnection, ConnectionHistory, ConnectionId, ConnectionTable, EndedConnections, SHUTDOWN_MAX,
 };
 use crate::liveness::evidence::{ConnectionState, LastHeard};
 use crate::liveness::others::{Connected, ConnectedBroker, Position};
@@ -26,7 +26,7 @@ impl<'a> LiveBroker<'a> {
         Some(Self { epoch: live.epoch, address: &live.address })
     }
 
-    /// The same, unless the broker has registered over HTTP.
+    /// Like [`Self::of`], but returns None for a broker that has registered over HTTP.
     pub(crate) fn stock(tables: &'a RouteTables, key: &BrokerKey) -> Option<Self> {
         let live = tables.registration(key).filter(|live| live.protocol == Protocol::Remoting)?;
         Some(Self { epoch: live.epoch, address: &live.address })
@@ -34,10 +34,12 @@ impl<'a> LiveBroker<'a> {
 }
 
 impl ConnectionTable {
-    /// The epoch that the process on this connection holds, and may take away, if it has registered this address.
-    /// That is the first epoch that it has renewed, because a later one may belong to the process that follows it. If
-    /// it has lived on with the later one, it holds that.
-    pub(crate) fn own(
+    /// The epoch that the process on this connection owns and may unregister. None if it has not registered this
+    /// address.
+    ///
+    /// This is the first epoch that it renewed, because a later one may belong to the process that replaces it. If it
+    /// is still connected [`SHUTDOWN_MAX`] after it first renewed its latest epoch, it owns that one.
+    pub(crate) fn owned_epoch(
         &self,
         id: ConnectionId,
         key: &BrokerKey,
@@ -46,7 +48,7 @@ impl ConnectionTable {
     ) -> Option<Index> {
         let broker = self.connections.get(&id)?.brokers.get(key)?;
         let (latest, since) = broker.latest.filter(|_| broker.address == address)?;
-        if now >= since + ENDING { Some(latest) } else { broker.first }
+        if now >= since + SHUTDOWN_MAX { Some(latest) } else { broker.first }
     }
 
     /// The latest epoch that this broker has renewed on this connection: its next request means that epoch.
@@ -61,17 +63,17 @@ impl ConnectionTable {
         key: &BrokerKey,
         live: Option<LiveBroker<'_>>,
     ) -> ConnectionState {
-        let unseen = ConnectionState::Unseen { since: self.since };
+        let unseen = ConnectionState::NoConnection { since: self.since };
         let Some(history) = self.brokers.get(key) else { return unseen };
-        if self.counting(key, history, live).next().is_some() {
+        if self.current_connections(key, history, live).next().is_some() {
             return ConnectionState::Open;
         }
         match history.ended {
             Some(EndedConnections { epoch, by_broker: true, .. }) => {
-                ConnectionState::Left { epoch }
+                ConnectionState::ClosedByBroker { epoch }
             }
             Some(EndedConnections { epoch, by_broker: false, .. }) => {
-                ConnectionState::Lost { epoch }
+                ConnectionState::ClosedOtherwise { epoch }
             }
             None => unseen,
         }
@@ -79,16 +81,17 @@ impl ConnectionTable {
 
     /// Whether this broker may be behind a load balancer, and its last connection was closed alone (module `origins`).
     pub(crate) fn is_closed_alone(&self, key: &BrokerKey, now: Instant) -> bool {
-        let without_home = |key: &BrokerKey| self.brokers.get(key).filter(|of| of.home.is_none());
-        let is_passed_on = |id: ConnectionId| {
+        let without_listen_host = |key: &BrokerKey| self.brokers.get(key).filter(|of| of.listen_host.is_none());
+        let may_be_proxied = |id: ConnectionId| {
             let open = self.connections.get(&id);
-            open.is_some_and(|open| open.brokers.keys().all(|key| without_home(key).is_some()))
+            open.is_some_and(|open| open.brokers.keys().all(|key| without_listen_host(key).is_some()))
         };
-        let ended = without_home(key).and_then(|history| history.ended);
-        ended.is_some_and(|ended| self.origins.is_closed_alone(ended.last, now, is_passed_on))
+        let ended = without_listen_host(key).and_then(|history| history.ended);
+        ended.is_some_and(|ended| self.origins.is_closed_alone(ended.last, now, may_be_proxied))
     }
 
-    /// When the peer has closed this broker's last connection. None: it has ended in another way, or that is forgotten.
+    /// When the peer closed this broker's last connection. None: the connection ended in another way, its end is no
+    /// longer remembered, or it was a presence, for which this time is never recorded.
     pub(crate) fn closed_at(&self, key: &BrokerKey) -> Option<Instant> {
         self.origins.of_ended(self.brokers.get(key)?.ended?.last)?.1
     }
@@ -102,14 +105,14 @@ impl ConnectionTable {
     ) -> LastHeard {
         let Some(history) = self.brokers.get(key) else { return LastHeard::default() };
         let ago = |heard: Instant| now.saturating_duration_since(heard);
-        let open = self.counting(key, history, live).map(|broker| ago(broker.heard)).min();
+        let open = self.current_connections(key, history, live).map(|broker| ago(broker.heard)).min();
         let ended = history.ended.map(|ended| ago(ended.heard));
         let last: Option<Duration> = open.into_iter().chain(ended).min();
         LastHeard { open, last }
     }
 
     /// The open connections that count for a broker as it is registered now.
-    fn counting(
+    fn current_connections(
         &self,
         key: &BrokerKey,
         history: &ConnectionHistory,
@@ -139,7 +142,7 @@ impl ConnectionTable {
             upto.change = news.last().map_or(after, |(_, history)| history.change);
         }
         let broker = |(key, history): (&BrokerKey, &ConnectionHistory)| {
-            Some(ConnectedBroker { key: key.clone(), epoch: history.epoch()?, home: history.home })
+            Some(ConnectedBroker { key: key.clone(), epoch: history.epoch()?, listen_host: history.listen_host })
         };
         Connected { upto, brokers: news.into_iter().filter_map(broker).collect() }
     }
@@ -156,21 +159,21 @@ impl ConnectionTable {
             && let Some(key) = self.unreported.pop_first()
         {
             match self.state_of(&key, live(&key)) {
-                ConnectionState::Left { epoch } | ConnectionState::Lost { epoch } => {
+                ConnectionState::ClosedByBroker { epoch } | ConnectionState::ClosedOtherwise { epoch } => {
                     taken.push((key, epoch))
                 }
-                ConnectionState::Open | ConnectionState::Unseen { .. } => {}
+                ConnectionState::Open | ConnectionState::NoConnection { .. } => {}
             }
         }
         taken
     }
 
-    /// The leader could not be told of these brokers.
+    /// Marks these brokers as unreported again, because the leader could not be told of them.
     pub(crate) fn return_unreported(&mut self, brokers: Vec<(BrokerKey, Index)>) {
         self.unreported.extend(brokers.into_iter().map(|(key, _)| key));
     }
 
-    /// There is a new leader, which must be told of all brokers.
+    /// Marks all brokers that have lost a connection as unreported, so that a new leader is told of them.
     pub(crate) fn report_all(&mut self) {
         let ended = self.brokers.iter().filter(|(_, history)| history.ended.is_some());
         self.unreported.extend(ended.map(|(key, _)| key.clone()));
@@ -182,11 +185,11 @@ impl ConnectionTable {
         open.copied().filter(|id| self.latest(*id, key) == Some(epoch)).collect()
     }
 
-    /// This epoch has ended. Connections that have renewed no later one are ignored from now on.
+    /// Records that this epoch has ended. Connections that have renewed no later one are ignored from now on.
     pub(crate) fn forget(&mut self, key: &BrokerKey, epoch: Index) {
         let Some(history) = self.brokers.get_mut(key) else { return };
-        history.over = history.over.max(Some(epoch));
-        if history.open.is_empty() && history.epoch() <= history.over {
+        history.ended_epoch = history.ended_epoch.max(Some(epoch));
+        if history.open.is_empty() && history.epoch() <= history.ended_epoch {
             self.brokers.remove(key);
             self.unreported.remove(key);
         }

@@ -1,5 +1,5 @@
-//! The hosts that connections come from. They tell a broker's own end from the restart of a load balancer, where no
-//! replica may dial the broker.
+//! Records the source hosts of connections. When no replica may dial a broker, they help to decide whether the broker
+//! closed its connection or a load balancer restarted.
 //!
 //! A load balancer or NAT that restarts closes all its connections. So it has not restarted if a connection was *closed
 //! alone*: an older one of another broker through the same balancer is still open.
@@ -18,11 +18,12 @@ const ENDED_MAX: usize = 1_024;
 /// How many open connections of a host are looked at for one question.
 const LOOKED_AT_MAX: usize = 64;
 
-/// The connection that stays was open for this long before the other one ended. A busy replica may see a connection of the
-/// restarted balancer a moment before it sees the end of an old one.
+/// A connection that is still open counts only if it was opened at least this long before the other one ended. A busy
+/// replica may see a new connection from the restarted balancer a moment before it sees the end of an old one.
 const OLDER_BY: Duration = Duration::from_millis(250);
 
-/// After this time the end of a connection says nothing: the broker may have gone on at a replica that has restarted since.
+/// A connection counts as closed alone only for this long after its end. Later, the broker may have reconnected to a
+/// replica that has restarted since and so knows nothing of it.
 const VALID_FOR: Duration = Duration::from_secs(10);
 
 /// The hosts of open connections, and of the latest ended ones.
@@ -58,8 +59,9 @@ impl Origins {
         self.ended.iter().find(|(ended, ..)| *ended == id).map(|(_, host, fin)| (*host, *fin))
     }
 
-    /// Whether this connection was closed alone, lately. `is_passed_on` says whether an open connection may come through a
-    /// balancer: one of a broker on the balancer's own host outlasts every restart.
+    /// Whether this connection was closed alone, and recently. `may_be_proxied` says whether an open connection may
+    /// come through a balancer. The connection of a broker on the balancer's own host does not, and survives every
+    /// restart.
     ///
     /// A reset does not count. After a balancer's host has lost its power, all its connections look open until a
     /// keep-alive probe resets them, one after the other.
@@ -67,13 +69,13 @@ impl Origins {
         &self,
         id: ConnectionId,
         now: Instant,
-        is_passed_on: impl Fn(ConnectionId) -> bool,
+        may_be_proxied: impl Fn(ConnectionId) -> bool,
     ) -> bool {
         let Some((host, Some(fin))) = self.of_ended(id) else { return false };
         let Some(opened_by) = fin.checked_sub(OLDER_BY) else { return false };
         let older = self.open.range(..=(host, opened_by, ConnectionId::MAX)).rev();
         let mut of_host = older.take(LOOKED_AT_MAX).take_while(|(of, ..)| *of == host);
-        now <= fin + VALID_FOR && of_host.any(|(.., open)| is_passed_on(*open))
+        now <= fin + VALID_FOR && of_host.any(|(.., open)| may_be_proxied(*open))
     }
 }
 

@@ -1,6 +1,6 @@
 //! What the table says of a broker, connection by connection.
 
-mod homes;
+mod listen_hosts;
 
 use super::*;
 use crate::fake_log::master;
@@ -9,7 +9,7 @@ use crate::liveness::evidence::{ConnectionState, LastHeard};
 const ADDRESS: &str = "10.0.0.1:10911";
 const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
 /// What the table of a [`TableScene`] says of a broker that it does not know.
-const UNSEEN: ConnectionState = ConnectionState::Unseen { since: Some(10) };
+const UNSEEN: ConnectionState = ConnectionState::NoConnection { since: Some(10) };
 
 /// Broker "a" as the tables have it, and the table of its connections.
 struct TableScene {
@@ -52,7 +52,7 @@ impl TableScene {
     }
 
     fn own(&self, id: ConnectionId) -> Option<Index> {
-        self.table.own(id, &master("a"), ADDRESS, self.now)
+        self.table.owned_epoch(id, &master("a"), ADDRESS, self.now)
     }
 
     fn unreported(&mut self) -> Vec<Index> {
@@ -64,7 +64,7 @@ impl TableScene {
 #[test]
 fn a_broker_that_was_never_here_is_unseen_since_the_table_began() {
     let mut scene = TableScene { table: ConnectionTable::default(), ..TableScene::new() };
-    assert_eq!(scene.state(), ConnectionState::Unseen { since: None });
+    assert_eq!(scene.state(), ConnectionState::NoConnection { since: None });
     scene.table.set_since(10);
     scene.table.set_since(99);
     assert_eq!(scene.state(), UNSEEN);
@@ -87,8 +87,8 @@ fn a_lost_connection_is_reported_once_and_to_each_new_leader_however_it_ended() 
         scene.join(1, 50);
         assert!(scene.table.ended(1, by_broker, None));
         let ended = match by_broker {
-            true => ConnectionState::Left { epoch: 50 },
-            false => ConnectionState::Lost { epoch: 50 },
+            true => ConnectionState::ClosedByBroker { epoch: 50 },
+            false => ConnectionState::ClosedOtherwise { epoch: 50 },
         };
         assert_eq!(scene.state(), ended);
         assert_eq!(scene.unreported(), [50]);
@@ -114,7 +114,7 @@ fn who_comes_back_before_the_leader_was_told_is_connected() {
     assert_eq!(scene.state(), ConnectionState::Open);
     // It goes again without having been heard: what the former connection left stands.
     scene.table.ended(2, true, None);
-    assert_eq!(scene.state(), ConnectionState::Left { epoch: 50 });
+    assert_eq!(scene.state(), ConnectionState::ClosedByBroker { epoch: 50 });
     assert_eq!(scene.unreported(), [50]);
 }
 
@@ -127,7 +127,7 @@ fn the_broker_must_have_closed_all_connections_that_renewed_an_epoch_in_any_orde
         scene.table.ended(1, first, None);
         assert_eq!(scene.state(), ConnectionState::Open);
         scene.table.ended(2, !first, None);
-        assert_eq!(scene.state(), ConnectionState::Lost { epoch: 50 });
+        assert_eq!(scene.state(), ConnectionState::ClosedOtherwise { epoch: 50 });
     }
     // One of an earlier epoch has no say in a later one.
     let mut scene = TableScene::new();
@@ -135,7 +135,7 @@ fn the_broker_must_have_closed_all_connections_that_renewed_an_epoch_in_any_orde
     scene.table.ended(1, false, None);
     scene.join(2, 60);
     scene.table.ended(2, true, None);
-    assert_eq!(scene.state(), ConnectionState::Left { epoch: 60 });
+    assert_eq!(scene.state(), ConnectionState::ClosedByBroker { epoch: 60 });
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn a_new_connection_learns_once_what_former_ones_renewed() {
     assert_eq!(scene.table.latest(2, &master("a")), None);
     scene.table.renewed(2, &master("a"), 50, scene.now);
     assert_eq!((scene.table.latest(2, &master("a")), scene.own(2)), (Some(50), Some(50)));
-    assert_eq!(scene.table.own(2, &master("a"), "10.0.0.2:10911", scene.now), None, "another's");
+    assert_eq!(scene.table.owned_epoch(2, &master("a"), "10.0.0.2:10911", scene.now), None, "another's");
 }
 
 #[test]
@@ -157,8 +157,8 @@ fn what_is_acknowledged_after_its_connection_ended_is_reported_too() {
     scene.arrive(1);
     scene.table.ended(1, false, None);
     assert!(scene.table.registered(1, &master("a"), ADDRESS, 50, scene.now));
-    assert_eq!(scene.state(), ConnectionState::Lost { epoch: 50 });
-    assert!(scene.table.is_home(&master("a"), HOST), "so that it can be dialled");
+    assert_eq!(scene.state(), ConnectionState::ClosedOtherwise { epoch: 50 });
+    assert!(scene.table.is_listen_host(&master("a"), HOST), "so that it can be dialled");
     assert_eq!(scene.unreported(), [50]);
     assert_eq!(scene.arrive(2), Some(50));
 }
@@ -210,15 +210,15 @@ fn a_connection_joins_what_begins_at_its_address_elsewhere_and_its_end_is_report
         let known = scene.table.connected(Position::default(), 9).upto;
         // The broker's connection to another replica was closed, and the next one has begun an epoch.
         scene.table.forget(&master("a"), 50);
-        scene.table.begun(&master("a"), 60, ADDRESS);
+        scene.table.epoch_began(&master("a"), 60, ADDRESS);
         scene.epoch = 60;
         let told = scene.table.connected(known, 9).brokers;
         assert_eq!(told.iter().map(|of| of.epoch).collect::<Vec<_>>(), [60], "others know it");
         scene.table.sweep(|_, epoch| epoch == 60);
         scene.table.ended(1, by_broker, None);
         let (ended, epoch) = match by_broker {
-            true => (ConnectionState::Left { epoch: 50 }, 50),
-            false => (ConnectionState::Lost { epoch: 60 }, 60),
+            true => (ConnectionState::ClosedByBroker { epoch: 50 }, 50),
+            false => (ConnectionState::ClosedOtherwise { epoch: 60 }, 60),
         };
         assert_eq!(scene.state(), ended);
         assert_eq!(scene.unreported(), [epoch]);
@@ -233,7 +233,7 @@ fn a_sweep_forgets_the_past_of_epochs_that_have_ended() {
     scene.join(1, 50);
     scene.table.ended(1, true, None);
     scene.table.sweep(|_, epoch| epoch == 50);
-    assert_eq!(scene.state(), ConnectionState::Left { epoch: 50 });
+    assert_eq!(scene.state(), ConnectionState::ClosedByBroker { epoch: 50 });
     scene.table.sweep(|_, _| false);
     assert_eq!(scene.state(), UNSEEN);
 }
@@ -245,7 +245,7 @@ fn a_process_holds_what_it_renewed_first_unless_it_lives_on_with_a_later_epoch()
     // The process that follows it has begun one, and this one repeats itself before it ends.
     scene.join(1, 30);
     assert_eq!(scene.own(1), Some(20));
-    scene.now += ENDING;
+    scene.now += SHUTDOWN_MAX;
     assert_eq!(scene.own(1), Some(30));
 }
 
@@ -267,11 +267,11 @@ fn a_former_master_does_not_speak_for_the_new_one() {
     scene.join(1, 20);
     let elsewhere = "10.0.0.2:10911";
     scene.begin(2, elsewhere, 60);
-    scene.table.begun(&master("a"), 60, elsewhere);
-    let new = scene.table.own(2, &master("a"), elsewhere, scene.now);
+    scene.table.epoch_began(&master("a"), 60, elsewhere);
+    let new = scene.table.owned_epoch(2, &master("a"), elsewhere, scene.now);
     assert_eq!((scene.own(1), new), (None, Some(60)));
     scene.table.ended(2, true, None);
-    assert_eq!(scene.state(), ConnectionState::Left { epoch: 60 });
+    assert_eq!(scene.state(), ConnectionState::ClosedByBroker { epoch: 60 });
     assert_eq!(scene.unreported(), [60]);
     // It is the master again.
     scene.address = ADDRESS;
@@ -284,7 +284,7 @@ fn a_broker_that_was_taken_back_before_its_loss_was_heard_of_stays_with_its_proc
     let mut scene = TableScene::new();
     scene.join(1, 20);
     scene.join(1, 40);
-    scene.table.begun(&master("a"), 30, "10.0.0.2:10911");
+    scene.table.epoch_began(&master("a"), 30, "10.0.0.2:10911");
     assert_eq!(scene.own(1), Some(40));
 }
 
@@ -295,7 +295,7 @@ fn tables_that_lag_do_not_make_a_former_master_speak_for_the_new_one() {
     scene.begin(2, "10.0.0.2:10911", 60);
     scene.table.ended(2, true, None);
     for live in [Some(LiveBroker { epoch: 20, address: ADDRESS }), None] {
-        assert_eq!(scene.table.state_of(&master("a"), live), ConnectionState::Left { epoch: 60 });
+        assert_eq!(scene.table.state_of(&master("a"), live), ConnectionState::ClosedByBroker { epoch: 60 });
     }
 }
 

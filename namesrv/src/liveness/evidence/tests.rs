@@ -4,15 +4,15 @@ const EPOCH: Index = 50;
 const LEADER: NodeId = 1;
 
 fn left(epoch: Index) -> Option<ConnectionState> {
-    Some(ConnectionState::Left { epoch })
+    Some(ConnectionState::ClosedByBroker { epoch })
 }
 
 fn lost(epoch: Index) -> Option<ConnectionState> {
-    Some(ConnectionState::Lost { epoch })
+    Some(ConnectionState::ClosedOtherwise { epoch })
 }
 
 fn unseen() -> Option<ConnectionState> {
-    Some(ConnectionState::Unseen { since: None })
+    Some(ConnectionState::NoConnection { since: None })
 }
 
 /// What the members say, the leader first.

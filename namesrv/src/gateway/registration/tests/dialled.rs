@@ -333,7 +333,7 @@ impl CallHandler for EarlierRelease {
             let reply: Reply = decode(&answer.await).expect("a reply");
             let Ok(Answer::ConnectionStates(mut states)) = reply else { panic!("{reply:?}") };
             if let Some(place) = unknown {
-                states[place] = ConnectionState::Unseen { since: Some(1) };
+                states[place] = ConnectionState::NoConnection { since: Some(1) };
             }
             encode(&Reply::Ok(Answer::ConnectionStates(states))).expect("small")
         })
