@@ -8,10 +8,10 @@
 //! | --- | --- |
 //! | it has a connection to some replica | it lives |
 //! | its address accepts a connection | it lives, and will be back |
-//! | the leader and one other replica both get "connection refused" at its address | its process is gone, even if other replicas are silent |
+//! | the leader and one other replica both get "connection refused" | its process is gone, even if others are silent |
 //! | the cluster has only one replica, and it gets "connection refused" | its process is gone |
-//! | only one replica could dial its address, and got "connection refused" | the connections decide: every member must answer, and none may contradict |
-//! | no replica may dial its address | the connections decide in the same way, but only if they were *closed alone* (see below) |
+//! | only one replica could dial, and got "connection refused" | the connections decide, as described below |
+//! | no replica may dial its address | the connections decide in the same way, but only if they were *closed alone* |
 //! | anything else | its lease decides |
 //!
 //! Where the connections decide, each of these contradicts that the broker is gone: a connection that the broker has
