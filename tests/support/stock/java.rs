@@ -1,6 +1,7 @@
 //! How a JVM is started.
 
 use std::fs;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -65,6 +66,9 @@ pub(crate) async fn java(version: Version, home: &Path, memory: Memory, main: &s
         .env("ROCKETMQ_HOME", home)
         .env_remove("NAMESRV_ADDR")
         .env_remove("ACCESS_KEY");
+    // When the shell that started the tests ends, the kernel sends SIGHUP and SIGCONT to its process group if a member is
+    // stopped. A broker that a test has frozen would wake up and shut down. Each of these programs ends with its stdin.
+    command.process_group(0);
     command
 }
 
