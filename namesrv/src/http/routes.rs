@@ -83,7 +83,10 @@ impl ApiState {
                 return invalid("wait", "a duration such as 30s, because index is given");
             }
             (None, Some(_)) => {
-                return invalid("index", "the last index that you have seen, because wait is given");
+                return invalid(
+                    "index",
+                    "the last index that you have seen, because wait is given",
+                );
             }
         };
         Ok(Some(Wait { index, until: self.wait_until(wait, deadline)? }))

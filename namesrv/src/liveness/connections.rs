@@ -138,8 +138,13 @@ impl ConnectionTable {
             return None;
         }
         let address = address.to_owned();
-        let broker =
-            BrokerOnConnection { address, first: None, latest: None, heard: now, last_probed: None };
+        let broker = BrokerOnConnection {
+            address,
+            first: None,
+            latest: None,
+            heard: now,
+            last_probed: None,
+        };
         connection.brokers.insert(key.clone(), broker);
         history.latest
     }
@@ -188,7 +193,10 @@ impl ConnectionTable {
             if history.listen_host != host && registered == host {
                 history.listen_host = host;
                 is_news = true;
-            } else if is_next_epoch && history.listen_host != registered && history.listen_host != host {
+            } else if is_next_epoch
+                && history.listen_host != registered
+                && history.listen_host != host
+            {
                 // An earlier process has listened there.
                 history.listen_host = None;
             }

@@ -152,8 +152,11 @@ impl Disconnected {
             return;
         }
         if entry.due <= asked {
-            let pause =
-                if entry.found_gone.is_some() { self.grace } else { self.grace / FIRST_RETRY_DIVISOR };
+            let pause = if entry.found_gone.is_some() {
+                self.grace
+            } else {
+                self.grace / FIRST_RETRY_DIVISOR
+            };
             entry.due = asked + pause.max(paced);
         }
         entry.found_gone.get_or_insert(asked);

@@ -230,7 +230,11 @@ impl NameService {
     /// A request for that broker on a new connection then comes from the registered process, whose earlier connections
     /// were closed by a load balancer or by restarts of replicas. If another process held the registration, that
     /// process would be connected.
-    pub(crate) async fn epoch_if_disconnected(&self, key: &BrokerKey, address: &str) -> Option<Index> {
+    pub(crate) async fn epoch_if_disconnected(
+        &self,
+        key: &BrokerKey,
+        address: &str,
+    ) -> Option<Index> {
         let epoch = {
             let view = self.published.load();
             LiveBroker::stock(&view.tables, key).filter(|live| *live.address == *address)?.epoch
@@ -285,7 +289,8 @@ impl Suspect {
             match observation.state? {
                 ConnectionState::NoConnection { .. } => {}
                 ConnectionState::Open => return None,
-                ConnectionState::ClosedByBroker { .. } | ConnectionState::ClosedOtherwise { .. } => {
+                ConnectionState::ClosedByBroker { .. }
+                | ConnectionState::ClosedOtherwise { .. } => {
                     last = last.max(Some(*self.closed.get(replica)?));
                 }
             }

@@ -85,7 +85,11 @@ impl OtherReplicas {
     }
 
     /// Records the answer of a replica.
-    pub(crate) fn record_answer(&mut self, replica: NodeId, Connected { upto, brokers }: Connected) {
+    pub(crate) fn record_answer(
+        &mut self,
+        replica: NodeId,
+        Connected { upto, brokers }: Connected,
+    ) {
         let of = self.replicas.entry(replica).or_default();
         if of.known.process != upto.process {
             self.unreported.extend(of.brokers.keys().cloned());

@@ -76,7 +76,8 @@ impl NameService {
                 };
                 let registered = address.and_then(socket_of).filter(may_dial);
                 let at_listen_host = || {
-                    let listen_host = self.liveness.listen_host(&probe.key, probe.epoch).or(probe.allowed_host)?;
+                    let listen_host =
+                        self.liveness.listen_host(&probe.key, probe.epoch).or(probe.allowed_host)?;
                     Some(SocketAddr::new(listen_host, port_of(address?)?))
                 };
                 let socket = registered.or_else(at_listen_host);

@@ -61,7 +61,8 @@ impl NameService {
             // A leader of the first release ignores the separator and treats all brokers alike.
             let separator = [(marker_key(), 0)];
             let report = [&own[..], &separator, &of_others].concat();
-            let reported = self.call::<()>(None, Request::Left(report), Instant::now() + LEADER_TIMEOUT);
+            let reported =
+                self.call::<()>(None, Request::Left(report), Instant::now() + LEADER_TIMEOUT);
             if let Err(error) = reported.await {
                 tracing::debug!(%error, "the leader could not be told of disconnected brokers");
                 self.liveness.others().return_unreported(&of_others);

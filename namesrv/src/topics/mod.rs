@@ -172,7 +172,9 @@ impl Topics {
             if of == broker && lists(topic) {
                 match rule {
                     TopicOverride::Ignored => deleted.insert(topic.clone()),
-                    TopicOverride::IgnoredIfCallable => can_be_told && deleted.insert(topic.clone()),
+                    TopicOverride::IgnoredIfCallable => {
+                        can_be_told && deleted.insert(topic.clone())
+                    }
                     TopicOverride::Accepted => deleted.remove(topic),
                 };
             }

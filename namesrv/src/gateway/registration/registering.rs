@@ -74,7 +74,8 @@ impl Registrations {
             drop(ticket);
             answer
         });
-        task.await.unwrap_or_else(|_| failed(&ServiceError::unknown("the registration was interrupted")))
+        task.await
+            .unwrap_or_else(|_| failed(&ServiceError::unknown("the registration was interrupted")))
     }
 
     /// Renews a registration that has arrived on this connection before, without parsing it. Returns the

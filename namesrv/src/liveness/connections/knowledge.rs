@@ -6,7 +6,8 @@ use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
 use super::{
-    BrokerOnConnection, ConnectionHistory, ConnectionId, ConnectionTable, EndedConnections, SHUTDOWN_MAX,
+    BrokerOnConnection, ConnectionHistory, ConnectionId, ConnectionTable, EndedConnections,
+    SHUTDOWN_MAX,
 };
 use crate::liveness::evidence::{ConnectionState, LastHeard};
 use crate::liveness::others::{Connected, ConnectedBroker, Position};
@@ -81,10 +82,13 @@ impl ConnectionTable {
 
     /// Whether this broker may be behind a load balancer, and its last connection was closed alone (module `origins`).
     pub(crate) fn is_closed_alone(&self, key: &BrokerKey, now: Instant) -> bool {
-        let without_listen_host = |key: &BrokerKey| self.brokers.get(key).filter(|of| of.listen_host.is_none());
+        let without_listen_host =
+            |key: &BrokerKey| self.brokers.get(key).filter(|of| of.listen_host.is_none());
         let may_be_proxied = |id: ConnectionId| {
             let open = self.connections.get(&id);
-            open.is_some_and(|open| open.brokers.keys().all(|key| without_listen_host(key).is_some()))
+            open.is_some_and(|open| {
+                open.brokers.keys().all(|key| without_listen_host(key).is_some())
+            })
         };
         let ended = without_listen_host(key).and_then(|history| history.ended);
         ended.is_some_and(|ended| self.origins.is_closed_alone(ended.last, now, may_be_proxied))
@@ -105,7 +109,8 @@ impl ConnectionTable {
     ) -> LastHeard {
         let Some(history) = self.brokers.get(key) else { return LastHeard::default() };
         let ago = |heard: Instant| now.saturating_duration_since(heard);
-        let open = self.current_connections(key, history, live).map(|broker| ago(broker.heard)).min();
+        let open =
+            self.current_connections(key, history, live).map(|broker| ago(broker.heard)).min();
         let ended = history.ended.map(|ended| ago(ended.heard));
         let last: Option<Duration> = open.into_iter().chain(ended).min();
         LastHeard { open, last }
@@ -142,7 +147,11 @@ impl ConnectionTable {
             upto.change = news.last().map_or(after, |(_, history)| history.change);
         }
         let broker = |(key, history): (&BrokerKey, &ConnectionHistory)| {
-            Some(ConnectedBroker { key: key.clone(), epoch: history.epoch()?, listen_host: history.listen_host })
+            Some(ConnectedBroker {
+                key: key.clone(),
+                epoch: history.epoch()?,
+                listen_host: history.listen_host,
+            })
         };
         Connected { upto, brokers: news.into_iter().filter_map(broker).collect() }
     }
@@ -159,9 +168,8 @@ impl ConnectionTable {
             && let Some(key) = self.unreported.pop_first()
         {
             match self.state_of(&key, live(&key)) {
-                ConnectionState::ClosedByBroker { epoch } | ConnectionState::ClosedOtherwise { epoch } => {
-                    taken.push((key, epoch))
-                }
+                ConnectionState::ClosedByBroker { epoch }
+                | ConnectionState::ClosedOtherwise { epoch } => taken.push((key, epoch)),
                 ConnectionState::Open | ConnectionState::NoConnection { .. } => {}
             }
         }

@@ -27,7 +27,12 @@ impl ConnectionTable {
 
     /// Handles a registration of this address whose connection has already ended. If the connection came from the
     /// registered host, this records that the broker listens there.
-    pub(super) fn find_listen_host_of_ended(&mut self, id: ConnectionId, key: &BrokerKey, address: &str) {
+    pub(super) fn find_listen_host_of_ended(
+        &mut self,
+        id: ConnectionId,
+        key: &BrokerKey,
+        address: &str,
+    ) {
         let host = self.origins.of_ended(id).map(|(host, _)| host);
         if let Some(history) = self.brokers.get_mut(key)
             && host.is_some()
@@ -50,7 +55,8 @@ impl ConnectionTable {
         let history = self.brokers.get(key)?;
         let connection = self.connections.get_mut(&id)?;
         let broker = connection.brokers.get_mut(key)?;
-        let is_due = broker.last_probed.is_none_or(|last_probed| now >= last_probed + HOST_PROBE_INTERVAL);
+        let is_due =
+            broker.last_probed.is_none_or(|last_probed| now >= last_probed + HOST_PROBE_INTERVAL);
         if history.listen_host.is_some() || !is_due {
             return None;
         }

@@ -148,7 +148,11 @@ fn a_new_connection_learns_once_what_former_ones_renewed() {
     assert_eq!(scene.table.latest(2, &master("a")), None);
     scene.table.renewed(2, &master("a"), 50, scene.now);
     assert_eq!((scene.table.latest(2, &master("a")), scene.own(2)), (Some(50), Some(50)));
-    assert_eq!(scene.table.owned_epoch(2, &master("a"), "10.0.0.2:10911", scene.now), None, "another's");
+    assert_eq!(
+        scene.table.owned_epoch(2, &master("a"), "10.0.0.2:10911", scene.now),
+        None,
+        "another's"
+    );
 }
 
 #[test]
@@ -295,7 +299,10 @@ fn tables_that_lag_do_not_make_a_former_master_speak_for_the_new_one() {
     scene.begin(2, "10.0.0.2:10911", 60);
     scene.table.ended(2, true, None);
     for live in [Some(LiveBroker { epoch: 20, address: ADDRESS }), None] {
-        assert_eq!(scene.table.state_of(&master("a"), live), ConnectionState::ClosedByBroker { epoch: 60 });
+        assert_eq!(
+            scene.table.state_of(&master("a"), live),
+            ConnectionState::ClosedByBroker { epoch: 60 }
+        );
     }
 }
 
