@@ -70,6 +70,9 @@ pub(crate) struct NameCluster {
     /// Topics that an operator has changed or deleted at this broker. Each stays here until the name cluster has
     /// acknowledged the change, because until then it may still have the topic as it was.
     pub(crate) changed_here: TopicSet,
+    /// Topics whose deletion the name cluster has ordered and this broker has not finished. It tries again until it
+    /// succeeds, so a message that it accepted for one of them would be lost.
+    pub(crate) being_deleted: TopicSet,
     /// Locked while changes of topics are asked for and made. The value is the time at which the last catch-up began.
     pub(crate) catching_up: AsyncMutex<Option<Instant>>,
     /// The registration's epoch at the last catch-up.
@@ -93,6 +96,7 @@ impl NameCluster {
             lease: watch::Sender::default().subscribe(),
             unconfirmed: TopicSet::default(),
             changed_here: TopicSet::default(),
+            being_deleted: TopicSet::default(),
             catching_up: AsyncMutex::default(),
             caught_up_in: AtomicU64::new(NEVER),
         }
@@ -208,9 +212,16 @@ impl NameCluster {
             let mut todos: TopicTodos = serde_json::from_str(&text).ok()?;
             Some((topic, todos.remove(&self.broker_name)?))
         };
+        let by_topic: Vec<_> = rows.filter_map(todo).collect();
+        // A deletion that is not listed will not be tried again. In a group, another member may have made it.
+        for topic in self.being_deleted.all() {
+            if !by_topic.iter().any(|(listed, todo)| *listed == topic && todo.delete.is_some()) {
+                self.being_deleted.remove(&topic);
+            }
+        }
         PendingTopicChanges {
             cluster: answer.freshness.cluster.unwrap_or_default(),
-            by_topic: rows.filter_map(todo).collect(),
+            by_topic,
             // This answer never makes an unregistered broker count as caught up, because its registration may be under way,
             // and a topic may be deleted after this answer but before the registration arrives.
             epoch: if epoch == NOT_REGISTERED { NEVER } else { epoch },
@@ -218,7 +229,7 @@ impl NameCluster {
         }
     }
 
-    /// These changes have been made.
+    /// These changes have been made, or have failed and will be tried again.
     pub(crate) fn caught_up(&self, todos: PendingTopicChanges<'_>) {
         self.caught_up_in.store(todos.epoch, Ordering::Release);
     }

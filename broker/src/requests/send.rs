@@ -31,7 +31,8 @@ impl Service {
                 if is_caught_up
                     && has_queue(&topic, send.header.queue_id)
                     && !is_retry(&send.header)
-                    && !self.names.unconfirmed.has(&send.header.topic) =>
+                    && !self.names.unconfirmed.has(&send.header.topic)
+                    && !self.names.being_deleted.has(&send.header.topic) =>
             {
                 match self.store_send(send, &topic) {
                     Ok(stored) => Reply::Later(Box::pin(answer(self, connection, stored))),
@@ -58,6 +59,7 @@ impl Service {
         if self.names.may_have_missed_changes() {
             self.catch_up().await?;
         }
+        self.wait_for_deletion(&send.header.topic).await?;
         let known = self.topics.get(&send.header.topic);
         let mut topic = match known.filter(|topic| has_queue(topic, send.header.queue_id)) {
             Some(topic) => topic,

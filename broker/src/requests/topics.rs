@@ -188,8 +188,14 @@ impl Service {
     ) -> Result<(), Refused> {
         let mut changes = self.topic_changes.lock().await;
         if changes.is_late(name, position) {
+            // A later change has been made, so this deletion never will be.
+            self.names.being_deleted.remove(name);
             return Ok(());
         }
+        if position.is_some() {
+            self.names.being_deleted.add(name);
+        }
+        self.may_change()?;
         // Even if the name cluster has ordered this, a registration may have brought the topic back there meanwhile.
         if self.topics.get(name).is_some() {
             self.names.changed_here.add(name);
@@ -204,7 +210,28 @@ impl Service {
         self.deletions.add(name, deletion[0].physical_offset).await?;
         self.held.wake(name, None);
         changes.add(name, position);
+        self.names.being_deleted.remove(name);
         Ok(())
+    }
+
+    /// Waits for the end of this topic's deletion, if one is under way.
+    ///
+    /// # Errors
+    /// The deletion has failed, and will be tried again.
+    pub(super) async fn wait_for_deletion(&self, topic: &str) -> Result<(), Refused> {
+        if !self.names.being_deleted.has(topic) {
+            return Ok(());
+        }
+        let _no_change_is_under_way = self.topic_changes.lock().await;
+        if !self.names.being_deleted.has(topic) {
+            return Ok(());
+        }
+        // A slave cannot delete, and says that it is a slave.
+        self.may_change()?;
+        let text = format!(
+            "topic[{topic}] was deleted, and this broker has not been able to remove it yet; its log says why"
+        );
+        Err(Refused::new(response::SERVICE_NOT_AVAILABLE, text))
     }
 
     /// Makes the changes that the name cluster still has for this broker, until the token is cancelled. Usually a replica has
@@ -285,11 +312,13 @@ impl Service {
         topic: &str,
         todo: TopicTodo,
     ) -> Result<(), Refused> {
-        self.check_changeable(topic)?;
+        names::check_topic(topic)?;
+        self.refuse_system_topic(topic)?;
         if let Some(index) = todo.delete {
             self.drop_topic(topic, Some(LogPosition { cluster, index })).await?;
         }
         if let Some(TopicPut { index, queues }) = todo.put {
+            self.may_change()?;
             let position = Some(LogPosition { cluster, index });
             self.set_topic(topic, queues.into(), "", position).await?;
         }
@@ -299,6 +328,10 @@ impl Service {
     fn check_changeable(&self, topic: &str) -> Result<(), Refused> {
         names::check_topic(topic)?;
         self.may_change()?;
+        self.refuse_system_topic(topic)
+    }
+
+    fn refuse_system_topic(&self, topic: &str) -> Result<(), Refused> {
         match topics::is_system(topic, &self.config) {
             true => {
                 let text = format!("The topic[{topic}] is conflict with system topic.");

@@ -205,3 +205,30 @@ async fn a_registered_broker_takes_no_message_before_it_knows_which_topics_were_
     assert_eq!(producer.send("T", 0, "is deleted").await.code, response::TOPIC_NOT_EXIST);
     producer.store("U", 0, &["stays"]).await;
 }
+
+/// The broker deletes it again until that succeeds, and would delete messages that it has accepted meanwhile.
+#[tokio::test]
+async fn a_topic_whose_deletion_has_failed_takes_no_message() {
+    let names = Names::start().await;
+    let stage = Stage::start_knowing(names, &["T", "U"], &[]).await;
+    let producer = stage.producer();
+    producer.store("T", 0, &["before"]).await;
+    // The table of deletions is written under this name first. That is the last step of a deletion.
+    let obstacle = stage.config.data_dir.join("deletedTopics.json.new");
+    std::fs::create_dir(&obstacle).unwrap();
+    let pending = r#"{"values":{"T":"{\"broker-a\":{\"delete\":5,\"away\":true}}"}}"#;
+    stage.names.set_route("SIGNPOST_PENDING_TOPICS", pending);
+    let is_gone = |asked: &Asked| !asked.registered.1.contains_key("T");
+    stage.names.until("the deletion has begun", is_gone).await;
+
+    let refused = producer.send("T", 0, "would be deleted").await;
+    assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
+    producer.store("U", 0, &["other topics are served"]).await;
+
+    std::fs::remove_dir(&obstacle).unwrap();
+    signpost_testkit::wait::until("the topic is created anew", || async {
+        let answer = producer.send("T", 0, "in the new topic").await;
+        if answer.code == response::SUCCESS { Ok(()) } else { Err(format!("{answer:?}")) }
+    })
+    .await;
+}
