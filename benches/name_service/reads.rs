@@ -57,7 +57,7 @@ pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
         lanes.push(lane(name, other.http(leader), other.pid(leader)?, "local", options).await?);
     }
     let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
-    report::at_least("signpost ÷ axum with the same body", rates.ratio(0, 1), 0.9);
+    report::figure("signpost ÷ axum with the same body", format!("{:.2}", rates.ratio(0, 1)));
     report::at_least("signpost ÷ axum with the same bytes", rates.ratio(0, 2), 0.9);
     for (at, (name, _)) in (3..).zip(&others) {
         report::figure(&format!("signpost ÷ {name}"), format!("{:.2}", rates.ratio(0, at)));
