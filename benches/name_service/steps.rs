@@ -59,7 +59,7 @@ pub(crate) fn run(&StepsArgs { topics, brokers, rounds }: &StepsArgs) -> Result<
     ];
     let mut longest = commands.each_ref().map(|_| Vec::new());
     for _ in 0..rounds {
-        let (mut tables, mut pace) = (crowded.clone(), Pace::default().showing(drop));
+        let (mut tables, mut pace) = (crowded.clone(), Pace::default().with_early_tables(drop));
         for (at, (_, command)) in commands.iter().enumerate() {
             // As in a replica, readers hold the tables of before, so that every changed row is copied.
             let _published = tables.clone();

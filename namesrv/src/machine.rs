@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use signpost_raft::apart::drop_apart;
+use signpost_raft::blocking::drop_in_background;
 use signpost_raft::machine::{Index, Machine, NodeId, Section, TakesLong};
 use tokio::sync::watch;
 
@@ -118,7 +118,7 @@ impl RouteMachine {
             is_current: AtomicBool::new(false),
         });
         let readers = Arc::clone(&published);
-        let pace = Pace::default().showing(move |early| readers.show_early(early));
+        let pace = Pace::default().with_early_tables(move |early| readers.show_early(early));
         Self { tables, pace, published, sink }
     }
 
@@ -165,7 +165,7 @@ impl Machine for RouteMachine {
         let early = self.published.early.swap(None);
         if early.is_some() || view.tables.have_many_changed(&changes) {
             // If no reader holds these tables any more, this frees their rows, which takes long.
-            drop_apart((former, early));
+            drop_in_background((former, early));
         }
         (self.sink)(&changes, &view);
         self.published.applied.send_replace(applied);

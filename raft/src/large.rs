@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::apart::LARGE_BYTES;
+use crate::blocking::LARGE_BYTES;
 use crate::lock;
 
 /// Network and disk may be this slow.

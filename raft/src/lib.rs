@@ -25,11 +25,11 @@
 //! | [`network`] | the interface to the network, with TCP |
 //! | [`codec`] | the encoding for disk and peers |
 //! | `large` | how long large entries may keep the followers silent |
-//! | [`apart`] | runs long work without blocking other tasks |
+//! | [`blocking`] | runs long work without blocking other tasks |
 //! | `quorum`, `types` | what a quorum is, and the types of openraft |
 //! | [`planted`] | bugs for tests, in no release |
 
-pub mod apart;
+pub mod blocking;
 mod bootstrap;
 pub mod codec;
 mod compaction;

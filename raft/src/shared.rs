@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::config::Config;
 use crate::contact::LeaderContact;
-use crate::disk::may_pass;
+use crate::disk::is_transient;
 use crate::machine::{Index, NodeId};
 use crate::peer::calls::{CallHandler, PeerCalls};
 use crate::peer::dial::Dialer;
@@ -180,7 +180,7 @@ impl Core {
             return;
         }
         let reason = match self.store.failure() {
-            Some(error) if may_pass(&error) => StopReason::DiskFailed(error.to_string()),
+            Some(error) if is_transient(&error) => StopReason::DiskFailed(error.to_string()),
             Some(error) => StopReason::untrusted_data(&error),
             None => reason,
         };

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::process::Command;
 
 use signpost_raft::disk::sled::{DiskOpenError, SledDisk, SledOptions};
-use signpost_raft::disk::{Disk, Table, VALUE_BYTES_MAX, may_pass};
+use signpost_raft::disk::{Disk, Table, VALUE_BYTES_MAX, is_transient};
 use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::small_disk;
 
@@ -164,12 +164,12 @@ fn a_directory_whose_disk_was_full_opens_again_and_has_lost_nothing() {
 }
 
 #[test]
-fn want_of_room_may_pass_and_damage_does_not() {
+fn a_full_disk_is_transient_and_damage_is_not() {
     for code in [5, 27, 28, 122] {
         // EIO, EFBIG, ENOSPC, EDQUOT.
-        assert!(may_pass(&io::Error::from_raw_os_error(code)), "error {code}");
+        assert!(is_transient(&io::Error::from_raw_os_error(code)), "error {code}");
     }
     let damage: io::Error = sled::Error::Corruption { at: None, bt: () }.into();
-    assert!(!may_pass(&damage), "{damage}");
-    assert!(!may_pass(&io::Error::other("sled panicked")));
+    assert!(!is_transient(&damage), "{damage}");
+    assert!(!is_transient(&io::Error::other("sled panicked")));
 }

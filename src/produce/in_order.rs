@@ -44,7 +44,7 @@ impl Lane {
         loop {
             let ended = self.send_once(messages).await;
             match ended {
-                Err(error) if self.may_pass(&error) && Instant::now() + PAUSE < deadline => {
+                Err(error) if self.is_transient(&error) && Instant::now() + PAUSE < deadline => {
                     sleep(PAUSE).await;
                 }
                 ended => {
@@ -68,8 +68,8 @@ impl Lane {
         }
     }
 
-    /// Is it surely not stored, for a reason that may pass, such as a broker that is being restarted?
-    fn may_pass(&self, error: &SendError) -> bool {
+    /// Whether the message is surely not stored, for a transient reason such as a broker that is being restarted.
+    fn is_transient(&self, error: &SendError) -> bool {
         error.is_definite()
             && match error.cause() {
                 Cause::Broker { code, .. } => self.config.retry_codes.contains(code),

@@ -9,7 +9,7 @@ use signpost_namesrv::gateway::listener::{self, ReservedAddress};
 use signpost_namesrv::http::{self, ServeLimits, Storage};
 use signpost_namesrv::node::Assembly;
 use signpost_raft::disk::sled::{DiskOpenError, SledDisk};
-use signpost_raft::disk::{Disk, may_pass};
+use signpost_raft::disk::{Disk, is_transient};
 use signpost_raft::network::{Tcp, secured};
 use signpost_raft::replica::{OpenError, Replica, StopReason};
 use tokio::net::TcpListener;
@@ -61,7 +61,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
     let opened = Replica::open(raft_config, disk, network, peers, machine).await;
     let replica = opened.map_err(|error| match error {
         OpenError::Config(why) => Failure::usage(why),
-        OpenError::Disk(error) if may_pass(&error) => in_dir(&options.data_dir, error),
+        OpenError::Disk(error) if is_transient(&error) => in_dir(&options.data_dir, error),
         damaged => Failure::cannot_go_on(damaged),
     })?;
     let service = assembly.start_on(&replica);

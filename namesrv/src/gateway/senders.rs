@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
-use signpost_raft::apart::{LARGE_BYTES, apart};
+use signpost_raft::blocking::{LARGE_BYTES, run_blocking_if};
 use signpost_remoting::signature::access_key_of;
 use signpost_remoting::{Connection, RemotingCommand, SigningKey, request as code};
 
@@ -126,7 +126,7 @@ impl Shared {
         let key = SigningKey::new(access_key, signer.secret.expose());
         // The signature covers the body, and a registration may be large.
         let is_large = request.body.len() >= LARGE_BYTES;
-        match apart(is_large, || key.has_signed(request)) {
+        match run_blocking_if(is_large, || key.has_signed(request)) {
             true => Ok(Some(signer.identity)),
             false => Err(Doubt::Wrong),
         }

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, header};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
-use signpost_raft::apart::{LARGE_BYTES, apart};
+use signpost_raft::blocking::{LARGE_BYTES, run_blocking_if};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -87,7 +87,7 @@ pub(super) async fn json<T: DeserializeOwned>(
         return Err(HttpError::MediaType);
     }
     let (bytes, share) = read(headers, body, &rules).await?;
-    let value = apart(bytes.len() >= LARGE_BYTES, || parse(&bytes, rules.is_secret))?;
+    let value = run_blocking_if(bytes.len() >= LARGE_BYTES, || parse(&bytes, rules.is_secret))?;
     Ok((value, share))
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use signpost_api as types;
-use signpost_raft::apart::polled_apart;
+use signpost_raft::blocking::poll_blocking_if;
 
 use super::excerpt::Excerpt;
 use super::names::{self, EXACT_MAX};
@@ -42,7 +42,7 @@ pub(super) async fn register(mut request: CallerRequest<BrokerPath>) -> HttpResu
         caller.register(register, due).await
     };
     let Registered { epoch, index, lease_ttl_ms, master, .. } =
-        polled_apart(share.is_large(), registering).await?;
+        poll_blocking_if(share.is_large(), registering).await?;
     let (master_address, ha_address) = master.unzip();
     let body = types::Registered { epoch, index, lease_ttl_ms, master_address, ha_address };
     Ok(api.answer(index, body))
@@ -55,7 +55,7 @@ pub(super) async fn patch(mut request: CallerRequest<BrokerPath>) -> HttpResult 
     let (body, share, due) = request.large_json().await?;
     let (api, caller) = (&request.api, &request.sender);
     let patching = async { caller.patch(patch_of(key, body, &api.config.limits)?, due).await };
-    let patched = polled_apart(share.is_large(), patching).await?;
+    let patched = poll_blocking_if(share.is_large(), patching).await?;
     let body = types::Patched { epoch: patched.epoch, index: patched.index };
     Ok(api.answer(patched.index, body))
 }

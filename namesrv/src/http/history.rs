@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use signpost_api::EVENT_KINDS;
-use signpost_raft::apart::apart;
+use signpost_raft::blocking::run_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::answer_headers::AnswerHeaders;
@@ -72,7 +72,7 @@ pub(super) async fn explain(request: ApiRequest<String>) -> HttpResult {
     let left = |drain: &_| api.service.drains.left(drain);
     let deadline = request.deadline.at;
     let (view, headers) = request.view().await?;
-    let mut explanation = apart(true, || history::explain(&view.tables, &topic, left));
+    let mut explanation = run_blocking(|| history::explain(&view.tables, &topic, left));
     api.service.mind_dead_masters(&mut explanation, deadline).await;
     Ok(headers.json(explanation))
 }

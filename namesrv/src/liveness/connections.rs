@@ -19,7 +19,7 @@ use tokio::time::Instant;
 pub(crate) use self::knowledge::LiveBroker;
 use self::origins::Origins;
 use super::address::host_of;
-use super::others::Position;
+use super::others::ChangeCursor;
 use crate::routes::command::BrokerKey;
 
 /// A connection's number, unique within its replica.
@@ -46,7 +46,7 @@ pub(crate) struct ConnectionTable {
     /// Brokers that have lost a connection since the leader was told last.
     unreported: BTreeSet<BrokerKey>,
     /// The latest change that other replicas can learn of.
-    position: Position,
+    cursor: ChangeCursor,
     /// How many presences there have been.
     presences: u64,
 }
@@ -108,7 +108,7 @@ struct EndedConnections {
 impl ConnectionTable {
     /// An empty table. `process` is a number that no other process has.
     pub(crate) fn new(process: u64) -> Self {
-        Self { position: Position { process, change: 0 }, ..Self::default() }
+        Self { cursor: ChangeCursor { process, change: 0 }, ..Self::default() }
     }
 
     /// Records that this replica sees every renewal from now on. Epochs that begin later have a higher index than
@@ -201,7 +201,7 @@ impl ConnectionTable {
                 history.listen_host = None;
             }
             if is_news {
-                self.position.record(history);
+                self.cursor.record(history);
             }
         }
         false
@@ -264,7 +264,7 @@ impl ConnectionTable {
         }
         if is_connected && history.epoch() < Some(epoch) {
             history.joined = Some(epoch);
-            self.position.record(history);
+            self.cursor.record(history);
         }
     }
 
@@ -321,7 +321,7 @@ impl BrokerOnConnection {
     }
 }
 
-impl Position {
+impl ChangeCursor {
     /// Gives this broker's change the next number, so that the other replicas learn of it.
     fn record(&mut self, history: &mut ConnectionHistory) {
         self.change += 1;

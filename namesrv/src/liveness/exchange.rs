@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::others::{Connected, Position};
+use super::others::{ChangeCursor, Connected};
 use crate::service::NameService;
 use crate::service::request::Request;
 
@@ -47,19 +47,19 @@ impl NameService {
     }
 
     async fn ask_connected(&self, member: NodeId, deadline: Instant) -> Option<Connected> {
-        let (position, answers) = {
+        let (cursor, answers) = {
             let others = self.liveness.others();
-            (others.position(member), others.answers(member))
+            (others.cursor(member), others.answers(member))
         };
         // A replica of the first release cannot read the question.
         if !answers && !self.ask_connection_states(member, &[], deadline).await?.1 {
             return None;
         }
-        self.ask(member, Request::Connected(position), deadline).await
+        self.ask(member, Request::Connected(cursor), deadline).await
     }
 
-    /// The brokers that have connected to this replica after this position.
-    pub(crate) fn connected(&self, after: Position) -> Connected {
+    /// The brokers that have connected to this replica after this cursor.
+    pub(crate) fn connected(&self, after: ChangeCursor) -> Connected {
         self.liveness.connections().connected(after, BROKERS_MAX)
     }
 }

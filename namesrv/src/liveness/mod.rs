@@ -21,7 +21,7 @@
 //! | `evidence` | what the replicas know of one broker, and what follows from it (pure) |
 //! | `address` | which addresses may be dialled (pure) |
 //! | `calls` | brokers are called over TLS if they speak it, and with a signature |
-//! | `home` | whether a broker listens at the host that its connection comes from |
+//! | `source_host` | whether a broker listens at the host that its connection comes from |
 //! | `presence` | the open request by which a broker that registers over HTTP has a connection |
 //! | `hosts` | the hosts that brokers which register over HTTP have called from |
 //! | `planted` | a wrapper around the judgement of evidence, with a bug for tests |
@@ -32,7 +32,6 @@ pub(crate) mod connections;
 mod disconnected;
 pub(crate) mod evidence;
 mod exchange;
-mod home;
 mod hosts;
 mod inquiry;
 pub(crate) mod others;
@@ -40,6 +39,7 @@ mod planted;
 mod presence;
 mod questions;
 mod report;
+mod source_host;
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};

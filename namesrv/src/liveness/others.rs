@@ -14,7 +14,7 @@ use crate::routes::command::BrokerKey;
 
 /// A cursor into the numbered changes of one replica's connections. Another replica sends it to get only later changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Position {
+pub(crate) struct ChangeCursor {
     /// Identifies the process of that replica. After a restart it has other connections, and the numbers start again.
     pub(crate) process: u64,
     /// The changes up to this number are known.
@@ -31,10 +31,10 @@ pub(crate) struct ConnectedBroker {
     pub(crate) listen_host: Option<IpAddr>,
 }
 
-/// The brokers that have connected to a replica after some position. Sent between replicas.
+/// The brokers that have connected to a replica after some cursor. Sent between replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Connected {
-    pub(crate) upto: Position,
+    pub(crate) upto: ChangeCursor,
     pub(crate) brokers: Vec<ConnectedBroker>,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct OtherReplicas {
 
 #[derive(Debug, Default)]
 struct OtherReplica {
-    known: Position,
+    known: ChangeCursor,
     is_silent: bool,
     brokers: BTreeMap<BrokerKey, KnownBroker>,
 }
@@ -80,7 +80,7 @@ impl OtherReplicas {
     }
 
     /// Up to where the connections to this replica are known.
-    pub(crate) fn position(&self, replica: NodeId) -> Position {
+    pub(crate) fn cursor(&self, replica: NodeId) -> ChangeCursor {
         self.replicas.get(&replica).map(|of| of.known).unwrap_or_default()
     }
 
@@ -191,7 +191,7 @@ mod tests {
     fn connected(process: u64, names: &[&str]) -> Connected {
         let broker =
             |name: &&str| ConnectedBroker { key: master(name), epoch: 50, listen_host: Some(HOST) };
-        let upto = Position { process, change: names.len() as u64 };
+        let upto = ChangeCursor { process, change: names.len() as u64 };
         Connected { upto, brokers: names.iter().map(broker).collect() }
     }
 
@@ -236,7 +236,7 @@ mod tests {
         assert_eq!(unreported(&mut others), [""; 0], "the same process: it had only been slow");
         others.record_answer(2, connected(8, &["a"]));
         assert_eq!(others.take_unreported(9, |key| *key.name == *"b"), []);
-        assert_eq!(others.position(2), Position { process: 8, change: 1 });
+        assert_eq!(others.cursor(2), ChangeCursor { process: 8, change: 1 });
         others.sweep(|_, _| false);
         others.report_all();
         assert!(!others.has_unreported());

@@ -35,7 +35,7 @@ impl Pace {
     }
 
     /// Gives `show` early tables of each command that takes several steps.
-    pub fn showing(self, show: impl Fn(EarlyTables) + Send + Sync + 'static) -> Self {
+    pub fn with_early_tables(self, show: impl Fn(EarlyTables) + Send + Sync + 'static) -> Self {
         Self { early: Some(Box::new(show)), ..self }
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use signpost_raft::apart::apart;
+use signpost_raft::blocking::run_blocking;
 use signpost_raft::machine::Index;
 
 use super::admission::{Admission, Change};
@@ -171,7 +171,7 @@ impl RouteTables {
         gone.sort_unstable();
         // This work blocks the thread instead of running in steps, because readers wait for it and steps would take
         // longer.
-        let change = apart(true, || ChangeOfTopics::Changed {
+        let change = run_blocking(|| ChangeOfTopics::Changed {
             topics: topics.iter().map(|(topic, queues, _)| (topic, *queues)).collect(),
             mappings: change.mappings.cloned().unwrap_or_default(),
             gone,

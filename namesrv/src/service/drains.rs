@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use signpost_raft::apart::apart;
+use signpost_raft::blocking::run_blocking;
 use signpost_raft::machine::Index;
 use tokio::time::{Instant, sleep};
 
@@ -83,7 +83,7 @@ impl NameService {
         self.require_finished_upgrade()?;
         let view = self.published.load();
         if begin.is_some() && !force {
-            apart(true, || refuse_last_writable(&view.tables, &broker))?;
+            run_blocking(|| refuse_last_writable(&view.tables, &broker))?;
         }
         let change = match begin {
             Some((for_ms, reason)) => DrainChange::Begin { for_ms, reason },

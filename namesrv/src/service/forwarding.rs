@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use signpost_raft::apart::{LARGE_BYTES, polled_apart};
+use signpost_raft::blocking::{LARGE_BYTES, poll_blocking_if};
 use signpost_raft::codec::{self, CodecError};
 use signpost_raft::machine::NodeId;
 use signpost_raft::replica::{CallFuture, CallHandler};
@@ -187,7 +187,7 @@ impl CallHandler for Forwarded {
                 // A large call is a registration. Comparing it takes long, so it must not block the runtime's threads.
                 Some(service) => {
                     let is_large = request.len() >= LARGE_BYTES;
-                    polled_apart(is_large, service.answer_forwarded(from, &request)).await
+                    poll_blocking_if(is_large, service.answer_forwarded(from, &request)).await
                 }
                 None => Err(Unavailable::Stopping.into()),
             };

@@ -13,7 +13,7 @@ use crate::answers::{
 };
 use crate::controller::{GroupCall, GroupState, Heard};
 use crate::liveness::evidence::{ConnectionState, Dialled, Probe, Probed};
-use crate::liveness::others::{Connected, Position};
+use crate::liveness::others::{ChangeCursor, Connected};
 use crate::routes::command::{
     BrokerKey, BrokerName, ClusterName, Patch, QueueConfig, Register, Topic, Unregister,
 };
@@ -67,7 +67,7 @@ pub(crate) enum Request {
     /// explains how they are recognized.
     Probe(Vec<Probe>),
     /// Asks which brokers have connected after this position.
-    Connected(Position),
+    Connected(ChangeCursor),
     /// Changes a topic in the routes and on the brokers.
     ChangeTopic { topic: Topic, change: TopicChange },
     /// A forwarded request with its caller. Earlier releases cannot read this variant and those below it. So either

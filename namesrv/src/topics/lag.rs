@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::Deserialize;
-use signpost_raft::apart::{LARGE_BYTES, apart};
+use signpost_raft::blocking::{LARGE_BYTES, run_blocking_if};
 use signpost_remoting::broker::BrokerConsumeStatsHeader;
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::time::{Instant, timeout_at};
@@ -97,7 +97,7 @@ impl NameService {
             let remark = answer.remark.unwrap_or_else(|| format!("code {}", answer.code));
             return Err(format!("it refuses: {}", cut(remark.trim())));
         }
-        apart(answer.body.len() >= LARGE_BYTES, || read(&answer.body))
+        run_blocking_if(answer.body.len() >= LARGE_BYTES, || read(&answer.body))
     }
 }
 

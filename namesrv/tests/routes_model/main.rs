@@ -165,7 +165,7 @@ fn check_early(
     let shown = Arc::new(Mutex::new(None));
     let reader = Arc::clone(&shown);
     // Each topic is a step of its own.
-    let mut pace = Pace::new(0).showing(move |early| {
+    let mut pace = Pace::new(0).with_early_tables(move |early| {
         assert!(reader.lock().expect("no panic").replace(early).is_none(), "shown twice");
     });
     let mut tables = before.clone();

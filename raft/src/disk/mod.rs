@@ -97,7 +97,7 @@ pub trait Disk: Send + Sync + 'static {
 
 /// Whether the error may be transient, for example a full disk. An error that reports damaged data is permanent.
 #[must_use]
-pub fn may_pass(error: &io::Error) -> bool {
+pub fn is_transient(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, Other};
     !matches!(error.kind(), InvalidData | InvalidInput | Other)
 }

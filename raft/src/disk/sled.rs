@@ -35,7 +35,7 @@ use self::errors::{panic_text, refused_or_damaged};
 use self::rows::SledDiskRows;
 use super::mark::MarkFile;
 use super::{Disk, DiskFuture, Row, Table, check_mark, check_value};
-use crate::apart::apart;
+use crate::blocking::run_blocking;
 use crate::{lock, planted};
 
 /// See [`SledOptions::flush_bytes`]. Small log entries take less space than this between two snapshots, so most of them
@@ -139,7 +139,7 @@ impl SledDisk {
         };
         // Writing may wait for sled. Removals and single records are small, and their callers hold locks that others need.
         if unwritten >= UNWRITTEN_BYTES_MAX && value.is_some() && table != Table::Meta {
-            apart(true, || SledDiskRows::write_out(&self.rows))?;
+            run_blocking(|| SledDiskRows::write_out(&self.rows))?;
         }
         Ok(())
     }
@@ -267,7 +267,7 @@ impl Disk for SledDisk {
         // Nothing is decided by this number, so a failure to read it is told as zero.
         let in_sled = self.rows.sled.database.size_on_disk().unwrap_or(0);
         // A writer holds this lock while it waits for sled.
-        in_sled + apart(true, || lock(&self.rows.wal).file_bytes())
+        in_sled + run_blocking(|| lock(&self.rows.wal).file_bytes())
     }
 }
 

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
-use crate::apart::{LARGE_BYTES, apart, polled_apart};
+use crate::blocking::{LARGE_BYTES, poll_blocking_if, run_blocking_if};
 use crate::codec;
 use crate::network::Stream;
 
@@ -75,7 +75,7 @@ impl Frames {
             self.framed.send(frame.freeze()).await
         };
         let is_large = message.len() >= LARGE_BYTES;
-        polled_apart(is_large, sending).await?;
+        poll_blocking_if(is_large, sending).await?;
         if is_large {
             renew(self.framed.write_buffer_mut());
         }
@@ -115,7 +115,7 @@ pub(crate) fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    let decoded = apart(bytes.len() >= LARGE_BYTES, || codec::decode(bytes));
+    let decoded = run_blocking_if(bytes.len() >= LARGE_BYTES, || codec::decode(bytes));
     decoded.map_err(|error| invalid(&format!("a peer's message: {error}")))
 }
 

@@ -35,7 +35,7 @@ use super::connection::{Connection, Target};
 use super::dial::{DialError, Dialer};
 use super::hello::Purpose;
 use super::message::{PeerRequest, PeerResponse, command_bytes};
-use crate::apart::{LARGE_BYTES, polled_apart};
+use crate::blocking::{LARGE_BYTES, poll_blocking_if};
 use crate::large;
 use crate::lock;
 use crate::machine::{Index, NodeId};
@@ -243,7 +243,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         let last = rpc.entries.last().map(|entry| entry.log_id.index).or(previous);
         let request = PeerRequest::Append(rpc);
         let call = self.call(RPCTypes::AppendEntries, &request, within);
-        match polled_apart(bytes >= LARGE_BYTES, call).await? {
+        match poll_blocking_if(bytes >= LARGE_BYTES, call).await? {
             PeerResponse::Append(response) => {
                 self.note_acknowledged(previous, last, &response);
                 Ok(response)

@@ -16,7 +16,7 @@ use openraft::{OptionalSend, Snapshot};
 use super::index_of;
 use super::journal::{Journal, JournalRecord};
 use super::snapshot::{SnapshotData, SnapshotStore};
-use crate::apart::{LARGE_BYTES, apart};
+use crate::blocking::{LARGE_BYTES, run_blocking, run_blocking_if};
 use crate::codec;
 use crate::machine::{Index, Machine, NodeId, Section};
 use crate::types::{
@@ -61,7 +61,7 @@ impl<M: Machine> EncodedMachine for M {
         wanted: bool,
     ) -> BoxFuture<'a, io::Result<Bytes>> {
         Box::pin(async move {
-            let decoded = apart(command.len() >= LARGE_BYTES, || codec::decode(command));
+            let decoded = run_blocking_if(command.len() >= LARGE_BYTES, || codec::decode(command));
             let command = decoded.map_err(|error| {
                 io::Error::new(
                     io::ErrorKind::InvalidData,
@@ -149,7 +149,8 @@ impl MachineStore {
                 outcome: outcome.clone(),
                 digest: self.machine.digest(),
             };
-            let recorded = apart(encoded.len() >= LARGE_BYTES, || journal.record(&record));
+            let recorded =
+                run_blocking_if(encoded.len() >= LARGE_BYTES, || journal.record(&record));
             self.end_journal_after(recorded);
         }
         Ok(outcome)
@@ -268,7 +269,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
                 meta.last_log_id, self.applied
             )));
         }
-        apart(true, || self.restore(meta, &data))?;
+        run_blocking(|| self.restore(meta, &data))?;
         self.snapshots.adopt(meta, data).await?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();

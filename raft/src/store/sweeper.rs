@@ -9,7 +9,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::mpsc;
 
 use super::fail_stop::FailStopDisk;
-use crate::apart::{apart, on_blocking_thread};
+use crate::blocking::{on_blocking_thread, run_blocking};
 use crate::disk::{Disk, Table};
 
 /// Rows that are removed before others get their turn.
@@ -46,7 +46,7 @@ impl Sweeper {
     /// Holds off removals of log entries, so that an entry of several rows is read whole.
     pub(super) fn hold_off(&self) -> RwLockReadGuard<'_, ()> {
         let wait = || self.removal.read().unwrap_or_else(PoisonError::into_inner);
-        self.removal.try_read().unwrap_or_else(|_| apart(true, wait))
+        self.removal.try_read().unwrap_or_else(|_| run_blocking(wait))
     }
 
     /// Waits for readers of log entries, and holds them off.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use signpost_raft::apart::polled_apart;
+use signpost_raft::blocking::poll_blocking_if;
 use signpost_remoting::body::{BodyError, RegisterBody};
 use signpost_remoting::namesrv::{RegisterBrokerHeader, RegisterBrokerResponseHeader};
 use signpost_remoting::{Connection, RemotingCommand, response};
@@ -122,7 +122,7 @@ impl Registrations {
                 read.unwrap_or_else(|_| Err(ServiceError::overloaded("registrations").into()))?;
             let former = self.connections.history().former(*connection, key);
             let registering = caller.register_stock(register, former, deadline);
-            Ok(polled_apart(permit.is_large, registering).await?)
+            Ok(poll_blocking_if(permit.is_large, registering).await?)
         });
         match compared.await {
             Ok(compared) => {

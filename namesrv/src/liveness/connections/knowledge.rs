@@ -10,7 +10,7 @@ use super::{
     SHUTDOWN_MAX,
 };
 use crate::liveness::evidence::{ConnectionState, LastHeard};
-use crate::liveness::others::{Connected, ConnectedBroker, Position};
+use crate::liveness::others::{ChangeCursor, Connected, ConnectedBroker};
 use crate::routes::RouteTables;
 use crate::routes::command::{BrokerKey, Protocol};
 
@@ -135,12 +135,12 @@ impl ConnectionTable {
         })
     }
 
-    /// The brokers that have connected after this position, at most `max`.
-    pub(crate) fn connected(&self, after: Position, max: usize) -> Connected {
-        let after = if after.process == self.position.process { after.change } else { 0 };
+    /// The brokers that have connected after this cursor, at most `max`.
+    pub(crate) fn connected(&self, after: ChangeCursor, max: usize) -> Connected {
+        let after = if after.process == self.cursor.process { after.change } else { 0 };
         let mut news: Vec<(&BrokerKey, &ConnectionHistory)> =
             self.brokers.iter().filter(|(_, history)| history.change > after).collect();
-        let mut upto = self.position;
+        let mut upto = self.cursor;
         if news.len() > max {
             news.sort_by_key(|(_, history)| history.change);
             news.truncate(max);

@@ -39,7 +39,7 @@ impl ConnectionTable {
             && host == host_of(address)
         {
             history.listen_host = host;
-            self.position.record(history);
+            self.cursor.record(history);
         }
     }
 
@@ -72,7 +72,7 @@ impl ConnectionTable {
         // Another process may have followed it meanwhile.
         if renewed.is_some() && renewed == history.latest {
             history.listen_host = Some(connection.host);
-            self.position.record(history);
+            self.cursor.record(history);
         }
     }
 }

@@ -211,7 +211,7 @@ fn a_connection_joins_what_begins_at_its_address_elsewhere_and_its_end_is_report
     for by_broker in [true, false] {
         let mut scene = TableScene::new();
         scene.join(1, 50);
-        let known = scene.table.connected(Position::default(), 9).upto;
+        let known = scene.table.connected(ChangeCursor::default(), 9).upto;
         // The broker's connection to another replica was closed, and the next one has begun an epoch.
         scene.table.forget(&master("a"), 50);
         scene.table.epoch_began(&master("a"), 60, ADDRESS);

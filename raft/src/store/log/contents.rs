@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::tail::{self, Tail};
-use crate::apart::{LARGE_BYTES, apart};
+use crate::blocking::{LARGE_BYTES, run_blocking, run_blocking_if};
 use crate::large::LargeEntries;
 use crate::machine::Index;
 use crate::store::entries;
@@ -91,7 +91,7 @@ impl RaftLog {
     /// Writes all entries that wait, and returns what the disk will hold after a sync.
     pub(in crate::store) fn write_out(&self) -> io::Result<Mark> {
         let _writing =
-            self.writing.try_lock().unwrap_or_else(|_| apart(true, || lock(&self.writing)));
+            self.writing.try_lock().unwrap_or_else(|_| run_blocking(|| lock(&self.writing)));
         let (unwritten, mark) = {
             let contents = self.contents();
             let LogContents { vote, committed, last, .. } = *contents;
@@ -99,7 +99,7 @@ impl RaftLog {
         };
         let in_memory: u64 = unwritten.iter().map(tail::entry_bytes).sum();
         let is_long = in_memory >= LARGE_BYTES as u64;
-        let bytes = apart(is_long, || entries::put(&*self.disk, &unwritten))?;
+        let bytes = run_blocking_if(is_long, || entries::put(&*self.disk, &unwritten))?;
         let mut contents = self.contents();
         contents.unwritten.drain(..unwritten.len());
         contents.unwritten_bytes -= in_memory;

@@ -11,7 +11,7 @@ use openraft::errors::LeaderChanged;
 use openraft::storage::{LeaderBoundedStreamError, RaftLogReader};
 
 use super::{LogStore, next_index, tail};
-use crate::apart::apart;
+use crate::blocking::run_blocking;
 use crate::disk::Table;
 use crate::machine::Index;
 use crate::store::damaged;
@@ -39,7 +39,7 @@ impl LogStore {
         let mut read = Vec::new();
         let mut bytes = 0;
         if first < uncached_end {
-            apart(true, || {
+            run_blocking(|| {
                 let mut on_disk = Entries::new(&*self.log.disk, first, uncached_end - 1)?;
                 while !(limited && bytes >= READ_BYTES_MAX)
                     && let Some((entry, entry_bytes)) = on_disk.next()?

@@ -13,7 +13,7 @@ use openraft::type_config::TypeConfigExt;
 use tokio::time::Instant;
 
 use super::toy::{self, append, count_rows, entry, refusal, until};
-use crate::apart::LARGE_BYTES;
+use crate::blocking::LARGE_BYTES;
 use crate::disk::simulated::{Loss, SimulatedDisk};
 use crate::disk::{Disk, Table, VALUE_BYTES_MAX};
 use crate::store::Store;

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use signpost_api::DRAIN_MS;
 use signpost_options::parse_duration;
-use signpost_raft::apart::apart;
+use signpost_raft::blocking::run_blocking;
 
 use super::super::fields::Fields;
 use super::super::parts::{counted, duration, name, sentence};
@@ -45,7 +45,7 @@ pub(super) fn drain(fields: &Fields, tables: &RouteTables) -> Result<Plan, Servi
     if current < ACCESS_VERSION {
         return Err(Unavailable::ClusterVersion { current }.into());
     }
-    let last_writable = apart(true, || refuse_last_writable(tables, broker)).err();
+    let last_writable = run_blocking(|| refuse_last_writable(tables, broker)).err();
     let preview = html! {
         p {
             "For " b { (duration(for_ms)) } " producers will send nothing to " b { (name(broker)) } "."

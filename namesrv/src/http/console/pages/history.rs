@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use signpost_api::{Author, EVENT_KINDS, Event};
-use signpost_raft::apart::apart;
+use signpost_raft::blocking::run_blocking;
 
 use super::super::layout::Page;
 use super::super::parts::{
@@ -25,7 +25,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, PageError> {
     let fields = &visit.fields;
     let [kind, topic, broker] = ["kind", "topic", "broker"].map(|name| fields.given(name));
     let filter = Filter { kind, topic, broker };
-    let found = apart(true, || history::events(&view, filter, None, EVENTS));
+    let found = run_blocking(|| history::events(&view, filter, None, EVENTS));
     let paged = Paged::of(found.events.iter().rev(), ROWS, fields)?;
     let rows = html! {
         @for event in &paged.rows {
@@ -104,7 +104,7 @@ pub(super) async fn explain(visit: &Visit) -> Result<Page, PageError> {
 
 pub(super) async fn explanation(visit: &Visit, tables: &RouteTables, topic: &str) -> Markup {
     let left = |drain: &_| visit.api.service.drains.left(drain);
-    let mut found = apart(true, || history::explain(tables, topic, left));
+    let mut found = run_blocking(|| history::explain(tables, topic, left));
     visit.api.service.mind_dead_masters(&mut found, visit.soon()).await;
     let brokers = |names: &[String]| {
         html! {

@@ -1,7 +1,7 @@
 //! The list of topics, and the route of one.
 
 use maud::{Markup, html};
-use signpost_raft::apart::apart;
+use signpost_raft::blocking::run_blocking_if;
 
 use super::super::actions::ConsoleAction;
 use super::super::fields::url;
@@ -21,7 +21,7 @@ const MANY_TOPICS: usize = 5_000;
 pub(super) async fn list(visit: &Visit) -> Result<Page, PageError> {
     let (view, warning) = visit.tables().await?;
     let (tables, fields) = (&view.tables, &visit.fields);
-    let paged = apart(tables.topics_len() > MANY_TOPICS, || {
+    let paged = run_blocking_if(tables.topics_len() > MANY_TOPICS, || {
         let topics: Box<dyn Iterator<Item = &Name>> = match fields.given("broker") {
             Some(broker) => Box::new(tables.topics_of(broker)),
             None => Box::new(tables.topics().map(|(topic, _)| topic)),
