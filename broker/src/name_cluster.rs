@@ -30,8 +30,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(20);
 /// At most this many topics are looked up at the same time.
 const LOOKUPS_MAX: usize = 1024;
-/// After this time, no further lookup begins for the confirmation of a message's new topic. Stock clients wait 3 s for
-/// their answer.
+/// How long a send keeps asking the name cluster whether its new topic has a route. Stock clients
+/// wait 3 s for their answer.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The epoch of a broker without a registration.
 const NOT_REGISTERED: u64 = 0;
@@ -167,7 +167,7 @@ impl NameCluster {
         timeout(LOOKUP_TIMEOUT, acknowledged).await.unwrap_or(false)
     }
 
-    /// Waits until the name cluster has this topic on this broker.
+    /// If this topic is in `unconfirmed`, waits until its route contains this broker.
     pub(crate) async fn wait_until_routed(&self, topic: &str) -> Result<(), Refused> {
         let until = Instant::now() + CONFIRM_TIMEOUT;
         while self.unconfirmed.has(topic) {
@@ -235,8 +235,9 @@ impl NameCluster {
         self.caught_up_in.store(changes.epoch, Ordering::Release);
     }
 
-    /// Returns whether the broker must ask for changes of topics before it stores a message: its epoch has changed
-    /// since the last catch-up, or it is unregistered and the name cluster has answered.
+    /// Returns whether the broker must ask for changes of topics before it stores a message: its
+    /// epoch has changed since the last catch-up. An unregistered broker asks before every send for
+    /// as long as the name cluster answers.
     pub(crate) fn may_have_missed_changes(&self) -> bool {
         self.caught_up_in.load(Ordering::Acquire) != self.epoch()
     }

@@ -27,7 +27,7 @@ pub struct View {
     pub applied: Index,
 }
 
-/// The copy that readers see. Readers never wait for an apply, and no apply waits for readers.
+/// The copy that readers see. Loading it never waits for an apply, and no apply waits for readers.
 pub(crate) struct PublishedTables {
     view: ArcSwap<View>,
     /// The index of the view. It changes only after the [`ChangeSink`] has been called with that view.

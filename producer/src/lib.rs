@@ -22,9 +22,9 @@
 //!
 //! 1. It is checked, and waits while too many sends are under way.
 //! 2. Its body is compressed.
-//! 3. The topic's queues are taken from the route cache, which a task of its own keeps up to date. Every send waits
-//!    until the first answer about its topic's route has arrived. If the topic does not exist yet, the default topic's
-//!    route is used.
+//! 3. The topic's queues are taken from the route cache, which a background task keeps up to date.
+//!    A send waits only if the cache has no answer for its topic yet. If the topic does not exist
+//!    yet, the default topic's route is used.
 //! 4. The next writable queue of a master is chosen, the hooks are called, and the message is sent to the broker.
 //! 5. After a failure the message is retried at another broker, or at the same one if there is no other. A message with
 //!    an order key or a selector never changes its queue: an async send is retried there, and a sync send is not retried.

@@ -138,8 +138,8 @@ impl Routes {
         Ok(queues)
     }
 
-    /// Returns whether the table has this topic's route, or says that the topic does not exist and has an entry for the
-    /// default topic.
+    /// Returns whether the name cluster has answered for this topic. If the topic does not exist,
+    /// the answer for the default topic is needed too.
     fn has_answer(&self, topic: &TopicState, table: &RouteTable) -> bool {
         match table.routes.get(&topic.name) {
             Some(Some(_)) => true,

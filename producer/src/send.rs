@@ -9,8 +9,9 @@
 //! | one-way | 1 | |
 //!
 //! An order key or a selector fixes the queue of a message. An async send of such a message is retried at that queue, and
-//! a sync send has one attempt. Any other message is retried at another broker, if there is one. With
-//! `retry_not_store_ok`, such a message is also retried after a status other than `Ok`.
+//! a sync send has one attempt. Any other message is retried at another broker, if there is one.
+//! With `retry_not_store_ok`, a message without a fixed queue is also retried after a status other
+//! than `Ok`.
 //!
 //! When a stock producer retries an async send at another broker, the request header keeps the queue id and the broker
 //! name of the first attempt. This producer writes a new header, with the queue id and the broker name of the retry.
@@ -149,8 +150,8 @@ impl ProducerState {
         let verdict = match ended.as_ref().map_err(|failure| &failure.cause) {
             Ok(_) | Err(Cause::Forbidden { .. }) => Verdict::Answered,
             Err(Cause::Hook { .. }) => return,
-            // Without a detector, nothing would probe the broker and clear the mark `unreachable`. RocketMQ 5.x makes
-            // this exception for transport errors only, and so does this producer.
+            // A transport error marks the broker `unreachable` only if a detector can probe it and
+            // clear the mark. A broker's error answer always marks it, as in RocketMQ 5.x.
             Err(Cause::Transport { .. }) => {
                 Verdict::Failed { unreachable: faults.detector().is_some() }
             }

@@ -163,8 +163,9 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
     }
 }
 
-/// Waits until this replica's current leadership ends. The commands that wait for the next batch must then be refused.
-/// Otherwise, if this replica became leader again, it would propose commands that it had decided on in an earlier term.
+/// Waits until this replica's current leadership ends. The next batch must then go to openraft at
+/// once, which refuses it. If the batch waited and this replica became leader again, it would
+/// propose commands that it had decided on in an earlier term.
 async fn leadership_ends(core: &Core) {
     let mut metrics = core.raft.server_metrics();
     let vote = metrics.borrow_watched().vote;

@@ -116,7 +116,8 @@ impl RunningReplica {
             return not_sent(format!("replica {to} is no member"));
         };
         if self.core.status.borrow().leader == Some(to) {
-            // Requests for a read index share the connection, and wait behind a large call.
+            // A large call delays the read-index requests on the same connection. So it counts as a
+            // large entry, and rounds that fail meanwhile are retried.
             self.core.store.log.large_entries().note(request.len());
         }
         let request = PeerRequest::Call(Bytes::from(request));

@@ -1,4 +1,5 @@
-//! Records are handed to the store here, and wait until the in-sync set has them.
+//! Records are handed to the store here. In a broker group, their acknowledgement also waits until
+//! the in-sync set has them.
 
 use std::time::Duration;
 

@@ -53,7 +53,7 @@ impl Service {
     /// # Errors
     /// The broker is registered, and the name cluster has not said which changes there are.
     pub(super) async fn catch_up(&self) -> Result<(), Refused> {
-        // A registration may be acknowledged during the first attempt, which then does not count.
+        // If the broker gets a new epoch during the first attempt, it must ask once more.
         for _ in 0..2 {
             let came = Instant::now();
             let last_begun = self.name_cluster.catching_up.lock().await;

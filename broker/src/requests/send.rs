@@ -1,7 +1,7 @@
 //! One send, from the request to its answer: codes 10, 310 and 320.
 //!
-//! If the topic need not be looked up, the messages are handed to the store before the handler returns. So they are
-//! stored even if the sender disconnects at once.
+//! Usually the messages are handed to the store before the handler returns. A send that must wait,
+//! or goes to a retry topic, gets its own task. Either way it continues if the sender disconnects.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -53,8 +53,9 @@ impl Service {
         }
     }
 
-    /// Handles a send that has to wait first. It applies missed topic changes, finds or creates the topic, and waits until
-    /// the name cluster has a new topic in its routes. Then it hands the messages to the store.
+    /// Handles a send that has to wait first. It applies missed topic changes, finds or creates the
+    /// topic, and, if the topic is new, waits until it is in the name cluster's routes. Then it
+    /// hands the messages to the store.
     async fn find_topic_and_store(&self, mut send: SendRequest) -> Result<PendingSend, Refused> {
         if self.name_cluster.may_have_missed_changes() {
             self.catch_up().await?;

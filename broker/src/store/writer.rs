@@ -56,7 +56,8 @@ pub(super) struct Writer {
     pub(super) failure: FatalError,
     pub(super) batch: OpenBatch,
     pub(super) reader: Reader,
-    /// As it is on the disk. `None` means that the store has never been in a group.
+    /// The replication state that is saved on disk. `None` means that the store has never been in a
+    /// group.
     pub(super) replica: Option<ReplicaFile>,
     pub(super) role: WriterRole,
 }
@@ -234,7 +235,8 @@ impl Writer {
         let mut outcome = self.write_batch();
         let appends = std::mem::take(&mut self.batch.appends);
         let mut messages = appends.iter().flat_map(|append| &append.pending.messages);
-        // A deletion is synced with asynchronous flush too: it is never repeated once it has been confirmed.
+        // A topic's deletion is synced even with asynchronous flush, because nobody repeats it
+        // after the broker has confirmed it.
         let is_deletion = |message| matches!(own::kind(message), Kind::Deletion(_));
         // `add` ends the batch after a deletion, so only the last record can be one.
         if outcome.is_ok() && messages.clone().next_back().is_some_and(is_deletion) {

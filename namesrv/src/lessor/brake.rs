@@ -59,7 +59,7 @@ pub(super) enum BrakeVerdict {
     /// It has just released itself, because its maximum hold time has passed.
     TimedOut(MissingShare),
     /// Enough brokers are back. `was_released` is true if the brake had timed out or was released by an operator. The
-    /// alarm is then not cleared, so that an operator still sees a timeout.
+    /// alarm is then not cleared, so that an operator can still see that the brake has timed out.
     Recovered { was_released: bool },
 }
 

@@ -40,13 +40,13 @@ pub(super) enum ExpiryOutcome {
 }
 
 impl Lessor {
-    /// Scans the leases again and again: first 5 s after start, as RocketMQ does
-    /// (`RouteInfoManager.scanNotActiveBroker`), then with pauses of at most 1/8 of the shortest ttl.
+    /// Scans the leases regularly. The first scan is 5 s after the start, as in RocketMQ
+    /// (`RouteInfoManager.scanNotActiveBroker`). Later pauses are at most 1/8 of the shortest ttl.
     pub(crate) async fn run_scanner(self: Arc<Self>) {
         let mut pause = self.timings.first_scan;
         loop {
-            // Missed scans are skipped. If this process was paused, two scans in quick succession would find a lease
-            // overdue twice before its broker could renew it.
+            // Missed scans are skipped. Otherwise, after a pause of this process, two scans in
+            // quick succession would find a lease overdue twice before its broker could renew it.
             sleep(pause).await;
             self.scan().await;
             pause = self.timings.scan_interval.min(SCAN_INTERVAL_MAX).min(self.ttl_min() / 8);

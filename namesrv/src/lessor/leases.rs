@@ -71,7 +71,8 @@ pub(super) struct Leases {
     /// A gap between rounds of at most this length never restarts the leases.
     tolerated_gap: Duration,
     by_key: BTreeMap<BrokerKey, Lease>,
-    /// How many leases are undecided. It is nearly always 0, and then a round does not search for them.
+    /// How many leases are in the state `ExpiryUnknown`. It is nearly always 0, and then a round
+    /// does not search for them.
     undecided: usize,
     /// The number of the latest call of [`Leases::reconcile`].
     reconcile_pass: u64,
@@ -310,8 +311,8 @@ impl Leases {
         (lease.epoch == epoch && lease.state == state).then_some(lease)
     }
 
-    /// Removes the lease of a registration that is gone, or of an earlier one that it has replaced. Returns `None` if the
-    /// broker has no lease, or one of a later epoch.
+    /// Removes the broker's lease, if it belongs to `epoch` or an earlier epoch. Returns `None` if
+    /// the broker has no lease, or one of a later epoch.
     pub(super) fn end(&mut self, key: &BrokerKey, epoch: Index) -> Option<EndedLease> {
         if self.by_key.get(key)?.epoch > epoch {
             return None;

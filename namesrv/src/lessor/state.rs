@@ -26,8 +26,8 @@ pub(super) struct LessorState {
 impl LessorState {
     pub(super) fn new(config: &NodeConfig) -> Self {
         Self {
-            // A gap between rounds may last as long as an election takes to start: a follower waits for up to twice the
-            // longest election timeout.
+            // A gap between rounds is tolerated up to twice the longest election timeout, because a
+            // follower may wait that long before it starts an election.
             leases: Leases::new(2 * config.timings.election_timeout_max),
             brake: Brake::new(config.brake),
             pending: BTreeMap::new(),

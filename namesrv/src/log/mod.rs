@@ -182,7 +182,8 @@ impl From<MemberError> for ServiceError {
     }
 }
 
-/// Proposes commands, and limits how many are in flight. Expiries bypass it, so that this limit never refuses one.
+/// Proposes commands, and limits how many are in flight. Expiries bypass this limit; only the log's
+/// own limit (`proposals_max`) can refuse one.
 ///
 /// From cluster version [`ACCESS_VERSION`] on, each log entry names its caller. Earlier releases cannot read such
 /// entries.

@@ -45,7 +45,8 @@ pub(crate) struct ReadRounds {
     waiting: ConcurrencyLimit,
     /// The instant from which `latest_ns` is counted.
     origin: Instant,
-    /// Start of the latest confirmed round, in ns after `origin`, plus 1. 0: there was none.
+    /// The start of the latest confirmed round, as 1 + the ns since `origin`. Zero means that there
+    /// was none.
     latest_ns: AtomicU64,
     confirmed: AtomicU64,
     failed: AtomicU64,

@@ -4,8 +4,9 @@
 //! round's index, and answers from the published tables. A local read answers from the tables as they are. Both may ask
 //! for a `min_index`, and a read of routes may wait for a change.
 //!
-//! A linearizable read of routes, keys or clusters need not wait until a command with many topics is fully applied. It
-//! uses early tables (`routes::early`), which show the command's result for the requested topics.
+//! A linearizable read of routes, KV entries or clusters need not wait until a command with many
+//! topics is fully applied. It uses early tables (`routes::early`), which show the command's result
+//! for the requested topics.
 //!
 //! | file | holds |
 //! | --- | --- |

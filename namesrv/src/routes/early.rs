@@ -76,8 +76,8 @@ impl EarlyTables {
 }
 
 impl RouteTables {
-    /// Whether this command would take long to apply to these tables. Early tables are of use only while it is the last
-    /// committed one, so the leader holds later commands back.
+    /// Whether this command would take long to apply to these tables. The leader then holds later
+    /// commands back, because early tables help only while no later command is committed.
     pub(crate) fn takes_long(&self, command: &RouteCommand) -> bool {
         let topics = match command {
             RouteCommand::By { command, .. } => return self.takes_long(command),

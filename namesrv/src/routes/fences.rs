@@ -1,6 +1,7 @@
-//! The highest claim of each broker that is gone (docs/GUARANTEES.md, claim 5).
+//! A *fence* is the highest (incarnation, seq) of a removed broker. It is kept to refuse that
+//! broker's late writes (docs/GUARANTEES.md, claim 5).
 //!
-//! A live broker's highest claim is in its registration, so a key is in only one place. The number of fences is
+//! A live broker has no fence: its highest claim is in its registration. The number of fences is
 //! bounded. The broker that was removed longest ago is forgotten first, on every replica alike.
 
 use std::sync::Arc;
@@ -44,7 +45,7 @@ impl Fences {
         self.by_removal.iter().rev().map(|(_, key)| key)
     }
 
-    /// Sets a fence. Returns the rows that have gone and the one that has come, for the digest.
+    /// Sets a fence. Returns the removed rows and the added row, for the digest.
     pub(super) fn set(&mut self, key: Arc<BrokerKey>, fence: Fence) -> (Vec<Row>, Row) {
         let mut went: Vec<Row> = self.remove(&key).into_iter().collect();
         self.by_removal.insert((fence.removed, key.clone()));
@@ -54,7 +55,8 @@ impl Fences {
         {
             went.extend(self.remove(&oldest));
         }
-        // If the new fence itself was the oldest, it has come and gone, and the digest is right.
+        // If the new fence was the oldest, it is returned as both added and removed, which cancels
+        // out in the digest.
         (went, Row::Fence { key, fence })
     }
 

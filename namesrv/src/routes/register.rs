@@ -153,8 +153,8 @@ impl RouteTables {
         show(EarlyTables::new(index, tables, change));
     }
 
-    /// Like [`Self::show_early_begin`], but for a change of a live registration. `put` does what the command does to the
-    /// other tables.
+    /// Like [`Self::show_early_begin`], but for a change of a live registration. `put` makes the
+    /// command's changes in all tables except that of topics.
     fn show_early_change(
         &self,
         index: Index,

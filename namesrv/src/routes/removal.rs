@@ -102,10 +102,11 @@ impl RouteTables {
         let (name, id) = (&gone.key.name, gone.key.id);
         let (name, row) = self.brokers.get_key_value(name.as_str())?;
         if row.addresses.get(&id).is_none_or(|slot| *slot.cluster != *gone.key.cluster) {
-            return None; // A broker of another cluster has taken this place.
+            return None; // This name and id now lead to a broker of another cluster.
         }
         let (name, mut row) = (name.clone(), BrokerRow::clone(row));
-        // On 9876 another cluster may use the same name and id. Then the newest such registration takes the place.
+        // On 9876 another cluster may use the same name and id. Then the routes get the address of
+        // the newest such registration.
         let displaced = self.registrations_of(&name).filter(|other| other.key.id == id);
         let successor = displaced.max_by_key(|other| other.epoch).map(|other| Slot {
             address: other.address.clone(),

@@ -23,7 +23,8 @@ use crate::routes::command::{
     BrokerKey, BrokerName, ClusterName, Patch, QueueConfig, Register, Topic, Unregister,
 };
 
-/// A caller that was admitted, with a method for each call. Clones are cheap, and stand for the same call.
+/// A caller that was admitted for one call. It has a method for each kind of request. Clones are
+/// cheap.
 #[derive(Clone)]
 pub(crate) struct AdmittedCaller {
     pub(super) service: Arc<NameService>,

@@ -46,7 +46,8 @@ impl NameService {
             // A replica makes this request in its own name. That includes `AddMember`, by which it reports its new
             // address.
             (None, _) if needs_no_caller(request) => Ok(self.own_caller(request.name())),
-            // The forwarding replica has named no caller: its tables do not show yet that the rules are enforced.
+            // The forwarding replica has named no caller: its tables do not show yet that the
+            // cluster's upgrade is finished.
             (None, _) if self.access.mode() == AccessMode::Enforced => {
                 let why = "the replica that was called does not know yet who may do this; retry";
                 Err(Unavailable::Refused(why.into()).into())

@@ -26,7 +26,7 @@ use crate::log::{CallError, Role, removed};
 pub(super) const UNREADABLE_CALL: &str = "the forwarded call is wrong";
 
 /// A tenth of the remaining time, but at most this, is reserved for the reply. The other replica's deadline is earlier
-/// by that time. So its answer at the deadline, which names the cause, arrives before this replica gives up.
+/// by that time. So if it times out, its error arrives before this replica gives up.
 const REPLY_MARGIN_MAX: Duration = Duration::from_millis(100);
 
 impl NameService {

@@ -2,14 +2,15 @@
 //!
 //! sled 0.34 writes with `pwrite` and `sync_file_range`, which flush neither the file's size and
 //! extents nor the drive's cache: what `flush` has acknowledged does not survive a power cut. And a
-//! flush of a single row wakes all the threads of sled's pool. So rows become durable in a
-//! write-ahead log of this disk's own ([`wal`]), with one write and one `fdatasync` for each sync. They are
-//! served from memory ([`overlay`]) until they are flushed into sled, by the thousand. Each flush of sled
-//! is followed by an `fdatasync` of its data file, through a second descriptor of it (what is
-//! synchronised is the file, not the descriptor). Opening replays the log into sled.
+//! flush of a single row wakes all the threads of sled's pool. So rows become durable in a separate
+//! write-ahead log ([`wal`]), with one write and one `fdatasync` for each sync. They are served
+//! from memory ([`overlay`]) until they are flushed into sled, thousands at a time. After each
+//! flush, sled's data file gets an `fdatasync` through a second descriptor, which syncs all writes
+//! to that file. Opening replays the log into sled.
 //!
-//! The mark, which records what was synced, is kept in a separate file, `synced`. It reveals lost data: sled and the
-//! write-ahead log both take damage near the end of a file for a torn write, and discard that part.
+//! The mark, which records what was synced, is kept in a separate file, `synced`. It reveals lost
+//! data: sled and the write-ahead log both treat damage near the end of a file as a torn write, and
+//! discard that part.
 //!
 //! Rows go into sled by plain inserts only. Batches and transactions take a lock that `flush` holds
 //! during its disk access, and that all databases of a process share.
@@ -45,7 +46,8 @@ const FLUSH_BYTES_MIN: u64 = 1024 * 1024;
 /// How long opening waits for the directory's lock. A process that was killed holds it until the system has cleared it
 /// away, and sled's threads hold it for a moment after a disk was dropped.
 const LOCK_WAIT: Duration = Duration::from_secs(2);
-/// Changes wait for the next sync. More bytes than this are written at once, but not synced.
+/// Changes stay in memory until the next sync. When they reach this size, they are written
+/// immediately, without a sync.
 const UNWRITTEN_BYTES_MAX: usize = 256 * 1024;
 
 /// The file that keeps the mark.
@@ -137,7 +139,8 @@ impl SledDisk {
             overlay.change(table, key, value);
             overlay.unwritten.len()
         };
-        // Writing may wait for sled. Removals and single records are small, and their callers hold locks that others need.
+        // Removals and `Meta` records never start this write, which may wait for sled. They are
+        // small, and their callers hold locks that others need.
         if unwritten >= UNWRITTEN_BYTES_MAX && value.is_some() && table != Table::Meta {
             run_blocking(|| SledDiskRows::write_out(&self.rows))?;
         }
@@ -147,7 +150,7 @@ impl SledDisk {
 
 impl Drop for SledDisk {
     fn drop(&mut self) {
-        // Or sled's lock would outlive this by a whole flush.
+        // This waits for a running flush, which would otherwise keep the directory locked.
         let flushing = lock(&self.rows.flushing).take();
         flushing.map(JoinHandle::join);
     }
@@ -155,7 +158,7 @@ impl Drop for SledDisk {
 
 impl Disk for SledDisk {
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        // First what is not in sled yet: a row that is flushed meanwhile is found there.
+        // The overlay is read first, so that a row that is flushed meanwhile is still found in sled.
         if let Some(value) = lock(&self.rows.overlay).get(table, key) {
             return Ok(value);
         }

@@ -111,7 +111,8 @@ async fn connection(stream: Box<dyn Stream>, from: SocketAddr, core: &Arc<Core>)
             Purpose::Call => calls(frames, hello.from, core).await,
         }
     };
-    // Only an accepted peer makes this task write to the disk. A panic before that ends just the connection.
+    // From here on a panic stops the replica, because this task may write to the disk. An earlier
+    // panic ends only the connection.
     core.stop_on_panic(accepted).await.unwrap_or(Ok(()))
 }
 

@@ -41,7 +41,8 @@ pub enum ReadError {
     /// Too many reads wait on this replica.
     #[error("too many reads wait")]
     Overloaded,
-    /// The leader's membership lacks this replica, and this replica knows of no earlier one that contains it.
+    /// The leader's membership lacks this replica, and this replica knows of no earlier membership
+    /// to which it belonged.
     #[error("{NOT_A_MEMBER}")]
     NotMember,
     /// This replica was removed from the cluster.

@@ -1,5 +1,6 @@
-//! Group commit. One task syncs the disk, and each sync serves all writes that wait when it begins. After a sync it
-//! updates the mark (`mark.rs`), a separate record of the vote and the end of the log that are now durable.
+//! Group commit. One task syncs the disk, and each sync serves all writes that wait when it begins.
+//! After a sync it updates the mark (`mark.rs`): a separate record of the durable vote, the durable
+//! end of the log, and the committed index.
 
 use std::io;
 use std::sync::Arc;

@@ -155,8 +155,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.flusher.sync().await
     }
 
-    /// Does not wait for the disk: the committed index is saved soon, with the next mark. If a crash loses it, local
-    /// reads after the restart begin at an older index. The entries themselves are still in the log.
+    /// Does not wait for the disk: the committed index is saved soon, with the next mark
+    /// (`mark.rs`). If a crash loses it, local reads after the restart begin at an older index. The
+    /// entries themselves are still in the log.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
         self.log.contents().committed = Some(committed);

@@ -315,7 +315,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 async fn in_steps<T>(steps: impl Future<Output = T>) -> T {
     let mut steps = pin!(steps);
     loop {
-        // This task's own waker would put it into the runtime's queue again before the other tasks have run.
+        // A no-op waker is used, because this task's own waker would schedule it again before the
+        // other tasks have run.
         if let Poll::Ready(outcome) = steps.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             return outcome;
         }

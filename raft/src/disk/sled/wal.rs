@@ -232,8 +232,8 @@ struct Generation {
 }
 
 impl Generation {
-    /// Reads records from the beginning of a file to the first that is not whole, or of another
-    /// generation; None: there are none.
+    /// Reads a file's records, and stops at the first one that is incomplete or belongs to another
+    /// generation. Returns `None` if the file has no record.
     fn read(mut file: &[u8]) -> io::Result<Option<Generation>> {
         let mut found: Option<Generation> = None;
         while let Some((generation, number, body, rest)) = record(file) {

@@ -1,11 +1,11 @@
 //! What the log holds, kept in memory, and the entries that are not written yet.
 //!
-//! An appended entry can be read at once, from memory. When the next sync begins, all entries that wait are written
-//! together. So a sync writes one row, however many appends wait for it. They are also written before a vote, a purge
-//! or a truncation, so that the disk keeps the order of the calls.
+//! An appended entry can be read at once, from memory. When the next sync begins, all entries that
+//! wait are written together, in one row if they fit. Waiting entries are also written before a
+//! vote, a purge or a truncation, so that the disk keeps the order of the calls.
 //!
-//! Writing a large entry takes longer than an election timeout. So the contents are not locked meanwhile, and openraft's
-//! task, which also sends and receives the heartbeats, goes on.
+//! Writing a large entry may take longer than an election timeout. So the contents are not locked
+//! meanwhile, and openraft's task, which also sends and receives the heartbeats, goes on.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,7 +22,7 @@ use crate::store::lock;
 use crate::store::mark::Mark;
 use crate::types::{Entry, LogId, Vote};
 
-/// See the module's text.
+/// The log's state in memory, and the disk to which its entries are written.
 pub(in crate::store) struct RaftLog {
     pub(super) disk: Arc<FailStopDisk>,
     contents: Mutex<LogContents>,
