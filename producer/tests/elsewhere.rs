@@ -36,7 +36,7 @@ fn example_of(page: &str) -> String {
 #[test]
 fn the_example_of_the_manual_is_the_one_that_the_cluster_suite_runs() {
     let file = fs::read_to_string(workspace().join("examples/orders.rs")).expect("read");
-    for page in ["README.md", "docs/CONSUMER.md", "mq/src/lib.rs"] {
+    for page in ["docs/CONSUMER.md", "mq/src/lib.rs"] {
         assert_eq!(example_of(page), file, "{page}");
     }
 }
@@ -94,7 +94,8 @@ fn a_project_of_its_own_compiles_with_them() {
     fs::write(project.path().join("src/main.rs"), example.collect::<String>() + main)
         .expect("written");
     fs::create_dir(project.path().join("src/bin")).expect("a directory");
-    fs::write(project.path().join("src/bin/manual.rs"), example_of("README.md")).expect("written");
+    fs::write(project.path().join("src/bin/manual.rs"), example_of("docs/CONSUMER.md"))
+        .expect("written");
     let target = workspace().join("target/elsewhere");
     let target = target.to_str().expect("a path");
     let output = cargo(project.path(), &["check", "--target-dir", target]);
