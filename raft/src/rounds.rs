@@ -105,6 +105,7 @@ async fn run_round(core: &Core, deadline: Instant) -> Result<(Index, Term, NodeI
         }
         Ok(PeerResponse::Removed { .. }) => Err(ReadError::NotMember),
         Ok(PeerResponse::NotLeader) => Err(ReadError::NoLeader),
+        Ok(PeerResponse::Overloaded) => Err(ReadError::Overloaded),
         Err(CallError::NotSent(_)) => Err(ReadError::LeaderUnreachable(leader)),
         Ok(_) | Err(_) => Err(ReadError::NoQuorum),
     }

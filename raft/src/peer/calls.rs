@@ -87,9 +87,19 @@ impl PeerCalls {
     ) -> Result<PeerResponse, CallError> {
         let encoded = encode(request).map_err(|error| CallError::NotSent(error.to_string()))?;
         let (answer, answered) = oneshot::channel();
-        self.queue(to, peer)
-            .try_send(Call { min_version: request.min_version(), encoded, answer })
-            .map_err(|_| CallError::NotSent("too many calls wait for this peer".into()))?;
+        let call = Call { min_version: request.min_version(), encoded, answer };
+        let queue = self.queue(to, peer);
+        let is_queued = match request {
+            // All reads at this replica depend on this one request, so it waits for room.
+            PeerRequest::ReadIndex { .. } => {
+                matches!(timeout_at(deadline, queue.send(call)).await, Ok(Ok(())))
+            }
+            _ => queue.try_send(call).is_ok(),
+        };
+        drop(queue);
+        if !is_queued {
+            return Err(CallError::NotSent("too many calls wait for this peer".into()));
+        }
         match timeout_at(deadline, answered).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(CallError::Unknown("the connection broke".into())),

@@ -34,6 +34,10 @@ const CONNECTIONS_MAX: usize = 256;
 /// The largest number of calls of one peer that are in progress.
 const CALLS_MAX: usize = 4096;
 
+/// The largest number of one peer's read-index requests that do not count as calls. So a burst of writes cannot make a
+/// read fail. A peer sends the next such request only when it has an answer or has given up.
+const READS_MAX: usize = 64;
+
 /// How often a peer that waits for long work is told that the work goes on.
 const WORKING_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -186,15 +190,11 @@ async fn calls(mut frames: Frames, from: NodeId, core: &Arc<Core>) -> io::Result
             Some(response) = finished.recv() => response,
             received = frames.receive::<PeerRequest>() => {
                 let Some((id, request)) = received? else { return Ok(()) };
+                if matches!(request, PeerRequest::ReadIndex { .. }) && reads.len() < READS_MAX {
+                    reads.push(async move { (id, respond(request, from, core).await) });
+                    continue;
+                }
                 match permits.clone().try_acquire_owned() {
-                    Ok(permit) if matches!(request, PeerRequest::ReadIndex { .. }) => {
-                        reads.push(async move {
-                            let response = respond(request, from, core).await;
-                            drop(permit);
-                            (id, response)
-                        });
-                        continue;
-                    }
                     Ok(permit) => {
                         let (core, responses) = (Arc::clone(core), responses.clone());
                         core.serving.clone().spawn(async move {
@@ -235,6 +235,7 @@ async fn respond(request: PeerRequest, from: NodeId, core: &Core) -> PeerRespons
                 Ok(_) | Err(ReadError::NoLeader | ReadError::LeaderUnreachable(_)) => {
                     PeerResponse::NotLeader
                 }
+                Err(ReadError::Overloaded) => PeerResponse::Overloaded,
                 Err(_) => PeerResponse::NoQuorum,
             }
         }

@@ -38,7 +38,7 @@ pub enum ReadError {
     /// No quorum has confirmed the round in time, or this replica has not applied its index in time.
     #[error("no quorum confirmed the read in time")]
     NoQuorum,
-    /// Too many reads wait on this replica.
+    /// Too many reads wait on this replica or on the leader.
     #[error("too many reads wait")]
     Overloaded,
     /// The leader's membership lacks this replica, and this replica knows of no earlier membership

@@ -1,10 +1,15 @@
 //! Linearizable reads, with and without a quorum.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use signpost_raft::machine::NodeId;
 use signpost_raft::reach::Trouble;
+use signpost_raft::replica::{CallError, CallFuture, CallHandler};
 use signpost_raft::status::Role;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::{Cluster, Node, propose, soon, take_leader, until_all_read};
 
@@ -54,4 +59,36 @@ async fn a_cluster_of_one_always_has_its_quorum() {
     sleep(Duration::from_secs(2)).await;
     let status = node.replica.status();
     assert_eq!((status.role, status.leader, status.trouble), (Role::Leader, Some(1), None));
+}
+
+/// Never answers.
+struct Busy;
+
+impl CallHandler for Busy {
+    fn handle(&self, _: NodeId, _: Vec<u8>) -> CallFuture {
+        Box::pin(std::future::pending())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_reads_although_its_calls_have_reached_the_limit_of_the_leader() {
+    let mut cluster = Cluster::patient([1, 2, 3]);
+    let mut nodes = cluster.start_all().await;
+    until_all_read(&nodes, &["before"]).await;
+    let lead = take_leader(&mut nodes).await;
+    lead.replica.set_call_handler(Arc::new(Busy));
+    let follower = &nodes[0].replica;
+    let mut calls = FuturesUnordered::new();
+    let refusal = loop {
+        calls.extend((0..256).map(|_| follower.call(lead.id(), Vec::new(), soon())));
+        if let Ok(ended) = timeout(Duration::from_millis(10), calls.next()).await {
+            match ended.expect("calls").expect_err("none is answered") {
+                CallError::NotSent(why) if why.contains("too many calls wait") => {}
+                refusal => break refusal,
+            }
+        }
+    };
+    assert_eq!(refusal, CallError::NotSent("the other replica is overloaded".into()));
+    drop(calls);
+    follower.read_index(soon()).await.expect("reads do not count among the calls");
 }
