@@ -25,13 +25,17 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) async fn limit_log_bytes(core: Arc<Core>) {
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut purge_requested = 0;
+    // The index of the last purge that was requested, and the term of the entry that was applied last before it.
+    let (mut requested_index, mut requested_term) = (0, 0);
     loop {
         ticks.tick().await;
         let purged = core.store.log.counters().purged_index;
-        let applied = core.raft.metrics().borrow_watched().last_applied.map_or(0, |id| id.index());
-        // Openraft puts a purge off while it sends the entries to a follower. Another snapshot would not help then.
-        let can_purge = purge_requested <= purged && purged < applied;
+        let Some(applied) = core.raft.metrics().borrow_watched().last_applied else { continue };
+        let term = applied.committed_leader_id().term;
+        // A leader puts a purge off while it sends the entries to a follower, and another snapshot would not help then.
+        // If its term ends first, openraft does not resume the purge, so a later one must be requested.
+        let is_put_off = purged < requested_index && term == requested_term;
+        let can_purge = !is_put_off && purged < applied.index();
         if !can_purge || core.store.log.held_bytes() < core.config.log_bytes_max / 2 {
             continue;
         }
@@ -41,7 +45,7 @@ pub(crate) async fn limit_log_bytes(core: Arc<Core>) {
                     index,
                     "made a snapshot, because the log has reached its size limit"
                 );
-                purge_requested = index;
+                (requested_index, requested_term) = (index, term);
                 if core.raft.trigger().purge_log(index).await.is_err() {
                     return;
                 }

@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use crate::machine::{WordMachine, Words};
+use crate::network::TestNetwork;
 
 /// Nothing in these tests takes as long as this unless it is broken.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
@@ -341,4 +342,20 @@ pub(crate) async fn propose<'a>(
             Err(error) => assert!(error.is_definite(), "{word}: {error}"),
         }
     }
+}
+
+/// Starts three replicas, each with a network of its own.
+pub(crate) async fn with_networks(
+    cluster: &mut Cluster,
+) -> (Vec<Node>, BTreeMap<NodeId, Arc<TestNetwork>>) {
+    let (mut nodes, mut networks) = (Vec::new(), BTreeMap::new());
+    for id in [1, 2, 3] {
+        let network = Arc::new(TestNetwork::default());
+        cluster.network = network.clone();
+        nodes.push(cluster.start_on(cluster.config(id), SimulatedDisk::new(id)).await);
+        networks.insert(id, network);
+    }
+    propose(&nodes, "before").await;
+    until_all_read(&nodes, &["before"]).await;
+    (nodes, networks)
 }

@@ -5,10 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_raft::disk::simulated::{Loss, SimulatedDisk};
+use signpost_raft::disk::simulated::Loss;
 use signpost_raft::machine::NodeId;
 use signpost_raft::rounds::ReadError;
 use signpost_raft::status::Role;
@@ -19,23 +18,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::{
     Cluster, Node, PATIENT_ELECTION_MAX, PATIENT_ELECTION_MIN, leader, propose, soon, take_leader,
-    until_all_read,
+    until_all_read, with_networks,
 };
-use crate::network::{TestNetwork, Trouble};
-
-/// Starts three replicas, each with a network of its own.
-async fn with_networks(cluster: &mut Cluster) -> (Vec<Node>, BTreeMap<NodeId, Arc<TestNetwork>>) {
-    let (mut nodes, mut networks) = (Vec::new(), BTreeMap::new());
-    for id in [1, 2, 3] {
-        let network = Arc::new(TestNetwork::default());
-        cluster.network = network.clone();
-        nodes.push(cluster.start_on(cluster.config(id), SimulatedDisk::new(id)).await);
-        networks.insert(id, network);
-    }
-    propose(&nodes, "before").await;
-    until_all_read(&nodes, &["before"]).await;
-    (nodes, networks)
-}
+use crate::network::Trouble;
 
 /// Checks that a write is accepted before an election timeout has passed.
 async fn accept_at_once(nodes: &[Node], since: Instant) {

@@ -1,6 +1,11 @@
 //! The limit on the bytes of the log counts all entries that the log holds, whatever has happened since they were appended.
 
-use crate::cluster::{Cluster, Node, propose, soon, until};
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::cluster::{Cluster, Node, propose, soon, take_leader, until, with_networks};
+use crate::network::Trouble;
 
 const LOG_BYTES_MAX: usize = 1024 * 1024;
 
@@ -46,4 +51,20 @@ async fn entries_from_before_a_restart_count() {
     nodes.push(cluster.start(1).await);
     append_a_third(&nodes).await;
     until_purged(&nodes[0], first).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_steps_down_while_a_purge_waits_for_a_follower_still_purges() {
+    let mut cluster = Cluster::patient([1, 2, 3]);
+    cluster.common.log_bytes_max = LOG_BYTES_MAX as u64;
+    let (mut nodes, networks) = with_networks(&mut cluster).await;
+    let former = take_leader(&mut nodes).await;
+    networks[&former.id()].set(&cluster.common.peers[&nodes[1].id()], Trouble::Held);
+    let large = "x".repeat(LOG_BYTES_MAX);
+    propose([&former], &large).await;
+    // The size of the log is checked in this time, and the entry is still on its way to the second follower.
+    sleep(Duration::from_millis(700)).await;
+    former.replica.transfer(nodes[0].id(), soon()).await.expect("the first follower takes over");
+    let index = propose(&nodes, &large).await;
+    until_purged(&former, index).await;
 }
