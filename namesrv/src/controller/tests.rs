@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use signpost_testkit::random::Random;
+use tokio::time::sleep;
 
 use super::evidence::{GroupEvidence, Watched};
 use super::heartbeats::Heartbeats;
 use super::plan::next_change;
 use super::*;
 use crate::access::{ACCESS_VERSION, AccessRole, Caller, Identity};
-use crate::fake_log::{master, registration};
+use crate::fake_log::{Rounds, Scene, master, registration};
 use crate::liveness::evidence::Dialled;
 use crate::routes::RouteTables;
 use crate::routes::command::{BrokerKey, Protocol, Register, RouteCommand, RouteOutcome};
@@ -216,7 +217,7 @@ fn the_late_end_of_a_former_connection_means_nothing() {
 async fn time_in_which_a_replica_stood_still_is_no_silence() {
     let controller = Controller::new(Client::new(Default::default()));
     controller.hear(1, "a", beat(1));
-    tokio::time::sleep(60 * SECOND).await;
+    sleep(60 * SECOND).await;
     assert!(controller.heard_of(&["a".into()])[0][0].is_alive());
 }
 
@@ -310,4 +311,28 @@ fn no_sequence_of_commands_breaks_the_promises_of_a_group() {
         elections > 50 && depositions > 10,
         "{elections} elections, {depositions} of them of a routed master"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_elects_nobody_in_a_new_term_until_it_has_caught_up() {
+    // The second time, the worker sleeps through the time in which this replica does not lead.
+    for follows_for in [5 * SECOND, Duration::ZERO] {
+        let scene = Scene::new();
+        let master = || scene.tables().group("a").and_then(|group| group.master());
+        scene.log.set_status(|status| status.members.truncate(1));
+        scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
+        scene.log.add_pair(&scene.service, "a", true);
+        sleep(SECOND).await;
+        scene.log.set_rounds(Rounds::Hold);
+        scene.log.begin_term(2, 2);
+        sleep(follows_for).await;
+        scene.log.begin_term(3, 1);
+        let controller = &scene.service.controller;
+        controller.heartbeats().set_unregistered("a", "a-1:10911", Some(controller.now()));
+        sleep(5 * SECOND).await;
+        assert_eq!(master(), Some(1), "it has followed for {follows_for:?}");
+        scene.log.set_rounds(Rounds::Confirm);
+        sleep(SECOND).await;
+        assert_eq!(master(), Some(2));
+    }
 }

@@ -12,7 +12,7 @@ use super::evidence::GroupEvidence;
 use super::gather::NamedGroup;
 use super::notices::Notices;
 use super::troubles::Troubles;
-use crate::log::Role;
+use crate::log::{Role, Status};
 use crate::mutex::lock;
 use crate::routes::RegistrationEvent;
 use crate::routes::group::Group;
@@ -80,12 +80,16 @@ impl NameService {
         while status.wait_for(|status| status.role == Role::Leader).await.is_ok() {
             // A new leader may not have applied the last entries of the former one yet. By its tables, the slave with the
             // longest log might not be in sync.
-            if self.rounds.confirm_without_limit(Instant::now() + DEADLINE).await.is_err() {
+            let Ok(round) = self.rounds.confirm_without_limit(Instant::now() + DEADLINE).await
+            else {
                 sleep(FIRST_PAUSE).await;
                 continue;
-            }
+            };
+            // The role alone would not show that another replica has led during a pause.
+            let still_leads =
+                |status: &Status| status.role == Role::Leader && status.term == round.term;
             let (mut notices, mut pause) = (Notices::default(), FIRST_PAUSE);
-            while status.borrow().role == Role::Leader {
+            while still_leads(&status.borrow()) {
                 let calm_for = self.look_at_groups(&mut notices, &mut troubles).await;
                 pause = pause.min(calm_for.clamp(INTERVAL, CALM_INTERVAL));
                 pause = tokio::select! {
