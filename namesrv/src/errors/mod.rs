@@ -64,6 +64,9 @@ pub enum Unavailable {
     /// The call is not possible now (membership and leadership), and why.
     #[error("{0}")]
     Refused(String),
+    /// The leader does not count this replica as a member. Unlike after a refusal, the caller may ask another replica.
+    #[error("{0}")]
+    NotMember(String),
 }
 
 fn describe_leader(leader: &Option<NodeId>) -> String {

@@ -93,7 +93,7 @@ impl Unavailable {
         match self {
             Self::NoLeader => "no-leader",
             Self::NotLeader { .. } => "not-leader",
-            Self::LeaderUnreachable(_) => "leader-unreachable",
+            Self::LeaderUnreachable(_) | Self::NotMember(_) => "leader-unreachable",
             Self::NoQuorum => "no-quorum",
             Self::Behind { .. } => "behind",
             Self::ExpiryUndecided => "expiry-undecided",

@@ -33,6 +33,7 @@ impl FakeLog {
             let rounds = self.lock().rounds;
             match rounds {
                 Rounds::Confirm => break,
+                Rounds::Fail(error) => return Err(error),
                 Rounds::Delay(delay) => {
                     timeout_at(deadline, sleep(delay)).await.map_err(|_| ReadError::NoQuorum)?;
                     break;

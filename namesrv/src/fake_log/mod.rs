@@ -23,7 +23,7 @@ pub use self::samples::{by, expiry, master, put_kv, queues, registration, unregi
 #[cfg(test)]
 pub(crate) use self::scene::Scene;
 use crate::config::NodeConfig;
-use crate::log::{Applied, Log, ProposeError, Role, Status};
+use crate::log::{Applied, Log, ProposeError, ReadError, Role, Status};
 use crate::machine::RouteMachine;
 use crate::mutex::lock;
 use crate::node::Assembly;
@@ -37,6 +37,7 @@ pub enum Rounds {
     Delay(Duration),
     /// Rounds wait until this changes.
     Hold,
+    Fail(ReadError),
 }
 
 /// What the log does with proposals.

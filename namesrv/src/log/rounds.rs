@@ -127,7 +127,7 @@ impl ReadRounds {
             ReadError::NoQuorum => Unavailable::NoQuorum.into(),
             ReadError::Overloaded => ServiceError::overloaded(WAITING),
             ReadError::Stopped => Unavailable::Stopping.into(),
-            ReadError::NotMember => Unavailable::Refused(error.to_string()).into(),
+            ReadError::NotMember => Unavailable::NotMember(error.to_string()).into(),
             ReadError::Removed => removed(&self.status.borrow()),
         })
     }

@@ -8,6 +8,7 @@ use signpost_client::types::headers;
 use signpost_namesrv::config::NodeConfig;
 use signpost_namesrv::fake_log::{Calls, FakeLog, Rounds};
 use signpost_namesrv::service::PeerCallHandler;
+use signpost_raft::rounds::ReadError;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -76,6 +77,22 @@ async fn without_a_leader_writes_are_surely_not_done() {
         assert_eq!((reply.status, reply.reason().as_str()), expected, "{call}");
     }
     assert_eq!(api.log.proposed().len(), entries);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_whose_round_has_failed_gets_a_reason_that_allows_asking_another_replica() {
+    let api = TestApi::start();
+    for (error, expected, detail) in [
+        (ReadError::NoQuorum, (503, "no-quorum"), "no quorum"),
+        (ReadError::LeaderUnreachable(2), (503, "leader-unreachable"), "replica 2"),
+        (ReadError::NotMember, (503, "leader-unreachable"), "not a member"),
+        (ReadError::Overloaded, (429, "overloaded"), "waiting for a quorum"),
+    ] {
+        api.log.set_rounds(Rounds::Fail(error));
+        let reply = api.get("/v1/routes/A").await;
+        assert_eq!((reply.status, reply.reason().as_str()), expected, "{error:?}");
+        assert!(reply.text().contains(detail), "{}", reply.text());
+    }
 }
 
 #[tokio::test(start_paused = true)]
