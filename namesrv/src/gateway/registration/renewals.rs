@@ -1,9 +1,11 @@
 //! Sends the lease renewals of stock brokers to the leader, in batches. One call contains all that wait, so that many
 //! brokers which repeat their registrations at the same time need only one read-index round.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -75,8 +77,11 @@ impl RenewalBatcher {
                 queue.waiting.drain(..size).collect::<Vec<_>>()
             };
             let (renewals, senders): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-            let answers =
-                self.service.renew_unchanged(renewals, Instant::now() + CALL_TIMEOUT).await;
+            let call = self.service.renew_unchanged(renewals, Instant::now() + CALL_TIMEOUT);
+            // A panic must fail only this batch. If it ended this task, no later renewal would be sent.
+            let answers = AssertUnwindSafe(call).catch_unwind().await;
+            let answers = answers
+                .unwrap_or_else(|_| Err(ServiceError::unknown("the renewal was interrupted")));
             // A broker that has closed its connection no longer waits.
             match answers {
                 Ok(answers) => {

@@ -1,7 +1,10 @@
 //! Registrations that say nothing new, and those that do.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use signpost_raft::machine::NodeId;
+use signpost_raft::replica::{CallFuture, CallHandler};
 use signpost_remoting::body::registration::crc32;
 use signpost_remoting::body::{KvTable, TopicConfig, TopicQueueMappingInfo};
 use signpost_remoting::response;
@@ -12,6 +15,7 @@ use crate::fake_log::{Proposals, Rounds, master};
 use crate::gateway::stock_broker::{Stock, stock};
 use crate::routes::ORDER_TOPIC_CONFIG;
 use crate::routes::command::RouteCommand;
+use crate::service::PeerCallHandler;
 
 #[tokio::test(start_paused = true)]
 async fn what_three_replicas_are_told_is_logged_once_and_repeats_are_not_read() {
@@ -62,6 +66,28 @@ async fn unchanged_is_answered_only_after_the_leader_and_with_a_quorum() {
         assert_eq!(wire.answered().await, response::SYSTEM_ERROR);
     }
     scene.leader().log.set_rounds(Rounds::Confirm);
+    wires.register_ok(&stock).await;
+}
+
+struct Panicking;
+
+impl CallHandler for Panicking {
+    fn handle(&self, _: NodeId, _: Vec<u8>) -> CallFuture {
+        panic!("as planned")
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewals_go_on_after_one_of_them_has_panicked() {
+    let (scene, stock) = (ClusterScene::new(), stock());
+    let mut wires = scene.broker(&stock).await;
+    wires.register_ok(&stock).await;
+    let follower = &scene.replica(2).log;
+    follower.set_peer_of(1, Arc::new(Panicking));
+    let wire = wires.to(2);
+    wire.send(stock.registration()).await;
+    assert_eq!(wire.answered().await, response::SYSTEM_ERROR);
+    follower.set_peer_of(1, Arc::new(PeerCallHandler::to(&scene.leader().service)));
     wires.register_ok(&stock).await;
 }
 
