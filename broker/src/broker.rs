@@ -38,7 +38,7 @@ use crate::name_replicas::NameReplicas;
 use crate::offsets::Offsets;
 use crate::panics::Panics;
 use crate::replication::{Member, Membership, Replication};
-use crate::running::{self, Listeners, Standing};
+use crate::running::{self, Listeners, RegistrationMode};
 use crate::schedule::Schedule;
 use crate::service::Service;
 use crate::store::{Recovery, Store, StoreError};
@@ -154,7 +154,7 @@ impl Broker {
             ..Registration::default()
         };
         let BrokerConfig { cluster, name, id, takeover, ha_advertise, .. } = config.clone();
-        let standing = if let Some((ha_listener, ha_addr)) = ha_listener {
+        let registration_mode = if let Some((ha_listener, ha_addr)) = ha_listener {
             registration.ha_address = ha_advertise.or(Some(format!("{host}:{}", ha_addr.port())));
             let log = service.store.stand_by().await?;
             let replication = Arc::new(Replication::new(&name, &security, log.epochs.last()));
@@ -163,7 +163,7 @@ impl Broker {
                 (Some(replication.clone()), lease.subscribe());
             let membership =
                 Membership { client, processes, registration, ha_listener, security, lease };
-            Standing::InGroup(Box::new(Member::new(&service, replication, membership)))
+            RegistrationMode::InGroup(Box::new(Member::new(&service, replication, membership)))
         } else {
             let table = service.topics.table();
             registration.data_version = Some(table.data_version.into());
@@ -173,7 +173,7 @@ impl Broker {
             let keeper = LeaseKeeper::start_on(processes, client, identity, registration, options)
                 .with_presence();
             service.name_cluster.lease = keeper.status();
-            Standing::Alone(keeper)
+            RegistrationMode::Alone(keeper)
         };
 
         service.store_host = store_host;
@@ -186,7 +186,8 @@ impl Broker {
         let listeners = Listeners { clients: listener, metrics: metrics_listener, stock_slaves };
         let following = service.panics.watch(name_replicas.follow());
         tokio::spawn(kill.clone().run_until_cancelled_owned(following));
-        let running = running::run(listeners, service, standing, topic_changes, stop.clone());
+        let running =
+            running::run(listeners, service, registration_mode, topic_changes, stop.clone());
         let run = kill.clone().run_until_cancelled_owned(running);
         let task =
             tokio::spawn(async { run.await.unwrap_or(Exit::Stopped { unregistered: false }) });

@@ -23,6 +23,11 @@ impl Panics {
         })
     }
 
+    /// Notes the panic of a task that was not wrapped, because another crate has started it.
+    pub(crate) fn note(&self) {
+        self.0.cancel();
+    }
+
     /// Waits until a task has panicked.
     pub(crate) async fn first(&self) {
         self.0.cancelled().await;

@@ -28,7 +28,7 @@ use crate::topic_reports::report_topics;
 const UPKEEP_EVERY: Duration = Duration::from_secs(10);
 
 /// How a broker is registered.
-pub(crate) enum Standing {
+pub(crate) enum RegistrationMode {
     /// Once, as the only broker of its name.
     Alone(LeaseKeeper),
     /// For each role that it gets in its group.
@@ -47,7 +47,7 @@ pub(crate) struct Listeners {
 pub(crate) async fn run(
     listeners: Listeners,
     service: Arc<Service>,
-    mut standing: Standing,
+    mut registration_mode: RegistrationMode,
     mut topic_changes: mpsc::UnboundedReceiver<TopicChange>,
     stop: CancellationToken,
 ) -> Exit {
@@ -73,11 +73,12 @@ pub(crate) async fn run(
 
     let mut failure = service.store.failure();
     let registered = async {
-        match &mut standing {
-            Standing::Alone(keeper) => {
-                report_topics(&service, keeper, &mut topic_changes, None).await
+        match &mut registration_mode {
+            RegistrationMode::Alone(keeper) => {
+                report_topics(&service, keeper, &mut topic_changes, None).await;
+                Exit::Superseded
             }
-            Standing::InGroup(member) => {
+            RegistrationMode::InGroup(member) => {
                 member.work(&service, &mut topic_changes).await;
                 Exit::Failed("the broker has left its group".to_owned())
             }
@@ -102,9 +103,9 @@ pub(crate) async fn run(
         () = &mut serving => Exit::Stopped { unregistered: false },
     };
     service.stopping.store(true, Ordering::Relaxed);
-    let keeper = match standing {
-        Standing::Alone(keeper) => Some(keeper),
-        Standing::InGroup(member) => member.leave(&service).await,
+    let keeper = match registration_mode {
+        RegistrationMode::Alone(keeper) => Some(keeper),
+        RegistrationMode::InGroup(member) => member.leave(&service).await,
     };
     match &exit {
         Exit::Stopped { .. } => {

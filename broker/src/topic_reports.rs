@@ -5,17 +5,16 @@ use std::collections::BTreeSet;
 use signpost_client::{LeaseKeeper, LeaseStatus, TopicChange};
 use tokio::sync::{mpsc, watch};
 
-use crate::exit::Exit;
 use crate::service::Service;
 
-/// Reports the changes of topics until the lease is no longer kept. `as_master` has the epoch of a group's master, and
-/// gets the state of its registration.
+/// Reports the changes of topics until another process supersedes this one. `as_master` has the epoch of a group's master,
+/// and gets the state of its registration.
 pub(crate) async fn report_topics(
     service: &Service,
     keeper: &LeaseKeeper,
     changes: &mut mpsc::UnboundedReceiver<TopicChange>,
     as_master: Option<(i32, &watch::Sender<LeaseStatus>)>,
-) -> Exit {
+) {
     let mut status = keeper.status();
     // Topics whose changes have been reported, and not acknowledged yet. A former role may have left some.
     let left = as_master.map(|_| service.name_cluster.changed_here.all());
@@ -24,7 +23,7 @@ pub(crate) async fn report_topics(
         let now = status.borrow_and_update().clone();
         if now.stopped.is_some() {
             // Nobody has asked it to stop, so this is the other cause.
-            return Exit::Superseded;
+            return;
         }
         if now.settled {
             for topic in std::mem::take(&mut reported) {
@@ -46,8 +45,10 @@ pub(crate) async fn report_topics(
                 }
                 keeper.change_topics(change);
             }
-            changed = status.changed() => if changed.is_err() {
-                return Exit::Failed("the lease keeper has died".to_owned());
+            Ok(()) = status.changed() => {}
+            () = keeper.ended() => if status.borrow().stopped.is_none() {
+                service.panics.note();
+                std::future::pending().await
             },
         }
     }

@@ -118,6 +118,12 @@ impl LeaseKeeper {
         self.status_sender.subscribe()
     }
 
+    /// Waits until the lease is no longer kept. If [`LeaseStatus::stopped`] then has no cause, the keeper's task has
+    /// panicked.
+    pub async fn ended(&self) {
+        self.commands.closed().await;
+    }
+
     /// Reports a change of the broker's topics. [`LeaseStatus::settled`] tells when it has been acknowledged.
     pub fn change_topics(&self, change: TopicChange) {
         // Both happen under the lock of the status, as in `publish`. So a caller that waits for `settled` after this also

@@ -7,9 +7,10 @@ use signpost_broker::store::StoreError;
 use signpost_broker::{Broker, BrokerConfig, Exit, StartError};
 use signpost_client::{Client, Dial, Options as ClientOptions};
 use signpost_tls::{PortSecurity, TlsKeys};
+use tokio::task::JoinSet;
 
 use super::own_host::own_host;
-use super::{certificates, open_files, systemd};
+use super::{certificates, open_files, systemd, upkeep};
 use crate::cli::broker::BrokerArgs;
 use crate::cli::cluster_access::dialer;
 use crate::cli::tls::PortProtocol;
@@ -30,7 +31,8 @@ struct Connections {
 
 pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     let config = config(options).await?;
-    let Connections { names, dialer, security } = connect(options)?;
+    let mut background = JoinSet::new();
+    let Connections { names, dialer, security } = connect(options, &mut background)?;
     let stop = stop::on_signals_or_stdin(options.process.exit_on_stdin_close)?;
     let _pid_file = options.process.pid_file.as_deref().map(PidFile::take).transpose()?;
     let [connections_max] =
@@ -54,6 +56,10 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     let exit = tokio::select! {
         exit = broker.ended() => exit,
         () = stop.cancelled() => broker.shutdown().await,
+        () = upkeep::panicked(&mut background) => {
+            broker.shutdown().await;
+            return Err(Failure::failed("a part of this broker has panicked; start it again"));
+        }
     };
     match exit {
         Exit::Stopped { .. } => {
@@ -66,21 +72,21 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     }
 }
 
-/// Reads certificates and token. They are read again when their files change.
-fn connect(options: &BrokerArgs) -> Result<Connections, Failure> {
+/// Reads certificates and token. Tasks in `background` read them again when their files change.
+fn connect(options: &BrokerArgs, background: &mut JoinSet<()>) -> Result<Connections, Failure> {
     let (access, replicas) = (&options.access, listed(&options.config.namesrv));
     let (keys, security) = keys_and_port(options).map_err(Failure::usage)?;
     if let Some(keys) = keys.clone() {
-        tokio::spawn(keys.clone().keep_fresh());
+        background.spawn(keys.clone().keep_fresh());
         // The log says it. A broker has no alarms.
         let tell = |_problem| ();
-        tokio::spawn(certificates::tell_before_the_end(keys, "this broker".to_owned(), tell));
+        background.spawn(certificates::tell_before_the_end(keys, "this broker".to_owned(), tell));
     }
     let dialer = dialer(keys, &replicas).map_err(Failure::usage)?;
     let names = Client::with_dialer(&replicas, ClientOptions::default(), Arc::clone(&dialer));
     let names = names.map_err(Failure::usage)?;
     names.set_token(access.token().map_err(Failure::usage)?);
-    tokio::spawn(access.clone().keep_token_fresh(names.clone()));
+    background.spawn(access.clone().keep_token_fresh(names.clone()));
     Ok(Connections { names, dialer, security })
 }
 

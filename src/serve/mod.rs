@@ -12,6 +12,7 @@
 //! | [`systemd`] | tells systemd when a start is over |
 //! | [`certificates`] | says in good time that certificates end |
 //! | [`open_files`] | sees to it that they may open enough files |
+//! | [`upkeep`] | notices a panic of a task that runs beside them |
 //! | [`own_host`] | finds out where others reach this machine |
 
 pub(crate) mod broker;
@@ -22,3 +23,4 @@ mod own_host;
 mod readiness;
 pub(crate) mod replica_config;
 mod systemd;
+mod upkeep;

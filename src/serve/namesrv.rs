@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::readiness::tell_when_ready;
 use super::replica_config::{node_config, raft_config};
-use super::{certificates, open_files};
+use super::{certificates, open_files, upkeep};
 use crate::cli::namesrv::NamesrvArgs;
 use crate::failure::{Failure, OK};
 use crate::pid_file::PidFile;
@@ -99,6 +99,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
         () = stop.cancelled() => Ok(OK),
         why = replica.failed() => Err(failure_of(&why)),
         () = service.panicked() => Err(failure_of(&StopReason::Panicked)),
+        () = upkeep::panicked(&mut background) => Err(failure_of(&StopReason::Panicked)),
         // A listener that ends without an error has been told to stop, so its arm is ignored.
         Err(_) = &mut http_api => Err(failure_of(&StopReason::Panicked)),
         ended @ (Err(_) | Ok(Err(_))) = &mut gateway => Err(match ended {

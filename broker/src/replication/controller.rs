@@ -9,7 +9,7 @@ use std::time::Duration;
 use signpost_client::types::{GroupRoles, Join, MemberLog, MemberProgress};
 use signpost_client::{BrokerIdentity, Client};
 use tokio::sync::Notify;
-use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
+use tokio::task::{AbortHandle, JoinError, JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
 use super::Replication;
@@ -95,7 +95,12 @@ impl ControllerLink {
                 }
                 is_member
             });
-            while tasks.try_join_next().is_some() {}
+            while let Some(ended) = tasks.try_join_next() {
+                // This task is watched for panics, and those that it has started are not.
+                if let Err(Ok(panic)) = ended.map_err(JoinError::try_into_panic) {
+                    std::panic::resume_unwind(panic);
+                }
+            }
             for replica in replicas {
                 by_replica.entry(replica).or_insert_with_key(|replica| {
                     tasks.spawn(self.clone().send_heartbeats_to(self.client.of_replica(replica)))

@@ -199,7 +199,7 @@ impl Member {
             () = mastership.keep_in_sync(&controller.client, &me, replication.roles.subscribe()) => {
                 tracing::warn!("a request to add a slave got no answer, and that slave is gone: asking for an election");
             }
-            _ = report_topics(service, keeper, changes, Some((roles.master_epoch, &self.lease))) => {
+            () = report_topics(service, keeper, changes, Some((roles.master_epoch, &self.lease))) => {
                 tracing::warn!("another process has registered as the master");
             }
         }

@@ -40,7 +40,7 @@ impl Service {
                 }
             }
             _ => {
-                let service = self.clone();
+                let (service, to_close) = (self.clone(), connection.clone());
                 // This task goes on even if the sender disconnects.
                 let task = self.tasks.spawn(async move {
                     match service.find_topic_and_store(send).await {
@@ -48,7 +48,10 @@ impl Service {
                         Err(refused) => Some(refused.into()),
                     }
                 });
-                Reply::Later(Box::pin(async move { task.await.ok().flatten() }))
+                Reply::Later(Box::pin(async move {
+                    // After a panic the outcome is unknown, and a closed connection tells the sender so.
+                    task.await.inspect_err(|_| to_close.close()).ok().flatten()
+                }))
             }
         }
     }

@@ -8,6 +8,7 @@ mod consumers;
 mod everyday;
 mod hostile;
 mod limits;
+mod panics;
 mod pulls;
 mod registration;
 mod retention;
