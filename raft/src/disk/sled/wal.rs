@@ -280,8 +280,9 @@ fn record(bytes: &[u8]) -> Option<(u64, u64, &[u8], &[u8])> {
 
 fn read_changes(mut body: &[u8], changes: &mut Vec<Change>) -> io::Result<()> {
     while !body.is_empty() {
-        let (change, rest) = change(body)
-            .ok_or_else(|| damaged("a record of the write-ahead log has a sound checksum only"))?;
+        let (change, rest) = change(body).ok_or_else(|| {
+            damaged("a record of the write-ahead log has a valid checksum, but cannot be read")
+        })?;
         changes.push(change);
         body = rest;
     }
