@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use signpost_client::ReadMode;
 use signpost_client::types::GroupEntry;
-use signpost_testkit::wait::{throughout, until, until_within};
+use signpost_testkit::wait::{throughout, until, until_true, until_within};
 use tokio::time::Instant;
 
 use super::cluster::Cluster;
@@ -35,13 +35,10 @@ impl Cluster {
         .await
     }
 
-    /// Waits until this replica's log has these words, and returns the log. A thread of its own writes the log, so a
-    /// line may appear later than the effect that it tells of.
-    pub(crate) async fn until_logged(&self, id: u64, words: &str) -> String {
-        until(&format!("replica {id} logs {words:?}"), || async {
-            Some(self.log(id)).filter(|log| log.contains(words)).ok_or("not yet")
-        })
-        .await
+    /// Waits until this replica's log has these words. A thread of its own writes the log, so a line may appear later
+    /// than the effect that it tells of.
+    pub(crate) async fn until_logged(&self, id: u64, words: &str) {
+        until_true(&format!("replica {id} logs {words:?}"), || self.log(id).contains(words)).await;
     }
 
     /// Waits until all replicas that are up have applied the log up to this index.
