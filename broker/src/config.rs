@@ -9,10 +9,10 @@ use std::time::Duration;
 use clap::{Parser, ValueEnum};
 use signpost_options::{Switch as _, count, parse_bytes, parse_duration, parse_host_port};
 
-use crate::names;
 use crate::store::StoreOptions;
 use crate::store::flush::Flush;
 use crate::store::retention::Retention;
+use crate::{clock, names};
 
 /// The id of a master. The members of a group get their ids from the name cluster.
 pub(crate) const MASTER_ID: u64 = 0;
@@ -195,23 +195,37 @@ pub struct ConfigError {
     pub problem: String,
 }
 
+impl StoreOptions {
+    /// What a broker has by default, for the log with this id.
+    pub fn of(log_id: u64) -> Self {
+        // A broker must be given these options, but none of them matters to its store.
+        let required = ["broker", "--namesrv=unused", "--name=unused", "--data-dir=unused"];
+        BrokerConfig::parse_from(required).store_options(log_id)
+    }
+}
+
 impl BrokerConfig {
     /// The options of the broker's store. `log_id` tells its commit log from all others.
     pub(crate) fn store_options(&self, log_id: u64) -> StoreOptions {
         StoreOptions {
             segment_bytes: self.segment_size,
             max_pending_bytes: self.pending_max,
+            log_id,
             flush: match self.flush {
                 FlushMode::Sync => Flush::Sync,
                 FlushMode::Async => Flush::Async { interval: self.flush_interval },
             },
             checkpoint_every: self.checkpoint_interval,
+            write_out_at: 32 * 1024,
+            unwritten_max: 128 * 1024,
+            queue_file_entries: 300_000,
+            index_entries: 512 * 1024,
             retention: Retention {
                 age: self.retention,
                 clean_above: self.disk_clean_above,
                 refuse_above: self.disk_refuse_above,
             },
-            ..StoreOptions::of(log_id)
+            wall_ms: clock::wall_ms,
         }
     }
 

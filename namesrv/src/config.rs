@@ -3,6 +3,7 @@
 
 #![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,6 +13,10 @@ use signpost_raft::machine::NodeId;
 use signpost_remoting::Network;
 
 use crate::errors::ServiceError;
+
+/// The default of `--election-timeout`. The program declares that option, because Raft needs it too.
+pub const DEFAULT_ELECTION_TIMEOUT: Range<Duration> =
+    Duration::from_millis(150)..Duration::from_millis(250);
 
 /// Settings of one replica's name service.
 #[derive(Debug, Clone, PartialEq)]
@@ -123,7 +128,7 @@ pub struct Timings {
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_duration)]
     pub first_scan: Duration,
     /// The longest election timeout: a leader may be deposed unnoticed for about that long.
-    #[arg(skip = Duration::from_millis(300))]
+    #[arg(skip = DEFAULT_ELECTION_TIMEOUT.end)]
     pub election_timeout_max: Duration,
     /// At most this long between two background read-index rounds.
     #[arg(skip = Duration::from_secs(1))]

@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use signpost_namesrv::config::{BrakeConfig, Limits, RemotingConfig, Timings};
+use signpost_namesrv::config::{
+    BrakeConfig, DEFAULT_ELECTION_TIMEOUT, Limits, RemotingConfig, Timings,
+};
 use signpost_options::{Switch as _, parse_bytes, parse_duration, parse_host_port};
 
 use super::replica_security::SecurityOptions;
@@ -65,7 +67,7 @@ pub(crate) struct NamesrvArgs {
     #[command(flatten)]
     pub(crate) timings: Timings,
     /// A follower that hears nothing for MAX and a random time of MIN..MAX more stands for election
-    #[arg(long, value_name = "MIN..MAX", default_value = "150ms..250ms")]
+    #[arg(long, value_name = "MIN..MAX", default_value = default_election_timeout())]
     pub(crate) election_timeout: DurationRange,
     /// How often the leader sends heartbeats to its followers; at most half of the election MIN
     #[arg(long, value_name = "DURATION", default_value = "50ms", value_parser = parse_duration)]
@@ -100,4 +102,9 @@ pub(crate) struct NamesrvArgs {
     pub(crate) journal: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) process: ServiceProcess,
+}
+
+fn default_election_timeout() -> String {
+    let range = DEFAULT_ELECTION_TIMEOUT;
+    format!("{}ms..{}ms", range.start.as_millis(), range.end.as_millis())
 }

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use super::flush::Flush;
 use super::retention::Retention;
-use crate::clock;
 
-/// How a store behaves.
+/// How a store behaves. The values of a broker, and their defaults, are in `config.rs`.
 #[derive(Debug, Clone, Copy)]
 pub struct StoreOptions {
     /// Size of a new segment file. RocketMQ: 1 GiB.
@@ -32,23 +31,4 @@ pub struct StoreOptions {
     pub retention: Retention,
     /// The wall clock, in ms since 1970. It is used only for the store timestamps of messages, which clients see.
     pub wall_ms: fn() -> i64,
-}
-
-impl StoreOptions {
-    /// What a broker has by default, for the log with this id.
-    pub fn of(log_id: u64) -> Self {
-        Self {
-            segment_bytes: 1 << 30,
-            max_pending_bytes: 64 * 1024 * 1024,
-            log_id,
-            flush: Flush::Sync,
-            checkpoint_every: Duration::from_secs(5),
-            write_out_at: 32 * 1024,
-            unwritten_max: 128 * 1024,
-            queue_file_entries: 300_000,
-            index_entries: 512 * 1024,
-            retention: Retention::default(),
-            wall_ms: clock::wall_ms,
-        }
-    }
 }

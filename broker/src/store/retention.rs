@@ -23,12 +23,6 @@ pub struct Retention {
     pub refuse_above: f64,
 }
 
-impl Default for Retention {
-    fn default() -> Self {
-        Self { age: Duration::from_secs(72 * 3600), clean_above: 0.85, refuse_above: 0.90 }
-    }
-}
-
 /// What a pass has done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Cleaned {

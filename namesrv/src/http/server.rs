@@ -28,6 +28,7 @@ use super::entry::HttpApi;
 use super::middleware::{self, HEAD_BYTES_MAX};
 use super::peer_stream::PeerStream;
 use super::problem::HttpError;
+use crate::config::Limits;
 use crate::errors::ServiceError;
 
 /// Limits of one HTTP listener.
@@ -48,7 +49,7 @@ pub struct ServeLimits {
 impl Default for ServeLimits {
     fn default() -> Self {
         Self {
-            connections_max: 10_000,
+            connections_max: Limits::default().connections,
             header_read_ms: 30_000,
             write_stall_ms: 30_000,
             drain_ms: 10_000,
