@@ -16,7 +16,8 @@ use signpost_broker::{Broker, BrokerConfig, log_id};
 use signpost_remoting::send::SendResponse;
 use signpost_remoting::{Client, ClientOptions};
 use signpost_testkit::needs::{Need, skipped};
-use support::{command, config, header, know};
+use signpost_testkit::requests::send;
+use support::{config, header, know};
 use tokio::task::JoinSet;
 
 const DIR: &str = "SIGNPOST_KILLS_DIR";
@@ -85,7 +86,7 @@ async fn sender(addr: String, name: String, count: Arc<AtomicU64>) -> Acknowledg
         let queue = (turn % 4) as i32;
         let body = format!("{name} {turn} {}", "x".repeat((turn as usize * 97) % 1500));
         let topic = format!("T{}", turn % 2);
-        let asked = command(310, &header(&topic, queue), body.clone());
+        let asked = send(&header(&topic, queue), body.clone());
         // An error: it has been killed.
         let Ok(answer) = client.invoke(&addr, asked, Duration::from_secs(20)).await else { break };
         if answer.code == 0 {

@@ -14,8 +14,6 @@ pub mod sys_flag {
     pub const SUSPEND: i32 = 0x2;
     /// This request contains the subscription. Without this bit that of the group's heartbeat counts.
     pub const SUBSCRIPTION: i32 = 0x4;
-    /// From a consumer that assigns its queues itself.
-    pub const LITE_PULL: i32 = 0x10;
 }
 
 headers! {

@@ -7,14 +7,18 @@ use signpost_remoting::message::batch::{self, BatchMessage};
 use signpost_remoting::pull::{PullHeader, sys_flag};
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, response};
+use signpost_testkit::requests::send;
 use tokio::time::Instant;
 
 use crate::support::{Stage, command, header, topic_fields};
 
+/// The bit of a pull's sysFlag that is set by a consumer that assigns its queues itself.
+const LITE_PULL: i32 = 0x10;
+
 /// A send of this body with this tag to queue 0 of the topic `T`.
 fn tagged(tag: &str, body: &'static str) -> RemotingCommand {
     let properties = format!("TAGS\u{1}{tag}\u{2}");
-    command(310, &SendHeader { properties, ..header("T", 0) }, body)
+    send(&SendHeader { properties, ..header("T", 0) }, body)
 }
 
 #[tokio::test]
@@ -119,7 +123,7 @@ async fn tags_are_filtered_here_by_their_hash() {
         assert_eq!(consumer.pull_as(&own).await.bodies(), bodies, "{expression:?}");
     }
     // As the lite pull consumers of 5.x ask.
-    own.sys_flag |= sys_flag::LITE_PULL;
+    own.sys_flag |= LITE_PULL;
     let lite = consumer.ask(RemotingCommand::request(361).with_ext(own.to_ext())).await;
     assert_eq!((lite.code, lite.remark.as_deref()), (0, Some("FOUND")));
     own.subscription = Some("||".to_owned());

@@ -1,8 +1,9 @@
 //! Delays, retries and dead letters.
 
 use signpost_remoting::message::{StoredMessage, properties};
+use signpost_testkit::requests::send;
 
-use crate::support::{Consumer, Stage, command, header, text};
+use crate::support::{Consumer, Stage, header, text};
 
 /// Short delays: those of the levels 1 and 2, then those of the first two retries.
 const SHORT: &str = "--delay-levels=100ms,400ms,20ms,20ms";
@@ -107,7 +108,7 @@ async fn a_client_may_send_the_retry_itself() {
         header.reconsume_times = times;
         header.max_reconsume_times = Some(2);
         properties::append(&mut header.properties, properties::DELAY, "3");
-        producer.ask(command(310, &header, body))
+        producer.ask(send(&header, body))
     };
     assert_eq!(retry(2, "once more").await.code, 0);
     assert_eq!(retry(3, "enough").await.code, 0);

@@ -8,6 +8,7 @@ use signpost_remoting::message::batch::{self, BatchMessage};
 use signpost_remoting::message::properties;
 use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{HeaderKind, RemotingCommand, response};
+use signpost_testkit::requests::send;
 
 use crate::support::{Names, Stage, command, header};
 
@@ -21,8 +22,8 @@ async fn a_batch_may_come_with_the_code_of_a_single_message() {
     });
     let header = SendHeader { batch: true, ..header("T", 0) };
     for code in [10, 310] {
-        let send = command(code, &header, batch::encode(&inner).unwrap());
-        assert_eq!(stage.producer().ask(send).await.code, 0);
+        let request = command(code, &header, batch::encode(&inner).unwrap());
+        assert_eq!(stage.producer().ask(request).await.code, 0);
     }
     let pulled = stage.consumer(&["T"]).await.pull("T", 0, 0).await;
     assert_eq!(pulled.bodies(), ["one", "two", "one", "two"]);
@@ -100,22 +101,18 @@ async fn refusals() {
     };
     let no_default = SendHeader { default_topic: String::new(), ..header("Unknown", 0) };
     for (what, sent, code) in [
-        ("queue", command(310, &header("T", 4), "x"), response::SYSTEM_ERROR),
-        ("name", command(310, &header("a b", 0), "x"), response::SYSTEM_ERROR),
-        ("long name", command(310, &header(&"t".repeat(128), 0), "x"), response::SYSTEM_ERROR),
+        ("queue", send(&header("T", 4), "x"), response::SYSTEM_ERROR),
+        ("name", send(&header("a b", 0), "x"), response::SYSTEM_ERROR),
+        ("long name", send(&header(&"t".repeat(128), 0), "x"), response::SYSTEM_ERROR),
         ("forbidden", command(10, &header("SELF_TEST_TOPIC", 0), "x"), response::NO_PERMISSION),
         ("marks", command(10, &header("SYS_COMMIT_MARK", 0), "x"), response::NO_PERMISSION),
-        ("unknown", command(310, &no_default, "x"), response::TOPIC_NOT_EXIST),
-        ("read only", command(310, &header("ReadOnly", 0), "x"), response::NO_PERMISSION),
-        ("size", command(310, &header("T", 0), vec![0; 20_000]), response::MESSAGE_ILLEGAL),
-        (
-            "properties",
-            command(310, &with("K", &"v".repeat(32_767)), "x"),
-            response::MESSAGE_ILLEGAL,
-        ),
-        ("timer", command(310, &with("TIMER_DELAY_SEC", "3"), "x"), response::MESSAGE_ILLEGAL),
-        ("transaction", command(310, &with("TRAN_MSG", "true"), "x"), response::NO_PERMISSION),
-        ("request", command(310, &with("REPLY_TO_CLIENT", "c"), "x"), response::MESSAGE_ILLEGAL),
+        ("unknown", send(&no_default, "x"), response::TOPIC_NOT_EXIST),
+        ("read only", send(&header("ReadOnly", 0), "x"), response::NO_PERMISSION),
+        ("size", send(&header("T", 0), vec![0; 20_000]), response::MESSAGE_ILLEGAL),
+        ("properties", send(&with("K", &"v".repeat(32_767)), "x"), response::MESSAGE_ILLEGAL),
+        ("timer", send(&with("TIMER_DELAY_SEC", "3"), "x"), response::MESSAGE_ILLEGAL),
+        ("transaction", send(&with("TRAN_MSG", "true"), "x"), response::NO_PERMISSION),
+        ("request", send(&with("REPLY_TO_CLIENT", "c"), "x"), response::MESSAGE_ILLEGAL),
         ("reply", command(325, &header("T", 0), "x"), response::REQUEST_CODE_NOT_SUPPORTED),
         ("batch", command(320, &header("T", 0), "junk"), response::MESSAGE_ILLEGAL),
         ("empty batch", command(320, &header("T", 0), ""), response::MESSAGE_ILLEGAL),

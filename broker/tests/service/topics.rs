@@ -6,9 +6,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, response};
+use signpost_testkit::requests::send;
 use signpost_testkit::wait::until;
 
-use crate::support::{Asked, Names, Stage, command, header, topic_fields};
+use crate::support::{Asked, Names, Stage, header, topic_fields};
 
 /// The fields of a change that stands at this index of the name cluster's log.
 fn at<'a>(index: &'a str, fields: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
@@ -68,7 +69,7 @@ async fn without_automatic_creation_only_operators_create_topics() {
     for default in ["TBW102", "DefaultCluster", "broker-a", ""] {
         let topic = format!("made-by-{default}");
         let header = SendHeader { default_topic: default.to_owned(), ..header(&topic, 0) };
-        let answer = producer.ask(command(310, &header, "x")).await;
+        let answer = producer.ask(send(&header, "x")).await;
         assert_eq!(answer.code, response::TOPIC_NOT_EXIST, "{default}: {answer:?}");
     }
     // What consumer groups need is created all the same.

@@ -12,28 +12,15 @@ use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{
     Client, ClientOptions, Connection, ExtFields, Handler, RemotingCommand, Reply, response,
 };
+use signpost_testkit::requests::{send, send_header};
 
+/// The header of a message with a flag and with the properties that a stock producer sets.
 pub fn header(topic: &str, queue_id: i32) -> SendHeader {
     let mut text = String::new();
     properties::append(&mut text, properties::UNIQ_KEY, "ID1");
     properties::append(&mut text, properties::WAIT, "true");
     properties::append(&mut text, properties::TAGS, "TagA");
-    SendHeader {
-        producer_group: "PG".to_owned(),
-        topic: topic.to_owned(),
-        default_topic: "TBW102".to_owned(),
-        default_topic_queue_nums: 4,
-        queue_id,
-        sys_flag: 0,
-        born_timestamp_ms: 1_700_000_000_000,
-        flag: 5,
-        properties: text,
-        reconsume_times: 0,
-        unit_mode: false,
-        max_reconsume_times: None,
-        batch: false,
-        broker_name: None,
-    }
+    SendHeader { flag: 5, properties: text, ..send_header(topic, queue_id) }
 }
 
 /// The body of an answer that says success.
@@ -55,6 +42,7 @@ pub fn topic_fields<'a>(name: &'a str, queues: &'a str, perm: &'a str) -> [(&'a 
     ]
 }
 
+/// A send with this request code. [`send`] has the usual one.
 pub fn command(code: i32, header: &SendHeader, body: impl Into<bytes::Bytes>) -> RemotingCommand {
     RemotingCommand::request(code).with_ext(header.encode(code)).with_body(body)
 }
@@ -76,7 +64,7 @@ impl Producer {
     }
 
     pub async fn send(&self, topic: &str, queue_id: i32, body: &str) -> RemotingCommand {
-        self.ask(command(310, &header(topic, queue_id), body.to_owned())).await
+        self.ask(send(&header(topic, queue_id), body.to_owned())).await
     }
 
     /// Sends messages that the broker must acknowledge.
@@ -91,7 +79,7 @@ impl Producer {
     pub async fn store_delayed(&self, topic: &str, queue_id: i32, level: &str, body: &str) {
         let mut header = header(topic, queue_id);
         properties::append(&mut header.properties, properties::DELAY, level);
-        let answer = self.ask(command(310, &header, body.to_owned())).await;
+        let answer = self.ask(send(&header, body.to_owned())).await;
         assert_eq!(answer.code, 0, "{answer:?}");
         assert_eq!(SendResponse::decode(&answer.ext).unwrap().queue_id, queue_id);
     }

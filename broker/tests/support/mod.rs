@@ -12,7 +12,7 @@ use signpost_broker::{Broker, BrokerConfig, log_id, store};
 use signpost_remoting::message::StoredMessage;
 use tempfile::TempDir;
 
-pub use clients::{Consumer, Producer, Pulled, command, header, text, topic_fields};
+pub use clients::{Consumer, Producer, command, header, text, topic_fields};
 pub use names::{Asked, Names};
 
 /// A broker, its directory, and the name service that it registers with.
