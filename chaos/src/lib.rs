@@ -22,7 +22,6 @@
 //! | `cluster`, [`network`] | the processes (by `signpost-local`), and what lies between them |
 //! | `watch`, [`roles`], `steady`, [`resources`] | the state of the replicas, when the leader was steady, and what they use |
 //! | [`history`] | what clients asked for, when, and what they were answered |
-//! | [`journal`] | what replicas applied, from their journals |
 //! | [`stored`] | what brokers stored, from their logs |
 //! | [`checks`] | one invariant, one file; all are pure |
 //! | [`verdict`] | pass, violation or unknown: missing evidence is no pass |
@@ -35,7 +34,6 @@ mod cluster;
 pub mod coverage;
 pub mod faults;
 pub mod history;
-pub mod journal;
 pub mod judge;
 pub mod messages;
 pub mod network;

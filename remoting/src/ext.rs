@@ -7,7 +7,7 @@ use std::fmt;
 use std::ops::Range;
 
 /// The maximum number of fields of one header. Peers use about twenty.
-pub const MAX_EXT_FIELDS: usize = 1024;
+pub(crate) const MAX_EXT_FIELDS: usize = 1024;
 
 /// Up to this number of fields, a linear search is faster than a binary one.
 const LINEAR_SEARCH_MAX: usize = 16;

@@ -205,7 +205,7 @@ impl FrameCodec {
 
     /// Appends the frame of a prepared response to the request with this id and header kind; on an
     /// error `dst` is as before.
-    pub fn encode_prepared(
+    pub(crate) fn encode_prepared(
         &self,
         response: &Prepared,
         opaque: i32,

@@ -14,7 +14,7 @@
 //! | [`signature`] | the signatures by which requests name their senders |
 //! | [`prepared`] | the header of a frequent response, written once |
 //! | [`proxy`] | the PROXY protocol, by which load balancers name their clients; [`networks`] ranges of addresses |
-//! | [`other_protocol`] | recognises peers that speak TLS or HTTP, and refuses them in their protocol |
+//! | `other_protocol` | [`OtherProtocol`]: recognises peers that speak TLS or HTTP, and refuses them in their protocol |
 //! | [`connection`] | one TCP connection, on which both sides may send requests |
 //! | [`server`] | [`serve`]: accepts connections, in plain text or with TLS, and hands requests to a [`Handler`] |
 //! | [`client`] | [`Client`]: one connection to each address; errors say whether a request may have been carried out |
@@ -42,7 +42,7 @@ pub mod language;
 pub mod message;
 pub mod namesrv;
 pub mod networks;
-pub mod other_protocol;
+mod other_protocol;
 pub mod prepared;
 pub mod proxy;
 pub mod pull;

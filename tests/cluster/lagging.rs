@@ -1,10 +1,10 @@
 //! A follower that was away for longer than the log is kept catches up by a snapshot, under load.
 
-use signpost_chaos::journal;
 use signpost_testkit::wait::{until, until_true};
 
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::journal;
 use crate::support::load::Load;
 
 const LOG_KEEP: u64 = 50;

@@ -7,7 +7,6 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use signpost_chaos::journal;
 use signpost_client::types::ClusterStatus;
 use signpost_client::{Client, Options, Secret};
 use signpost_local::cluster::LocalCluster;
@@ -19,6 +18,7 @@ use tempfile::TempDir;
 use tokio::sync::RwLock;
 
 use super::http::{self, Answered};
+use super::journal;
 use super::logs;
 use super::process::Process;
 use super::program::{Ended, signpost};

@@ -14,6 +14,7 @@
 //! | [`program`] | a command that is run to its end |
 //! | [`http`] | one request to one replica |
 //! | [`logs`] | what a log may say |
+//! | [`journal`] | what replicas applied, from their journals |
 //! | [`calls`] | calls over RocketMQ's protocol |
 //! | [`security`] | certificates and keys, and clients that show them |
 //! | [`stock`] | stock RocketMQ programs |
@@ -23,6 +24,7 @@ pub(crate) mod calls;
 pub(crate) mod cluster;
 pub(crate) mod consumers;
 pub(crate) mod http;
+pub(crate) mod journal;
 pub(crate) mod load;
 pub(crate) mod logs;
 pub(crate) mod process;

@@ -42,7 +42,7 @@ impl<C: Connect, R: Fn() -> Vec<String>> AccessOperator<C, R> {
     }
 
     /// Waits until each replica has applied all changes so far. Until then, it may not know a credential.
-    pub async fn wait_for_all_replicas(&mut self, within: Duration) -> Result<(), String> {
+    pub(crate) async fn wait_for_all_replicas(&mut self, within: Duration) -> Result<(), String> {
         let deadline = Instant::now() + within;
         // This read is linearizable.
         let read = Request::new(Method::GET, "/v1/brokers", None);

@@ -29,7 +29,7 @@ pub fn check(journals: &BTreeMap<NodeId, Vec<JournalRecord>>) -> (Option<Truth>,
 type Union<'a> = BTreeMap<Index, (NodeId, &'a JournalRecord)>;
 
 /// What all replicas applied together; an error where two of them did not apply the same.
-pub(crate) fn union(journals: &BTreeMap<NodeId, Vec<JournalRecord>>) -> Result<Union<'_>, String> {
+pub fn union(journals: &BTreeMap<NodeId, Vec<JournalRecord>>) -> Result<Union<'_>, String> {
     let mut union = Union::new();
     for (node, journal) in journals {
         for record in journal {

@@ -98,7 +98,7 @@ impl FakeLog {
     }
 
     /// Like [`Self::lead`], but these commands are already in the log when the service starts.
-    pub fn lead_with(
+    pub(crate) fn lead_with(
         config: NodeConfig,
         commands: Vec<RouteCommand>,
     ) -> (Arc<Self>, Arc<NameService>) {
@@ -205,7 +205,7 @@ impl FakeLog {
     }
 
     /// Decides a later one first.
-    pub fn decide_at(&self, place: usize, decision: Decision) -> bool {
+    pub(crate) fn decide_at(&self, place: usize, decision: Decision) -> bool {
         if self.held() <= place {
             return false;
         }

@@ -33,7 +33,7 @@ pub enum Table {
 pub const VALUE_BYTES_MAX: usize = 16 * 1024;
 
 /// The largest mark, in bytes.
-pub const MARK_BYTES_MAX: usize = 256;
+pub(crate) const MARK_BYTES_MAX: usize = 256;
 
 /// A boxed future of a disk's operation.
 pub type DiskFuture<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'static>>;
@@ -81,7 +81,7 @@ pub trait Disk: Send + Sync + 'static {
     /// The mark, if there ever was one.
     fn mark(&self) -> Option<Vec<u8>>;
 
-    /// Replaces the mark, at most [`MARK_BYTES_MAX`] bytes. It survives the end of this process. After a power cut the
+    /// Replaces the mark, at most `MARK_BYTES_MAX` bytes. It survives the end of this process. After a power cut the
     /// mark is the last synced one ([`Disk::sync_mark`]), or a later one.
     ///
     /// # Errors

@@ -13,7 +13,7 @@ use crate::machine::{Index, NodeId};
 
 /// What a connection is used for. Each purpose has a connection of its own, so that none waits for another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Purpose {
+pub(crate) enum Purpose {
     /// Log entries, votes and leadership transfer.
     Log,
     /// Heartbeats only.
@@ -45,7 +45,7 @@ pub struct Hello {
     /// The disk to which the membership binds that replica.
     pub to_disk: Option<Uuid>,
     /// What the connection is for.
-    pub purpose: Purpose,
+    pub(crate) purpose: Purpose,
 }
 
 /// A member of the cluster.

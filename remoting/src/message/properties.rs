@@ -2,9 +2,9 @@
 //! (RocketMQ `MessageDecoder`, `MessageConst`).
 
 /// The separator between a name and its value.
-pub const NAME_END: char = '\u{1}';
+pub(crate) const NAME_END: char = '\u{1}';
 /// The separator after a value.
-pub const VALUE_END: char = '\u{2}';
+pub(crate) const VALUE_END: char = '\u{2}';
 
 /// One tag, by which consumers filter.
 pub const TAGS: &str = "TAGS";

@@ -4,14 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use signpost_chaos::checks::agreement::union;
 use signpost_raft::store::journal::read_journal;
-
-use crate::checks::agreement::union;
 
 /// What is wrong with these replicas' journals, if anything. Claim 9 at its simplest: wherever two of them
 /// overlap, the replicas applied the same command at the same index, with the same outcome and the same digest after it.
-#[must_use]
-pub fn disagreement(journals: &[PathBuf]) -> Option<String> {
+pub(crate) fn disagreement(journals: &[PathBuf]) -> Option<String> {
     let mut read = BTreeMap::new();
     for (replica, path) in (1..).zip(journals).filter(|(_, path)| path.exists()) {
         match read_journal(path) {
@@ -24,6 +22,6 @@ pub fn disagreement(journals: &[PathBuf]) -> Option<String> {
 }
 
 /// The indices that a replica has applied by itself; those between came in a snapshot.
-pub fn indices(journal: &Path) -> io::Result<BTreeSet<u64>> {
+pub(crate) fn indices(journal: &Path) -> io::Result<BTreeSet<u64>> {
     Ok(read_journal(journal)?.iter().map(|record| record.index).collect())
 }
