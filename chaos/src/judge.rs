@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::checks::findings::{CheckResults, Judged, Violation};
 use crate::checks::leases::{self, ExpiryBounds};
-use crate::checks::stock::{self, DepartureBounds};
+use crate::checks::stock::{self, RemovalBounds};
 use crate::checks::{self, Evidence, harmless, sends};
 use crate::claims::{self, CLAIMS, Claim, NotMade, Row};
 use crate::coverage::{self, Failover};
@@ -111,7 +111,7 @@ pub fn judge(run: &mut Run) -> Judgement {
         let (refused, silent) = (REFUSED + COMMIT, SILENT + COMMIT + UNSEEN_BREAK);
         let kills = run.faults.iter().filter(|fault| fault.kind == FaultKind::KillAll);
         let all_stopped = kills.map(|fault| fault.began).collect();
-        let bounds = DepartureBounds { steady: steady(), all_stopped, refused, silent };
+        let bounds = RemovalBounds { steady: steady(), all_stopped, refused, silent };
         let late = stock::late(&run.operations, &run.lifetimes, &bounds);
         results.add("dead_brokers", Judged { violations: late.violations, judged: late.judged });
         removal_times = late.took;

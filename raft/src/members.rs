@@ -48,7 +48,7 @@ impl RunningReplica {
         address: String,
         deadline: Instant,
     ) -> Result<Index, MemberError> {
-        let MembershipTurn { members, .. } = &self.begin_change(deadline).await?;
+        let MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
         let highest = self.core.store.identity.get().highest_node_id;
         let highest = members.iter().map(|member| member.id).fold(highest, NodeId::max);
         let member = members.iter().find(|member| member.id == id);
@@ -121,7 +121,7 @@ impl RunningReplica {
 
     /// Makes a learner a voter, after it has caught up.
     pub async fn promote(&self, id: NodeId, deadline: Instant) -> Result<Index, MemberError> {
-        let MembershipTurn { members, .. } = &self.begin_change(deadline).await?;
+        let MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
         match members.iter().find(|member| member.id == id).map(|member| member.role) {
             None => return refused(format!("replica {id} is no member")),
             Some(MemberRole::Voter) => return refused(format!("replica {id} votes already")),
@@ -133,7 +133,7 @@ impl RunningReplica {
 
     /// Removes a replica for ever. Its number is never given again.
     pub async fn remove(&self, id: NodeId, deadline: Instant) -> Result<Index, MemberError> {
-        let MembershipTurn { members, .. } = &self.begin_change(deadline).await?;
+        let MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
         let Some(member) = members.iter().find(|member| member.id == id) else {
             return refused(format!("replica {id} is no member"));
         };
@@ -198,7 +198,7 @@ impl RunningReplica {
 
     /// Waits until no other change is in progress, and until this leader has committed an entry of its own term.
     /// Before that it may know an older membership than its predecessor.
-    async fn begin_change(&self, deadline: Instant) -> Result<MembershipTurn<'_>, MemberError> {
+    async fn begin_change(&self, deadline: Instant) -> Result<MembershipGuard<'_>, MemberError> {
         self.check_leads()?;
         let lock = timeout_at(deadline, self.core.membership_lock.lock()).await;
         let lock = lock.map_err(|_| MemberError::NoQuorum)?;
@@ -216,7 +216,7 @@ impl RunningReplica {
         }
         let members =
             self.core.read_state(|state| members_of(state.membership_state.committed())).await;
-        Ok(MembershipTurn { members: members.ok_or(MemberError::Stopped)?, _lock: lock })
+        Ok(MembershipGuard { members: members.ok_or(MemberError::Stopped)?, _lock: lock })
     }
 
     /// Whether the log contains the first, but not the second, of the two entries that a change of the voters takes.
@@ -294,7 +294,7 @@ async fn pause(deadline: Instant) -> Result<(), MemberError> {
 }
 
 /// The exclusive right to change the membership.
-struct MembershipTurn<'r> {
+struct MembershipGuard<'r> {
     /// The members of the last committed membership.
     members: Vec<Member>,
     _lock: MutexGuard<'r, ()>,

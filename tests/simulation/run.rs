@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use signpost_chaos::checks::convergence::{Convergence, is_uniform};
 use signpost_chaos::checks::findings::Violation;
-use signpost_chaos::checks::stock::{self, DepartureBounds};
+use signpost_chaos::checks::stock::{self, RemovalBounds};
 use signpost_chaos::checks::{self, Evidence, agreement};
 use signpost_chaos::history::Operation;
 use signpost_chaos::random::Random;
@@ -307,7 +307,7 @@ impl Running {
         violations.extend(self.wrong.into_iter().map(|why| Violation::new("run", why)));
         let refused = REFUSED.max(GRACE_AND_SYNCS + MESSAGES_UNTIL_GONE * self.latency);
         let (steady, all_stopped) = (self.steady.times(), self.faults.power_cuts);
-        let bounds = DepartureBounds { steady, all_stopped, refused, silent: SILENT };
+        let bounds = RemovalBounds { steady, all_stopped, refused, silent: SILENT };
         let late = stock::late(&evidence.operations, &evidence.lifetimes, &bounds);
         violations.extend(checks::told(late.violations));
         let mut counters = self.counters;

@@ -45,10 +45,10 @@ const ALLOWED_ALWAYS: &[&str] = &[
 ];
 
 /// A test's lock on the machine, shared or exclusive.
-pub(crate) type Turn = Box<dyn Any + Send>;
+pub(crate) type MachineGuard = Box<dyn Any + Send>;
 
-/// A turn together with other tests that measure nothing.
-pub(crate) async fn shared_turn() -> Turn {
+/// Locks the machine together with other tests that measure nothing.
+pub(crate) async fn share_machine() -> MachineGuard {
     Box::new(MACHINE.read().await)
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct Cluster {
     local: LocalCluster,
     dir: TempDir,
     ports: Ports,
-    _turn: Turn,
+    _machine: MachineGuard,
 }
 
 impl Cluster {
@@ -88,15 +88,15 @@ impl Cluster {
 
     /// Replicas that have never run.
     pub(crate) async fn prepare(settings: Settings) -> Self {
-        Self::plan(settings, shared_turn().await)
+        Self::plan(settings, share_machine().await)
     }
 
-    fn plan(settings: Settings, turn: Turn) -> Self {
+    fn plan(settings: Settings, machine: MachineGuard) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let program = Path::new(env!("CARGO_BIN_EXE_signpost"));
         let local = LocalCluster::new(program, dir.path(), settings.options()).expect("made");
         let replicas = 1..=settings.replicas;
-        let mut cluster = Self { settings, local, dir, ports: Ports::default(), _turn: turn };
+        let mut cluster = Self { settings, local, dir, ports: Ports::default(), _machine: machine };
         replicas.for_each(|id| cluster.plan_replica(id, Membership::Bootstrapping));
         cluster
     }

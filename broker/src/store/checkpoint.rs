@@ -44,7 +44,7 @@ pub(super) fn encode_queues(queues: &Queues, log_id: u64) -> Vec<u8> {
 }
 
 /// Adds the header of the index, and a checksum of everything.
-pub(super) fn seal(mut bytes: Vec<u8>, index: Header) -> Vec<u8> {
+pub(super) fn with_checksum(mut bytes: Vec<u8>, index: Header) -> Vec<u8> {
     let mut header = [0; HEADER_BYTES];
     index.put(&mut header);
     bytes.put_slice(&header);
@@ -99,7 +99,7 @@ mod tests {
         };
         queues.ensure("%RETRY%g", 0);
         let index = Header { slots: 4, count: 9, begin_physical: 300, ..Header::default() };
-        let bytes = seal(encode_queues(&queues, 77), index);
+        let bytes = with_checksum(encode_queues(&queues, 77), index);
         let read = decode(&bytes, 77).unwrap();
         assert_eq!((read.queues.log_end, read.queues.log_min, read.index), (900, 100, index));
         let queue = read.queues.queue("T", 3).unwrap();

@@ -142,7 +142,7 @@ impl Derived {
         self.write_pass(&pass, dirty)?;
         dirty.sync(&self.files)?;
         let header = self.index().header();
-        self.files.disk.replace(CHECKPOINT_FILE, &checkpoint::seal(pass.table, header))?;
+        self.files.disk.replace(CHECKPOINT_FILE, &checkpoint::with_checksum(pass.table, header))?;
         for topic in &pass.deleted {
             self.remove_topic(&directory_name(topic))?;
             self.queues_mut().deleted.remove(topic);

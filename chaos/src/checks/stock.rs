@@ -27,7 +27,7 @@ const LATE: &str = "dead_brokers";
 
 /// When a broker whose process has ended must be gone.
 #[derive(Debug, Clone)]
-pub struct DepartureBounds {
+pub struct RemovalBounds {
     /// Times with one leader that a quorum hears (module `steady`), and without the mass-expiry brake.
     pub steady: Vec<Range<Duration>>,
     /// When all replicas were stopped at once.
@@ -40,7 +40,7 @@ pub struct DepartureBounds {
 
 /// What [`late`] found.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LateDepartures {
+pub struct LateRemovals {
     /// Brokers that were listed when they should have been gone.
     pub violations: Vec<Violation>,
     /// How many ends of processes were followed by a read in time.
@@ -101,11 +101,11 @@ fn gave_up(operations: &[Operation], key: &BrokerKey, from: &Operation, to: &Ope
 pub fn late(
     operations: &[Operation],
     lifetimes: &[BrokerLifetime],
-    bounds: &DepartureBounds,
-) -> LateDepartures {
+    bounds: &RemovalBounds,
+) -> LateRemovals {
     let lists: Vec<_> = lists(operations).collect();
     let renewals = renewals(operations, 0);
-    let mut late = LateDepartures::default();
+    let mut late = LateRemovals::default();
     for (at, life) in lifetimes.iter().enumerate() {
         let Some((closing, closed)) = life.ended else { continue };
         let mut after = lifetimes[at + 1..].iter().filter(|next| next.key == life.key);

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use signpost_chaos::checks::stock::{DepartureBounds, early, late};
+use signpost_chaos::checks::stock::{RemovalBounds, early, late};
 use signpost_chaos::history::{Answer, BrokerLifetime, Call, Operation, Outcome, Renewal};
 use signpost_namesrv::routes::command::ExpiryCause::Closed;
 
@@ -62,8 +62,8 @@ fn live_brokers_that_are_taken_away_are_caught() {
     assert_eq!(early(&history, &again, None).len(), 1);
 }
 
-fn bounds(from: u64, to: u64) -> DepartureBounds {
-    DepartureBounds {
+fn bounds(from: u64, to: u64) -> RemovalBounds {
+    RemovalBounds {
         steady: vec![ms(from)..ms(to)],
         all_stopped: Vec::new(),
         refused: ms(300),
@@ -75,7 +75,7 @@ fn bounds(from: u64, to: u64) -> DepartureBounds {
 fn found(
     history: &[Operation],
     lifetimes: &[BrokerLifetime],
-    bounds: &DepartureBounds,
+    bounds: &RemovalBounds,
 ) -> (usize, u64, Vec<Duration>) {
     let late = late(history, lifetimes, bounds);
     (late.violations.len(), late.judged, late.took)
@@ -110,7 +110,7 @@ fn where_nobody_may_dial_and_after_a_change_of_leader_the_lease_decides() {
 
 #[test]
 fn after_a_restart_of_all_the_lease_decides_until_the_broker_has_registered_again() {
-    let restarted = DepartureBounds { all_stopped: vec![ms(50), ms(5_000)], ..bounds(90, 4_000) };
+    let restarted = RemovalBounds { all_stopped: vec![ms(50), ms(5_000)], ..bounds(90, 4_000) };
     let died = [life(0, Some(100))];
     assert_eq!(found(&[renewed(0), listed(true, 3, 500)], &died, &restarted).0, 0);
     assert_eq!(found(&[renewed(0), listed(true, 3, 1_300)], &died, &restarted).0, 1);

@@ -18,7 +18,7 @@ use std::io;
 
 use bytes::Buf as _;
 
-use super::record::{BODY_BYTES_MAX, number_at, part_at, seal, unseal};
+use super::record::{BODY_BYTES_MAX, checked_body, number_at, part_at, with_checksum};
 use super::{convert, damaged};
 use crate::codec::RECORD_BYTES_MAX;
 use crate::disk::{Disk, Row, Table};
@@ -81,11 +81,11 @@ fn put_run(disk: &dyn Disk, first: Index, whole: &[u8]) -> io::Result<()> {
     for piece in pieces {
         parts += 1;
         let key = part_key(first, parts);
-        disk.put(Table::Log, &key, &seal(Table::Log, &key, &[piece]))?;
+        disk.put(Table::Log, &key, &with_checksum(Table::Log, &key, &[piece]))?;
     }
     let checksum = crc32fast::hash(whole).to_le_bytes();
     let key = head_key(first);
-    let head = seal(Table::Log, &key, &[&parts.to_le_bytes(), &checksum, head_piece]);
+    let head = with_checksum(Table::Log, &key, &[&parts.to_le_bytes(), &checksum, head_piece]);
     disk.put(Table::Log, &key, &head)
 }
 
@@ -193,7 +193,7 @@ impl<'a> Entries<'a> {
     }
 
     fn read_run(&mut self, first: Index, key: &[u8], value: &[u8]) -> io::Result<()> {
-        let body = unseal(Table::Log, key, value)?;
+        let body = checked_body(Table::Log, key, value)?;
         let Some((head, piece)) = body.split_first_chunk::<HEAD_BYTES>() else {
             return Err(damaged(Table::Log, key, "it is too short"));
         };
@@ -209,7 +209,7 @@ impl<'a> Entries<'a> {
                 Some((key, value))
                     if number_at(key) == Some(first) && part_at(key) == Some(part) =>
                 {
-                    whole.to_mut().extend_from_slice(unseal(Table::Log, key, value)?);
+                    whole.to_mut().extend_from_slice(checked_body(Table::Log, key, value)?);
                 }
                 _ => return Err(damaged(Table::Log, key, format!("part {part} is missing"))),
             }

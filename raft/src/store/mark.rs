@@ -16,7 +16,7 @@ use std::io;
 use serde::{Deserialize, Serialize};
 
 use super::convert::{DiskLogId, DiskVote};
-use super::record::{seal, unseal};
+use super::record::{checked_body, with_checksum};
 use super::{damaged, untrusted};
 use crate::codec;
 use crate::disk::{Disk, MARK_BYTES_MAX, Table};
@@ -51,13 +51,13 @@ impl Mark {
         };
         let body = codec::encode(&mark).map_err(io::Error::other)?;
         debug_assert!(body.len() + 5 <= MARK_BYTES_MAX);
-        disk.put_mark(&seal(Table::Meta, KEY, &[&body]))
+        disk.put_mark(&with_checksum(Table::Meta, KEY, &[&body]))
     }
 
     /// Reads the disk's mark, if there is one.
     pub(super) fn get(disk: &dyn Disk) -> io::Result<Option<Mark>> {
         let Some(value) = disk.mark() else { return Ok(None) };
-        let body = unseal(Table::Meta, KEY, &value)?;
+        let body = checked_body(Table::Meta, KEY, &value)?;
         let mark: DiskMark =
             codec::decode(body).map_err(|error| damaged(Table::Meta, KEY, error))?;
         Ok(Some(Mark {

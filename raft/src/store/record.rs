@@ -60,7 +60,7 @@ fn checksum<'a>(
 ///
 /// # Panics
 /// When it is larger than [`BODY_BYTES_MAX`]: callers cut before they come here.
-pub(super) fn seal(table: Table, key: &[u8], body: &[&[u8]]) -> Vec<u8> {
+pub(super) fn with_checksum(table: Table, key: &[u8], body: &[&[u8]]) -> Vec<u8> {
     let body_bytes: usize = body.iter().map(|part| part.len()).sum();
     assert!(body_bytes <= BODY_BYTES_MAX, "a record of {body_bytes} bytes was not cut");
     let mut value = Vec::with_capacity(HEADER_BYTES + body_bytes);
@@ -76,7 +76,7 @@ pub(super) fn seal(table: Table, key: &[u8], body: &[&[u8]]) -> Vec<u8> {
 ///
 /// # Errors
 /// `InvalidData` when it is damaged or of a later version.
-pub(super) fn unseal<'a>(table: Table, key: &[u8], value: &'a [u8]) -> io::Result<&'a [u8]> {
+pub(super) fn checked_body<'a>(table: Table, key: &[u8], value: &'a [u8]) -> io::Result<&'a [u8]> {
     let Some((header, body)) = value.split_at_checked(HEADER_BYTES) else {
         return Err(damaged(table, key, format!("only {} bytes are left of it", value.len())));
     };
@@ -113,13 +113,13 @@ pub(super) fn put_meta<T: Serialize>(disk: &dyn Disk, meta: Meta, record: &T) ->
             body.len()
         )));
     }
-    disk.put(Table::Meta, meta.key(), &seal(Table::Meta, meta.key(), &[&body]))
+    disk.put(Table::Meta, meta.key(), &with_checksum(Table::Meta, meta.key(), &[&body]))
 }
 
 /// Gets a single record, if it is there.
 pub(super) fn get_meta<T: DeserializeOwned>(disk: &dyn Disk, meta: Meta) -> io::Result<Option<T>> {
     let Some(value) = disk.get(Table::Meta, meta.key())? else { return Ok(None) };
-    let body = unseal(Table::Meta, meta.key(), &value)?;
+    let body = checked_body(Table::Meta, meta.key(), &value)?;
     let record = codec::decode(body).map_err(|error| damaged(Table::Meta, meta.key(), error))?;
     Ok(Some(record))
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use rustix::process::{Pid, Signal, kill_process};
 use signpost_testkit::wait::until;
 
-use crate::support::cluster::shared_turn;
+use crate::support::cluster::share_machine;
 use crate::support::process::Process;
 use crate::support::program::signpost;
 
@@ -47,7 +47,7 @@ fn pid_of(log: &str, name: &str) -> Pid {
 
 #[tokio::test]
 async fn what_was_started_again_as_told_stops_with_it() {
-    let _turn = shared_turn().await;
+    let _machine = share_machine().await;
     let dir = tempfile::tempdir().expect("a directory of the test's own");
     let offset = free_offsets().next().expect("free ports");
     let mut dev = dev(dir.path(), offset, &[]).await;
@@ -80,7 +80,7 @@ async fn what_was_started_again_as_told_stops_with_it() {
 
 #[tokio::test]
 async fn kept_data_opens_again_at_other_ports() {
-    let _turn = shared_turn().await;
+    let _machine = share_machine().await;
     let dir = tempfile::tempdir().expect("a directory of the test's own");
     let data = dir.path().join("kept");
     let data = ["--data-dir", data.to_str().expect("a path")];
@@ -109,7 +109,7 @@ async fn kept_data_opens_again_at_other_ports() {
 
 #[tokio::test]
 async fn a_master_that_is_killed_as_told_is_replaced_and_no_message_is_lost() {
-    let _turn = shared_turn().await;
+    let _machine = share_machine().await;
     let dir = tempfile::tempdir().expect("a directory of the test's own");
     let offset = free_offsets().next().expect("free ports");
     let mut dev = dev(dir.path(), offset, &["--replicated"]).await;
@@ -150,7 +150,7 @@ async fn data_of_single_brokers_is_not_served_by_groups() {
 
 #[tokio::test]
 async fn a_secure_cluster_is_changed_by_its_operator_alone() {
-    let _turn = shared_turn().await;
+    let _machine = share_machine().await;
     let dir = tempfile::tempdir().expect("a directory of the test's own");
     let data = dir.path().join("kept");
     let kept = ["--data-dir", data.to_str().expect("a path")];

@@ -53,7 +53,7 @@ async fn program(replicas: &[String]) -> Result<(), Box<dyn std::error::Error>> 
 
 #[tokio::test]
 async fn a_program_for_the_released_libraries_works() {
-    let _turn = crate::support::cluster::shared_turn().await;
+    let _machine = crate::support::cluster::share_machine().await;
     let dir = tempfile::tempdir().expect("a directory of the test's own");
     let offset = free_offsets().next().expect("free ports");
     let mut dev = dev(dir.path(), offset, &[]).await;

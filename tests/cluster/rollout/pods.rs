@@ -13,7 +13,7 @@ use signpost_local::process;
 use tempfile::TempDir;
 use yaml_rust2::{Yaml, YamlLoader};
 
-use crate::support::cluster::{Turn, shared_turn};
+use crate::support::cluster::{MachineGuard, share_machine};
 use crate::support::process::Process;
 
 /// What a container is started with.
@@ -128,7 +128,7 @@ pub(super) struct Engine {
     addresses: BTreeMap<String, ReplicaPlan>,
     dir: TempDir,
     ports: Ports,
-    _turn: Turn,
+    _machine: MachineGuard,
 }
 
 impl Engine {
@@ -139,7 +139,7 @@ impl Engine {
             addresses: BTreeMap::new(),
             dir: tempfile::tempdir().expect("a directory"),
             ports: Ports::default(),
-            _turn: shared_turn().await,
+            _machine: share_machine().await,
         }
     }
 

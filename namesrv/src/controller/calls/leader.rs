@@ -77,15 +77,15 @@ impl NameService {
                 said.or(known).ok_or_else(|| refused(&name, GroupRefusal::UnknownGroup))?
             }
         };
-        let turn = GroupTurn { service: self, caller, cluster, name: &name, deadline };
+        let locked = LockedGroup { service: self, caller, cluster, name: &name, deadline };
         Ok(match call {
             GroupCall::ClaimId { id, check_code } => {
-                turn.write(GroupChange::ClaimId { id, check_code }).await?.into()
+                locked.write(GroupChange::ClaimId { id, check_code }).await?.into()
             }
-            GroupCall::Register { id, address } => turn.register(id, address).await?.into(),
-            GroupCall::AskForMaster { id } => turn.ask_for_master(id).await?.into(),
+            GroupCall::Register { id, address } => locked.register(id, address).await?.into(),
+            GroupCall::AskForMaster { id } => locked.ask_for_master(id).await?.into(),
             GroupCall::SetInSync { master, master_epoch, in_sync_epoch, members } => {
-                let mut state = turn.look().await?;
+                let mut state = locked.look().await?;
                 // A slave may end while its master asks to add it. Each send would then wait for it in vain.
                 let added = members.iter().filter(|id| !state.group.in_sync.contains(id));
                 let mut known = added.filter(|id| state.group.members.contains_key(id));
@@ -95,20 +95,21 @@ impl NameService {
                 {
                     return Err(refused(&name, GroupRefusal::NotAlive(*id)));
                 }
-                turn.change(
-                    &mut state,
-                    GroupChange::SetInSync { master, master_epoch, in_sync_epoch, members },
-                )
-                .await?;
+                locked
+                    .change(
+                        &mut state,
+                        GroupChange::SetInSync { master, master_epoch, in_sync_epoch, members },
+                    )
+                    .await?;
                 state.into()
             }
-            GroupCall::Elect { id, force } => turn.elect(id, force).await?.into(),
+            GroupCall::Elect { id, force } => locked.elect(id, force).await?.into(),
             GroupCall::Prefer(id) => {
-                let mut state = turn.look().await?;
-                turn.change(&mut state, GroupChange::Prefer(id)).await?;
+                let mut state = locked.look().await?;
+                locked.change(&mut state, GroupChange::Prefer(id)).await?;
                 state.into()
             }
-            GroupCall::Clean { ids, force } => turn.clean(ids, force).await?.into(),
+            GroupCall::Clean { ids, force } => locked.clean(ids, force).await?.into(),
         })
     }
 
@@ -121,13 +122,13 @@ impl NameService {
     ) -> Result<(), ServiceError> {
         let (caller, name) = (self.own_caller("controller"), state.name.clone());
         let cluster = state.group.cluster.clone();
-        let turn = GroupTurn { service: self, caller: &caller, cluster, name: &name, deadline };
+        let locked = LockedGroup { service: self, caller: &caller, cluster, name: &name, deadline };
         for _ in 0..CHANGES_AT_ONCE {
             let Some(change) = self.next_group_change(&name, &state.group, &state.evidence, asker)
             else {
                 break;
             };
-            turn.change(state, change).await?;
+            locked.change(state, change).await?;
         }
         Ok(())
     }
@@ -146,8 +147,8 @@ impl NameService {
     }
 }
 
-/// The work on one group, while its lock is held.
-struct GroupTurn<'a> {
+/// One group whose lock is held, with the caller and the deadline of the work on it.
+struct LockedGroup<'a> {
     service: &'a NameService,
     caller: &'a Caller,
     cluster: ClusterName,
@@ -155,7 +156,7 @@ struct GroupTurn<'a> {
     deadline: Instant,
 }
 
-impl GroupTurn<'_> {
+impl LockedGroup<'_> {
     async fn register(&self, id: u64, address: String) -> Result<GroupState, ServiceError> {
         let mut former_epoch = None;
         if let Ok(GroupState { group, evidence, .. }) = self.look().await {

@@ -17,8 +17,8 @@ use super::super::admission::CallRole;
 use super::super::state::Api;
 use super::Console;
 use super::logins::Login;
+use super::page_request::PageRequest;
 use super::refusal::PageError;
-use super::visit::Visit;
 use crate::access::Identity;
 
 /// The shortest time between two events, however many writes there are.
@@ -38,15 +38,15 @@ struct Follower {
     _permit: OwnedSemaphorePermit,
 }
 
-pub(super) fn stream(visit: &Visit) -> Result<Response, PageError> {
+pub(super) fn stream(request: &PageRequest) -> Result<Response, PageError> {
     let follower = Follower {
-        api: Arc::clone(&visit.api),
-        console: Arc::clone(&visit.console),
-        login: visit.login.clone(),
-        identity: visit.identity.clone(),
-        role: visit.role,
+        api: Arc::clone(&request.api),
+        console: Arc::clone(&request.console),
+        login: request.login.clone(),
+        identity: request.identity.clone(),
+        role: request.role,
         told: None,
-        _permit: visit.console.streams.acquire()?,
+        _permit: request.console.streams.acquire()?,
     };
     let events = unfold(follower, |mut follower| async move {
         let event = follower.next().await?;

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
+use super::page_request::PageRequest;
 use super::refusal::PageError;
-use super::visit::Visit;
 
 /// Nothing is loaded from elsewhere, nothing inline is run, and no other page may frame ours.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -28,12 +28,12 @@ pub(super) fn protect(headers: &mut HeaderMap) {
 
 /// Refuses a host name that is not known to be ours. Whoever owns a name can point it at a replica, and browsers would
 /// then take those pages and ours for one site (DNS rebinding).
-pub(super) fn check_host(visit: &Visit) -> Result<(), PageError> {
-    let host = text_of(&visit.head.headers, header::HOST).and_then(host_of).unwrap_or_default();
-    let members = visit.api.service.status().members;
+pub(super) fn check_host(request: &PageRequest) -> Result<(), PageError> {
+    let host = text_of(&request.head.headers, header::HOST).and_then(host_of).unwrap_or_default();
+    let members = request.api.service.status().members;
     let addresses =
         members.iter().flat_map(|member| [&member.http, &member.peer, &member.remoting]);
-    let named = visit.api.config.remoting.console_hosts.iter().cloned();
+    let named = request.api.config.remoting.console_hosts.iter().cloned();
     let mut known = addresses.filter_map(|address| host_of(address)).chain(named);
     let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
     if is_address || host == "localhost" || known.any(|name| name.eq_ignore_ascii_case(&host)) {
@@ -60,9 +60,9 @@ pub(super) fn check_origin(headers: &HeaderMap) -> Result<(), PageError> {
 }
 
 /// Whether the browser speaks TLS, with this replica or with a proxy before it.
-pub(super) fn is_over_tls(visit: &Visit) -> bool {
-    let origin = text_of(&visit.head.headers, header::ORIGIN);
-    visit.connection.tls.is_encrypted()
+pub(super) fn is_over_tls(request: &PageRequest) -> bool {
+    let origin = text_of(&request.head.headers, header::ORIGIN);
+    request.connection.tls.is_encrypted()
         || origin.is_some_and(|origin| origin.starts_with("https://"))
 }
 

@@ -5,10 +5,10 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use maud::{DOCTYPE, Markup, html};
 
 use super::fields::url;
+use super::page_request::PageRequest;
 use super::parts::sentence;
 use super::refusal::PageError;
 use super::section::Section;
-use super::visit::Visit;
 use super::{CHANGES, ICON, LOGIN, LOGOUT, SCRIPT, STYLE};
 use crate::access::Identity;
 
@@ -38,11 +38,11 @@ impl Page {
         Self { status, ..self }
     }
 
-    pub(super) fn answer(self, visit: &Visit) -> Response {
+    pub(super) fn answer(self, request: &PageRequest) -> Response {
         let is_live = self.section.is_some();
         // The refresh of another tab must not take the notice away.
-        let shows_notice = is_live && !visit.head.headers.contains_key(REFRESH);
-        let login = visit.login.as_ref().filter(|_| shows_notice);
+        let shows_notice = is_live && !request.head.headers.contains_key(REFRESH);
+        let login = request.login.as_ref().filter(|_| shows_notice);
         let notice = login.and_then(|login| login.replace_notice(None));
         let page = html! {
             (DOCTYPE)
@@ -57,7 +57,7 @@ impl Page {
                 }
                 body {
                     a.skip href="#content" { "Skip to the content" }
-                    (top(visit, self.section))
+                    (top(request, self.section))
                     main #content tabindex="-1" {
                         @if let Some(notice) = notice { div #notice role="status" { (notice) } }
                         div #page { (self.body) }
@@ -75,12 +75,12 @@ impl Page {
 }
 
 /// The bar at the top. Visitors without any role see it too, so it has only what the headers of every answer tell.
-fn top(visit: &Visit, current: Option<Section>) -> Markup {
+fn top(request: &PageRequest, current: Option<Section>) -> Markup {
     html! {
         header.top {
             a.brand href="/" {
                 img src=(ICON) alt="" width="22" height="22";
-                "Signpost" span.dim { "replica " (visit.api.config.node_id) }
+                "Signpost" span.dim { "replica " (request.api.config.node_id) }
             }
             nav aria-label="Pages" {
                 @for (section, name) in Section::NAVIGATION {
@@ -93,7 +93,7 @@ fn top(visit: &Visit, current: Option<Section>) -> Markup {
                     button #pause type="button" data-changes=(CHANGES) hidden { "Pause" }
                 }
                 div #who {
-                    @if let Some(login) = &visit.login {
+                    @if let Some(login) = &request.login {
                         form method="post" action=(LOGOUT) {
                             span.dim {
                                 @match &login.identity {
@@ -104,8 +104,8 @@ fn top(visit: &Visit, current: Option<Section>) -> Markup {
                             input type="hidden" name="csrf" value=(login.csrf_token);
                             button { "Log out" }
                         }
-                    } @else if visit.path != LOGIN {
-                        a.button href=(login_address(visit)) { "Log in" }
+                    } @else if request.path != LOGIN {
+                        a.button href=(login_address(request)) { "Log in" }
                     }
                 }
             }
@@ -114,20 +114,22 @@ fn top(visit: &Visit, current: Option<Section>) -> Markup {
 }
 
 /// The login page, from which the visitor comes back here.
-fn login_address(visit: &Visit) -> String {
+fn login_address(request: &PageRequest) -> String {
     // A long address would be too long once it is encoded again.
-    let back = Some(visit.address()).filter(|address| !visit.is_post() && address.len() < 8_192);
+    let back =
+        Some(request.address()).filter(|address| !request.is_post() && address.len() < 8_192);
     url(LOGIN, &[("next", back.unwrap_or_default())])
 }
 
 impl PageError {
-    pub(super) fn answer(self, visit: &Visit) -> Response {
+    pub(super) fn answer(self, request: &PageRequest) -> Response {
         // A browser would follow the redirection of the stream, and get a page instead of events.
-        if self.status == StatusCode::UNAUTHORIZED && !visit.is_post() && visit.path != CHANGES {
-            return Redirect::to(&login_address(visit)).into_response();
+        if self.status == StatusCode::UNAUTHORIZED && !request.is_post() && request.path != CHANGES
+        {
+            return Redirect::to(&login_address(request)).into_response();
         }
         let body =
             html! { h1 { (self.title) } p.note.bad role="alert" { (sentence(&self.detail)) } };
-        Page::still(self.title, body).with_status(self.status).answer(visit)
+        Page::still(self.title, body).with_status(self.status).answer(request)
     }
 }

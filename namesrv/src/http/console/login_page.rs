@@ -6,17 +6,17 @@ use maud::html;
 
 use super::layout::Page;
 use super::logins::set_cookie;
-use super::visit::Visit;
+use super::page_request::PageRequest;
 use super::{LOGIN, guards};
 
 /// The form. `problem` says why the last attempt has failed.
-pub(super) fn form(visit: &Visit, problem: Option<&str>) -> Page {
-    let replica = visit.api.config.node_id;
+pub(super) fn form(request: &PageRequest, problem: Option<&str>) -> Page {
+    let replica = request.api.config.node_id;
     let body = html! {
         h1 { "Log in" }
         @if let Some(problem) = problem { p.note.bad role="alert" { (problem) } }
         form.stack method="post" action=(LOGIN) {
-            input type="hidden" name="next" value=(next(visit));
+            input type="hidden" name="next" value=(next(request));
             label {
                 "Token"
                 input type="password" name="token" required autofocus autocomplete="off" aria-describedby="which";
@@ -25,7 +25,7 @@ pub(super) fn form(visit: &Visit, problem: Option<&str>) -> Page {
                 "Paste the text of the file " code { "admin-token" } " in the data directory of replica " (replica)
                 ", or a token from " code { "signpost access add" } ". The login holds at this replica only."
             }
-            @if !guards::is_over_tls(visit) && !visit.connection.host().is_some_and(|host| host.is_loopback()) {
+            @if !guards::is_over_tls(request) && !request.connection.host().is_some_and(|host| host.is_loopback()) {
                 p.note.warn { "This replica is called without TLS, so the token may be read on its way." }
             }
             div { button.primary { "Log in" } }
@@ -34,31 +34,31 @@ pub(super) fn form(visit: &Visit, problem: Option<&str>) -> Page {
     Page::still("Log in", body)
 }
 
-pub(super) fn log_in(visit: &Visit) -> Response {
-    let (api, logins) = (&visit.api, &visit.console.logins);
-    let Some(cookie) = logins.begin(api, visit.fields.text("token").trim()) else {
+pub(super) fn log_in(request: &PageRequest) -> Response {
+    let (api, logins) = (&request.api, &request.console.logins);
+    let Some(cookie) = logins.begin(api, request.fields.text("token").trim()) else {
         let problem = "This replica does not know this token. It may be revoked, or the admin token of another \
                        replica.";
-        return form(visit, Some(problem)).with_status(StatusCode::UNAUTHORIZED).answer(visit);
+        return form(request, Some(problem)).with_status(StatusCode::UNAUTHORIZED).answer(request);
     };
-    if let Some(former) = &visit.login {
+    if let Some(former) = &request.login {
         logins.end(former);
     }
-    let cookie = set_cookie(api, guards::is_over_tls(visit), Some(&cookie));
-    ([(header::SET_COOKIE, cookie)], Redirect::to(next(visit))).into_response()
+    let cookie = set_cookie(api, guards::is_over_tls(request), Some(&cookie));
+    ([(header::SET_COOKIE, cookie)], Redirect::to(next(request))).into_response()
 }
 
-pub(super) fn log_out(visit: &Visit) -> Response {
-    if let Some(login) = &visit.login {
-        visit.console.logins.end(login);
+pub(super) fn log_out(request: &PageRequest) -> Response {
+    if let Some(login) = &request.login {
+        request.console.logins.end(login);
     }
-    let cookie = set_cookie(&visit.api, guards::is_over_tls(visit), None);
+    let cookie = set_cookie(&request.api, guards::is_over_tls(request), None);
     ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
 }
 
 /// Where the visitor goes after the login. It is always a page of this console.
-fn next(visit: &Visit) -> &str {
-    let next = visit.fields.text("next");
+fn next(request: &PageRequest) -> &str {
+    let next = request.fields.text("next");
     let path = next.split('?').next().unwrap_or_default();
     let is_ours = super::paths().any(|known| known == path) && path != LOGIN;
     if is_ours && next.bytes().all(|byte| byte.is_ascii_graphic()) { next } else { "/" }

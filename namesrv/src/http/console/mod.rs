@@ -3,7 +3,7 @@
 //! | module | holds |
 //! | --- | --- |
 //! | this file | the paths, **the call whose role each one needs**, and the way of a request |
-//! | `visit`, `fields` | who visits a page, and what the request says |
+//! | `page_request`, `fields` | who asks for a page, and what the request says |
 //! | `guards` | what keeps other sites out: the checks of `Host` and `Origin`, and the headers of answers |
 //! | `logins`, `login_page` | who is logged in; the pages to log in and out |
 //! | `refusal` | why a request was not served |
@@ -22,13 +22,13 @@ mod guards;
 mod layout;
 mod login_page;
 mod logins;
+mod page_request;
 mod pages;
 mod parts;
 mod refusal;
 mod section;
 #[cfg(test)]
 mod tests;
-mod visit;
 
 use std::sync::Arc;
 
@@ -40,9 +40,9 @@ use axum::routing::any;
 
 use self::actions::ConsoleAction;
 use self::logins::Logins;
+use self::page_request::PageRequest;
 use self::refusal::PageError;
 use self::section::Section;
-use self::visit::Visit;
 use super::admission::CallRole;
 use super::problem::HttpError;
 use super::state::Api;
@@ -111,7 +111,7 @@ const PATHS: [ConsolePath; 20] = [
     (ICON, Target::Asset("image/svg+xml", include_str!("assets/icon.svg")), None),
 ];
 
-/// What all visits share.
+/// What all requests share.
 struct Console {
     /// The calls of the API: method, path and role.
     calls: Vec<(Method, &'static str, CallRole)>,
@@ -163,39 +163,39 @@ async fn answer(api: Api, console: Arc<Console>, row: ConsolePath, request: Requ
         return ([(header::ALLOW, methods)], HttpError::Method).into_response();
     }
     let role = call.map_or(CallRole::Anyone, |call| console.role_of(call));
-    let mut visit = Visit::new(api, console, path, role, head);
-    let answered = match visit.read_fields(body).await {
-        Ok(()) => serve(&visit, target).await,
+    let mut request = PageRequest::new(api, console, path, role, head);
+    let answered = match request.read_fields(body).await {
+        Ok(()) => serve(&request, target).await,
         Err(refusal) => Err(refusal),
     };
-    let mut response = answered.unwrap_or_else(|refusal| refusal.answer(&visit));
+    let mut response = answered.unwrap_or_else(|refusal| refusal.answer(&request));
     guards::protect(response.headers_mut());
     response
 }
 
 /// Admits the visitor, and serves the page. Nothing is served in any other way.
-async fn serve(visit: &Visit, target: Target) -> Result<Response, PageError> {
-    if visit.is_post() || target == Target::Login {
-        guards::check_host(visit)?;
+async fn serve(request: &PageRequest, target: Target) -> Result<Response, PageError> {
+    if request.is_post() || target == Target::Login {
+        guards::check_host(request)?;
     }
-    if visit.is_post() {
-        guards::check_origin(&visit.head.headers)?;
+    if request.is_post() {
+        guards::check_origin(&request.head.headers)?;
     }
     if matches!(target, Target::Action(_) | Target::Logout) {
-        let login = visit.login.as_ref().ok_or_else(PageError::no_login)?;
-        if visit.is_post() && !login.has_csrf_token(visit.fields.text("csrf")) {
+        let login = request.login.as_ref().ok_or_else(PageError::no_login)?;
+        if request.is_post() && !login.has_csrf_token(request.fields.text("csrf")) {
             let why = "This form belongs to another login. Load its page again.";
             return Err(PageError::forbidden(why));
         }
     }
-    let caller = visit.admit()?;
+    let caller = request.admit()?;
     match target {
-        Target::Page(section) => Ok(section.show(visit, &caller).await?.answer(visit)),
-        Target::Action(action) => action.serve(visit, &caller).await,
-        Target::Changes => changes::stream(visit),
-        Target::Login if visit.is_post() => Ok(login_page::log_in(visit)),
-        Target::Login => Ok(login_page::form(visit, None).answer(visit)),
-        Target::Logout => Ok(login_page::log_out(visit)),
+        Target::Page(section) => Ok(section.show(request, &caller).await?.answer(request)),
+        Target::Action(action) => action.serve(request, &caller).await,
+        Target::Changes => changes::stream(request),
+        Target::Login if request.is_post() => Ok(login_page::log_in(request)),
+        Target::Login => Ok(login_page::form(request, None).answer(request)),
+        Target::Logout => Ok(login_page::log_out(request)),
         Target::Asset(kind, text) => Ok(([(header::CONTENT_TYPE, kind)], text).into_response()),
     }
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::disk::{Disk, Table};
 use crate::store::damaged;
 use crate::store::fail_stop::FailStopDisk;
-use crate::store::record::{seal, unseal};
+use crate::store::record::{checked_body, with_checksum};
 use crate::store::sweeper::Sweeper;
 
 /// A snapshot's rows. They are removed when this is dropped, unless they belong to the current
@@ -50,14 +50,14 @@ impl Chunks {
 
     pub(super) fn put(&self, chunk: u32, body: &[u8]) -> io::Result<()> {
         let key = key(self.number, chunk);
-        self.disk.put(Table::Chunk, &key, &seal(Table::Chunk, &key, &[body]))
+        self.disk.put(Table::Chunk, &key, &with_checksum(Table::Chunk, &key, &[body]))
     }
 
     pub(super) fn get(&self, chunk: u32) -> io::Result<Vec<u8>> {
         let key = key(self.number, chunk);
         match self.disk.get(Table::Chunk, &key)? {
             None => Err(damaged(Table::Chunk, &key, "it is missing")),
-            Some(value) => Ok(unseal(Table::Chunk, &key, &value)?.to_vec()),
+            Some(value) => Ok(checked_body(Table::Chunk, &key, &value)?.to_vec()),
         }
     }
 }

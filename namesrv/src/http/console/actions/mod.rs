@@ -18,10 +18,10 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::layout::Page;
 use super::logins::Banner;
+use super::page_request::PageRequest;
 use super::parts::{self, name, sentence};
 use super::refusal::PageError;
 use super::section::Section;
-use super::visit::Visit;
 use crate::answers::TopicChange;
 use crate::errors::ServiceError;
 use crate::routes::RouteTables;
@@ -96,59 +96,59 @@ impl ConsoleAction {
     }
 
     /// The fields that the visitor fills in. `None` means that the link to this action says everything.
-    fn form(self, visit: &Visit, tables: &RouteTables) -> Option<Markup> {
+    fn form(self, request: &PageRequest, tables: &RouteTables) -> Option<Markup> {
         match self {
-            Self::PutTopic => Some(topics::form(&visit.fields, tables)),
-            Self::Drain => Some(operations::drain_form(&visit.fields)),
+            Self::PutTopic => Some(topics::form(&request.fields, tables)),
+            Self::Drain => Some(operations::drain_form(&request.fields)),
             _ => None,
         }
     }
 
     async fn plan(
         self,
-        visit: &Visit,
+        request: &PageRequest,
         caller: &AdmittedCaller,
         tables: &RouteTables,
     ) -> Result<Plan, ServiceError> {
-        let fields = &visit.fields;
+        let fields = &request.fields;
         match self {
             Self::PutTopic => topics::put(fields, tables),
             Self::DeleteTopic => topics::delete(fields, tables),
             Self::Drain => operations::drain(fields, tables),
             Self::EndDrain => operations::end_drain(fields, tables),
-            Self::ReleaseAlarm => operations::release(fields, &caller.alarms(visit.due()).await?),
-            Self::Transfer => operations::transfer(fields, &visit.api.service.status()),
+            Self::ReleaseAlarm => operations::release(fields, &caller.alarms(request.due()).await?),
+            Self::Transfer => operations::transfer(fields, &request.api.service.status()),
         }
     }
 
     /// Shows its form and its preview, or does it.
     pub(super) async fn serve(
         self,
-        visit: &Visit,
+        request: &PageRequest,
         caller: &AdmittedCaller,
     ) -> Result<Response, PageError> {
-        let login = visit.login.as_ref().ok_or_else(PageError::no_login)?;
+        let login = request.login.as_ref().ok_or_else(PageError::no_login)?;
         let (title, button, field_names, section) = self.description();
-        let (view, warning) = visit.tables().await?;
-        let form = self.form(visit, &view.tables);
+        let (view, warning) = request.tables().await?;
+        let form = self.form(request, &view.tables);
         let is_filled_in =
-            form.is_none() || visit.is_post() || visit.fields.given("preview").is_some();
+            form.is_none() || request.is_post() || request.fields.given("preview").is_some();
         let (mut plan, mut problem) = (None, None);
         if is_filled_in {
-            match self.plan(visit, caller, &view.tables).await {
+            match self.plan(request, caller, &view.tables).await {
                 Ok(made) => plan = Some((made.fingerprint(), made)),
                 Err(error) => problem = Some(PageError::from(error)),
             }
         }
         let mut status = StatusCode::OK;
-        if let Some((fingerprint, plan)) = plan.as_ref().filter(|_| visit.is_post()) {
-            if fingerprint != visit.fields.text("seen") {
+        if let Some((fingerprint, plan)) = plan.as_ref().filter(|_| request.is_post()) {
+            if fingerprint != request.fields.text("seen") {
                 status = StatusCode::CONFLICT;
             } else {
-                match plan.call.make(visit, caller).await {
+                match plan.call.make(request, caller).await {
                     Ok((notice, next)) => {
                         // Releases and transfers are no log entries, so the history does not have them.
-                        let who = visit.identity.to_string();
+                        let who = request.identity.to_string();
                         tracing::info!(who, action = self.path(), "done in the console");
                         login.replace_notice(Some(notice));
                         let next = next.as_deref().unwrap_or(section.path());
@@ -171,7 +171,7 @@ impl ConsoleAction {
                     (plan.preview)
                     @if let Some(background) = &plan.background { p.dim { (background) } }
                     form.row method="post" action=(self.path()) {
-                        @for field in field_names { input type="hidden" name=(field) value=(visit.fields.text(field)); }
+                        @for field in field_names { input type="hidden" name=(field) value=(request.fields.text(field)); }
                         input type="hidden" name="seen" value=(fingerprint);
                         input type="hidden" name="csrf" value=(login.csrf_token);
                         button.primary.bad[self == Self::DeleteTopic] { (button) }
@@ -188,7 +188,7 @@ impl ConsoleAction {
             }
         };
         let status = problem.map_or(status, |problem| problem.status);
-        Ok(Page::still(title, body).with_status(status).answer(visit))
+        Ok(Page::still(title, body).with_status(status).answer(request))
     }
 }
 
@@ -203,10 +203,10 @@ impl ServiceCall {
     /// Makes the call. Returns what the visitor is told, and where, unless that is the action's own section.
     async fn make(
         &self,
-        visit: &Visit,
+        request: &PageRequest,
         caller: &AdmittedCaller,
     ) -> Result<(Banner, Option<String>), ServiceError> {
-        let due = visit.due();
+        let due = request.due();
         let said = match self {
             Self::ChangeTopic { topic, change } => {
                 let changed = caller.change_topic(topic.clone(), change.clone(), due).await?;

@@ -5,15 +5,18 @@ use maud::html;
 use super::super::actions::ConsoleAction;
 use super::super::fields::url;
 use super::super::layout::Page;
+use super::super::page_request::PageRequest;
 use super::super::parts::{duration, row_action, sentence, table};
 use super::super::refusal::PageError;
 use super::super::section::Section;
-use super::super::visit::Visit;
 use crate::service::caller::AdmittedCaller;
 
-pub(super) async fn page(visit: &Visit, caller: &AdmittedCaller) -> Result<Page, PageError> {
+pub(super) async fn page(
+    request: &PageRequest,
+    caller: &AdmittedCaller,
+) -> Result<Page, PageError> {
     // The page stays live without an answer, so that it recovers by itself after an election.
-    let alarms = caller.alarms(visit.soon()).await;
+    let alarms = caller.alarms(request.soon()).await;
     let rows = html! {
         @for alarm in alarms.iter().flatten() {
             tr {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 
+use super::super::page_request::PageRequest;
 use super::super::parts::{count, is_found, name, sentence, table};
-use super::super::visit::Visit;
 use crate::controller::GroupState;
 use crate::routes::RouteTables;
 
@@ -13,15 +13,15 @@ use crate::routes::RouteTables;
 const GROUPS: usize = 20;
 const MEMBERS: usize = 8;
 
-pub(super) async fn section(visit: &Visit, tables: &RouteTables) -> Markup {
-    let found = || tables.groups().filter(|(group, _)| is_found(group, visit.fields.text("q")));
+pub(super) async fn section(request: &PageRequest, tables: &RouteTables) -> Markup {
+    let found = || tables.groups().filter(|(group, _)| is_found(group, request.fields.text("q")));
     let names: BTreeSet<String> =
         found().take(GROUPS).map(|(group, _)| group.to_string()).collect();
     if names.is_empty() {
         return html! {};
     }
     let more = found().count() - names.len();
-    let states = visit.api.service.group_states(Some(names), visit.soon()).await;
+    let states = request.api.service.group_states(Some(names), request.soon()).await;
     html! {
         h2 { "Broker groups" }
         @match states {

@@ -5,12 +5,12 @@ use maud::{Markup, html};
 use super::super::actions::ConsoleAction;
 use super::super::fields::url;
 use super::super::layout::Page;
+use super::super::page_request::PageRequest;
 use super::super::parts::{
     Paged, ROWS, bar, count, duration, is_found, name, row_action, search, table,
 };
 use super::super::refusal::PageError;
 use super::super::section::Section;
-use super::super::visit::Visit;
 use crate::history::author;
 use crate::routes::command::BrokerKey;
 use crate::routes::{Registration, RouteTables, span};
@@ -19,34 +19,37 @@ use crate::service::caller::AdmittedCaller;
 /// How many drains are listed. The search finds the others.
 const DRAINS: usize = 20;
 
-pub(super) async fn page(visit: &Visit, caller: &AdmittedCaller) -> Result<Page, PageError> {
-    let (view, warning) = visit.tables().await?;
-    let (tables, wanted) = (&view.tables, visit.fields.text("q"));
+pub(super) async fn page(
+    request: &PageRequest,
+    caller: &AdmittedCaller,
+) -> Result<Page, PageError> {
+    let (view, warning) = request.tables().await?;
+    let (tables, wanted) = (&view.tables, request.fields.text("q"));
     let found = tables.registrations().filter(|live| {
         [&*live.key.name, &*live.key.cluster, &*live.address]
             .iter()
             .any(|text| is_found(text, wanted))
     });
-    let paged = Paged::of(found, ROWS, &visit.fields)?;
+    let paged = Paged::of(found, ROWS, &request.fields)?;
     let keys = paged.rows.iter().map(|live| BrokerKey::clone(&live.key)).collect();
-    let leases = caller.leases_left(keys, visit.soon()).await.unwrap_or_default();
-    let sees_drains = visit.may("GET /v1/drains");
+    let leases = caller.leases_left(keys, request.soon()).await.unwrap_or_default();
+    let sees_drains = request.may("GET /v1/drains");
     let rows = html! {
         @for (at, live) in paged.rows.iter().enumerate() {
             (row(live, leases.get(at).copied().flatten(), sees_drains && tables.drain(&live.key.name).is_some()))
         }
     };
-    let groups = super::broker_groups::section(visit, tables).await;
+    let groups = super::broker_groups::section(request, tables).await;
     let headings =
         ["Broker", "Lease left", "Role", "Cluster", "Address", "#Topics", "#Epoch", "Action"];
     let body = html! {
         h1 { "Brokers" }
         div { (warning) }
-        (search("Name, cluster or address", &visit.fields, html! {}))
+        (search("Name, cluster or address", &request.fields, html! {}))
         (table("Brokers", &headings, rows))
-        (paged.links("broker", visit.path, &visit.fields, &["q"]))
+        (paged.links("broker", request.path, &request.fields, &["q"]))
         (groups)
-        @if sees_drains { (drains(visit, tables)) }
+        @if sees_drains { (drains(request, tables)) }
     };
     Ok(Page::live(Section::Brokers, "Brokers", body))
 }
@@ -91,14 +94,14 @@ fn row(live: &Registration, left_ms: Option<u64>, is_drained: bool) -> Markup {
 }
 
 /// A drain outlasts the registrations of its broker, so drains have a list of their own.
-fn drains(visit: &Visit, tables: &RouteTables) -> Markup {
-    let found = tables.drains().filter(|(broker, _)| is_found(broker, visit.fields.text("q")));
+fn drains(request: &PageRequest, tables: &RouteTables) -> Markup {
+    let found = tables.drains().filter(|(broker, _)| is_found(broker, request.fields.text("q")));
     let drains: Vec<_> = found.collect();
     let rows = html! {
         @for (broker, drain) in drains.iter().take(DRAINS) {
             tr {
                 th scope="row" { (name(broker)) }
-                td.whole { (span(visit.api.service.drains.left(drain))) }
+                td.whole { (span(request.api.service.drains.left(drain))) }
                 td { bdi { (drain.reason) } }
                 td.whole { (super::history::author(&author(&drain.caller))) }
                 td.whole { (row_action(&url(ConsoleAction::EndDrain.path(), &[("broker", broker)]), "End drain", broker)) }

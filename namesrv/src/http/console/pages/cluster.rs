@@ -9,9 +9,9 @@ use signpost_api::{ClusterStatus, Member};
 use super::super::actions::ConsoleAction;
 use super::super::fields::url;
 use super::super::layout::Page;
+use super::super::page_request::PageRequest;
 use super::super::parts::{bar, columns, count, counted, name, row_action, sentence, table};
 use super::super::section::Section;
-use super::super::visit::Visit;
 use crate::answers::Alarm;
 use crate::errors::ServiceError;
 use crate::http::cluster::cluster_status;
@@ -28,13 +28,14 @@ const LAG_MAX: u64 = 1_000;
 
 type States = [Result<ReplicaState, NoState>];
 
-pub(super) async fn page(visit: &Visit, caller: &AdmittedCaller) -> Page {
-    let service = &visit.api.service;
+pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page {
+    let service = &request.api.service;
     let (own, view) = (service.status(), service.reads().view_unchecked());
     let (has_data, waiting_for) = (own.initialized && !own.removed, own.waiting_for.clone());
     let status = cluster_status(own, &view);
     let ids: Vec<u64> = status.members.iter().map(|member| member.id).collect();
-    let (states, alarms) = tokio::join!(service.replica_states(&ids), caller.alarms(visit.soon()));
+    let (states, alarms) =
+        tokio::join!(service.replica_states(&ids), caller.alarms(request.soon()));
     let problems = problems(&status, &states, &alarms);
     let (class, verdict) = match status.leader {
         _ if status.role == "removed" => ("bad", "This replica was removed"),
@@ -75,7 +76,7 @@ pub(super) async fn page(visit: &Visit, caller: &AdmittedCaller) -> Page {
         @if has_data {
             div.halves {
                 section { (largest_brokers(tables)) }
-                @if visit.may("GET /v1/history") { section { (activity(tables, wall_clock_ms())) } }
+                @if request.may("GET /v1/history") { section { (activity(tables, wall_clock_ms())) } }
             }
         }
     };

@@ -6,27 +6,27 @@ use std::collections::BTreeMap;
 use maud::html;
 
 use super::super::layout::Page;
+use super::super::page_request::PageRequest;
 use super::super::parts::{
     Paged, bar, count, counted, is_found, name, search, sentence, some_names, table, topic_link,
 };
 use super::super::refusal::PageError;
 use super::super::section::Section;
-use super::super::visit::Visit;
 use crate::topics::lag::{BROKERS_MAX, ROWS_MAX};
 
 /// How many rows are shown: those that are furthest behind.
 const SHOWN: usize = 100;
 
-pub(super) async fn page(visit: &Visit) -> Result<Page, PageError> {
-    let (view, warning) = visit.tables().await?;
-    let (tables, fields) = (&view.tables, &visit.fields);
+pub(super) async fn page(request: &PageRequest) -> Result<Page, PageError> {
+    let (view, warning) = request.tables().await?;
+    let (tables, fields) = (&view.tables, &request.fields);
     let topic = fields.given("topic");
     let has_topic = |broker: &&str| {
         topic.is_none_or(|topic| tables.topic(topic).is_some_and(|row| row.queue(broker).is_some()))
     };
     let brokers: Vec<&str> = tables.brokers().map(|(name, _)| &**name).filter(has_topic).collect();
     let brokers = Paged::of(brokers.into_iter(), BROKERS_MAX, fields)?;
-    let answers = visit.api.service.lags(tables, &brokers.rows, visit.due()).await?;
+    let answers = request.api.service.lags(tables, &brokers.rows, request.due()).await?;
 
     let mut sums: BTreeMap<(&str, &str), (u64, Vec<&str>)> = BTreeMap::new();
     let mut gaps = Vec::new();
@@ -78,7 +78,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, PageError> {
                 (some_names(brokers.rows.iter(), 3)) ". The other pages ask the others."
             }
         }
-        @if brokers.total > BROKERS_MAX { (brokers.links("broker", visit.path, fields, &["q", "topic"])) }
+        @if brokers.total > BROKERS_MAX { (brokers.links("broker", request.path, fields, &["q", "topic"])) }
         @if !gaps.is_empty() {
             h2 { "Missing in these sums" }
             ul { @for (broker, why) in &gaps { li { b { (name(broker)) } ": " (sentence(why)) } } }

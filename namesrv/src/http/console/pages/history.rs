@@ -5,12 +5,12 @@ use signpost_api::{Author, EVENT_KINDS, Event};
 use signpost_raft::blocking::run_blocking;
 
 use super::super::layout::Page;
+use super::super::page_request::PageRequest;
 use super::super::parts::{
     Paged, ROWS, count, name, sentence, some_names, table, time, topic_link,
 };
 use super::super::refusal::PageError;
 use super::super::section::Section;
-use super::super::visit::Visit;
 use crate::history::{self, Filter};
 use crate::http::names;
 use crate::routes::RouteTables;
@@ -20,9 +20,9 @@ const EVENTS: usize = 1_000;
 /// How many findings are shown.
 const FINDINGS: usize = 30;
 
-pub(super) async fn page(visit: &Visit) -> Result<Page, PageError> {
-    let (view, warning) = visit.tables().await?;
-    let fields = &visit.fields;
+pub(super) async fn page(request: &PageRequest) -> Result<Page, PageError> {
+    let (view, warning) = request.tables().await?;
+    let fields = &request.fields;
     let [kind, topic, broker] = ["kind", "topic", "broker"].map(|name| fields.given(name));
     let filter = Filter { kind, topic, broker };
     let found = run_blocking(|| history::events(&view, filter, None, EVENTS));
@@ -53,7 +53,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, PageError> {
             button { "Filter" }
         }
         (table("History", &["#Index", "Change", "Time (UTC)", "By"], rows))
-        (paged.links("change", visit.path, fields, &["kind", "topic", "broker"]))
+        (paged.links("change", request.path, fields, &["kind", "topic", "broker"]))
         p.dim {
             @if found.events.len() == EVENTS { "These are the last " (count(EVENTS)) ". A filter finds older ones. " }
             @if found.floor > 0 { "Changes up to index " (found.floor) " are forgotten. " }
@@ -82,9 +82,9 @@ pub(super) fn author(by: &Author) -> Markup {
     }
 }
 
-pub(super) async fn explain(visit: &Visit) -> Result<Page, PageError> {
-    let (view, warning) = visit.tables().await?;
-    let topic = visit.fields.given("topic");
+pub(super) async fn explain(request: &PageRequest) -> Result<Page, PageError> {
+    let (view, warning) = request.tables().await?;
+    let topic = request.fields.given("topic");
     topic.map(|topic| names::registered("topic", topic)).transpose()?;
     let body = html! {
         h1 { "Explain a topic" }
@@ -96,16 +96,20 @@ pub(super) async fn explain(visit: &Visit) -> Result<Page, PageError> {
         }
         @if let Some(topic) = topic {
             h2 { (topic_link(topic)) }
-            (explanation(visit, &view.tables, topic).await)
+            (explanation(request, &view.tables, topic).await)
         }
     };
     Ok(Page::live(Section::Explain, "Explain", body))
 }
 
-pub(super) async fn explanation(visit: &Visit, tables: &RouteTables, topic: &str) -> Markup {
-    let left = |drain: &_| visit.api.service.drains.left(drain);
+pub(super) async fn explanation(
+    request: &PageRequest,
+    tables: &RouteTables,
+    topic: &str,
+) -> Markup {
+    let left = |drain: &_| request.api.service.drains.left(drain);
     let mut found = run_blocking(|| history::explain(tables, topic, left));
-    visit.api.service.mind_dead_masters(&mut found, visit.soon()).await;
+    request.api.service.mind_dead_masters(&mut found, request.soon()).await;
     let brokers = |names: &[String]| {
         html! {
             @if names.is_empty() { b { "no broker" } } @else { (some_names(names.iter(), 5)) }

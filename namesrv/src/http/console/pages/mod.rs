@@ -9,26 +9,26 @@ mod history;
 mod topics;
 
 use super::layout::Page;
+use super::page_request::PageRequest;
 use super::refusal::PageError;
 use super::section::Section;
-use super::visit::Visit;
 use crate::service::caller::AdmittedCaller;
 
 impl Section {
     pub(super) async fn show(
         self,
-        visit: &Visit,
+        request: &PageRequest,
         caller: &AdmittedCaller,
     ) -> Result<Page, PageError> {
         match self {
-            Self::Cluster => Ok(cluster::page(visit, caller).await),
-            Self::Brokers => brokers::page(visit, caller).await,
-            Self::Topics => topics::list(visit).await,
-            Self::Topic => topics::one(visit).await,
-            Self::Groups => groups::page(visit).await,
-            Self::Alarms => alarms::page(visit, caller).await,
-            Self::History => history::page(visit).await,
-            Self::Explain => history::explain(visit).await,
+            Self::Cluster => Ok(cluster::page(request, caller).await),
+            Self::Brokers => brokers::page(request, caller).await,
+            Self::Topics => topics::list(request).await,
+            Self::Topic => topics::one(request).await,
+            Self::Groups => groups::page(request).await,
+            Self::Alarms => alarms::page(request, caller).await,
+            Self::History => history::page(request).await,
+            Self::Explain => history::explain(request).await,
         }
     }
 }

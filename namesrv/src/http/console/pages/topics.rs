@@ -6,21 +6,21 @@ use signpost_raft::blocking::run_blocking_if;
 use super::super::actions::ConsoleAction;
 use super::super::fields::url;
 use super::super::layout::Page;
+use super::super::page_request::PageRequest;
 use super::super::parts::{
     Paged, ROWS, bar, count, is_found, name, permission, search, some_names, table, topic_link,
 };
 use super::super::refusal::PageError;
 use super::super::section::Section;
-use super::super::visit::Visit;
 use crate::http::names;
 use crate::routes::{Name, RouteTables, RouteView};
 
 /// A search among more topics leaves the runtime's threads to others.
 const MANY_TOPICS: usize = 5_000;
 
-pub(super) async fn list(visit: &Visit) -> Result<Page, PageError> {
-    let (view, warning) = visit.tables().await?;
-    let (tables, fields) = (&view.tables, &visit.fields);
+pub(super) async fn list(request: &PageRequest) -> Result<Page, PageError> {
+    let (view, warning) = request.tables().await?;
+    let (tables, fields) = (&view.tables, &request.fields);
     let paged = run_blocking_if(tables.topics_len() > MANY_TOPICS, || {
         let topics: Box<dyn Iterator<Item = &Name>> = match fields.given("broker") {
             Some(broker) => Box::new(tables.topics_of(broker)),
@@ -38,7 +38,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, PageError> {
         div { (warning) }
         (search("Part of the name", fields, of_broker))
         (table("Topics", &headings, rows))
-        (paged.links("topic", visit.path, fields, &["q", "broker"]))
+        (paged.links("topic", request.path, fields, &["q", "broker"]))
     };
     Ok(Page::live(Section::Topics, "Topics", body))
 }
@@ -63,12 +63,12 @@ fn row(tables: &RouteTables, topic: &str) -> Markup {
     }
 }
 
-pub(super) async fn one(visit: &Visit) -> Result<Page, PageError> {
-    let topic = visit.fields.text("topic");
+pub(super) async fn one(request: &PageRequest) -> Result<Page, PageError> {
+    let topic = request.fields.text("topic");
     names::registered("topic", topic)?;
-    let (view, warning) = visit.tables().await?;
-    let route = view.tables.route(topic, visit.api.config.order_message_enable);
-    let queues = route.as_ref().map(|route| queues(visit, route)).transpose()?;
+    let (view, warning) = request.tables().await?;
+    let route = view.tables.route(topic, request.api.config.order_message_enable);
+    let queues = route.as_ref().map(|route| queues(request, route)).transpose()?;
     let of_topic = |path| url(path, &[("topic", topic)]);
     let body = html! {
         div.heading {
@@ -86,16 +86,16 @@ pub(super) async fn one(visit: &Visit) -> Result<Page, PageError> {
             Some(queues) => { (queues) },
             None => { p.note.warn { "This topic has no route." } },
         }
-        @if visit.may("GET /v1/explain/{topic}") {
+        @if request.may("GET /v1/explain/{topic}") {
             h2 { "Explanation" }
-            (super::history::explanation(visit, &view.tables, topic).await)
+            (super::history::explanation(request, &view.tables, topic).await)
         }
     };
     Ok(Page::live(Section::Topics, format!("Topic {topic}"), body))
 }
 
-fn queues(visit: &Visit, route: &RouteView) -> Result<Markup, PageError> {
-    let paged = Paged::of(route.queue_datas.iter(), ROWS, &visit.fields)?;
+fn queues(request: &PageRequest, route: &RouteView) -> Result<Markup, PageError> {
+    let paged = Paged::of(route.queue_datas.iter(), ROWS, &request.fields)?;
     let most = route.queue_datas.iter().map(|queues| queues.write_queue_nums).max().unwrap_or(0);
     let rows = html! {
         @for queues in &paged.rows {
@@ -130,7 +130,7 @@ fn queues(visit: &Visit, route: &RouteView) -> Result<Markup, PageError> {
     ];
     Ok(html! {
         (table("Route", &headings, rows))
-        (paged.links("broker", visit.path, &visit.fields, &["topic"]))
+        (paged.links("broker", request.path, &request.fields, &["topic"]))
         @if let Some(order) = &route.order_topic_conf { p { "Order configuration: " code { (name(order)) } } }
     })
 }

@@ -26,7 +26,7 @@ use crate::service::caller::AdmittedCaller;
 /// How long a page waits for a quorum or for the leader. Then it shows what this replica knows.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-pub(super) struct Visit {
+pub(super) struct PageRequest {
     pub(super) api: Api,
     pub(super) console: Arc<Console>,
     pub(super) path: &'static str,
@@ -41,7 +41,7 @@ pub(super) struct Visit {
     pub(super) fields: Fields,
 }
 
-impl Visit {
+impl PageRequest {
     pub(super) fn new(
         api: Api,
         console: Arc<Console>,
