@@ -91,7 +91,7 @@ async fn a_read_whose_round_has_failed_gets_a_reason_that_allows_asking_another_
         api.log.set_rounds(Rounds::Fail(error));
         let reply = api.get("/v1/routes/A").await;
         assert_eq!((reply.status, reply.reason().as_str()), expected, "{error:?}");
-        assert!(reply.text().contains(detail), "{}", reply.text());
+        assert!(reply.text.contains(detail), "{}", reply.text);
     }
 }
 
