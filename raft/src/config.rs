@@ -41,7 +41,7 @@ pub struct Config {
     /// The approximate size at which the log is replaced by a snapshot, in bytes.
     pub log_bytes_max: u64,
     /// The largest number of commands that are proposed at the same time. Further ones fail with
-    /// [`ProposeError::Overloaded`](crate::replica::ProposeError::Overloaded).
+    /// [`ProposeError::Overloaded`](crate::replica::ProposeError::Overloaded), or wait if they have no deadline.
     pub proposals_max: usize,
     /// The seed for the randomness of elections.
     pub seed: u64,

@@ -86,7 +86,6 @@ impl Core {
         takes_long: bool,
     ) -> BoxFuture<'_, Result<Applied<Bytes>, ProposeError>> {
         Box::pin(async move {
-            let _permit = self.proposals.try_acquire().map_err(|_| ProposeError::Overloaded)?;
             match self.write_confirmed(Payload(Bytes::from(command)), takes_long).await {
                 Some(Ok(written)) => {
                     Ok(Applied { index: written.log_id.index(), outcome: written.response.0 })

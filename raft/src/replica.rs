@@ -120,13 +120,22 @@ impl<M: Machine> Replica<M> {
         command: M::Command,
         deadline: Instant,
     ) -> Result<Applied<M::Outcome>, ProposeError> {
-        let proposed = timeout_at(deadline, self.propose_until_known(command)).await;
+        let _permit = self.core.proposals.try_acquire().map_err(|_| ProposeError::Overloaded)?;
+        let proposed = timeout_at(deadline, self.propose_admitted(command)).await;
         proposed.unwrap_or(Err(ProposeError::Unknown))
     }
 
     /// Proposes a command and waits without a deadline until it is applied on this replica, or until this replica can
-    /// no longer learn its outcome.
+    /// no longer learn its outcome. If too many commands are in progress, this one takes the next free place.
     pub async fn propose_until_known(
+        &self,
+        command: M::Command,
+    ) -> Result<Applied<M::Outcome>, ProposeError> {
+        let _permit = self.core.proposals.acquire().await.expect("the semaphore is never closed");
+        self.propose_admitted(command).await
+    }
+
+    async fn propose_admitted(
         &self,
         command: M::Command,
     ) -> Result<Applied<M::Outcome>, ProposeError> {

@@ -182,8 +182,8 @@ impl From<MemberError> for ServiceError {
     }
 }
 
-/// Proposes commands, and limits how many are in flight. Expiries bypass this limit; only the log's
-/// own limit (`proposals_max`) can refuse one.
+/// Proposes commands, and limits how many are in flight. Expiries bypass this limit, so that no flood of
+/// writes keeps a dead broker in the routes.
 ///
 /// From cluster version [`ACCESS_VERSION`] on, each log entry names its caller. Earlier releases cannot read such
 /// entries.

@@ -1,6 +1,7 @@
 //! Commands that are proposed at the same time go into the log in batches.
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, join3};
+use signpost_raft::replica::ProposeError;
 
 use crate::cluster::{Cluster, STUCK, leader, soon, until};
 
@@ -40,4 +41,22 @@ async fn a_batch_that_is_not_committed_keeps_no_later_command_out_of_the_log() {
         later = later => panic!("no quorum has synced it: {later:?}"),
         () = until("the later command is appended", || last_index() > before + 1) => {}
     }
+}
+
+#[tokio::test]
+async fn beyond_the_limit_a_command_is_refused_unless_it_has_no_deadline() {
+    let mut cluster = Cluster::patient([1, 2, 3]);
+    cluster.common.proposals_max = 1;
+    let (nodes, _disks) = cluster.start_all_simulated().await;
+    let lead = leader(&nodes).await;
+    let (first, second, patient) = join3(
+        lead.replica.propose("first".into(), soon()),
+        lead.replica.propose("second".into(), soon()),
+        lead.replica.propose_until_known("patient".into()),
+    )
+    .await;
+    first.expect("it has the only place");
+    assert_eq!(second, Err(ProposeError::Overloaded));
+    patient.expect("it has waited for that place");
+    assert_eq!(lead.values(), ["before", "first", "patient"]);
 }
