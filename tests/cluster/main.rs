@@ -45,6 +45,7 @@ mod late_writes;
 mod migrate;
 mod new_leader;
 mod paused;
+mod released;
 mod replication;
 mod restart_race;
 mod restored_disk;

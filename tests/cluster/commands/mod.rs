@@ -1,12 +1,11 @@
 //! The `signpost` binary as a person or a script meets it: what it takes, what it says, how it ends.
 
 mod config;
-mod dev;
+pub(crate) mod dev;
 mod logs;
 mod messages;
 mod mistakes;
 mod open_files;
-mod released_api;
 
 use std::net::SocketAddr;
 

@@ -8,7 +8,7 @@ use signpost_client::types::TopicConfig;
 use signpost_client::{Client, Consistency, Options, ReadMode, WatchOptions};
 use signpost_producer::{ByKey, Message, Producer, ProducerConfig, SendError, split_into_batches};
 
-use super::dev::{dev, free_offsets};
+use crate::commands::dev::{dev, free_offsets};
 
 async fn program(replicas: &[String]) -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::new(replicas.iter().map(String::as_str), Options::default())?

@@ -1,0 +1,142 @@
+//! What the released program has stored opens whole, even if the first starts of this one are killed.
+//!
+//! In `data.tar.gz`, `data` is the directory of a released `signpost dev` whose five processes were killed with -9, and
+//! `answers` holds what they had answered last. `SIGNPOST_ROUNDS` sets how often this is tried.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request};
+use signpost_testkit::random::{Random, number_from};
+use signpost_testkit::wait::until;
+use tokio::time::sleep;
+
+use crate::commands::dev::{dev, free_offsets};
+use crate::support::calls::ask;
+use crate::support::cluster::share_machine;
+use crate::support::http;
+use crate::support::process::Process;
+use crate::support::program::signpost;
+
+const ROUNDS: u64 = 2;
+/// How often each process is started and killed in a round.
+const KILLS: usize = 3;
+/// A process is killed after 2^n ms at most, with n below this. So early and late steps of a start are both met.
+const LIFE_BITS: usize = 11;
+
+#[tokio::test]
+async fn released_data_opens_whole_after_starts_that_were_killed() {
+    let _machine = share_machine().await;
+    let mut random = Random::of_environment();
+    for _ in 0..number_from("SIGNPOST_ROUNDS").unwrap_or(ROUNDS) {
+        let dir = tempfile::tempdir().expect("a directory of the test's own");
+        let (data, offset) = (dir.path().join("data"), free_offsets().next().expect("free ports"));
+        unpack(dir.path());
+        for _ in 0..KILLS {
+            start_and_kill(&data, offset, &mut random).await;
+        }
+        let mut dev = dev(dir.path(), offset, &["--data-dir", &data.to_string_lossy()]).await;
+        assert_answers(&dir.path().join("answers"), offset).await;
+        assert_consumer_offsets(offset).await;
+        dev.stop().await;
+    }
+}
+
+fn unpack(dir: &Path) {
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/released/data.tar.gz");
+    let status = Command::new("tar").args(["-xzf", archive, "-C"]).arg(dir).status();
+    assert!(status.expect("tar starts").success());
+}
+
+fn loopback(port: u16) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, port).into()
+}
+
+/// Starts the five processes at the ports that `dev` will use, and kills each at a moment of its own.
+async fn start_and_kill(data: &Path, offset: u16, random: &mut Random) {
+    let at = |first_port: u16, number: u16| loopback(offset + first_port + 10 * (number - 1));
+    let peers = [1, 2, 3].map(|id| format!("{id}={}", at(7876, id))).join(",");
+    let replicas = [1, 2, 3].map(|id| {
+        let (peer, http, remoting) = (at(7876, id), at(8876, id), at(9876, id));
+        let line = format!(
+            "namesrv --node-id {id} --cluster-id signpost-local --peers {peers} --peer-addr {peer} \
+             --http-addr {http} --remoting-addr {remoting}"
+        );
+        (format!("namesrv-{id}"), line)
+    });
+    let brokers = [("broker-a", 1), ("broker-b", 2)].map(|(name, number)| {
+        let (listen, namesrv) = (at(10911, number), at(8876, 1));
+        let line = format!(
+            "broker --name {name} --listen {listen} --namesrv {namesrv} --disk-clean-above 1 \
+             --disk-refuse-above 1"
+        );
+        (name.to_owned(), line)
+    });
+    let lives = replicas.into_iter().chain(brokers).map(|(name, line)| {
+        let longest_ms = 1 << random.below(LIFE_BITS);
+        let life = Duration::from_micros(random.below(1_000 * longest_ms) as u64);
+        let line = format!("{line} --data-dir {}", data.join(&name).display());
+        async move {
+            let mut process =
+                Process::signpost(&name, &[], &line, &data.join(format!("{name}.log")));
+            sleep(life).await;
+            assert_eq!(process.end(), None, "{name} has ended by itself");
+            process.kill();
+        }
+    });
+    join_all(lives).await;
+}
+
+async fn assert_answers(answers: &Path, offset: u16) {
+    let answer = |name: &str| fs::read_to_string(answers.join(name)).expect("an answer of then");
+    let mut calls = vec![("/v1/clusters".to_owned(), "clusters.json".to_owned())];
+    for topic in ["orders", "delayed", "hand", "made-by-operator"] {
+        calls.push((format!("/v1/routes/{topic}"), format!("route-{topic}.json")));
+    }
+    for namespace in ["ns1", "ns2", "ns3", "ns4", "ORDER_TOPIC_CONFIG"] {
+        calls.push((format!("/v1/kv/{namespace}"), format!("kv-{namespace}.json")));
+    }
+    for port in [8876, 8886, 8896] {
+        for (path, file) in &calls {
+            // The brokers have moved to this test's ports.
+            let expected = answer(file)
+                .replace(":14211", &format!(":{}", offset + 10911))
+                .replace(":14221", &format!(":{}", offset + 10921));
+            until(&format!("{path} answers {expected}"), || async {
+                let answered = http::get(loopback(offset + port), path).await?.text();
+                if answered == expected { Ok(()) } else { Err(answered) }
+            })
+            .await;
+        }
+    }
+    let namesrv = loopback(offset + 8876);
+    let line = format!("consume orders --from earliest -o json --namesrv {namesrv}");
+    let consumed = until("it consumes", || async { signpost(&line, &[]).await.result() }).await;
+    assert_eq!(sorted_lines(&consumed), sorted_lines(&answer("orders.jsonl")));
+}
+
+fn sorted_lines(text: &str) -> Vec<&str> {
+    let mut lines: Vec<&str> = text.lines().collect();
+    lines.sort_unstable();
+    lines
+}
+
+/// Asks the brokers how far the consumer group has read each queue.
+async fn assert_consumer_offsets(offset: u16) {
+    let client = Client::new(ClientOptions::default());
+    for (port, offsets) in [(10911, ["2", "3", "3", "3"]), (10921, ["3", "2", "2", "2"])] {
+        for (queue, expected) in offsets.into_iter().enumerate() {
+            let fields = ExtFields::new()
+                .with("consumerGroup", "GO_CG")
+                .with("topic", "GoProbe1797563901302")
+                .with("queueId", queue.to_string());
+            let query = RemotingCommand::request(request::QUERY_CONSUMER_OFFSET).with_ext(fields);
+            let answer = ask(&client, loopback(offset + port), query).await.expect("an answer");
+            assert_eq!(answer.ext.get("offset"), Some(expected), "queue {queue} at {port}");
+        }
+    }
+}
