@@ -3,13 +3,16 @@
 pub(crate) mod error;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::raft::ClientWriteResponse;
+use openraft::errors::ChangeMembershipError::UncommittedLeaderLog;
+use openraft::errors::PreconditionFailed::LastMembershipLogIdMismatch;
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::raft::{ClientWriteResponse, Precondition};
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -22,7 +25,7 @@ use crate::relocation::peer_at;
 use crate::rounds::queue::ReadError;
 use crate::running::RunningReplica;
 use crate::status::types::{Member, MemberRole, members_of, peer_of};
-use crate::types::{Peer, State, TypeConfig};
+use crate::types::{LogId, Peer, StoredMembership};
 
 /// A learner that lags more entries behind is not promoted.
 const PROMOTE_LAG_MAX: u64 = 1_000;
@@ -48,7 +51,7 @@ impl RunningReplica {
         address: String,
         deadline: Instant,
     ) -> Result<Index, MemberError> {
-        let MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
+        let guard @ MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
         let highest = self.core.store.identity.get().highest_node_id;
         let highest = members.iter().map(|member| member.id).fold(highest, NodeId::max);
         let member = members.iter().find(|member| member.id == id);
@@ -79,7 +82,8 @@ impl RunningReplica {
                 |at: &Peer| format!("peer {}, http {}, remoting {}", at.peer, at.http, at.remoting);
             let (former, now) = (all(&peer_of(member)), all(&peer));
             tracing::info!(replica = id, former, now, "a member has moved");
-            return self.change(ChangeMembers::SetNodes([(id, peer)].into()), deadline).await;
+            let change = ChangeMembers::SetNodes([(id, peer)].into());
+            return self.change(guard.log_id, change, deadline).await;
         }
         // It may know this cluster although it is no member: a leader that was deposed before the change was committed
         // has added it.
@@ -89,7 +93,7 @@ impl RunningReplica {
                 "replica {id} at {address} already belongs to a cluster: a new replica must be empty"
             ));
         }
-        self.change(ChangeMembers::AddNodes(BTreeMap::from([(id, peer)])), deadline).await
+        self.change(guard.log_id, ChangeMembers::AddNodes([(id, peer)].into()), deadline).await
     }
 
     /// Checks that a member, which answers as `info`, has moved to the addresses in `peer`.
@@ -121,28 +125,28 @@ impl RunningReplica {
 
     /// Makes a learner a voter, after it has caught up.
     pub async fn promote(&self, id: NodeId, deadline: Instant) -> Result<Index, MemberError> {
-        let MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
+        let guard @ MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
         match members.iter().find(|member| member.id == id).map(|member| member.role) {
             None => return refused(format!("replica {id} is no member")),
             Some(MemberRole::Voter) => return refused(format!("replica {id} votes already")),
             Some(MemberRole::Learner) => {}
         }
         self.wait_until_caught_up(id, deadline).await?;
-        self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id])), deadline).await
+        self.change(guard.log_id, ChangeMembers::AddVoterIds(BTreeSet::from([id])), deadline).await
     }
 
     /// Removes a replica for ever. Its number is never given again.
     pub async fn remove(&self, id: NodeId, deadline: Instant) -> Result<Index, MemberError> {
-        let MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
+        let guard @ MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
         let Some(member) = members.iter().find(|member| member.id == id) else {
             return refused(format!("replica {id} is no member"));
         };
         let ids = BTreeSet::from([id]);
         if member.role == MemberRole::Learner {
-            return self.change(ChangeMembers::RemoveNodes(ids), deadline).await;
+            return self.change(guard.log_id, ChangeMembers::RemoveNodes(ids), deadline).await;
         }
         self.check_quorum_without(id, members).await?;
-        self.change(ChangeMembers::RemoveVoters(ids), deadline).await
+        self.change(guard.log_id, ChangeMembers::RemoveVoters(ids), deadline).await
     }
 
     /// Checks that the other voters are a quorum without this one.
@@ -210,21 +214,29 @@ impl RunningReplica {
                 Ok(_) | Err(_) => pause(deadline).await?,
             }
         }
-        // A former leader may have begun a change of the voters. It is finished first.
-        if self.voters_are_changing().await? {
-            self.change(ChangeMembers::SetNodes(BTreeMap::new()), deadline).await?;
+        loop {
+            let (latest, is_committed) = self.latest_membership().await?;
+            let log_id = *latest.log_id();
+            if !is_committed {
+                // The caller of an earlier change has given up at its deadline.
+                self.check_leads()?;
+                pause(deadline).await?;
+            } else if latest.membership().get_joint_config().len() > 1 {
+                // A former leader has begun a change of the voters. It is finished first.
+                self.change(log_id, ChangeMembers::SetNodes(BTreeMap::new()), deadline).await?;
+            } else {
+                return Ok(MembershipGuard { members: members_of(&latest), log_id, _lock: lock });
+            }
         }
-        let members =
-            self.core.read_state(|state| members_of(state.membership_state.committed())).await;
-        Ok(MembershipGuard { members: members.ok_or(MemberError::Stopped)?, _lock: lock })
     }
 
-    /// Whether the log contains the first, but not the second, of the two entries that a change of the voters takes.
-    async fn voters_are_changing(&self) -> Result<bool, MemberError> {
-        let sets = |state: &State| {
-            state.membership_state.effective().membership().get_joint_config().len()
-        };
-        Ok(self.core.read_state(sets).await.ok_or(MemberError::Stopped)? > 1)
+    /// The last membership in the log, and whether it is committed.
+    async fn latest_membership(&self) -> Result<(Arc<StoredMembership>, bool), MemberError> {
+        let latest = self.core.read_state(|state| {
+            let latest = state.membership_state.effective();
+            (Arc::clone(latest), latest.log_id() == state.membership_state.committed().log_id())
+        });
+        latest.await.ok_or(MemberError::Stopped)
     }
 
     fn check_leads(&self) -> Result<(), MemberError> {
@@ -261,25 +273,48 @@ impl RunningReplica {
         Some(metrics.last_log_index.unwrap_or(0).saturating_sub(matched))
     }
 
+    /// Makes a change that was checked against the membership with the log id `checked`. It is refused if that is no
+    /// longer the latest one: this replica may have lost its leadership during the checks, and won it again.
     async fn change(
         &self,
+        checked: Option<LogId>,
         change: ChangeMembers<NodeId, Peer>,
         deadline: Instant,
     ) -> Result<Index, MemberError> {
         loop {
-            let changing = self.core.raft.change_membership(change.clone(), false);
+            let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: checked };
+            let changing = self.core.raft.change_membership_if(change.clone(), false, [unchanged]);
             let error = match timeout_at(deadline, changing).await {
                 Ok(Ok(ClientWriteResponse { log_id, .. })) => return Ok(log_id.index()),
-                Ok(Err(error)) => error,
+                Ok(Err(RaftError::APIError(error))) => error,
+                Ok(Err(RaftError::Fatal(_))) => return Err(MemberError::Stopped),
                 Err(_) => return Err(MemberError::Unknown("no quorum took it in time".into())),
             };
-            if is_too_early(&error) {
-                pause(deadline).await?;
-            } else if self.voters_are_changing().await? {
-                let why = "it was begun, and the next leader ends it";
-                return Err(MemberError::Unknown(why.into()));
-            } else {
-                return Err(explain(error));
+            match error {
+                ClientWriteError::PreconditionFailed(LastMembershipLogIdMismatch {
+                    expected,
+                    ..
+                }) if expected == checked => {
+                    return refused(
+                        "the members have changed meanwhile: check them, and try again",
+                    );
+                }
+                // A change of the voters takes two entries, and the error may be that of the second one.
+                _ if *self.latest_membership().await?.0.log_id() != checked => {
+                    let why = "it may have been begun, and then the next leader ends it";
+                    return Err(MemberError::Unknown(why.into()));
+                }
+                // This replica was elected again, and has committed no entry of its new term yet.
+                ClientWriteError::ChangeMembershipError(UncommittedLeaderLog(_)) => {
+                    pause(deadline).await?;
+                }
+                ClientWriteError::ForwardToLeader(forward) => {
+                    return Err(MemberError::NotLeader { leader: forward.leader_id });
+                }
+                ClientWriteError::ChangeMembershipError(error) => {
+                    return refused(error.to_string());
+                }
+                error => return Err(MemberError::Unknown(error.to_string())),
             }
         }
     }
@@ -297,31 +332,7 @@ async fn pause(deadline: Instant) -> Result<(), MemberError> {
 struct MembershipGuard<'r> {
     /// The members of the last committed membership.
     members: Vec<Member>,
+    /// The log id of that membership.
+    log_id: Option<LogId>,
     _lock: MutexGuard<'r, ()>,
-}
-
-type ChangeError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
-
-/// Whether nothing was changed because an earlier change is not committed yet. Its caller may have given up at the
-/// deadline, or a former leader made it.
-fn is_too_early(error: &ChangeError) -> bool {
-    matches!(
-        error,
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(
-            ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_)
-        ))
-    )
-}
-
-fn explain(error: ChangeError) -> MemberError {
-    match error {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-            MemberError::NotLeader { leader: forward.leader_id }
-        }
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => {
-            MemberError::Refused(error.to_string())
-        }
-        RaftError::APIError(error) => MemberError::Unknown(error.to_string()),
-        RaftError::Fatal(_) => MemberError::Stopped,
-    }
 }

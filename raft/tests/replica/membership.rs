@@ -8,6 +8,7 @@ use signpost_raft::members::MemberError;
 use signpost_raft::replica::CallError;
 use signpost_raft::rounds::ReadError;
 use signpost_raft::status::{Role, Status};
+use tokio::time::timeout;
 
 use crate::cluster::{Cluster, Node, STUCK, leader, propose, soon, take_leader, until};
 
@@ -46,6 +47,27 @@ async fn members_can_be_changed_right_after_an_election() {
     take_over(&nodes[0], &nodes[1]).await;
     nodes[1].replica.remove(4, soon()).await.expect("remove 4");
     nodes[1].until("4 is gone", |status| !status.includes(4)).await;
+}
+
+/// The leader has found the number unused. While it waits for the new replica's answer, another leader uses the number.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_change_is_refused_if_the_members_have_changed_since_it_was_checked() {
+    let mut cluster = Cluster::patient([1, 2, 3]);
+    let (mut nodes, _disks) = cluster.start_all_simulated().await;
+    let (_quick, quick_address) = cluster.start_joining(4).await;
+    let (config, listener, slow_address) = cluster.joining(4);
+    let first = take_leader(&mut nodes).await;
+    let mut adding = Box::pin(first.replica.add_learner(4, slow_address, soon()));
+    timeout(Duration::from_millis(200), &mut adding).await.expect_err("nobody answers yet");
+    let _slow = cluster.open(config, SimulatedDisk::new(5), listener).await.expect("it starts");
+
+    take_over(&first, &nodes[0]).await;
+    nodes[0].replica.add_learner(4, quick_address, soon()).await.expect("add 4");
+    nodes[0].replica.remove(4, soon()).await.expect("remove 4");
+    take_over(&nodes[0], &first).await;
+    leader([&first]).await;
+    let added = adding.await;
+    assert!(matches!(added, Err(MemberError::Refused(_))), "a number was given again: {added:?}");
 }
 
 /// Returns at the first moment at which the new leader knows that it leads.
