@@ -90,11 +90,9 @@ impl PeerCalls {
         let call = Call { min_version: request.min_version(), encoded, answer };
         let queue = self.queue(to, peer);
         let is_queued = match request {
-            // All reads at this replica depend on this one request, so it waits for room.
-            PeerRequest::ReadIndex { .. } => {
-                matches!(timeout_at(deadline, queue.send(call)).await, Ok(Ok(())))
-            }
-            _ => queue.try_send(call).is_ok(),
+            PeerRequest::Call(_) => queue.try_send(call).is_ok(),
+            // The other requests are few, and reads and elections depend on them. So they wait for room.
+            _ => matches!(timeout_at(deadline, queue.send(call)).await, Ok(Ok(()))),
         };
         drop(queue);
         if !is_queued {

@@ -34,9 +34,9 @@ const CONNECTIONS_MAX: usize = 256;
 /// The largest number of calls of one peer that are in progress.
 const CALLS_MAX: usize = 4096;
 
-/// The largest number of one peer's read-index requests that do not count as calls. So a burst of writes cannot make a
-/// read fail. A peer sends the next such request only when it has an answer or has given up.
-const READS_MAX: usize = 64;
+/// The largest number of one peer's other requests that do not count as calls: read indices, pings, and questions about
+/// the leader. So a burst of writes cannot make a read fail or a member seem silent. A peer has few of them in progress.
+const UNCOUNTED_MAX: usize = 64;
 
 /// How often a peer that waits for long work is told that the work goes on.
 const WORKING_INTERVAL: Duration = Duration::from_millis(500);
@@ -181,17 +181,16 @@ async fn do_long_work(
 async fn calls(mut frames: Frames, from: NodeId, core: &Arc<Core>) -> io::Result<()> {
     let permits = Arc::new(Semaphore::new(CALLS_MAX));
     let (responses, mut finished) = mpsc::channel::<(CallId, PeerResponse)>(CALLS_MAX);
-    // A read-index request does no work except waiting. So this task polls it directly, which is cheaper than spawning
-    // a task.
-    let mut reads = FuturesUnordered::new();
+    // These requests do no work except waiting. So this task polls them directly, which is cheaper than spawning a task.
+    let mut uncounted = FuturesUnordered::new();
     loop {
         let (id, response) = tokio::select! {
-            Some(response) = reads.next() => response,
+            Some(response) = uncounted.next() => response,
             Some(response) = finished.recv() => response,
             received = frames.receive::<PeerRequest>() => {
                 let Some((id, request)) = received? else { return Ok(()) };
-                if matches!(request, PeerRequest::ReadIndex { .. }) && reads.len() < READS_MAX {
-                    reads.push(async move { (id, respond(request, from, core).await) });
+                if !matches!(request, PeerRequest::Call(_)) && uncounted.len() < UNCOUNTED_MAX {
+                    uncounted.push(async move { (id, respond(request, from, core).await) });
                     continue;
                 }
                 match permits.clone().try_acquire_owned() {

@@ -11,7 +11,7 @@ use signpost_raft::replica::{CallError, CallFuture, CallHandler};
 use signpost_raft::status::Role;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cluster::{Cluster, Node, propose, soon, take_leader, until_all_read};
+use crate::cluster::{Cluster, Node, propose, soon, take_leader, until, until_all_read};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_read_at_any_replica_sees_every_acknowledged_word() {
@@ -71,7 +71,7 @@ impl CallHandler for Busy {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_reads_although_its_calls_have_reached_the_limit_of_the_leader() {
+async fn a_follower_reads_and_pings_although_its_calls_have_reached_the_limit_of_the_leader() {
     let mut cluster = Cluster::patient([1, 2, 3]);
     let mut nodes = cluster.start_all().await;
     until_all_read(&nodes, &["before"]).await;
@@ -91,4 +91,8 @@ async fn a_follower_reads_although_its_calls_have_reached_the_limit_of_the_leade
     assert_eq!(refusal, CallError::NotSent("the other replica is overloaded".into()));
     drop(calls);
     follower.read_index(soon()).await.expect("reads do not count among the calls");
+    let answers = || matches!(follower.round_trips().get(&lead.id()), Some(Some(_)));
+    // By then the follower has pinged the overloaded leader.
+    let pinged = Instant::now() + Duration::from_millis(1_500);
+    until("the leader answers pings", || Instant::now() > pinged && answers()).await;
 }
