@@ -17,15 +17,20 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
 
-/// The fixed set of tables of a replica's disk.
+/// The fixed set of tables of a replica's disk. Their numbers are written to the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Table {
     /// Log entries, keyed by their index (8 bytes, big-endian).
-    Log,
+    Log = 0,
     /// Single records: vote, committed, purged, snapshot pointer, identity.
-    Meta,
+    Meta = 1,
     /// Snapshot chunks, keyed by snapshot number and chunk number (8 + 4 bytes, big-endian).
-    Chunk,
+    Chunk = 2,
+}
+
+impl Table {
+    /// All tables, by their numbers.
+    const ALL: [Table; 3] = [Table::Log, Table::Meta, Table::Chunk];
 }
 
 /// The largest value that [`Disk::put`] takes, in bytes. With larger ones, sled would not synchronise all of its pages
@@ -38,6 +43,9 @@ pub(crate) const MARK_BYTES_MAX: usize = 256;
 /// A boxed future of a disk's operation.
 pub type DiskFuture<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'static>>;
 
+/// The first and the last key of some rows.
+pub type KeyRange = RangeInclusive<Vec<u8>>;
+
 /// A row: key and value.
 pub type Row = (Vec<u8>, Vec<u8>);
 
@@ -48,12 +56,7 @@ pub trait Disk: Send + Sync + 'static {
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>>;
 
     /// Up to `limit` rows of `keys`, in order.
-    fn range(
-        &self,
-        table: Table,
-        keys: RangeInclusive<Vec<u8>>,
-        limit: usize,
-    ) -> io::Result<Vec<Row>>;
+    fn range(&self, table: Table, keys: KeyRange, limit: usize) -> io::Result<Vec<Row>>;
 
     /// The last row of a table whose key is `key` or less.
     fn last_until(&self, table: Table, key: &[u8]) -> io::Result<Option<Row>>;

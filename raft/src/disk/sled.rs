@@ -24,18 +24,22 @@ mod wal;
 
 use std::fs;
 use std::io;
-use std::ops::{Bound, RangeInclusive};
+use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use itertools::EitherOrBoth::{Both, Left, Right};
+use itertools::{Itertools as _, merge_join_by};
+use tokio::task::spawn_blocking;
 
 use self::database::SEGMENT_BYTES;
 pub use self::errors::DiskOpenError;
 use self::errors::{panic_text, refused_or_damaged};
 use self::rows::SledDiskRows;
 use super::mark::MarkFile;
-use super::{Disk, DiskFuture, Row, Table, check_mark, check_value};
+use super::{Disk, DiskFuture, KeyRange, Row, Table, check_mark, check_value};
 use crate::blocking::run_blocking;
 use crate::{lock, planted};
 
@@ -165,46 +169,20 @@ impl Disk for SledDisk {
         Ok(self.rows.sled.tree(table).get(key)?.map(|value| value.to_vec()))
     }
 
-    fn range(
-        &self,
-        table: Table,
-        keys: RangeInclusive<Vec<u8>>,
-        limit: usize,
-    ) -> io::Result<Vec<Row>> {
+    fn range(&self, table: Table, keys: KeyRange, limit: usize) -> io::Result<Vec<Row>> {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let mut over = lock(&self.rows.overlay).range(table, &keys, limit).into_iter().peekable();
-        let mut under = self.rows.sled.tree(table).range(keys).peekable();
-        let mut rows = Vec::new();
-        while rows.len() < limit {
-            let hidden = match (over.peek(), under.peek()) {
-                (Some((key, _)), Some(Ok((other, _)))) => {
-                    if other[..] < key[..] {
-                        None
-                    } else {
-                        Some(other[..] == key[..])
-                    }
-                }
-                (Some(_), _) => Some(false),
-                (None, _) => None,
-            };
-            match hidden {
-                None => match under.next().transpose()? {
-                    Some((key, value)) => rows.push((key.to_vec(), value.to_vec())),
-                    None => break,
-                },
-                Some(hides) => {
-                    if hides {
-                        under.next();
-                    }
-                    if let Some((key, Some(value))) = over.next() {
-                        rows.push((key, value));
-                    }
-                }
-            }
-        }
-        Ok(rows)
+        let changed = lock(&self.rows.overlay).range(table, &keys, limit);
+        let stored = self.rows.sled.tree(table).range(keys);
+        Ok(stored.process_results(|stored| {
+            let rows = merge_join_by(changed, stored, |(key, _), (other, _)| key[..].cmp(other));
+            let rows = rows.filter_map(|row| match row {
+                Left((key, value)) | Both((key, value), _) => Some((key, value?)),
+                Right((key, value)) => Some((key.to_vec(), value.to_vec())),
+            });
+            rows.take(limit).collect()
+        })?)
     }
 
     fn last_until(&self, table: Table, key: &[u8]) -> io::Result<Option<Row>> {
@@ -238,11 +216,7 @@ impl Disk for SledDisk {
 
     fn sync(&self) -> DiskFuture<()> {
         let rows = Arc::clone(&self.rows);
-        Box::pin(async move {
-            let synced =
-                tokio::task::spawn_blocking(move || SledDiskRows::write_out(&rows)?.sync());
-            synced.await.unwrap_or_else(|stopped| Err(io::Error::other(stopped)))
-        })
+        Box::pin(async { spawn_blocking(move || SledDiskRows::write_out(&rows)?.sync()).await? })
     }
 
     fn is_behind(&self) -> bool {
@@ -260,10 +234,7 @@ impl Disk for SledDisk {
 
     fn sync_mark(&self) -> DiskFuture<()> {
         let file = self.mark.file();
-        Box::pin(async move {
-            let synced = tokio::task::spawn_blocking(move || file.sync_data());
-            synced.await.unwrap_or_else(|stopped| Err(io::Error::other(stopped)))
-        })
+        Box::pin(async { spawn_blocking(move || file.sync_data()).await? })
     }
 
     fn size_bytes(&self) -> u64 {

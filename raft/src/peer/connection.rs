@@ -38,7 +38,7 @@ enum LinkState {
     Open(Frames),
 }
 
-/// See the module's text.
+/// A connection that outlives the calls that are made on it.
 #[derive(Default)]
 pub(super) struct Connection {
     state: LinkState,

@@ -4,10 +4,9 @@
 //! reports a failed writeback only once.
 
 use std::io;
-use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 
-use crate::disk::{Disk, DiskFuture, Row, Table};
+use crate::disk::{Disk, DiskFuture, KeyRange, Row, Table};
 
 /// A disk whose writes all fail after the first failure. Reads still work.
 pub(super) struct FailStopDisk {
@@ -71,12 +70,7 @@ impl Disk for FailStopDisk {
         self.disk.get(table, key)
     }
 
-    fn range(
-        &self,
-        table: Table,
-        keys: RangeInclusive<Vec<u8>>,
-        limit: usize,
-    ) -> io::Result<Vec<Row>> {
+    fn range(&self, table: Table, keys: KeyRange, limit: usize) -> io::Result<Vec<Row>> {
         self.disk.range(table, keys, limit)
     }
 

@@ -8,7 +8,6 @@ mod tail;
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use openraft::OptionalSend;
 use openraft::storage::RaftLogStorage;
@@ -118,8 +117,8 @@ impl LogStore {
     pub(crate) fn counters(&self) -> LogCounters {
         let contents = self.log.contents();
         LogCounters {
-            appended_entries: self.log.counters.appended_entries.load(Ordering::Relaxed),
-            appended_bytes: self.log.counters.appended_bytes.load(Ordering::Relaxed),
+            appended_entries: contents.appended_entries,
+            appended_bytes: contents.appended_bytes,
             syncs: self.flusher.syncs(),
             last_index: index_of(contents.last.as_ref()).unwrap_or(0),
             purged_index: index_of(contents.purged.as_ref()).unwrap_or(0),

@@ -14,7 +14,6 @@ use super::damaged;
 use crate::codec;
 use crate::disk::{Disk, Table, VALUE_BYTES_MAX};
 
-/// 1 had one entry in each row of the log, and a record `committed`; 2 an identity without `held_at`.
 const VERSION: u8 = 3;
 const HEADER_BYTES: usize = 5;
 
@@ -41,12 +40,7 @@ impl Meta {
     }
 }
 
-fn checksum<'a>(
-    table: Table,
-    key: &[u8],
-    version: u8,
-    body: impl IntoIterator<Item = &'a [u8]>,
-) -> u32 {
+fn checksum(table: Table, key: &[u8], version: u8, body: &[&[u8]]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&[version, table as u8]);
     hasher.update(key);
@@ -65,7 +59,7 @@ pub(super) fn with_checksum(table: Table, key: &[u8], body: &[&[u8]]) -> Vec<u8>
     assert!(body_bytes <= BODY_BYTES_MAX, "a record of {body_bytes} bytes was not cut");
     let mut value = Vec::with_capacity(HEADER_BYTES + body_bytes);
     value.push(VERSION);
-    value.extend(checksum(table, key, VERSION, body.iter().copied()).to_le_bytes());
+    value.extend(checksum(table, key, VERSION, body).to_le_bytes());
     for part in body {
         value.extend_from_slice(part);
     }
@@ -82,7 +76,7 @@ pub(super) fn checked_body<'a>(table: Table, key: &[u8], value: &'a [u8]) -> io:
     };
     let version = header[0];
     let written = u32::from_le_bytes([header[1], header[2], header[3], header[4]]);
-    let computed = checksum(table, key, version, [body]);
+    let computed = checksum(table, key, version, &[body]);
     if written != computed {
         return Err(damaged(
             table,

@@ -1,13 +1,12 @@
 //! Commands that take long to write or to apply cost no leader and hold up no read.
 
 use std::io;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use signpost_raft::disk::simulated::SimulatedDisk;
-use signpost_raft::disk::{Disk, DiskFuture, Row, Table};
+use signpost_raft::disk::{Disk, DiskFuture, KeyRange, Row, Table};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, Node, leader, propose, soon, until};
@@ -43,12 +42,7 @@ impl Disk for GatedDisk {
         self.0.get(table, key)
     }
 
-    fn range(
-        &self,
-        table: Table,
-        keys: RangeInclusive<Vec<u8>>,
-        limit: usize,
-    ) -> io::Result<Vec<Row>> {
+    fn range(&self, table: Table, keys: KeyRange, limit: usize) -> io::Result<Vec<Row>> {
         self.0.range(table, keys, limit)
     }
 

@@ -1,12 +1,11 @@
 //! The simulated disk serves a replica's reads, writes and syncs here, with the faults that a test has set.
 
 use std::io;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::crash::{Write, perform};
 use super::{DiskState, SimulatedDisk, Step, row_bytes};
-use crate::disk::{Disk, DiskFuture, Row, Table, check_mark, check_value};
+use crate::disk::{Disk, DiskFuture, KeyRange, Row, Table, check_mark, check_value};
 
 impl DiskState {
     fn next_sync_latency(&mut self) -> Option<Duration> {
@@ -85,12 +84,7 @@ impl Disk for SimulatedDisk {
         Ok(state.rows.get(&(table, key.to_vec())).cloned())
     }
 
-    fn range(
-        &self,
-        table: Table,
-        keys: RangeInclusive<Vec<u8>>,
-        limit: usize,
-    ) -> io::Result<Vec<Row>> {
+    fn range(&self, table: Table, keys: KeyRange, limit: usize) -> io::Result<Vec<Row>> {
         let state = self.state();
         state.check()?;
         if keys.is_empty() {

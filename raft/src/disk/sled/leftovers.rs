@@ -18,9 +18,6 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Clears such leftovers away once nobody else has the directory open. `false` means that somebody still has after
 /// `wait`.
-///
-/// # Errors
-/// What the system says.
 pub(super) fn clear(dir: &Path, wait: Duration) -> io::Result<bool> {
     let Some(data) = found(OpenOptions::new().read(true).write(true).open(dir.join(DATA_FILE)))?
     else {

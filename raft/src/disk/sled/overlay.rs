@@ -1,44 +1,34 @@
 //! The rows that are not in sled yet, over those that are.
 
 use std::collections::BTreeMap;
-use std::ops::{Bound, RangeInclusive};
+use std::ops::Bound;
 use std::sync::Arc;
+
+use itertools::{EitherOrBoth, merge_join_by};
 
 use super::database::RowChange;
 use super::wal::Change;
-use crate::disk::Table;
+use crate::disk::{KeyRange, Table};
 
 /// Changed rows by key. `None` means that the row was removed.
 pub(super) type ChangedRows = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 /// The changed rows of all tables.
 #[derive(Debug, Default)]
-pub(super) struct Tables {
-    log: ChangedRows,
-    meta: ChangedRows,
-    chunk: ChangedRows,
-}
+pub(super) struct Tables([ChangedRows; Table::ALL.len()]);
 
 impl Tables {
     fn rows(&self, table: Table) -> &ChangedRows {
-        match table {
-            Table::Log => &self.log,
-            Table::Meta => &self.meta,
-            Table::Chunk => &self.chunk,
-        }
+        &self.0[table as usize]
     }
 
     fn rows_mut(&mut self, table: Table) -> &mut ChangedRows {
-        match table {
-            Table::Log => &mut self.log,
-            Table::Meta => &mut self.meta,
-            Table::Chunk => &mut self.chunk,
-        }
+        &mut self.0[table as usize]
     }
 
     /// The last change of each row.
     pub(super) fn changes(&self) -> impl Iterator<Item = RowChange<'_>> {
-        [Table::Log, Table::Meta, Table::Chunk].into_iter().flat_map(|table| {
+        Table::ALL.into_iter().flat_map(|table| {
             self.rows(table).iter().map(move |(key, value)| (table, &**key, value.as_deref()))
         })
     }
@@ -54,7 +44,7 @@ impl FromIterator<Change> for Tables {
     }
 }
 
-/// See the module's text.
+/// The changes that sled does not have yet.
 #[derive(Debug, Default)]
 pub(super) struct Overlay {
     /// The rows of the write-ahead log's current generation.
@@ -89,30 +79,16 @@ impl Overlay {
     }
 
     /// Up to `limit` rows of `keys`, in order, and the removed ones among them.
-    pub(super) fn range(
-        &self,
-        table: Table,
-        keys: &RangeInclusive<Vec<u8>>,
-        limit: usize,
-    ) -> ChangedRows {
+    pub(super) fn range(&self, table: Table, keys: &KeyRange, limit: usize) -> ChangedRows {
         let mut found = ChangedRows::new();
-        let mut newer = self.current.rows(table).range(keys.clone()).peekable();
-        let older = self.flushing.as_ref().map(|older| older.rows(table).range(keys.clone()));
-        let mut older = older.into_iter().flatten().peekable();
-        let mut there = 0;
-        while there < limit {
-            let (key, value) = match (newer.peek(), older.peek()) {
-                (Some((key, _)), Some((other, _))) if other < key => older.next(),
-                (Some((key, _)), Some((other, _))) if other == key => {
-                    older.next();
-                    newer.next()
-                }
-                (Some(_), _) => newer.next(),
-                (None, _) => older.next(),
-            }
-            .map_or((None, &None), |(key, value)| (Some(key), value));
-            let Some(key) = key else { break };
-            there += usize::from(value.is_some());
+        let newer = self.current.rows(table).range(keys.clone());
+        let older = self.flushing.iter().flat_map(|older| older.rows(table).range(keys.clone()));
+        let mut rows = merge_join_by(newer, older, |(key, _), (other, _)| key.cmp(other));
+        let mut present = 0;
+        while present < limit
+            && let Some((key, value)) = rows.next().map(EitherOrBoth::into_left)
+        {
+            present += usize::from(value.is_some());
             found.insert(key.clone(), value.clone());
         }
         found

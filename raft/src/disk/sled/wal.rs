@@ -21,6 +21,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Buf as _;
+
 use crate::disk::Table;
 
 const FILES: [&str; 2] = ["wal-0", "wal-1"];
@@ -99,9 +101,6 @@ impl Wal {
     }
 
     /// Empties both files, once what they hold is durable elsewhere.
-    ///
-    /// # Errors
-    /// What the system says.
     pub(super) fn clear(&mut self) -> io::Result<()> {
         // The older file is emptied first. If a crash left only that file, its replay would undo newer changes.
         for generation in [self.generation + 1, self.generation] {
@@ -122,9 +121,6 @@ impl Wal {
     }
 
     /// Writes the staged changes, if there are any, as one record. Durable once [`Wal::file`] is synchronised.
-    ///
-    /// # Errors
-    /// What the system says.
     pub(super) fn append(&mut self) -> io::Result<()> {
         if self.record.len() == HEADER_BYTES { Ok(()) } else { self.write() }
     }
@@ -168,9 +164,6 @@ impl Wal {
     }
 
     /// Ends and syncs this generation, and switches to the other file. That file's rows must already be durable in sled.
-    ///
-    /// # Errors
-    /// What the system says.
     pub(super) fn rotate(&mut self) -> io::Result<()> {
         self.write()?;
         self.file().sync()?;
@@ -209,11 +202,7 @@ pub(super) fn add(changes: &mut Vec<u8>, table: Table, key: &[u8], value: Option
     let value_bytes =
         value.map_or(REMOVED, |value| u32::try_from(value.len()).expect("the disk bounds values"));
     changes.reserve(CHANGE_BYTES + key.len() + value.map_or(0, <[u8]>::len));
-    changes.push(match table {
-        Table::Log => 0,
-        Table::Meta => 1,
-        Table::Chunk => 2,
-    });
+    changes.push(table as u8);
     changes.extend(key_bytes.to_le_bytes());
     changes.extend(value_bytes.to_le_bytes());
     changes.extend(key);
@@ -264,18 +253,12 @@ impl Generation {
 /// The record at the beginning of `bytes`, if it is whole: its generation, number and changes, and
 /// what follows it.
 fn record(bytes: &[u8]) -> Option<(u64, u64, &[u8], &[u8])> {
-    let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
-    let (checksum, [l0, l1, l2, l3, numbers @ ..]) = header.split_first_chunk::<4>()? else {
-        return None;
-    };
-    let length = u32::from_le_bytes([*l0, *l1, *l2, *l3]) as usize;
-    let body = rest.get(..length)?;
-    if crc32fast::hash(bytes.get(4..HEADER_BYTES + length)?) != u32::from_le_bytes(*checksum) {
-        return None;
-    }
-    let generation = u64::from_le_bytes(*numbers.first_chunk()?);
-    let number = u64::from_le_bytes(*numbers.last_chunk()?);
-    Some((generation, number, body, &rest[length..]))
+    let (mut header, rest) = bytes.split_at_checked(HEADER_BYTES)?;
+    let (checksum, length) = (header.get_u32_le(), header.get_u32_le() as usize);
+    let (generation, number) = (header.get_u64_le(), header.get_u64_le());
+    let (body, rest) = rest.split_at_checked(length)?;
+    let is_whole = crc32fast::hash(&bytes[4..HEADER_BYTES + length]) == checksum;
+    is_whole.then_some((generation, number, body, rest))
 }
 
 fn read_changes(mut body: &[u8], changes: &mut Vec<Change>) -> io::Result<()> {
@@ -291,12 +274,7 @@ fn read_changes(mut body: &[u8], changes: &mut Vec<Change>) -> io::Result<()> {
 
 fn change(bytes: &[u8]) -> Option<(Change, &[u8])> {
     let ([table, k0, k1, value_bytes @ ..], rest) = bytes.split_first_chunk::<CHANGE_BYTES>()?;
-    let table = match table {
-        0 => Table::Log,
-        1 => Table::Meta,
-        2 => Table::Chunk,
-        _ => return None,
-    };
+    let table = *Table::ALL.get(usize::from(*table))?;
     let (key, rest) = rest.split_at_checked(usize::from(u16::from_le_bytes([*k0, *k1])))?;
     let (value, rest) = match u32::from_le_bytes(*value_bytes) {
         REMOVED => (None, rest),

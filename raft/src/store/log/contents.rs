@@ -8,7 +8,6 @@
 //! meanwhile, and openraft's task, which also sends and receives the heartbeats, goes on.
 
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::sizes::EntrySizes;
@@ -28,7 +27,6 @@ pub(in crate::store) struct RaftLog {
     contents: Mutex<LogContents>,
     /// Held while entries are written. Code that needs both locks takes this one before `contents`.
     writing: Mutex<()>,
-    pub(super) counters: Counters,
     pub(super) large_entries: LargeEntries,
 }
 
@@ -46,12 +44,9 @@ pub(super) struct LogContents {
     /// The last entries, which are not completely written yet. They are in the tail, too.
     pub(super) unwritten: Vec<Entry>,
     pub(super) unwritten_bytes: u64,
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Counters {
-    pub(super) appended_entries: AtomicU64,
-    pub(super) appended_bytes: AtomicU64,
+    /// How many entries and bytes were written since the log was opened.
+    pub(super) appended_entries: u64,
+    pub(super) appended_bytes: u64,
 }
 
 impl RaftLog {
@@ -61,7 +56,6 @@ impl RaftLog {
             disk,
             contents,
             writing: Mutex::default(),
-            counters: Counters::default(),
             large_entries: LargeEntries::default(),
         }
     }
@@ -106,8 +100,8 @@ impl RaftLog {
         let mut contents = self.contents();
         contents.unwritten.drain(..unwritten.len());
         contents.unwritten_bytes -= in_memory;
-        self.counters.appended_entries.fetch_add(unwritten.len() as u64, Ordering::Relaxed);
-        self.counters.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
+        contents.appended_entries += unwritten.len() as u64;
+        contents.appended_bytes += bytes;
         Ok(mark)
     }
 }
