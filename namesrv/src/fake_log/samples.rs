@@ -84,17 +84,11 @@ pub(crate) fn status(node_id: NodeId, http: &[&str]) -> Status {
         cluster: Some(Uuid::from_u128(0xC1)),
         role: Role::Follower,
         term: 1,
-        leader: None,
         members: (1..).zip(http).map(|(id, http)| member(id, http)).collect(),
         membership_index: 1,
-        moved_to: None,
         initialized: true,
-        waiting_for: None,
         caught_up: true,
-        non_members: Vec::new(),
-        removed: false,
         disk_ok: true,
-        trouble: None,
-        stopped: false,
+        ..Status::default()
     }
 }

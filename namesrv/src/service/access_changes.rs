@@ -7,14 +7,13 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::NameService;
-use super::forwarding::Reply;
+use super::forwarding::answer_in;
 use super::request::Request;
 use crate::access::{
     AccessChange, AccessMode, AccessRole, BrokersKey, Caller, Proof, Secret, merge,
 };
 use crate::answers::{AccessRefusals, ModeChange, ReplicaAccess, Written};
 use crate::errors::{ServiceError, Unavailable};
-use crate::log::CallError;
 use crate::routes::command::RouteCommand;
 
 /// How long a member has to say what it has refused.
@@ -130,7 +129,7 @@ impl NameService {
         let until = deadline.min(Instant::now() + PATIENCE);
         let asked = self.other_members().into_iter().map(|id| async move {
             let reply = self.send(id, Request::ReplicaAccess { forget }, until).await;
-            (id, access_in(reply))
+            (id, answer_in(reply))
         });
         let mut answers = join_all(asked).await;
         answers.push((self.config.node_id, Ok(self.access.report(forget))));
@@ -163,11 +162,6 @@ fn reasons_against(members: &AccessRefusals) -> Vec<String> {
     let problems = members.problems.iter();
     reasons.extend(problems.map(|(id, problem)| format!("replica {id}: {problem}")));
     reasons
-}
-
-fn access_in(reply: Result<Reply, CallError>) -> Result<ReplicaAccess, String> {
-    let answer = reply.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    ReplicaAccess::try_from(answer).map_err(|_| "its answer makes no sense".into())
 }
 
 fn check_not_empty(secret: &Secret) -> Result<(), ServiceError> {

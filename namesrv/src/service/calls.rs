@@ -26,10 +26,7 @@ impl NameService {
         deadline: Instant,
     ) -> Reply {
         let caller = self.judge(caller, &request)?;
-        if planted::has_bug() {
-            return Box::pin(planted::execute(self, &caller, request, deadline)).await;
-        }
-        self.execute(&caller, request, deadline).await
+        planted::execute(self, &caller, request, deadline).await
     }
 
     /// Decides by this replica's tables whether a request is executed, and in whose name.

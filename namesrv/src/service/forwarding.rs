@@ -103,8 +103,7 @@ impl NameService {
         deadline: Instant,
     ) -> Option<T> {
         debug_assert!(request.is_for_each_replica(), "{request:?} is for the leader");
-        let reply = self.send(replica, request, deadline).await.ok()?;
-        T::try_from(reply.ok()?).ok()
+        answer_in(self.send(replica, request, deadline).await).ok()
     }
 
     /// Sends a request to the name service of another replica.
@@ -152,6 +151,12 @@ impl NameService {
         }
         self.execute_here(caller, request, deadline).await
     }
+}
+
+/// The answer of another replica, or in words why there is none.
+pub(super) fn answer_in<T: TryFrom<Answer>>(reply: Result<Reply, CallError>) -> Result<T, String> {
+    let answer = reply.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    T::try_from(answer).map_err(|_| "its answer makes no sense".into())
 }
 
 impl ServiceError {

@@ -1,5 +1,5 @@
 //! A wrapper around the leader's dispatch, which holds [planted bugs](signpost_raft::planted) of registrations and
-//! heartbeats.
+//! heartbeats. Without a bug it passes each call on.
 
 use std::sync::Arc;
 
@@ -11,10 +11,8 @@ use super::forwarding::Reply;
 use super::request::Request;
 use crate::access::Caller;
 
-/// Whether calls go through [`execute`].
-pub(super) fn has_bug() -> bool {
-    planted(Bug::LatePutWins)
-        || planted(Bug::DeposedLeaderAcknowledges)
+fn has_heartbeat_bug() -> bool {
+    planted(Bug::DeposedLeaderAcknowledges)
         || planted(Bug::InheritedExpiryOvertakes)
         || planted(Bug::AcknowledgedWhileExpiring)
 }
@@ -27,7 +25,7 @@ pub(super) async fn execute(
     deadline: Instant,
 ) -> Reply {
     match &mut request {
-        Request::Heartbeat(heartbeat) => {
+        Request::Heartbeat(heartbeat) if has_heartbeat_bug() => {
             return Ok(service.lessor.heartbeat_with_bug(heartbeat, deadline).await?.into());
         }
         Request::Register(register) if planted(Bug::LatePutWins) => {

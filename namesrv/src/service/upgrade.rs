@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::NameService;
 use super::caller::AdmittedCaller;
-use super::forwarding::explain_old_leader;
-use super::request::{Answer, Request};
+use super::forwarding::{answer_in, explain_old_leader};
+use super::request::Request;
 use crate::access::{ACCESS_VERSION, Caller};
 use crate::answers::UpgradeFinished;
 use crate::errors::{ServiceError, Unavailable};
@@ -85,11 +85,8 @@ impl NameService {
     /// Asks a member for the highest version that it supports.
     async fn supported_version(&self, member: NodeId, until: Instant) -> Result<u32, String> {
         match self.send(member, Request::SupportedVersion, until).await {
-            Ok(Ok(Answer::SupportedVersion(version))) => Ok(version),
             Ok(Err(error)) if error.is_unreadable_call() => Ok(FIRST_VERSION),
-            Ok(Ok(_)) => Err("its answer makes no sense".into()),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(error) => Err(error.to_string()),
+            reply => answer_in(reply),
         }
     }
 }
