@@ -23,7 +23,7 @@ use signpost_raft::replica::{Replica, RunningReplica};
 pub(crate) use signpost_raft::rounds::{ReadError, Round};
 pub(crate) use signpost_raft::status::{Member, MemberRole, Role, Status};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::rounds::{Freshness, ReadRounds, removed};
 use crate::access::{ACCESS_VERSION, Caller};
@@ -182,8 +182,8 @@ impl From<MemberError> for ServiceError {
     }
 }
 
-/// Proposes commands, and limits how many are in flight. Expiries bypass this limit, so that no flood of
-/// writes keeps a dead broker in the routes.
+/// Proposes commands, and limits how many are in flight. Expiries and changes of broker groups have limits of their
+/// own, so that no flood of writes keeps a dead broker in the routes or a group without a master.
 ///
 /// From cluster version [`ACCESS_VERSION`] on, each log entry names its caller. Earlier releases cannot read such
 /// entries.
@@ -234,7 +234,8 @@ impl Proposer {
         command: RouteCommand,
         deadline: Instant,
     ) -> Result<Applied<RouteOutcome>, ServiceError> {
-        let _permit = self.in_flight.acquire()?;
+        let is_limited = !matches!(command, RouteCommand::ChangeGroup { .. });
+        let _permit = is_limited.then(|| self.in_flight.acquire()).transpose()?;
         if deadline <= Instant::now() {
             // A definite refusal is better than a proposal with an unknown outcome.
             return Err(Unavailable::NoQuorum.into());
@@ -248,7 +249,13 @@ impl Proposer {
             },
             false => command,
         };
-        let applied = self.log.propose(command, deadline).await.map_err(|error| match error {
+        let proposed = if is_limited {
+            self.log.propose(command, deadline).await
+        } else {
+            let proposed = timeout_at(deadline, self.log.propose_until_known(command)).await;
+            proposed.unwrap_or(Err(ProposeError::Unknown))
+        };
+        let applied = proposed.map_err(|error| match error {
             ProposeError::NotLeader { leader } => Unavailable::NotLeader { leader }.into(),
             ProposeError::Overloaded => ServiceError::overloaded("writes in flight"),
             ProposeError::TooLarge(detail) => {

@@ -13,6 +13,7 @@ use super::forwarding::{Envelope, Reply, decode, encode};
 use super::request::Request;
 use super::{Heartbeat, NameService, PeerCallHandler};
 use crate::config::NodeConfig;
+use crate::controller::{GroupCall, GroupState};
 use crate::errors::{Missing, ServiceError, Unavailable};
 use crate::fake_log::{
     Calls, Decision, FakeLog, Proposals, Rounds, Scene, master, queues, registration,
@@ -203,4 +204,19 @@ fn calls_round_trip_and_other_formats_are_refused() {
     let refused = decode::<Envelope>(&bytes).expect_err("another format");
     assert!(refused.contains("format 9"), "{refused}");
     decode::<Envelope>(&[]).expect_err("nothing");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_master_is_elected_although_writes_have_reached_their_limit() {
+    let scene = Scene::with(|config| config.limits.proposals_in_flight = 1);
+    scene.log.apply(RouteCommand::SetClusterVersion(super::SUPPORTED_VERSION));
+    scene.log.add_pair(&scene.service, "g", true);
+    scene.log.set_proposals(Proposals::Hold);
+    tokio::spawn(scene.register(registration("a", 1, &["T"])));
+    scene.until_held(1).await;
+    scene.log.set_proposals(Proposals::Apply);
+    let call = GroupCall::Elect { id: Some(2), force: false };
+    let elect = Request::CallGroup { cluster: None, name: "g".into(), call };
+    let elected = scene.operator().call::<GroupState>(elect, scene.deadline()).await;
+    assert_eq!(elected.expect("it needs no place").group.master(), Some(2));
 }
