@@ -28,6 +28,11 @@ use crate::outgoing::Outgoing;
 use crate::producer::ProducerState;
 use crate::queues::Destination;
 
+/// A message that is surely not stored is not retried within this time before its deadline, or in the last tenth of its
+/// timeout if that is shorter. The deadline might end that attempt, and the caller would get an unknown outcome instead of
+/// the reason for the refusal.
+const RETRY_TIME_MIN: Duration = Duration::from_millis(250);
+
 /// What has been tried so far.
 #[derive(Default)]
 struct AttemptHistory {
@@ -95,7 +100,12 @@ impl ProducerState {
             tried.attempts.push(Attempt { queue, address, cause: cause.clone() });
             let again = self.may_try_again(&cause, outgoing.mode);
             last = cause;
-            if !again || (tried.maybe_stored && !self.config.retry_unknown) {
+            let margin = RETRY_TIME_MIN.min(self.config.send_timeout / 10);
+            let gives_up = match tried.maybe_stored {
+                true => !self.config.retry_unknown,
+                false => Instant::now() + margin >= deadline,
+            };
+            if !again || gives_up {
                 break;
             }
             tried.avoid.push(broker);

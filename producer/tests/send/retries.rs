@@ -1,9 +1,13 @@
 //! Retries by mode, statuses, and brokers that are left alone for a while.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{SinkExt as _, StreamExt as _};
 use signpost_producer::{Detector, FaultAvoidance, ProducerConfig, SendStatus};
+use signpost_remoting::{FrameCodec, RemotingCommand, request};
 use tokio::time::{Instant, sleep};
+use tokio_util::codec::Framed;
 
 use crate::broker::Mode;
 use crate::{Stage, config, message, stage, until};
@@ -73,6 +77,29 @@ async fn a_one_way_send_is_tried_once() {
     stage.brokers[0].stop().await;
     let error = stage.producer.send_oneway(&message("x")).await.unwrap_err();
     assert!(error.is_definite() && error.attempts().len() == 1, "{error:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_send_that_is_refused_until_its_deadline_is_reported_with_the_reason() {
+    let mut config = ProducerConfig { retries: 100, ..ProducerConfig::default() };
+    // This broker needs no socket, so time can be paused. Its third refusal comes 150 ms before the deadline.
+    config.brokers.dial = Arc::new(|address| {
+        let (near, far) = tokio::io::duplex(4096);
+        let mut frames = Framed::new(far, FrameCodec::default());
+        tokio::spawn(async move {
+            while let Some(Ok(asked)) = frames.next().await {
+                if asked.code == request::SEND_MESSAGE_V2 {
+                    sleep(Duration::from_millis(950)).await;
+                }
+                let refusal = RemotingCommand::error(14, "the reason");
+                frames.send(RemotingCommand { opaque: asked.opaque, ..refusal }).await.unwrap();
+            }
+        });
+        Box::pin(async move { Ok((Box::new(near) as _, address.parse().unwrap())) })
+    });
+    let error = stage(1, config).await.send("x").await.unwrap_err();
+    assert!(error.is_definite() && error.to_string().contains("the reason"), "{error}");
+    assert_eq!(error.attempts().len(), 3);
 }
 
 const OUT: Duration = Duration::from_millis(600);
