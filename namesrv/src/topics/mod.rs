@@ -14,7 +14,7 @@
 //! | `settings` | a change keeps what it does not name (pure) |
 //! | `system` | topics that nobody may change (pure) |
 //! | `holders` | the brokers that a change concerns, and whether replicas may call them |
-//! | `telling` | the calls to brokers (17, 215) |
+//! | `locked` | one topic while it is changed: the calls to its brokers (17, 215), and writes of its pending row |
 //! | [`lag`] | asks brokers how far their consumer groups are behind (317) |
 //! | [`pending`] | what brokers have not confirmed yet, as replicated rows (pure) |
 //! | `worker` | tells the brokers again when they are back |
@@ -25,10 +25,10 @@
 mod change;
 mod holders;
 pub(crate) mod lag;
+mod locked;
 pub(crate) mod pending;
 mod settings;
 pub(crate) mod system;
-mod telling;
 mod worker;
 
 pub(crate) use self::holders::{holders, is_listed_by_embedded};
@@ -66,7 +66,7 @@ pub(crate) struct Topics {
     locks: KeyedLocks<Topic>,
     /// For each broker that is being told of a change of a topic: whether the topic is accepted in its registrations.
     /// This takes precedence over the pending row.
-    overrides: Mutex<BTreeMap<(Topic, BrokerName), TopicOverride>>,
+    overrides: Mutex<BTreeMap<Topic, BTreeMap<BrokerName, TopicOverride>>>,
     /// When brokers have last registered topics that count as deleted there.
     last_registered: Mutex<BTreeMap<(Topic, BrokerName), Instant>>,
     lags: lag::RecentLags,
@@ -168,47 +168,14 @@ impl Topics {
                 deleted.insert(topic.to_owned());
             }
         }
-        for ((topic, of), rule) in &*lock(&self.overrides) {
-            if of == broker && lists(topic) {
-                match rule {
-                    TopicOverride::Ignored => deleted.insert(topic.clone()),
-                    TopicOverride::IgnoredIfCallable => {
-                        can_receive_deletions && deleted.insert(topic.clone())
-                    }
-                    TopicOverride::Accepted => deleted.remove(topic),
-                };
-            }
+        for (topic, by_broker) in &*lock(&self.overrides) {
+            match by_broker.get(broker).filter(|_| lists(topic)) {
+                Some(TopicOverride::Accepted) => deleted.remove(topic),
+                Some(TopicOverride::IgnoredIfCallable) if !can_receive_deletions => continue,
+                Some(_) => deleted.insert(topic.clone()),
+                None => continue,
+            };
         }
         deleted
-    }
-}
-
-/// Overrides whether a topic is accepted in the registrations of some brokers. The overrides end when this is dropped.
-struct OverrideGuard<'t> {
-    topics: &'t Topics,
-    topic: &'t Topic,
-    brokers: Vec<BrokerName>,
-}
-
-impl<'t> OverrideGuard<'t> {
-    fn new<'n>(
-        topics: &'t Topics,
-        topic: &'t Topic,
-        brokers: impl Iterator<Item = &'n BrokerName>,
-    ) -> Self {
-        Self { topics, topic, brokers: brokers.cloned().collect() }
-    }
-
-    fn set(&self, broker: &BrokerName, rule: TopicOverride) {
-        lock(&self.topics.overrides).insert((self.topic.clone(), broker.clone()), rule);
-    }
-}
-
-impl Drop for OverrideGuard<'_> {
-    fn drop(&mut self) {
-        let mut overrides = lock(&self.topics.overrides);
-        for broker in std::mem::take(&mut self.brokers) {
-            overrides.remove(&(self.topic.clone(), broker));
-        }
     }
 }

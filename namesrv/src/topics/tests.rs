@@ -13,11 +13,11 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::pending::{self, is_any};
+use super::pending::{self, PENDING_TOPICS, is_any};
 use crate::answers::{QueueChange, TopicChange, TopicChanged};
 use crate::config::NodeConfig;
 use crate::errors::ServiceError;
-use crate::fake_log::{Scene, master, registration, unregistration};
+use crate::fake_log::{FakeLog, Scene, master, put_kv, queues, registration, unregistration};
 use crate::routes::command::{Register, RouteCommand};
 
 /// What a broker was asked: request code, topic, queues to write.
@@ -30,6 +30,8 @@ struct Broker {
     refuses: bool,
     /// It takes only what this key has signed.
     key: Option<SigningKey>,
+    /// Before it answers, another replica leads this log for one term, and applies this command.
+    meanwhile: Option<(Arc<FakeLog>, RouteCommand)>,
 }
 
 impl Handler for Broker {
@@ -46,6 +48,11 @@ impl Handler for Broker {
             let refusal =
                 RemotingCommand::error(response::NO_PERMISSION, "check signature failed.");
             return Reply::Now(refusal);
+        }
+        if let Some((log, command)) = &self.meanwhile {
+            log.begin_term(2, 2);
+            log.apply(command.clone());
+            log.begin_term(3, 1);
         }
         self.asked.lock().unwrap().push((asked.code, topic, field("writeQueueNums")));
         Reply::Now(match self.refuses {
@@ -251,4 +258,43 @@ async fn nobody_has_replicas_call_other_hosts() {
     again.claim.as_mut().expect("named").incarnation = 2;
     scene.log.apply(RouteCommand::Register(again));
     assert!(scene.is_routed("T"), "nobody can know whether it has deleted the topic");
+}
+
+#[tokio::test]
+async fn a_leader_that_was_replaced_for_a_while_keeps_the_pending_row_of_the_other_one() {
+    for is_of_worker in [true, false] {
+        let (scene, topic) = (Scene::on_loopback(|_| ()), "T".to_owned());
+        let newer = put_kv(PENDING_TOPICS, "T", r#"{"b":{"delete":9}}"#);
+        let broker = Broker { meanwhile: Some((scene.log.clone(), newer)), ..Broker::default() };
+        let (address, broker, _serving) = listen("127.0.0.1:0", broker).await;
+        scene.register_at("a", address, &["T"]);
+        if is_of_worker {
+            scene.log.apply(put_kv(PENDING_TOPICS, "T", r#"{"a":{"delete":1}}"#));
+        } else {
+            scene.change("T", TopicChange::Delete).await.expect("deleted");
+        }
+        until_true("a is told", || asked(&broker) == [deleted("T")]).await;
+        scene
+            .service
+            .topics
+            .locks
+            .lock(&topic, scene.deadline())
+            .await
+            .expect("the work has ended");
+        assert!(pending::of_topic(&scene.tables(), "T").contains_key("b"), "{is_of_worker}");
+    }
+}
+
+#[tokio::test]
+async fn a_deletion_is_not_remembered_after_another_leader_has_made_the_topic_anew() {
+    let scene = Scene::on_loopback(|_| ());
+    let anew =
+        RouteCommand::PutTopic { topic: "T".into(), brokers: [("a".into(), queues())].into() };
+    let broker =
+        Broker { meanwhile: Some((scene.log.clone(), anew)), refuses: true, ..Broker::default() };
+    let (address, _, _serving) = listen("127.0.0.1:0", broker).await;
+    scene.register_at("a", address, &["T"]);
+    let changed = scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
+    assert!(!scene.is_pending(), "the messages of the new topic would be deleted");
+    assert!(changed.missing[0].reason.contains("could not be remembered"), "{changed:?}");
 }

@@ -10,11 +10,11 @@ use signpost_api::TopicPut;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep};
 
-use super::change::patience;
+use super::TopicOverride;
 use super::holders::{Reach, live_master};
-use super::pending::{self, PENDING_TOPICS, Todo, Todos};
+use super::locked::LockedTopic;
+use super::pending::{self, PENDING_TOPICS, Todo};
 use super::settings::queues_of;
-use super::{OverrideGuard, TopicOverride};
 use crate::answers::Written;
 use crate::errors::ServiceError;
 use crate::log::Role;
@@ -120,41 +120,38 @@ impl NameService {
     ) -> Result<(), String> {
         let failed = |error: ServiceError| error.to_string();
         let deadline = Instant::now() + DEADLINE;
-        let _guard = self.topics.locks.lock(topic, deadline).await.map_err(failed)?;
-        let view = self.leaders_view(deadline).await.map_err(failed)?;
-        let mut todos = pending::of_topic(&view.tables, topic);
-        let Some(todo) = todos.get(name).cloned() else { return Ok(()) };
-        let reach = self.reach(&view.tables, name).await;
-        if let Reach::Asks(why) = reach {
-            let has_obeyed =
-                live_master(&view.tables, name).is_some_and(|of| has_obeyed(&of, topic, &todo));
-            if !has_obeyed && !is_known {
-                return Err(why);
-            }
-            // If it has not obeyed by now, it was registered by hand, and its registration counts.
-            return self.remember_one(topic, &mut todos, name, &Todo::default(), deadline).await;
-        }
-        if let Reach::Closed(why) = reach {
-            // Its registrations show whether somebody else has told it.
-            let lists =
-                live_master(&view.tables, name).is_some_and(|of| of.content.get(topic).is_some());
-            if !is_known
-                || (todo.delete.is_some() && (lists || !self.topics.is_unlisted(name, topic)))
-            {
-                return Err(why);
-            }
-            return self.remember_one(topic, &mut todos, name, &Todo::default(), deadline).await;
-        }
-        let overrides = OverrideGuard::new(&self.topics, topic, [name].into_iter());
+        let mut locked = LockedTopic::lock(self, topic, deadline).await.map_err(failed)?;
+        let Some(todo) = locked.left.remove(name) else { return Ok(()) };
+        let view = self.published.load();
+        let (master, reach) =
+            (live_master(&view.tables, name), self.reach(&view.tables, name).await);
         drop(view);
+        if let Reach::Asks(why) | Reach::Closed(why) = &reach {
+            let is_over = if matches!(reach, Reach::Asks(_)) {
+                // If it has not obeyed by now, it was registered by hand, and its registration counts.
+                is_known || master.is_some_and(|of| has_obeyed(&of, topic, &todo))
+            } else {
+                // Its registrations show whether somebody else has told it.
+                let lists = master.is_some_and(|of| of.content.get(topic).is_some());
+                let is_deleted = !lists && self.topics.is_unlisted(name, topic);
+                is_known && (todo.delete.is_none() || is_deleted)
+            };
+            return if is_over {
+                locked.remember().await.map_err(failed)
+            } else {
+                Err(why.clone())
+            };
+        }
+        locked.require_same_term().map_err(failed)?;
         // The deletion is removed from the pending row before the topic is created again.
         let Todo { delete, put, .. } = todo;
         if delete.is_some() {
-            overrides.set(name, TopicOverride::Ignored);
+            locked.set_override(name, TopicOverride::Ignored);
             let mut left = Todo { delete, ..Todo::default() };
-            self.tell_broker(&overrides, name, &mut left, &reach, patience(deadline)).await?;
+            locked.tell_broker(name, &mut left, &reach).await?;
             left.put.clone_from(&put);
-            self.remember_one(topic, &mut todos, name, &left, deadline).await?;
+            locked.set_left(name, left);
+            locked.remember().await.map_err(failed)?;
         }
         if let Some(TopicPut { queues, .. }) = put {
             // The route has left this broker out while it had the former topic.
@@ -164,26 +161,12 @@ impl NameService {
             let Written { index, .. } =
                 self.proposals.write(&caller, command, deadline).await.map_err(failed)?;
             let mut left = Todo { put: Some(TopicPut { index, queues }), ..Todo::default() };
-            self.tell_broker(&overrides, name, &mut left, &reach, patience(deadline)).await?;
-            self.remember_one(topic, &mut todos, name, &left, deadline).await?;
+            locked.tell_broker(name, &mut left, &reach).await?;
+            locked.set_left(name, left);
+            locked.remember().await.map_err(failed)?;
         }
         tracing::info!(broker = %name, topic, "a broker has caught up with a topic's change");
         Ok(())
-    }
-
-    async fn remember_one(
-        &self,
-        topic: &Topic,
-        todos: &mut Todos,
-        name: &BrokerName,
-        left: &Todo,
-        deadline: Instant,
-    ) -> Result<(), String> {
-        match left.is_done() {
-            true => todos.remove(name),
-            false => todos.insert(name.clone(), left.clone()),
-        };
-        self.remember(topic, todos, deadline).await.map_err(|error| error.to_string())
     }
 }
 

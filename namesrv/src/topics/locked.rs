@@ -1,0 +1,199 @@
+//! One topic while the leader changes it, for a caller (`change`) or for brokers that are back (`worker`).
+//!
+//! Brokers are told as `mqadmin` does it: UPDATE_AND_CREATE_TOPIC (17) and DELETE_TOPIC_IN_BROKER (215), with the fields
+//! that brokers of 4.9 and 5.x ask for.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use signpost_api::TopicPut;
+use signpost_raft::machine::{Index, Term};
+use signpost_remoting::broker::{CHANGE_CLUSTER, CHANGE_INDEX, CreateTopicHeader, TopicHeader};
+use signpost_remoting::client::Cause;
+use signpost_remoting::{ExtFields, RemotingCommand, request, response};
+use tokio::time::Instant;
+
+use super::TopicOverride;
+use super::holders::Reach;
+use super::pending::{self, PENDING_TOPICS, Todo, Todos};
+use crate::errors::{ServiceError, Unavailable};
+use crate::keyed_locks::KeyGuard;
+use crate::mutex::lock;
+use crate::routes::command::{BrokerName, RouteCommand, Topic};
+use crate::service::NameService;
+
+/// How long brokers have to confirm a change. A stock broker registers with all name servers first.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// How much of the caller's time is kept for what comes after the brokers.
+const RESERVE: Duration = Duration::from_millis(500);
+/// Another leader may have changed the topic since it was locked. The work has to begin again.
+const REPLACED: Unavailable = Unavailable::NotLeader { leader: None };
+
+/// A topic whose lock is held. The lock and the overrides end when this is dropped.
+pub(super) struct LockedTopic<'s> {
+    pub(super) service: &'s NameService,
+    pub(super) topic: &'s Topic,
+    pub(super) deadline: Instant,
+    /// What is left to do at each broker. [`Self::remember`] writes it to the pending row.
+    pub(super) left: Todos,
+    term: Term,
+    _lock: KeyGuard<'s, Topic>,
+}
+
+impl Drop for LockedTopic<'_> {
+    fn drop(&mut self) {
+        lock(&self.service.topics.overrides).remove(self.topic);
+    }
+}
+
+impl<'s> LockedTopic<'s> {
+    /// Waits for the lock. Then the published tables have everything that was acknowledged.
+    pub(super) async fn lock(
+        service: &'s NameService,
+        topic: &'s Topic,
+        deadline: Instant,
+    ) -> Result<Self, ServiceError> {
+        let _lock = service.topics.locks.lock(topic, deadline).await?;
+        let term = service.rounds.confirm_as_leader(deadline).await?.term;
+        let left = pending::of_topic(&service.published.load().tables, topic);
+        Ok(Self { service, topic, deadline, left, term, _lock })
+    }
+
+    /// Fails if another replica may have led meanwhile. The lock keeps out only the changes of this replica.
+    pub(super) fn require_same_term(&self) -> Result<(), ServiceError> {
+        if self.service.log.status().term > self.term { Err(REPLACED.into()) } else { Ok(()) }
+    }
+
+    /// Overrides whether the topic is accepted in the registrations of this broker.
+    pub(super) fn set_override(&self, broker: &BrokerName, rule: TopicOverride) {
+        let mut overrides = lock(&self.service.topics.overrides);
+        overrides.entry(self.topic.clone()).or_default().insert(broker.clone(), rule);
+    }
+
+    pub(super) fn set_left(&mut self, broker: &BrokerName, todo: Todo) {
+        match todo.is_done() {
+            true => self.left.remove(broker),
+            false => self.left.insert(broker.clone(), todo),
+        };
+    }
+
+    /// Remembers on all replicas what is left to do. The name service does this by itself: it must not be refused
+    /// because the caller's credential was removed meanwhile.
+    pub(super) async fn remember(&self) -> Result<(), ServiceError> {
+        let tables = &self.service.published.load().tables;
+        if pending::of_topic(tables, self.topic) == self.left {
+            return Ok(());
+        }
+        self.require_same_term()?;
+        // The leader may also change after that check. Then the tables refuse to replace a newer row.
+        let if_index = Some(tables.kv(PENDING_TOPICS, self.topic).map_or(0, |row| row.modified));
+        let (namespace, key) = (PENDING_TOPICS.to_owned(), self.topic.clone());
+        let command = match self.left.is_empty() {
+            true => RouteCommand::DeleteKv { namespace, key, if_index },
+            false => {
+                RouteCommand::PutKv { namespace, key, value: pending::encode(&self.left), if_index }
+            }
+        };
+        let caller = self.service.own_caller(PENDING_TOPICS);
+        match self.service.proposals.write(&caller, command, self.deadline).await {
+            Err(ServiceError::IndexMismatch { .. }) => Err(REPLACED.into()),
+            written => written.map(|_| ()),
+        }
+    }
+
+    /// Until when brokers may confirm.
+    pub(super) fn patience(&self) -> Instant {
+        let now = Instant::now();
+        let left = self.deadline.saturating_duration_since(now);
+        now + PATIENCE.min(left.saturating_sub(RESERVE.min(left / 4)))
+    }
+
+    /// Has one broker do what is left to do, and removes what it has done from `todo`.
+    ///
+    /// # Errors
+    /// Why something is left, and what happens next.
+    pub(super) async fn tell_broker(
+        &self,
+        name: &BrokerName,
+        todo: &mut Todo,
+        reach: &Reach,
+    ) -> Result<(), String> {
+        let broker = match reach {
+            Reach::Calls(broker) => *broker,
+            Reach::Asks(why) => {
+                todo.away = true;
+                return Err(format!("{why}; an embedded broker asks for it within seconds"));
+            }
+            Reach::Closed(why) => {
+                return Err(format!("{why}; change the topic there with mqadmin"));
+            }
+            Reach::Away => {
+                todo.away = true;
+                return Err("it has no master now; it gets the change when one registers".into());
+            }
+        };
+        let later = |why| format!("{why}; it gets the change when it is back");
+        let until = self.patience();
+        if let Some(index) = todo.delete {
+            let ext = TopicHeader { topic: self.topic.clone() }.to_ext();
+            let call = self.call(broker, request::DELETE_TOPIC_IN_BROKER, index, ext, until);
+            call.await.map_err(later)?;
+            todo.delete = None;
+            self.set_override(name, TopicOverride::Accepted);
+        }
+        if let Some(TopicPut { index, queues }) = &todo.put {
+            let header = CreateTopicHeader {
+                topic: self.topic.clone(),
+                read_queue_nums: queues.read_queue_nums,
+                write_queue_nums: queues.write_queue_nums,
+                perm: queues.perm,
+                topic_sys_flag: i32::try_from(queues.topic_sys_flag).unwrap_or_default(),
+                order: queues.order,
+            };
+            let ext = header.to_ext();
+            let ext = ext.with("defaultTopic", "TBW102").with("topicFilterType", "SINGLE_TAG");
+            let call = self.call(broker, request::UPDATE_AND_CREATE_TOPIC, *index, ext, until);
+            call.await.map_err(later)?;
+            todo.put = None;
+        }
+        Ok(())
+    }
+
+    /// Sends a broker the change that has this log index. The error says why it has not confirmed it.
+    async fn call(
+        &self,
+        broker: SocketAddr,
+        code: i32,
+        index: Index,
+        ext: ExtFields,
+        until: Instant,
+    ) -> Result<(), String> {
+        let client = self.service.topics.client.signing_with(self.service.key_for_brokers());
+        // A call may arrive late, on a connection that was given up. By the name cluster and its log index, an embedded
+        // broker ignores a change that is older than what it has done.
+        let cluster = self.service.log.status().cluster.map(|uuid| uuid.to_string());
+        let ext = ext.with(CHANGE_INDEX, index).with(CHANGE_CLUSTER, cluster.unwrap_or_default());
+        let command = RemotingCommand::request(code).with_ext(ext);
+        let address = broker.to_string();
+        let left = || until.saturating_duration_since(Instant::now());
+        let mut answer = client.invoke(&address, command.clone(), left()).await;
+        // The connection belonged to a process that has ended since. Doing a request twice does no harm.
+        if answer.as_ref().is_err_and(|error| matches!(error.cause(), Cause::Closed)) {
+            answer = client.invoke(&address, command, left()).await;
+        }
+        match answer {
+            Ok(answer) if answer.code == response::SUCCESS => Ok(()),
+            Ok(answer) => {
+                let remark = answer.remark.unwrap_or_else(|| format!("code {}", answer.code));
+                let advice = match answer.code {
+                    response::NO_PERMISSION => {
+                        " (`signpost access broker-key` sets the key with which replicas call brokers)"
+                    }
+                    _ => "",
+                };
+                Err(format!("it refuses: {}{advice}", remark.trim()))
+            }
+            Err(error) => Err(format!("it does not answer at {broker}: {}", error.cause())),
+        }
+    }
+}
