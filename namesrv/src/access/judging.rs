@@ -2,8 +2,6 @@
 
 #![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
 
-use std::fmt::{self, Display, Formatter};
-
 use serde::{Deserialize, Serialize};
 
 use super::caller::Identity;
@@ -70,30 +68,17 @@ impl<'a> Need<'a> {
 }
 
 /// Why a caller may not do something. Outcomes of log entries hold it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Denial {
-    /// Its role does not suffice.
+    #[error("this needs the role {needs}, not {has}")]
     Role { has: AccessRole, needs: AccessRole },
-    /// Its credential does not name this broker. `cluster` is None if the request names none.
+    /// `cluster` is None if the request names none.
+    #[error("the credential does not name the broker {}/{name}", cluster.as_deref().unwrap_or("*"))]
     Broker { cluster: Option<ClusterName>, name: BrokerName },
-    /// Its credential, or the proof that it has shown, was removed.
+    #[error("the credential, or this proof of it, was removed")]
     Removed,
-    /// It is not known who asks for it.
+    #[error("it is not known who asks for this")]
     Unnamed,
-}
-
-impl Display for Denial {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Role { has, needs } => write!(f, "this needs the role {needs}, not {has}"),
-            Self::Broker { cluster, name } => {
-                let cluster = cluster.as_deref().unwrap_or("*");
-                write!(f, "the credential does not name the broker {cluster}/{name}")
-            }
-            Self::Removed => f.write_str("the credential, or this proof of it, was removed"),
-            Self::Unnamed => f.write_str("it is not known who asks for this"),
-        }
-    }
 }
 
 impl Denial {
@@ -145,13 +130,9 @@ impl AccessTable {
         let is_foreign = |of: &&ClaimedBroker<'_>| {
             !brokers.iter().any(|pattern| pattern.holds(of.cluster, of.name))
         };
-        match claimed.iter().find(is_foreign) {
-            None => Ok(()),
-            Some(ClaimedBroker { cluster, name }) => {
-                let cluster = cluster.map(str::to_owned);
-                Err(Denial::Broker { cluster, name: (*name).to_owned() })
-            }
-        }
+        let Some(foreign) = claimed.iter().find(is_foreign) else { return Ok(()) };
+        let (cluster, name) = (foreign.cluster.map(str::to_owned), foreign.name.to_owned());
+        Err(Denial::Broker { cluster, name })
     }
 
     /// Whether a call with this need is refused if the rules do not allow it.

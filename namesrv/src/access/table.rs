@@ -24,14 +24,7 @@ pub struct AccessTable {
     /// Derived: the credential that has each proof, by the proof's label.
     owners: OrdMap<Name, Name>,
     /// Derived: the networks that prove something, the smallest first.
-    networks: Vec<KnownNetwork>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct KnownNetwork {
-    network: Network,
-    label: Name,
-    credential: Name,
+    networks: Vec<(Network, Identity)>,
 }
 
 /// The SHA-256 of a token, which is all that the table has of it.
@@ -86,11 +79,8 @@ impl AccessTable {
     /// The role of a caller as the table has it now.
     pub(crate) fn role_of(&self, identity: &Identity) -> AccessRole {
         match identity {
-            Identity::Anonymous => AccessRole::Anonymous,
             Identity::Operator { .. } => AccessRole::Admin,
-            Identity::Credential { .. } => {
-                self.shown(identity).map_or(AccessRole::Anonymous, |credential| credential.role)
-            }
+            _ => self.shown(identity).map_or(AccessRole::Anonymous, |credential| credential.role),
         }
     }
 
@@ -122,9 +112,8 @@ impl AccessTable {
 
     /// The broker that may call from this address without any other proof.
     pub(crate) fn neighbour(&self, address: IpAddr) -> Option<Identity> {
-        let known = self.networks.iter().find(|known| known.network.contains(address))?;
-        let (name, proof) = (known.credential.clone(), known.label.clone());
-        Some(Identity::Credential { name, proof })
+        let known = self.networks.iter().find(|(network, _)| network.contains(address));
+        known.map(|(_, identity)| identity.clone())
     }
 
     fn owner(&self, label: &str) -> Option<(Identity, &Proof)> {
@@ -213,8 +202,9 @@ impl AccessTable {
         Ok(Some(AccessWrite::Credential(name.clone(), Some(after))))
     }
 
-    pub(crate) fn set_settings(&mut self, settings: AccessSettings) {
-        self.settings = settings;
+    /// Replaces the settings. Returns the former ones.
+    pub(crate) fn set_settings(&mut self, settings: AccessSettings) -> AccessSettings {
+        std::mem::replace(&mut self.settings, settings)
     }
 
     /// Sets or removes a credential. Returns the former one.
@@ -241,17 +231,17 @@ impl AccessTable {
         before
     }
 
-    fn derive_networks(&self) -> Vec<KnownNetwork> {
+    fn derive_networks(&self) -> Vec<(Network, Identity)> {
         let from = (Bound::Included(label::NETWORK), Bound::Unbounded);
         let mut networks = Vec::new();
         for (label, credential) in self.owners.range::<_, str>(from) {
             let Some(text) = label.strip_prefix(label::NETWORK) else { break };
             if let Ok(network) = text.parse::<Network>() {
-                let (label, credential) = (label.clone(), credential.clone());
-                networks.push(KnownNetwork { network, label, credential });
+                let (name, proof) = (credential.clone(), label.clone());
+                networks.push((network, Identity::Credential { name, proof }));
             }
         }
-        networks.sort_by_key(|known| std::cmp::Reverse(known.network.prefix()));
+        networks.sort_by_key(|(network, _)| std::cmp::Reverse(network.prefix()));
         networks
     }
 

@@ -7,12 +7,11 @@ use signpost_api::{Explanation, Finding};
 
 use super::shown;
 use crate::routes::command::{AccessMode, QueueConfig};
-use crate::routes::{Action, Drain, Event, RouteTables, span};
+use crate::routes::{Action, Drain, Event, RouteTables, WRITE, span};
 use crate::topics::pending;
 
-/// The bits of RocketMQ's `PermName`.
+/// The read bit of RocketMQ's `PermName`.
 const READ: u32 = 4;
-const WRITE: u32 = 2;
 
 /// How many findings an answer has at most.
 pub(crate) const FINDINGS_MAX: usize = 100;
@@ -97,7 +96,7 @@ fn of_drain(
 /// What is wrong with the group of this broker name, as far as the tables show it.
 fn of_group(tables: &RouteTables, broker: &str) -> Option<Finding> {
     let group = tables.group(broker)?;
-    let what = match tables.broker(broker).is_some_and(|row| row.addresses.contains_key(&0)) {
+    let what = match tables.has_master(broker) {
         false => "whose elected master is not registered",
         true if group.in_sync.len() == 1 => {
             "without a slave in sync: if its master is down nobody takes over, and a master that must have \
@@ -144,11 +143,8 @@ fn of_queues(
             }
             other => {
                 let known = other.filter(|event| event.names(topic));
-                add(
-                    "read-only",
-                    format!("on {broker} its perm is {perm}: nobody may write"),
-                    known,
-                );
+                let detail = format!("on {broker} its perm is {perm}: nobody may write");
+                add("read-only", detail, known);
             }
         }
     } else if write_queues == 0 {

@@ -4,21 +4,14 @@ use std::sync::Arc;
 
 use signpost_raft::machine::Index;
 
-use super::command::{Caller, Refusal, RouteCommand, RouteOutcome};
+use super::command::{Refusal, RouteCommand, RouteOutcome};
 use super::group::GroupChange;
-use super::row::{Name, Row};
+use super::row::Row;
 use super::tables::RouteTables;
 use crate::access::{
-    ACCESS_VERSION, AccessChange, AccessMode, AccessSettings, AccessTable, AccessWrite, Credential,
-    Denial, Identity, Need,
+    ACCESS_VERSION, AccessChange, AccessMode, AccessSettings, AccessTable, AccessWrite, Denial,
+    Identity, Need,
 };
-
-/// A command that may be applied, and what its log entry says about it.
-pub(super) struct AdmittedCommand {
-    pub(super) command: RouteCommand,
-    pub(super) caller: Option<Caller>,
-    pub(super) time_ms: Option<u64>,
-}
 
 impl RouteCommand {
     /// The rights that a caller needs for this command. `None` means that nobody can ask for it.
@@ -72,87 +65,46 @@ impl RouteTables {
 
     /// Decides whether a command may be applied. The caller was allowed to ask for it when it was proposed, but its
     /// credential may have been removed since.
-    pub(super) fn admit_command(&self, command: RouteCommand) -> Result<AdmittedCommand, Refusal> {
-        let unnamed = |command, time_ms| Ok(AdmittedCommand { command, caller: None, time_ms });
+    pub(super) fn admit_command(&self, command: &RouteCommand) -> Result<(), Refusal> {
+        let unnamed = Err(Refusal::Denied(Denial::Unnamed));
         match command {
             RouteCommand::By { .. } if self.cluster_version < ACCESS_VERSION => {
                 Err(Refusal::ClusterVersion { current: self.cluster_version })
             }
-            RouteCommand::By { caller, time_ms, command } => {
-                let judged = match command.need() {
-                    Some(need) => self.admit_caller(&caller.identity, &need),
-                    None => Err(Denial::Unnamed),
-                };
-                judged.map_err(Refusal::Denied)?;
-                Ok(AdmittedCommand {
-                    command: *command,
-                    caller: Some(caller),
-                    time_ms: Some(time_ms),
-                })
-            }
+            RouteCommand::By { caller, command, .. } => match command.need() {
+                Some(need) => self.admit_caller(&caller.identity, &need).map_err(Refusal::Denied),
+                None => unnamed,
+            },
             // Only a leader proposes these, for itself.
-            own @ (RouteCommand::Expire(_) | RouteCommand::SetClusterVersion(_)) => {
-                unnamed(own, None)
-            }
-            own @ RouteCommand::ExpireAt { time_ms, .. } => unnamed(own, Some(time_ms)),
+            RouteCommand::Expire(_)
+            | RouteCommand::ExpireAt { .. }
+            | RouteCommand::SetClusterVersion(_) => Ok(()),
             RouteCommand::ChangeAccess(_)
             | RouteCommand::ChangeDrain { .. }
-            | RouteCommand::ChangeGroup { .. } => Err(Refusal::Denied(Denial::Unnamed)),
+            | RouteCommand::ChangeGroup { .. } => unnamed,
             // It was proposed before callers were named.
-            _ if self.access.mode() == AccessMode::Enforced => {
-                Err(Refusal::Denied(Denial::Unnamed))
-            }
-            command => unnamed(command, None),
+            _ if self.access.mode() == AccessMode::Enforced => unnamed,
+            _ => Ok(()),
         }
     }
 
     pub(super) fn change_access(&mut self, index: Index, change: AccessChange) -> RouteOutcome {
         match self.access.decide(index, change) {
-            Ok(Some(write)) => {
-                self.write_access(write);
-                RouteOutcome::Written { changed: 1 }
-            }
-            Ok(None) => RouteOutcome::Written { changed: 0 },
-            Err(conflict) => RouteOutcome::Refused(Refusal::Access(conflict)),
-        }
-    }
-
-    fn write_access(&mut self, write: AccessWrite) {
-        let (went, came) = match write {
-            AccessWrite::Settings(settings) => {
-                let went = settings_row(self.access.settings());
-                let came = settings_row(&settings);
+            Ok(Some(AccessWrite::Settings(settings))) => {
+                let (went, came) = (settings_row(self.access.settings()), settings_row(&settings));
                 Arc::make_mut(&mut self.access).set_settings(settings);
-                (went, came)
+                self.replace_in_digest(went, came, |row| row);
             }
-            AccessWrite::Credential(name, credential) => {
-                let credential = credential.map(Arc::new);
-                let table = Arc::make_mut(&mut self.access);
-                let went = table.set_credential(&name, credential.clone());
+            Ok(Some(AccessWrite::Credential(name, credential))) => {
+                let came = credential.map(Arc::new);
+                let went = Arc::make_mut(&mut self.access).set_credential(&name, came.clone());
                 let row = |credential| Row::Credential { name: name.clone(), credential };
-                (went.map(row), credential.map(row))
+                self.replace_in_digest(went, came, row);
             }
-        };
-        self.replace_in_digest(went, came);
-    }
-
-    /// Takes the settings of a snapshot. Returns whether there were some already.
-    pub(super) fn load_access_settings(&mut self, settings: AccessSettings) -> bool {
-        let is_second = settings_row(self.access.settings()).is_some();
-        Arc::make_mut(&mut self.access).set_settings(settings);
-        is_second
-    }
-
-    /// Takes a credential of a snapshot. Returns whether there was one already.
-    pub(super) fn load_credential(&mut self, name: &Name, credential: Arc<Credential>) -> bool {
-        Arc::make_mut(&mut self.access).set_credential(name, Some(credential)).is_some()
-    }
-
-    pub(super) fn check_access(&self) -> Result<(), String> {
-        if self.cluster_version < ACCESS_VERSION && *self.access != AccessTable::default() {
-            return Err("there is access control, which the cluster's version does not have".into());
+            Ok(None) => return RouteOutcome::Written { changed: 0 },
+            Err(conflict) => return RouteOutcome::Refused(Refusal::Access(conflict)),
         }
-        self.access.check()
+        RouteOutcome::Written { changed: 1 }
     }
 }
 

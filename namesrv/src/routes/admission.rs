@@ -61,13 +61,8 @@ impl Change<'_> {
             base: Some(self.base),
             topics: topics.map(|(topic, queues, _)| (*topic, *queues)).collect(),
             gone: self.difference.gone.iter().map(|topic| topic.to_string()).collect(),
-            protocol: whole.protocol,
-            claim: whole.claim,
-            data_version: whole.data_version,
-            lease_ttl_ms: whole.lease_ttl_ms,
-            enable_acting_master: whole.enable_acting_master,
-            takeover: whole.takeover,
             mappings: self.mappings(whole),
+            ..*whole
         }
     }
 
@@ -144,8 +139,9 @@ impl RouteTables {
         pace: &mut Pace,
     ) -> Admission<'a> {
         let unchanged = Admission::Unchanged { epoch: live.epoch };
+        let stale = Admission::Refused(Refusal::Stale { highest: live.claim });
         if claim.seq < live.claim.seq {
-            return Admission::Refused(Refusal::Stale { highest: live.claim });
+            return stale;
         }
         let current = self.filter_servers(&register.key);
         let filter_servers = register.filter_servers.as_deref().unwrap_or(current);
@@ -156,11 +152,7 @@ impl RouteTables {
         let difference =
             Difference::of_register(live, register, filter_servers, has_its_queues, pace).await;
         if claim.seq == live.claim.seq {
-            return if difference.is_empty() {
-                unchanged
-            } else {
-                Admission::Refused(Refusal::Stale { highest: live.claim })
-            };
+            return if difference.is_empty() { unchanged } else { stale };
         }
         if register.base.is_some_and(|base| base != live.base()) {
             return Admission::Refused(Refusal::Moved { epoch: live.epoch });
@@ -225,27 +217,15 @@ impl RouteTables {
         patch: &'a Patch,
         pace: &mut Pace,
     ) -> Admission<'a> {
-        if let Some(highest) = self.superseding(&patch.key, Some(patch.claim.incarnation)) {
-            return Admission::Refused(Refusal::Superseded { highest });
-        }
-        let Some(live) = self.registration(&patch.key) else {
-            return Admission::Refused(Refusal::NotRegistered);
+        let live = match self.meant(&patch.key, Some(patch.claim.incarnation), patch.epoch) {
+            Ok(live) => live,
+            Err(refusal) => return Admission::Refused(refusal),
         };
-        if patch.claim.incarnation > live.claim.incarnation {
-            return Admission::Refused(Refusal::NotRegistered);
-        }
-        if patch.epoch != live.epoch {
-            return Admission::Refused(Refusal::Moved { epoch: live.epoch });
-        }
         let filter_servers = self.filter_servers(&patch.key);
         let difference = Difference::of_patch(live, patch, filter_servers, pace).await;
         if patch.claim.seq > live.claim.seq {
-            return Admission::Change(Change {
-                base: live.base(),
-                claim: patch.claim,
-                difference,
-                mappings: None,
-            });
+            let (base, claim) = (live.base(), patch.claim);
+            return Admission::Change(Change { base, claim, difference, mappings: None });
         }
         if patch.claim.seq == live.claim.seq && difference.is_empty() {
             return Admission::Unchanged { epoch: live.epoch };
@@ -283,6 +263,16 @@ impl RouteTables {
         incarnation: Option<u64>,
         epoch: Index,
     ) -> Result<u64, Refusal> {
+        Ok(self.meant(key, incarnation, epoch)?.lease_ttl_ms)
+    }
+
+    /// The live registration, if it is the one that a heartbeat, a patch or an expiry means.
+    pub(super) fn meant(
+        &self,
+        key: &BrokerKey,
+        incarnation: Option<u64>,
+        epoch: Index,
+    ) -> Result<&Registration, Refusal> {
         if let Some(highest) = self.superseding(key, incarnation) {
             return Err(Refusal::Superseded { highest });
         }
@@ -293,7 +283,7 @@ impl RouteTables {
         if live.epoch != epoch {
             return Err(Refusal::Moved { epoch: live.epoch });
         }
-        Ok(live.lease_ttl_ms)
+        Ok(live)
     }
 
     /// The claim of a newer process than this one, if any is known.

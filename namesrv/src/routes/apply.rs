@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use signpost_raft::machine::Index;
 
-use super::access::AdmittedCommand;
 use super::command::{Caller, Denial, Refusal, RouteCommand, RouteOutcome};
 use super::events::Summary;
 use super::pace::{Pace, at_once};
 use super::planted;
+use super::row::Row;
 use super::tables::RouteTables;
 
 impl RouteTables {
@@ -31,9 +31,15 @@ impl RouteTables {
         pace: &mut Pace,
     ) -> RouteOutcome {
         pace.command().await;
-        let AdmittedCommand { command, caller, time_ms } = match self.admit_command(command) {
-            Ok(admitted) => admitted,
-            Err(refusal) => return RouteOutcome::Refused(refusal),
+        if let Err(refusal) = self.admit_command(&command) {
+            return RouteOutcome::Refused(refusal);
+        }
+        let (command, caller, time_ms) = match command {
+            RouteCommand::By { caller, time_ms, command } => {
+                (*command, Some(caller), Some(time_ms))
+            }
+            RouteCommand::ExpireAt { time_ms, .. } => (command, None, Some(time_ms)),
+            _ => (command, None, None),
         };
         let summary = Summary::of(&command);
         let outcome =
@@ -71,10 +77,10 @@ impl RouteTables {
                 self.delete_topic(index, &topic, cluster.as_deref(), pace).await
             }
             RouteCommand::PutKv { namespace, key, value, if_index } => {
-                self.put_kv(index, &namespace, &key, &value, if_index)
+                self.set_kv(index, &namespace, &key, Some(&value), if_index)
             }
             RouteCommand::DeleteKv { namespace, key, if_index } => {
-                self.delete_kv(index, &namespace, &key, if_index)
+                self.set_kv(index, &namespace, &key, None, if_index)
             }
             RouteCommand::SetClusterVersion(version) => self.raise_cluster_version(version),
             RouteCommand::ChangeAccess(change) => self.change_access(index, change),
@@ -84,7 +90,7 @@ impl RouteTables {
             RouteCommand::ChangeGroup { cluster, name, change } => {
                 self.change_group(index, (&cluster, &name), &change, pace).await
             }
-            // `admit_command` has removed the outer `By`. A second one inside it is not allowed.
+            // The outer `By` was removed above. A second one inside it is not allowed.
             RouteCommand::By { .. } => unnamed,
         }
     }
@@ -94,7 +100,8 @@ impl RouteTables {
         if version <= self.cluster_version {
             return RouteOutcome::Written { changed: 0 };
         }
-        self.set_cluster_version(version);
+        self.replace_in_digest(Some(self.cluster_version), Some(version), Row::ClusterVersion);
+        self.cluster_version = version;
         RouteOutcome::Written { changed: 1 }
     }
 }

@@ -9,6 +9,7 @@ use super::access::access_rows;
 use super::command::BrokerKey;
 use super::row::{Name, Row};
 use super::tables::{NameIndex, RouteTables};
+use crate::access::{ACCESS_VERSION, AccessTable};
 
 impl RouteTables {
     /// The digest, computed from all rows.
@@ -24,8 +25,13 @@ impl RouteTables {
         self.check_live()?;
         self.check_addresses()?;
         self.check_topics()?;
-        self.check_access()?;
-        self.check_groups()?;
+        if self.cluster_version < ACCESS_VERSION && *self.access != AccessTable::default() {
+            return Err("there is access control, which the cluster's version does not have".into());
+        }
+        self.access.check()?;
+        if let Some((name, _)) = self.groups().find(|(_, group)| !group.is_sound()) {
+            return Err(format!("the master or the in-sync set of {name} are not its members"));
+        }
         if self.names != self.derive_names() {
             return Err("the index of broker names is not what topics and live brokers say".into());
         }
@@ -113,6 +119,7 @@ impl RouteTables {
 
     /// All rows of the replicated tables in canonical order.
     pub(super) fn into_rows(self) -> impl Iterator<Item = Row> + Send {
+        let filters = self.filter_servers.into_iter();
         std::iter::once(Row::ClusterVersion(self.cluster_version))
             .chain(self.topics.into_iter().flat_map(|(topic, row)| {
                 let head = Row::Topic {
@@ -132,11 +139,7 @@ impl RouteTables {
                 names.map(move |broker| Row::ClusterMember { cluster: cluster.clone(), broker })
             }))
             .chain(self.live.into_iter().map(|(_, registration)| Row::Live(registration)))
-            .chain(
-                self.filter_servers
-                    .into_iter()
-                    .map(|(key, servers)| Row::FilterServers { key, servers }),
-            )
+            .chain(filters.map(|(key, servers)| Row::FilterServers { key, servers }))
             .chain(self.kv.into_iter().flat_map(|(namespace, rows)| {
                 let head = Row::KvNamespace(namespace.clone());
                 std::iter::once(head).chain(rows.into_iter().map(move |(key, row)| Row::Kv {
@@ -145,7 +148,7 @@ impl RouteTables {
                     row,
                 }))
             }))
-            .chain(self.fences.into_rows())
+            .chain(self.fences.into_sorted().map(Row::fence))
             .chain(access_rows(&self.access))
             .chain(self.drains.into_iter().map(|(broker, drain)| Row::Drain { broker, drain }))
             .chain(self.groups.into_iter().map(|(name, group)| Row::Group { name, group }))

@@ -6,17 +6,29 @@
 #![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use signpost_raft::machine::Index;
 
 use super::group::{GroupChange, GroupRefusal};
-pub use super::names::{BrokerName, ClusterName, Name, Topic};
 pub use super::topic_list::{QueueConfig, TopicList};
 pub use crate::access::{
     AccessChange, AccessConflict, AccessMode, AccessRole, BrokerPattern, BrokersKey, Caller,
     Credential, Denial, Identity, KnownProof, Proof, SealedSecret,
 };
+
+/// RocketMQ's name of a broker group: a master and its slaves share it.
+pub type BrokerName = String;
+
+/// The name of a topic.
+pub type Topic = String;
+
+/// The name of a cluster of brokers.
+pub type ClusterName = String;
+
+/// The name of a topic, broker, cluster or namespace as the tables hold it: they share its memory.
+pub type Name = Arc<str>;
 
 /// The identity of a broker. Its address may change, its identity does not.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

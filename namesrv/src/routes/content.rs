@@ -8,7 +8,7 @@ use serde::Serialize;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::command::{Name, QueueConfig, QueueMapping};
-use super::work::count_hash;
+use super::pace::count_hash;
 
 /// A hash for each topic of a registration, and their sum.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

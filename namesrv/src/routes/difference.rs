@@ -44,7 +44,18 @@ impl<'a> Difference<'a> {
         // new, a listed topic whose queues were deleted counts as created again.
         let may_return =
             |topic: &str| register.protocol == Protocol::Remoting && !has_its_queues(topic);
-        let topics = changed_topics(content, register, known_stay, may_return, pace).await;
+        let mut topics = Vec::new();
+        for (topic, queues) in register.topics.iter() {
+            pace.row().await;
+            let known = content.get(topic);
+            if known_stay && known.is_some() {
+                continue;
+            }
+            let hash = topic_hash(queues, register.mappings.get(topic));
+            if known != Some(hash) || may_return(topic) {
+                topics.push((topic, queues, hash));
+            }
+        }
         let gone = if register.base.is_none() && register.protocol == Protocol::Http {
             unlisted(content.iter().map(|(name, _)| name), register.topics.names(), pace).await
         } else {
@@ -73,8 +84,16 @@ impl<'a> Difference<'a> {
         }
         let deleted = patch.topics.iter().filter(|(_, queues)| queues.is_none());
         let gone = known(&live.content, deleted.map(|(topic, _)| topic), pace).await;
-        let data_version = patch.data_version.unwrap_or(live.data_version);
-        let rest_hash = rest_hash_with(live, data_version, filter_servers);
+        let rest_hash = hash_of(&Rest {
+            protocol: live.protocol,
+            address: &live.address,
+            ha_address: &live.ha_address,
+            data_version: patch.data_version.unwrap_or(live.data_version),
+            lease_ttl_ms: live.lease_ttl_ms,
+            enable_acting_master: live.enable_acting_master,
+            zone: live.zone.as_deref(),
+            filter_servers,
+        });
         Self { topics, gone, rest_hash, rest_changed: rest_hash != live.rest_hash }
     }
 }
@@ -95,28 +114,6 @@ pub(super) async fn unlisted<'n>(
         }
     }
     unlisted
-}
-
-async fn changed_topics<'a>(
-    content: &Content,
-    register: &'a Register,
-    known_stay: bool,
-    may_return: impl Fn(&str) -> bool,
-    pace: &mut Pace,
-) -> Vec<(&'a str, &'a QueueConfig, u64)> {
-    let mut changed = Vec::new();
-    for (topic, queues) in register.topics.iter() {
-        pace.row().await;
-        let known = content.get(topic);
-        if known_stay && known.is_some() {
-            continue;
-        }
-        let hash = topic_hash(queues, register.mappings.get(topic));
-        if known != Some(hash) || may_return(topic) {
-            changed.push((topic, queues, hash));
-        }
-    }
-    changed
 }
 
 async fn known<'b>(
@@ -157,24 +154,6 @@ pub(super) fn rest_hash_of(register: &Register, filter_servers: &[String]) -> u6
         lease_ttl_ms: register.lease_ttl_ms,
         enable_acting_master: register.enable_acting_master,
         zone: register.zone.as_deref(),
-        filter_servers,
-    })
-}
-
-/// The hash of the rest of a live registration with another data version.
-fn rest_hash_with(
-    live: &Registration,
-    data_version: DataVersion,
-    filter_servers: &[String],
-) -> u64 {
-    hash_of(&Rest {
-        protocol: live.protocol,
-        address: &live.address,
-        ha_address: &live.ha_address,
-        data_version,
-        lease_ttl_ms: live.lease_ttl_ms,
-        enable_acting_master: live.enable_acting_master,
-        zone: live.zone.as_deref(),
         filter_servers,
     })
 }

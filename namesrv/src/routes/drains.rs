@@ -11,6 +11,7 @@ use super::command::{Caller, DrainChange, QueueConfig, Refusal, RouteOutcome};
 use super::row::{BrokerRow, Drain, Name, Row};
 use super::tables::RouteTables;
 use super::topics::WRITE;
+use super::write::replace;
 
 impl RouteTables {
     pub(crate) fn drain(&self, broker: &str) -> Option<&Arc<Drain>> {
@@ -31,7 +32,7 @@ impl RouteTables {
     pub(crate) fn takes_messages(&self, broker: &str, queues: &QueueConfig) -> bool {
         self.shown_perm(broker, queues) & WRITE != 0
             && queues.write_queues > 0
-            && self.broker(broker).is_some_and(|row| row.addresses.contains_key(&0))
+            && self.has_master(broker)
     }
 
     /// The topics whose messages no other broker than this one takes.
@@ -69,21 +70,14 @@ impl RouteTables {
                 return RouteOutcome::Written { changed: 0 };
             }
         };
-        self.put_drain(index, self.name(broker), drain.map(Arc::new));
-        RouteOutcome::Written { changed: 1 }
-    }
-
-    fn put_drain(&mut self, index: Index, broker: Name, drain: Option<Arc<Drain>>) {
-        let before = match &drain {
-            Some(drain) => self.drains.insert(broker.clone(), Arc::clone(drain)),
-            None => self.drains.remove(&broker),
-        };
+        let (broker, drain) = (self.name(broker), drain.map(Arc::new));
+        let before = replace(&mut self.drains, &broker, drain.clone());
         let is_switched = before.is_some() != drain.is_some();
-        let row = |drain| Row::Drain { broker: broker.clone(), drain };
-        self.replace_in_digest(before.map(row), drain.map(row));
+        self.replace_in_digest(before, drain, |drain| Row::Drain { broker: broker.clone(), drain });
         // The routes of all its topics change with the broker's own row.
         if is_switched && let Some(row) = self.broker(&broker) {
             self.put_broker(index, &broker, BrokerRow::clone(row), true);
         }
+        RouteOutcome::Written { changed: 1 }
     }
 }

@@ -98,41 +98,24 @@ impl RouteTables {
     }
 
     fn change_topic(&mut self, index: Index, topic: &Name, change: &ChangeOfTopics) {
-        match change {
-            ChangeOfTopics::Began { perm_mask: None, .. }
-            | ChangeOfTopics::Changed { perm_mask: None, .. } => {}
-            ChangeOfTopics::Began { register, broker, perm_mask: Some(perm_mask) } => {
-                match register.topics.get(topic) {
-                    Some(queues) => {
-                        let mapping = register.mappings.get(&**topic);
-                        self.register_queue(index, topic, broker, (queues, mapping), *perm_mask);
-                    }
-                    None if register.protocol == Protocol::Http => {
-                        self.unregister_queue(index, topic, broker)
-                    }
-                    None => {}
-                }
+        let (topics, mappings, broker, perm_mask, may_be_gone) = match change {
+            ChangeOfTopics::Began { register, broker, perm_mask } => {
+                let lists_all = register.protocol == Protocol::Http;
+                (&register.topics, &register.mappings, broker, perm_mask, lists_all)
             }
-            ChangeOfTopics::Changed {
-                topics,
-                mappings,
-                gone,
-                broker,
-                perm_mask: Some(perm_mask),
-            } => {
-                if let Some(queues) = topics.get(topic) {
-                    let mapping = mappings.get(&**topic);
-                    self.register_queue(index, topic, broker, (queues, mapping), *perm_mask);
-                } else if gone.binary_search(topic).is_ok() {
-                    self.unregister_queue(index, topic, broker);
-                }
-            }
-            ChangeOfTopics::AllTopicsOfBroker { broker, change: BrokerQueuesChange::Removed } => {
-                self.take_queue(index, topic, broker);
+            ChangeOfTopics::Changed { topics, mappings, gone, broker, perm_mask } => {
+                (topics, mappings, broker, perm_mask, gone.binary_search(topic).is_ok())
             }
             ChangeOfTopics::AllTopicsOfBroker { broker, change } => {
-                self.set_write_bit(index, topic, broker, *change == BrokerQueuesChange::Writable);
+                self.change_queue(index, topic, broker, *change);
+                return;
             }
+        };
+        let Some(perm_mask) = *perm_mask else { return };
+        if let Some(queues) = topics.get(topic) {
+            self.register_queue(index, topic, broker, (queues, mappings.get(&**topic)), perm_mask);
+        } else if may_be_gone {
+            self.unregister_queue(index, topic, broker);
         }
     }
 }

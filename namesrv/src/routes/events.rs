@@ -1,6 +1,5 @@
 //! What the history says of each command. Snapshots store these types, so variants are only ever appended.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -63,10 +62,6 @@ impl Action {
             Self::MembersChanged => ("cluster", "members-changed"),
             Self::UpgradeFinished => ("cluster", "upgrade-finished"),
         }
-    }
-
-    pub(super) fn is_of_broker(self) -> bool {
-        self.names().0 == "broker"
     }
 }
 
@@ -172,7 +167,6 @@ impl Summary {
 
     /// The members of the name cluster are these now.
     pub(super) fn of_members(voters: &[NodeId], learners: &[NodeId]) -> Self {
-        let list = |ids: &[NodeId]| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
         let detail = match learners {
             [] => format!("voters {}", list(voters)),
             _ => format!("voters {}; learners {}", list(voters), list(learners)),
@@ -189,18 +183,13 @@ impl Summary {
     }
 
     fn of_group(name: &str, change: &GroupChange) -> Self {
-        let list =
-            |ids: &BTreeSet<u64>| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
         let detail = match change {
             GroupChange::Elect { id, cause, former_epoch } => {
-                return summary(
-                    Action::MasterElected,
-                    name,
-                    format!(
-                        "member {id} (cause: {}), after epoch {former_epoch}; it alone is in sync",
-                        cause.name()
-                    ),
+                let cause = cause.name();
+                let detail = format!(
+                    "member {id} (cause: {cause}), after epoch {former_epoch}; it alone is in sync"
                 );
+                return summary(Action::MasterElected, name, detail);
             }
             GroupChange::ClaimId { id, .. } => format!("member {id} is new"),
             GroupChange::Join { id, address } => format!("member {id} is at {address}"),
@@ -237,6 +226,10 @@ impl Summary {
         };
         summary(Action::AccessChanged, subject, detail)
     }
+}
+
+fn list<'i>(ids: impl IntoIterator<Item = &'i u64>) -> String {
+    ids.into_iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }
 
 fn role(key: &BrokerKey) -> String {

@@ -13,6 +13,7 @@ use super::group::{ADOPTED_EPOCH_MAX, Group, GroupChange, GroupRefusal, Register
 use super::pace::Pace;
 use super::row::{Name, Registration, Row};
 use super::tables::RouteTables;
+use super::write::replace;
 
 /// How many groups there may be.
 const GROUPS_MAX: usize = 10_000;
@@ -59,10 +60,8 @@ impl RouteTables {
     /// moment, and a slave that learns no master from the answer asks again only after 30 s.
     pub(super) fn elected_master_of(&self, slave: &BrokerKey) -> Option<&Arc<Registration>> {
         let address = self.group(&slave.name).filter(|_| slave.id != 0)?.master_address()?;
-        let mut named = self.registrations_of(&slave.name);
-        named.find(|live| {
-            *live.address == *address && live.key.cluster == slave.cluster && *live.key != *slave
-        })
+        let mut named = self.registrations_of(&slave.name).filter(|live| *live.key != *slave);
+        named.find(|live| *live.address == *address && live.key.cluster == slave.cluster)
     }
 
     pub(super) async fn change_group(
@@ -91,28 +90,12 @@ impl RouteTables {
         let is_deposed = after.as_ref().zip(live).is_some_and(|(group, live)| {
             group.has_replaced(&live.address, live.data_version.state_version)
         });
-        self.put_group(self.name(name), after);
+        let name = self.name(name);
+        let before = replace(&mut self.groups, &name, after.clone());
+        self.replace_in_digest(before, after, |group| Row::Group { name: name.clone(), group });
         if is_deposed {
             self.remove_with_queues(index, &key, None, RegistrationEvent::Deposed, pace).await;
         }
         RouteOutcome::Written { changed: 1 }
-    }
-
-    fn put_group(&mut self, name: Name, group: Option<Arc<Group>>) {
-        let before = match &group {
-            Some(group) => self.groups.insert(name.clone(), Arc::clone(group)),
-            None => self.groups.remove(&name),
-        };
-        let row = |group| Row::Group { name: name.clone(), group };
-        self.replace_in_digest(before.map(row), group.map(row));
-    }
-
-    pub(super) fn check_groups(&self) -> Result<(), String> {
-        match self.groups().find(|(_, group)| !group.is_sound()) {
-            Some((name, _)) => {
-                Err(format!("the master or the in-sync set of {name} are not its members"))
-            }
-            None => Ok(()),
-        }
     }
 }

@@ -49,7 +49,7 @@ impl Event {
 
     /// The broker name that it is about.
     pub(crate) fn broker(&self) -> Option<&str> {
-        self.summary.action.is_of_broker().then_some(&*self.summary.subject)
+        (self.summary.action.names().0 == "broker").then_some(&*self.summary.subject)
     }
 }
 

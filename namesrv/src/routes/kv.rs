@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use signpost_api::PENDING_TOPICS;
 use signpost_raft::machine::Index;
 
 use super::command::{Refusal, RouteOutcome};
-use super::row::{KvRow, Name};
+use super::row::{KvRow, Name, Row};
 use super::tables::RouteTables;
+use super::write::{replace, stored_name};
 
 /// The namespace of order topic configuration: topic → `broker:queues;broker:queues`.
 pub const ORDER_TOPIC_CONFIG: &str = "ORDER_TOPIC_CONFIG";
@@ -25,12 +27,13 @@ impl RouteTables {
         Some(self.kv.get(namespace)?.iter())
     }
 
-    pub(super) fn put_kv(
+    /// Sets a key, or without a value deletes it.
+    pub(super) fn set_kv(
         &mut self,
         index: Index,
         namespace: &str,
         key: &str,
-        value: &str,
+        value: Option<&str>,
         if_index: Option<Index>,
     ) -> RouteOutcome {
         let before = self.kv(namespace, key);
@@ -38,37 +41,48 @@ impl RouteTables {
         if if_index.is_some_and(|expected| expected != modified) {
             return RouteOutcome::Refused(Refusal::IndexMismatch { modified });
         }
-        if before.is_some_and(|row| *row.value == *value) {
+        if before.map(|row| &*row.value) == value {
             return RouteOutcome::Written { changed: 0 };
         }
-        self.put_kv_row(namespace, key, KvRow { value: value.into(), modified: index });
-        self.touch_order_conf(index, namespace, key);
-        RouteOutcome::Written { changed: 1 }
-    }
-
-    pub(super) fn delete_kv(
-        &mut self,
-        index: Index,
-        namespace: &str,
-        key: &str,
-        if_index: Option<Index>,
-    ) -> RouteOutcome {
-        let modified = self.kv(namespace, key).map_or(0, |row| row.modified);
-        if if_index.is_some_and(|expected| expected != modified) {
-            return RouteOutcome::Refused(Refusal::IndexMismatch { modified });
-        }
-        if !self.remove_kv_row(namespace, key) {
-            return RouteOutcome::Written { changed: 0 };
-        }
-        self.touch_order_conf(index, namespace, key);
-        RouteOutcome::Written { changed: 1 }
-    }
-
-    /// A route's `modified` must also grow when its order configuration is deleted. Then no row is left that could
-    /// hold the index, so the topic holds it.
-    fn touch_order_conf(&mut self, index: Index, namespace: &str, key: &str) {
+        let row = value.map(|value| Arc::new(KvRow { value: value.into(), modified: index }));
+        self.set_kv_row(namespace, key, row);
+        // A route's `modified` must also grow when its order configuration is deleted. Then no row is left that could
+        // hold the index, so the topic holds it.
         if namespace == ORDER_TOPIC_CONFIG {
             self.stamp_order_conf(index, key);
         }
+        RouteOutcome::Written { changed: 1 }
+    }
+
+    fn set_kv_row(&mut self, namespace: &str, key: &str, row: Option<Arc<KvRow>>) {
+        let namespace = stored_name(&self.kv, namespace);
+        if !self.kv.contains_key(&namespace) {
+            self.add_share(Row::KvNamespace(namespace.clone()).share());
+        }
+        let rows = self.kv.entry(namespace.clone()).or_default();
+        let key = stored_name(rows, key);
+        let before = replace(rows, &key, row.clone());
+        let kv = |row| Row::Kv { namespace: namespace.clone(), key: key.clone(), row };
+        self.replace_in_digest(before, row, kv);
+        self.changes.kv.insert((namespace, key));
+    }
+
+    /// The KV configuration that users have written: namespace, key and value, sorted.
+    pub fn users_kv(&self) -> impl Iterator<Item = (&str, &str, &str)> {
+        let namespaces = self.kv.iter().filter(|(namespace, _)| &***namespace != PENDING_TOPICS);
+        namespaces.flat_map(|(namespace, rows)| {
+            rows.iter().map(move |(key, row)| (&**namespace, &**key, &*row.value))
+        })
+    }
+
+    /// Forgets the changes of topics that brokers have not confirmed, and returns these topics. This is for tables that
+    /// no log drives yet.
+    pub(crate) fn forget_pending_topics(&mut self) -> Vec<String> {
+        let rows = self.kv_namespace_rows(PENDING_TOPICS).into_iter().flatten();
+        let topics: Vec<Name> = rows.map(|(topic, _)| topic.clone()).collect();
+        for topic in &topics {
+            self.set_kv_row(PENDING_TOPICS, topic, None);
+        }
+        topics.iter().map(ToString::to_string).collect()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`command`], `names` | what is proposed, and what applying it answers; the types of names |
+//! | [`command`] | what is proposed, and what applying it answers; the types of names |
 //! | `apply` | **the one place where the tables change** |
 //! | `tables`, `row` | the tables and what can be asked of them; their rows |
 //! | `admission` | whether a write may be made, for `apply` and for the leader's check |
@@ -14,61 +14,53 @@
 //! | `history`, `events` | the last changes, and what is said of each |
 //! | `pace`, `early` | commands with many topics are applied in steps, and readers see their result early |
 //! | `write`, `queues` | one setter for each kind of row, which keeps digest, index and changes in step |
-//! | `fences`, `deletions` | what is remembered of brokers and topics that are gone |
+//! | `removed` | what is remembered of brokers and topics that are gone |
 //! | `changes` | what has changed since the last publication |
 //! | `route` | the answer to "where is this topic?" |
-//! | `known_brokers` | whether anything has changed about brokers |
 //! | `snapshot`, `check` | the tables as sections and back; all invariants |
 //! | `topic_list` | the topics of a registration and their queues, packed so that they are decoded fast |
-//! | `backup` | what backups and exports need of the tables |
-//! | `work` | counts hashes, for tests |
 //! | `planted` | bugs in applying and restoring, for tests |
 
 mod access;
 pub(crate) mod admission;
 mod apply;
-mod backup;
 pub(crate) mod changes;
 mod check;
 pub mod command;
 pub(crate) mod content;
-mod deletions;
 mod difference;
 mod drains;
 pub(crate) mod early;
 mod events;
-mod fences;
 pub mod group;
 mod groups;
 mod history;
-mod known_brokers;
 mod kv;
-mod names;
 pub(crate) mod pace;
 pub(crate) mod planted;
 mod queues;
 mod register;
 mod removal;
+mod removed;
 mod route;
 mod row;
 mod snapshot;
 pub(crate) mod tables;
 mod topic_list;
 mod topics;
-mod work;
 mod write;
 
 pub(crate) use self::changes::{Changes, RegistrationChange};
 pub(crate) use self::events::{Action, span};
 pub(crate) use self::history::Event;
-pub(crate) use self::known_brokers::KnownBrokers;
 pub(crate) use self::route::{BrokerData, QueueData};
 pub(crate) use self::row::{BrokerRow, Drain, Name, Registration, Slot};
+pub(crate) use self::tables::KnownBrokers;
 pub use self::tables::RouteTables;
 pub(crate) use self::topics::WRITE;
 
 #[cfg(feature = "fake-log")]
-pub use self::work::hashes;
+pub use self::pace::hashes;
 /// What the tests of the tables use, beside [`RouteTables`]. `namesrv/tests/routes_model` compares the tables with a
 /// model that shares no code with them.
 pub use self::{

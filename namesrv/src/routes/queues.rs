@@ -31,9 +31,7 @@ impl RouteTables {
     pub(super) fn unregister_queue(&mut self, index: Index, topic: &Name, broker: &Name) {
         let row = self.topic(topic).and_then(|row| row.queue(broker));
         if row.is_some_and(|row| row.registered) && self.take_queue(index, topic, broker) {
-            self.update_index(broker, |names| {
-                names.topics.remove(topic);
-            });
+            self.update_index(broker, |names| names.topics.remove(topic));
         }
     }
 
@@ -56,9 +54,8 @@ impl RouteTables {
                 if *before == row {
                     return false;
                 }
-                let (visible, share) =
-                    (before.differs_for_clients(&row), queue_share(topic, broker, before));
-                self.remove_share(share);
+                let visible = before.queues != row.queues || before.mapping != row.mapping;
+                self.remove_share(queue_share(topic, broker, before));
                 visible
             }
             Err(_) => {
@@ -98,9 +95,8 @@ impl RouteTables {
         };
         // From here on there must be no second reference to the row. Otherwise each removal would copy the whole
         // list, even if no reader sees the row.
-        let (share, is_last) =
-            (queue_share(topic, broker, &existing.queues[place].1), existing.queues.len() == 1);
-        self.remove_share(share);
+        let is_last = existing.queues.len() == 1;
+        self.remove_share(queue_share(topic, broker, &existing.queues[place].1));
         if is_last {
             self.remove_topic(index, topic);
         } else {
@@ -135,9 +131,7 @@ impl RouteTables {
         for (broker, share) in &gone {
             pace.row().await;
             self.remove_share(*share);
-            self.update_index(broker, |names| {
-                names.topics.remove(topic);
-            });
+            self.update_index(broker, |names| names.topics.remove(topic));
         }
         u32::try_from(gone.len()).unwrap_or(u32::MAX)
     }
@@ -146,7 +140,7 @@ impl RouteTables {
         if let Some(row) = self.topics.remove(topic) {
             self.remove_share(topic_share(topic, &row));
         }
-        self.deletions.record(topic.clone(), index);
+        self.deletions.add(topic.clone(), index, ());
         self.note_topic(topic.clone());
     }
 

@@ -3,7 +3,6 @@
 //! The order of steps is that of RocketMQ's `RouteInfoManager.registerBroker` (5.3.3), with the differences that
 //! docs/GUARANTEES.md, "Registrations", describes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use signpost_raft::blocking::run_blocking;
@@ -239,18 +238,14 @@ impl RouteTables {
     fn put_address(&mut self, index: Index, registration: &Registration, filters_changed: bool) {
         let name = self.name(&registration.key.name);
         let cluster = stored_name(&self.clusters, &registration.key.cluster);
-        let mut row = match self.brokers.get(&name) {
-            Some(row) => BrokerRow::clone(row),
-            None => BrokerRow {
-                cluster: cluster.clone(),
-                addresses: BTreeMap::new(),
-                enable_acting_master: false,
-                zone: None,
-                modified: index,
-            },
+        let known = self.brokers.get(&name);
+        let mut row = BrokerRow {
+            cluster: known.map_or(&cluster, |row| &row.cluster).clone(),
+            addresses: known.map(|row| row.addresses.clone()).unwrap_or_default(),
+            enable_acting_master: registration.enable_acting_master.unwrap_or(false),
+            zone: registration.zone.clone(),
+            modified: known.map_or(index, |row| row.modified),
         };
-        row.enable_acting_master = registration.enable_acting_master.unwrap_or(false);
-        row.zone = registration.zone.clone();
         let slot = Slot { address: registration.address.clone(), cluster };
         row.addresses.insert(registration.key.id, slot);
         self.put_broker(index, &name, row, filters_changed);
@@ -326,17 +321,13 @@ impl RouteTables {
         new_epoch: bool,
         changed: bool,
     ) -> RouteOutcome {
-        let master = self.master_of(key);
-        RouteOutcome::Registered { epoch, new_epoch, changed, master }
+        RouteOutcome::Registered { epoch, new_epoch, changed, master: self.master_of(key) }
     }
 
     /// The address and HA address of a slave's live master.
     pub(crate) fn master_of(&self, slave: &BrokerKey) -> Option<(String, String)> {
-        let master = self.elected_master_of(slave).or_else(|| {
-            let slot = self.broker(&slave.name)?.addresses.get(&0).filter(|_| slave.id != 0)?;
-            let (cluster, name) = (slot.cluster.to_string(), slave.name.clone());
-            self.registration(&BrokerKey { cluster, name, id: 0 })
-        })?;
+        let routed = || (slave.id != 0).then(|| self.live_master(&slave.name))?;
+        let master = self.elected_master_of(slave).or_else(routed)?;
         Some((master.address.to_string(), master.ha_address.to_string()))
     }
 }

@@ -5,14 +5,13 @@
 //! Its highest (incarnation, seq) is kept as a *fence* (for the latest 100,000 removed brokers), so that its late
 //! writes are refused (docs/GUARANTEES.md, claim 5).
 
-use imbl::OrdSet;
 use signpost_raft::machine::Index;
 
 use super::changes::RegistrationEvent;
-use super::command::{BrokerKey, Claim, Expire, Refusal, RouteOutcome, Unregister};
+use super::command::{BrokerKey, Claim, Expire, RouteOutcome, Unregister};
 use super::early::BrokerQueuesChange;
 use super::pace::Pace;
-use super::row::{BrokerRow, Fence, Name, Registration, Slot};
+use super::row::{BrokerRow, Name, Registration, Slot};
 use super::tables::RouteTables;
 
 impl RouteTables {
@@ -30,17 +29,13 @@ impl RouteTables {
         if removed {
             let why = RegistrationEvent::Unregistered;
             self.remove_with_queues(index, key, unregister.claim, why, pace).await;
-        } else if let Some(claim) = unregister.claim {
-            self.raise_fence(index, key, claim);
+        } else if let Some(claim) = unregister.claim
+            && self.highest_claim(key) < Some(claim)
+        {
+            // A delayed registration that was sent before this removal must be refused.
+            self.put_fence(index, key.clone().into(), claim);
         }
         RouteOutcome::Unregistered { removed }
-    }
-
-    /// Remembers the claim, so that a delayed registration that was sent before this removal is refused.
-    fn raise_fence(&mut self, index: Index, key: &BrokerKey, claim: Claim) {
-        if self.fence(key).is_none_or(|fence| fence.claim < claim) {
-            self.put_fence(key.clone().into(), Fence { claim, removed: index });
-        }
     }
 
     pub(super) async fn expire(
@@ -49,11 +44,8 @@ impl RouteTables {
         expire: &Expire,
         pace: &mut Pace,
     ) -> RouteOutcome {
-        let Some(live) = self.registration(&expire.key) else {
-            return RouteOutcome::Refused(Refusal::NotRegistered);
-        };
-        if live.epoch != expire.epoch {
-            return RouteOutcome::Refused(Refusal::Moved { epoch: live.epoch });
+        if let Err(refusal) = self.meant(&expire.key, None, expire.epoch) {
+            return RouteOutcome::Refused(refusal);
         }
         let why = RegistrationEvent::Expired(expire.cause);
         self.remove_with_queues(index, &expire.key, None, why, pace).await;
@@ -87,7 +79,7 @@ impl RouteTables {
     ) -> Option<(Name, BrokerQueuesChange)> {
         let registration = self.remove_live(key)?;
         let claim = claim.map_or(registration.claim, |claim| claim.max(registration.claim));
-        self.put_fence(registration.key.clone(), Fence { claim, removed: index });
+        self.put_fence(index, registration.key.clone(), claim);
         let filters_changed = self.put_filter_servers(&registration.key, &[]);
         self.note(index, &registration, why);
         self.release_address(index, &registration, filters_changed)
@@ -123,32 +115,5 @@ impl RouteTables {
         let is_led_by_slave = row.enable_acting_master && !row.addresses.contains_key(&0);
         self.put_broker(index, &name, row, filters_changed);
         is_led_by_slave.then_some((name, BrokerQueuesChange::ReadOnly))
-    }
-
-    /// Changes a broker name's queues in all its topics.
-    pub(super) async fn change_queues(
-        &mut self,
-        index: Index,
-        broker: &Name,
-        change: BrokerQueuesChange,
-        pace: &mut Pace,
-    ) {
-        match change {
-            BrokerQueuesChange::Removed => self.remove_from_all_topics(index, broker, pace).await,
-            BrokerQueuesChange::Writable | BrokerQueuesChange::ReadOnly => {
-                self.set_write_bits(index, broker, change == BrokerQueuesChange::Writable, pace)
-                    .await;
-            }
-        }
-    }
-
-    async fn remove_from_all_topics(&mut self, index: Index, broker: &Name, pace: &mut Pace) {
-        // The set of this broker's topics is emptied in one step, instead of topic by topic.
-        let mut topics = OrdSet::new();
-        self.update_index(broker, |names| topics = std::mem::take(&mut names.topics));
-        for topic in &topics {
-            pace.row().await;
-            self.take_queue(index, topic, broker);
-        }
     }
 }

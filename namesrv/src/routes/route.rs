@@ -113,7 +113,19 @@ impl RouteTables {
             }
             let Some(broker) = broker else { continue };
             view.broker_datas.push(broker_data(name, broker));
-            self.collect_filter_servers(name, broker, &mut view.filter_server_table);
+            if self.filter_servers.is_empty() {
+                continue;
+            }
+            for (id, slot) in &broker.addresses {
+                let key = BrokerKey {
+                    cluster: slot.cluster.to_string(),
+                    name: name.to_string(),
+                    id: *id,
+                };
+                if let Some(servers) = self.filter_servers.get(&key) {
+                    view.filter_server_table.insert(slot.address.clone(), servers.clone());
+                }
+            }
         }
         if view.queue_datas.is_empty() {
             return None;
@@ -150,24 +162,6 @@ impl RouteTables {
         let ordered = changes.kv.iter().filter(|(namespace, _)| is_ordered(namespace));
         let ordered = ordered.map(|(_, topic)| topic);
         changes.topics.iter().chain(of_brokers).chain(ordered).cloned().collect()
-    }
-
-    fn collect_filter_servers(
-        &self,
-        name: &Name,
-        broker: &BrokerRow,
-        table: &mut BTreeMap<Name, Arc<Vec<String>>>,
-    ) {
-        if self.filter_servers.is_empty() {
-            return;
-        }
-        for (id, slot) in &broker.addresses {
-            let key =
-                BrokerKey { cluster: slot.cluster.to_string(), name: name.to_string(), id: *id };
-            if let Some(servers) = self.filter_servers.get(&key) {
-                table.insert(slot.address.clone(), servers.clone());
-            }
-        }
     }
 }
 

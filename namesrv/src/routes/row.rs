@@ -13,7 +13,8 @@ pub(crate) use super::command::Name;
 use super::command::{BrokerKey, Claim, DataVersion, Protocol, QueueConfig, QueueMapping};
 use super::content::Content;
 use super::group::Group;
-use super::work::count_hash;
+use super::pace::count_hash;
+use super::removed::Removal;
 use crate::access::{AccessSettings, Caller, Credential};
 
 /// A broker's share of a topic, in `topicQueueTable`.
@@ -26,13 +27,6 @@ pub struct QueueRow {
     pub registered: bool,
     /// What the broker owns of it, if it is a static topic.
     pub mapping: Option<Arc<QueueMapping>>,
-}
-
-impl QueueRow {
-    /// Whether clients see a difference between the rows.
-    pub(super) fn differs_for_clients(&self, other: &Self) -> bool {
-        self.queues != other.queues || self.mapping != other.mapping
-    }
 }
 
 /// One topic of `topicQueueTable`. A topic without queues does not exist.
@@ -155,6 +149,10 @@ pub(super) enum Row {
 }
 
 impl Row {
+    pub(super) fn fence((key, (removed, claim)): Removal<Arc<BrokerKey>, Claim>) -> Self {
+        Self::Fence { key, fence: Fence { claim, removed } }
+    }
+
     /// This row's part of the digest, which is the wrapping sum of all parts.
     pub(super) fn share(&self) -> u128 {
         count_hash();

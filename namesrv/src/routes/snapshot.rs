@@ -10,11 +10,10 @@ use signpost_raft::codec;
 use signpost_raft::machine::{Index, Section};
 
 use super::command::BrokerKey;
-use super::deletions::{DELETIONS_MAX, Deletions};
 use super::history::{Event, History};
 use super::row::{Name, Registration, Row, TopicRow};
 use super::tables::RouteTables;
-use crate::access::ACCESS_VERSION;
+use crate::access::{ACCESS_VERSION, AccessSettings};
 
 /// A section is closed before it grows past this size. A larger record gets a section of its own.
 const SECTION_BYTES: usize = 48 * 1024;
@@ -67,8 +66,7 @@ impl RouteTables {
                 move || Record::History { floor: history.floor(), checksum: history.checksum() };
             std::iter::once_with(head).chain(events)
         });
-        let records = std::iter::once(head).chain(records).chain(history.into_iter().flatten());
-        Sections { records, held: None }
+        pack(std::iter::once(head).chain(records).chain(history.into_iter().flatten()))
     }
 
     /// Replaces the tables by those in `sections`, as of log index `index`.
@@ -80,8 +78,8 @@ impl RouteTables {
         index: Index,
         sections: &mut dyn Iterator<Item = Section>,
     ) -> Result<(), String> {
-        let mut restored = Self::with_fences_max(self.fences.max());
-        restored.deletions = Deletions::new(index, DELETIONS_MAX);
+        let mut restored = Self::with_fences_max(self.fences.max);
+        restored.deletions.floor = index;
         restored.history = History::after(index);
         restored.changes = self.changes.clone();
         let (mut head, mut checksum) = (None, None);
@@ -170,11 +168,15 @@ impl RouteTables {
             }
             Row::Fence { key, fence } => {
                 let is_second = self.fence(&key).is_some();
-                self.fences.set(key, fence);
+                self.fences.add(key, fence.removed, fence.claim);
                 is_second
             }
-            Row::AccessSettings(settings) => self.load_access_settings(settings),
-            Row::Credential { name, credential } => self.load_credential(&name, credential),
+            Row::AccessSettings(settings) => {
+                Arc::make_mut(&mut self.access).set_settings(settings) != AccessSettings::default()
+            }
+            Row::Credential { name, credential } => {
+                Arc::make_mut(&mut self.access).set_credential(&name, Some(credential)).is_some()
+            }
             Row::Drain { broker, drain } => self.drains.insert(broker, drain).is_some(),
             Row::Group { name, group } => self.groups.insert(name, group).is_some(),
         };
@@ -203,29 +205,19 @@ fn content_records(live: &Arc<Registration>) -> impl Iterator<Item = Record> + S
 }
 
 /// Packs records into sections.
-struct Sections<I> {
-    records: I,
-    /// A record that did not fit the section before.
-    held: Option<Vec<u8>>,
-}
-
-impl<I: Iterator<Item = Record>> Iterator for Sections<I> {
-    type Item = Section;
-
-    fn next(&mut self) -> Option<Section> {
-        let mut section = self.held.take().unwrap_or_default();
-        for record in self.records.by_ref() {
-            let bytes = codec::encode(&record)
-                .expect("a record is smaller than the log record that carried its values");
-            let length = u32::try_from(bytes.len()).expect("records are far below 4 GiB");
-            let mut framed = length.to_le_bytes().to_vec();
-            framed.extend_from_slice(&bytes);
-            if !section.is_empty() && section.len() + framed.len() > SECTION_BYTES {
-                self.held = Some(framed);
-                return Some(section);
-            }
-            section.extend_from_slice(&framed);
+fn pack(records: impl Iterator<Item = Record>) -> impl Iterator<Item = Section> {
+    let frame = |record| {
+        let bytes = codec::encode(&record)
+            .expect("a record is smaller than the log record that carried its values");
+        let length = u32::try_from(bytes.len()).expect("records are far below 4 GiB");
+        [&length.to_le_bytes()[..], &bytes].concat()
+    };
+    let mut framed = records.map(frame).peekable();
+    std::iter::from_fn(move || {
+        let mut section = framed.next()?;
+        while let Some(next) = framed.next_if(|next| section.len() + next.len() <= SECTION_BYTES) {
+            section.extend(next);
         }
-        (!section.is_empty()).then_some(section)
-    }
+        Some(section)
+    })
 }

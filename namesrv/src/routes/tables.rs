@@ -15,11 +15,10 @@ use signpost_raft::machine::{Index, NodeId};
 
 use super::changes::Changes;
 use super::command::{BrokerKey, BrokerName, Claim};
-use super::deletions::{DELETIONS_MAX, Deletions};
 use super::events::Summary;
-use super::fences::{FENCES_MAX, Fences};
 use super::group::Group;
 use super::history::History;
+use super::removed::{DELETIONS_MAX, FENCES_MAX, Removed};
 use super::row::{BrokerRow, Drain, Fence, KvRow, Name, Registration, Row, TopicRow};
 use crate::access::AccessTable;
 
@@ -42,7 +41,9 @@ pub struct RouteTables {
     pub(super) filter_servers: OrdMap<Arc<BrokerKey>, Arc<Vec<String>>>,
     /// Namespaces of KV configuration. An emptied namespace stays, as in RocketMQ.
     pub(super) kv: OrdMap<Name, OrdMap<Name, Arc<KvRow>>>,
-    pub(super) fences: Fences,
+    /// A *fence* is the highest claim of a removed broker. It is kept to refuse that broker's late writes. A live broker
+    /// has none: its highest claim is in its registration.
+    pub(super) fences: Removed<Arc<BrokerKey>, Claim>,
     /// Who may do what.
     pub(super) access: Arc<AccessTable>,
     /// By broker name, whether that is registered or not.
@@ -51,8 +52,8 @@ pub struct RouteTables {
     pub(super) groups: OrdMap<Name, Arc<Group>>,
     /// Derived from `topics` and `live`.
     pub(super) names: OrdMap<Name, NameIndex>,
-    /// Not replicated.
-    pub(super) deletions: Deletions,
+    /// Deleted topics, for `Signpost-Modified` of a 404 and for reads that wait for a topic. Not replicated.
+    pub(super) deletions: Removed<Name, ()>,
     /// Not replicated.
     pub(super) changes: Changes,
     /// In no digest.
@@ -67,6 +68,13 @@ pub(super) struct NameIndex {
     pub(super) topics: OrdSet<Name>,
     /// Its live registrations.
     pub(super) keys: OrdSet<Arc<BrokerKey>>,
+}
+
+/// The brokers, their addresses and clusters at one index. This shares its memory with the tables.
+#[derive(Debug, Clone)]
+pub(crate) struct KnownBrokers {
+    brokers: OrdMap<Name, Arc<BrokerRow>>,
+    clusters: OrdMap<Name, OrdSet<Name>>,
 }
 
 impl Default for RouteTables {
@@ -93,12 +101,12 @@ impl RouteTables {
             live: OrdMap::new(),
             filter_servers: OrdMap::new(),
             kv: OrdMap::new(),
-            fences: Fences::new(fences_max),
+            fences: Removed::new(fences_max),
             access: Arc::default(),
             drains: OrdMap::new(),
             groups: OrdMap::new(),
             names: OrdMap::new(),
-            deletions: Deletions::new(0, DELETIONS_MAX),
+            deletions: Removed::new(DELETIONS_MAX),
             changes: Changes::default(),
             history: History::default(),
             digest: Row::ClusterVersion(cluster_version).share(),
@@ -157,7 +165,7 @@ impl RouteTables {
 
     /// What is remembered of a broker that is gone.
     pub fn fence(&self, key: &BrokerKey) -> Option<Fence> {
-        self.fences.get(key)
+        self.fences.get(key).map(|(removed, claim)| Fence { claim, removed })
     }
 
     /// Names of the masters that are gone and remembered, the latest first.
@@ -173,7 +181,7 @@ impl RouteTables {
     /// The highest claim that is known for this identity, whether it is live or gone.
     pub fn highest_claim(&self, key: &BrokerKey) -> Option<Claim> {
         let live = self.live.get(key).map(|live| live.claim);
-        live.or_else(|| self.fences.get(key).map(|fence| fence.claim))
+        live.or_else(|| self.fence(key).map(|fence| fence.claim))
     }
 
     /// A topic's row.
@@ -205,6 +213,21 @@ impl RouteTables {
         self.brokers.get(name)
     }
 
+    /// Whether this broker name has a live master.
+    pub(crate) fn has_master(&self, name: &str) -> bool {
+        self.broker(name).is_some_and(|row| row.addresses.contains_key(&0))
+    }
+
+    /// The live master that routes name for this broker name.
+    pub(crate) fn live_master(&self, name: &str) -> Option<&Arc<Registration>> {
+        let slot = self.broker(name)?.addresses.get(&0)?;
+        self.registration(&BrokerKey {
+            cluster: slot.cluster.to_string(),
+            name: name.into(),
+            id: 0,
+        })
+    }
+
     /// All broker names and their addresses, sorted.
     pub fn brokers(&self) -> impl Iterator<Item = (&Name, &Arc<BrokerRow>)> {
         self.brokers.iter()
@@ -223,16 +246,26 @@ impl RouteTables {
     /// The index at which a topic that does not exist was deleted. If that is not known, the index below which this
     /// replica knows of no deletions: its start, its latest snapshot, or its oldest remembered deletion.
     pub fn absent_modified(&self, topic: &str) -> Index {
-        self.deletions.get(topic)
+        self.removed_at(topic).unwrap_or(self.deletions.floor)
     }
 
     /// The index at which a topic has lost its last queues, if this replica remembers that.
     pub(crate) fn removed_at(&self, topic: &str) -> Option<Index> {
-        self.deletions.known(topic)
+        self.deletions.get(topic).map(|(index, ())| index)
     }
 
     /// Below this index this replica knows nothing of deletions.
     pub fn deletions_floor(&self) -> Index {
-        self.deletions.floor()
+        self.deletions.floor
+    }
+
+    /// The brokers as they are now.
+    pub(crate) fn known_brokers(&self) -> KnownBrokers {
+        KnownBrokers { brokers: self.brokers.clone(), clusters: self.clusters.clone() }
+    }
+
+    /// Whether the brokers are still those. The answer may be "no" after a change that was undone.
+    pub(crate) fn has_only(&self, known: &KnownBrokers) -> bool {
+        self.brokers.ptr_eq(&known.brokers) && self.clusters.ptr_eq(&known.clusters)
     }
 }

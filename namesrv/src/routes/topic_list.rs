@@ -178,13 +178,7 @@ mod tests {
     /// Every sequence of up to four of these names. Each entry has other queues.
     fn sequences() -> impl Iterator<Item = Vec<(&'static str, QueueConfig)>> {
         let entry = |number: usize, place: u32| {
-            let queues = QueueConfig {
-                read_queues: place,
-                write_queues: 4,
-                perm: 6,
-                sys_flag: 0,
-                order: false,
-            };
+            let queues = QueueConfig { read_queues: place, ..crate::fake_log::queues() };
             (NAMES[number / NAMES.len().pow(place) % NAMES.len()], queues)
         };
         (0..=4).flat_map(move |length| {

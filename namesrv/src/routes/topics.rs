@@ -74,7 +74,7 @@ impl RouteTables {
         let change =
             if writable { BrokerQueuesChange::Writable } else { BrokerQueuesChange::ReadOnly };
         self.show_early(index, &broker, change, pace);
-        RouteOutcome::Written { changed: self.set_write_bits(index, &broker, writable, pace).await }
+        RouteOutcome::Written { changed: self.change_queues(index, &broker, change, pace).await }
     }
 
     /// Shows early tables to readers, if this change of a broker's topics takes several steps. `self` must have
@@ -92,31 +92,39 @@ impl RouteTables {
         }
     }
 
-    /// Wipes or restores the write permission of a broker name in all its topics. Returns how many topics have changed.
-    pub(super) async fn set_write_bits(
+    /// Changes a broker name's queues in all its topics. Returns how many topics have changed.
+    pub(super) async fn change_queues(
         &mut self,
         index: Index,
         broker: &Name,
-        writable: bool,
+        change: BrokerQueuesChange,
         pace: &mut Pace,
     ) -> u32 {
-        let topics: Vec<Name> = self.topics_of(broker).cloned().collect();
+        let topics = self.names.get(broker).map(|names| names.topics.clone()).unwrap_or_default();
+        if change == BrokerQueuesChange::Removed {
+            // The set of this broker's topics is emptied in one step, instead of topic by topic.
+            self.update_index(broker, |names| names.topics.clear());
+        }
         let mut changed = 0;
         for topic in &topics {
             pace.row().await;
-            changed += u32::from(self.set_write_bit(index, topic, broker, writable));
+            changed += u32::from(self.change_queue(index, topic, broker, change));
         }
         changed
     }
 
-    /// Like [`Self::set_write_bits`], but for one topic.
-    pub(super) fn set_write_bit(
+    /// Like [`Self::change_queues`], but for one topic.
+    pub(super) fn change_queue(
         &mut self,
         index: Index,
         topic: &Name,
         broker: &Name,
-        writable: bool,
+        change: BrokerQueuesChange,
     ) -> bool {
+        if change == BrokerQueuesChange::Removed {
+            return self.take_queue(index, topic, broker);
+        }
+        let writable = change == BrokerQueuesChange::Writable;
         let Some(row) = self.topic(topic).and_then(|row| row.queue(broker)) else { return false };
         let mut row = row.clone();
         row.queues.perm = if writable { READ_WRITE } else { row.queues.perm & !WRITE };

@@ -1,5 +1,5 @@
 //! One setter for each kind of row. It keeps the digest, the derived index and the changes in step. The setters of
-//! topics are in `queues.rs`, and the rules of RocketMQ are elsewhere.
+//! topics are in `queues.rs`, that of keys is in `kv.rs`, and the rules of RocketMQ are elsewhere.
 //!
 //! A setter that finds the same row changes nothing, not even `modified`.
 
@@ -9,8 +9,8 @@ use imbl::OrdMap;
 use signpost_raft::machine::Index;
 
 use super::changes::{RegistrationChange, RegistrationEvent};
-use super::command::BrokerKey;
-use super::row::{BrokerRow, Fence, KvRow, Name, Registration, Row};
+use super::command::{BrokerKey, Claim};
+use super::row::{BrokerRow, Name, Registration, Row};
 use super::tables::{NameIndex, RouteTables};
 
 impl RouteTables {
@@ -23,9 +23,14 @@ impl RouteTables {
     }
 
     /// Notes in the digest that one row has gone and another has come. Either may be missing.
-    pub(super) fn replace_in_digest(&mut self, went: Option<Row>, came: Option<Row>) {
-        self.remove_share(went.map_or(0, |row| row.share()));
-        self.add_share(came.map_or(0, |row| row.share()));
+    pub(super) fn replace_in_digest<V>(
+        &mut self,
+        went: Option<V>,
+        came: Option<V>,
+        row: impl Fn(V) -> Row,
+    ) {
+        self.remove_share(went.map_or(0, |value| row(value).share()));
+        self.add_share(came.map_or(0, |value| row(value).share()));
     }
 
     pub(super) fn add_share(&mut self, share: u128) {
@@ -34,12 +39,6 @@ impl RouteTables {
 
     pub(super) fn remove_share(&mut self, share: u128) {
         self.digest = self.digest.wrapping_sub(share);
-    }
-
-    pub(super) fn set_cluster_version(&mut self, version: u32) {
-        self.take_from_digest(&Row::ClusterVersion(self.cluster_version));
-        self.cluster_version = version;
-        self.add_to_digest(&Row::ClusterVersion(version));
     }
 
     /// Sets a broker name's addresses. `modified` changes if they do, or if `stamp` is set.
@@ -55,12 +54,9 @@ impl RouteTables {
             return;
         }
         row.modified = index;
-        if let Some(before) = before {
-            self.take_from_digest(&Row::Broker { name: name.clone(), row: before });
-        }
         let row = Arc::new(row);
-        self.add_to_digest(&Row::Broker { name: name.clone(), row: row.clone() });
-        self.brokers.insert(name.clone(), row);
+        self.brokers.insert(name.clone(), row.clone());
+        self.replace_in_digest(before, Some(row), |row| Row::Broker { name: name.clone(), row });
         self.changes.brokers.insert(name.clone());
     }
 
@@ -90,9 +86,7 @@ impl RouteTables {
     pub(super) fn remove_live(&mut self, key: &BrokerKey) -> Option<Arc<Registration>> {
         let registration = self.live.remove(key)?;
         self.take_from_digest(&Row::Live(registration.clone()));
-        self.update_index(&key.name, |names| {
-            names.keys.remove(key);
-        });
+        self.update_index(&key.name, |names| names.keys.remove(key));
         if self.registrations_of(&key.name).all(|other| other.key.cluster != key.cluster) {
             self.remove_cluster_member(&key.cluster, &key.name);
         }
@@ -125,60 +119,22 @@ impl RouteTables {
         if self.filter_servers(key) == servers {
             return false;
         }
-        if let Some((key, servers)) = self.filter_servers.remove_with_key(&**key) {
-            self.take_from_digest(&Row::FilterServers { key, servers });
-        }
-        if !servers.is_empty() {
-            let (key, servers) = (key.clone(), Arc::new(servers.to_vec()));
-            self.add_to_digest(&Row::FilterServers { key: key.clone(), servers: servers.clone() });
-            self.filter_servers.insert(key, servers);
-        }
+        let servers = (!servers.is_empty()).then(|| Arc::new(servers.to_vec()));
+        let before = replace(&mut self.filter_servers, key, servers.clone());
+        let row = |servers| Row::FilterServers { key: key.clone(), servers };
+        self.replace_in_digest(before, servers, row);
         true
     }
 
-    pub(super) fn put_fence(&mut self, key: Arc<BrokerKey>, fence: Fence) {
-        let (went, came) = self.fences.set(key, fence);
-        for row in went {
-            self.take_from_digest(&row);
-        }
-        self.add_to_digest(&came);
+    pub(super) fn put_fence(&mut self, index: Index, key: Arc<BrokerKey>, claim: Claim) {
+        self.remove_fence(&key);
+        let forgotten = self.fences.add(key.clone(), index, claim);
+        self.replace_in_digest(forgotten, Some((key, (index, claim))), Row::fence);
     }
 
     pub(super) fn remove_fence(&mut self, key: &BrokerKey) {
-        if let Some(row) = self.fences.remove(key) {
-            self.take_from_digest(&row);
-        }
-    }
-
-    pub(super) fn put_kv_row(&mut self, namespace: &str, key: &str, row: KvRow) {
-        let namespace = self.kv_namespace(namespace);
-        let rows = self.kv.entry(namespace.clone()).or_default();
-        let (key, row) = (stored_name(rows, key), Arc::new(row));
-        let before = rows.insert(key.clone(), row.clone());
-        let kv = |row| Row::Kv { namespace: namespace.clone(), key: key.clone(), row };
-        self.replace_in_digest(before.map(kv), Some(kv(row)));
-        self.changes.kv.insert((namespace, key));
-    }
-
-    /// The namespace as the table holds it. It is created if it does not exist.
-    fn kv_namespace(&mut self, namespace: &str) -> Name {
-        if let Some((namespace, _)) = self.kv.get_key_value(namespace) {
-            return namespace.clone();
-        }
-        let namespace: Name = namespace.into();
-        self.kv.insert(namespace.clone(), OrdMap::new());
-        self.add_to_digest(&Row::KvNamespace(namespace.clone()));
-        namespace
-    }
-
-    pub(super) fn remove_kv_row(&mut self, namespace: &str, key: &str) -> bool {
-        let Some((namespace, rows)) = self.kv.get_key_value(namespace) else { return false };
-        let (namespace, mut rows) = (namespace.clone(), rows.clone());
-        let Some((key, row)) = rows.remove_with_key(key) else { return false };
-        self.kv.insert(namespace.clone(), rows);
-        self.take_from_digest(&Row::Kv { namespace: namespace.clone(), key: key.clone(), row });
-        self.changes.kv.insert((namespace, key));
-        true
+        let forgotten = self.fences.forget(key);
+        self.replace_in_digest(forgotten, None, Row::fence);
     }
 
     /// This topic's name as the tables hold it.
@@ -191,26 +147,16 @@ impl RouteTables {
         stored_name(&self.names, broker)
     }
 
-    pub(super) fn note(
-        &mut self,
-        index: Index,
-        registration: &Registration,
-        what: RegistrationEvent,
-    ) {
-        self.changes.registrations.push(RegistrationChange {
-            key: registration.key.clone(),
-            epoch: registration.epoch,
-            address: registration.address.clone(),
-            index,
-            what,
-        });
+    pub(super) fn note(&mut self, index: Index, live: &Registration, what: RegistrationEvent) {
+        let (key, epoch, address) = (live.key.clone(), live.epoch, live.address.clone());
+        self.changes.registrations.push(RegistrationChange { key, epoch, address, index, what });
     }
 
-    pub(super) fn update_index(&mut self, broker: &str, update: impl FnOnce(&mut NameIndex)) {
-        let Some(names) = self.names.get_mut(broker) else { return };
+    pub(super) fn update_index<T>(&mut self, name: &str, update: impl FnOnce(&mut NameIndex) -> T) {
+        let Some(names) = self.names.get_mut(name) else { return };
         update(names);
         if names.topics.is_empty() && names.keys.is_empty() {
-            self.names.remove(broker);
+            self.names.remove(name);
         }
     }
 }
@@ -218,4 +164,16 @@ impl RouteTables {
 /// A name as this table holds it, so that it is stored only once. A name that the table lacks is allocated.
 pub(super) fn stored_name<V>(table: &OrdMap<Name, V>, name: &str) -> Name {
     table.get_key_value(name).map_or_else(|| name.into(), |(name, _)| name.clone())
+}
+
+/// Sets a value, or with `None` removes it. Returns the former one.
+pub(super) fn replace<K: Ord + Clone, V: Clone>(
+    table: &mut OrdMap<K, V>,
+    key: &K,
+    value: Option<V>,
+) -> Option<V> {
+    match value {
+        Some(value) => table.insert(key.clone(), value),
+        None => table.remove(key),
+    }
 }

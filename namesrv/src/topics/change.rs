@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use signpost_api::TopicPut;
 use tokio::time::{Instant, sleep};
 
-use super::holders::{Reach, away, holders, live_master};
+use super::holders::{Reach, away, holders};
 use super::locked::LockedTopic;
 use super::pending::{Todo, Todos};
 use super::settings::config_of;
@@ -164,7 +164,7 @@ impl LockedTopic<'_> {
     ) -> Result<TopicChanged, ServiceError> {
         let Self { service, topic, deadline, .. } = self;
         // There is nothing new to say about brokers that are still away.
-        let is_here = |name: &&BrokerName| live_master(tables, name).is_some();
+        let is_here = |name: &&BrokerName| tables.live_master(name).is_some();
         let mut names = holders(tables, topic);
         names.extend(self.left.keys().filter(is_here).cloned());
         let reaches = self.reaches(tables, names.iter().collect()).await;
@@ -226,8 +226,8 @@ impl LockedTopic<'_> {
     async fn await_deletion(&self, name: &BrokerName) {
         let until = self.patience();
         let has_it = || {
-            let master = live_master(&self.service.published.load().tables, name);
-            master.is_some_and(|master| master.content.get(self.topic).is_some())
+            let tables = &self.service.published.load().tables;
+            tables.live_master(name).is_some_and(|master| master.content.get(self.topic).is_some())
         };
         while has_it() && Instant::now() < until {
             sleep(ASK_INTERVAL).await;

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -35,13 +34,6 @@ pub(super) enum Reach {
     Away,
 }
 
-/// The live master of this name.
-pub(super) fn live_master(tables: &RouteTables, name: &str) -> Option<Arc<Registration>> {
-    let slot = tables.broker(name)?.addresses.get(&0)?;
-    let key = BrokerKey { cluster: slot.cluster.to_string(), name: name.into(), id: 0 };
-    tables.registration(&key).cloned()
-}
-
 /// The brokers that may have this topic: those in its route, and those that have registered it.
 pub(crate) fn holders(tables: &RouteTables, topic: &Topic) -> BTreeSet<BrokerName> {
     let row = tables.topic(topic);
@@ -68,14 +60,14 @@ pub(crate) fn is_listed_by_embedded(
 
 /// Names of masters that were registered once and are not now, the latest first.
 pub(super) fn away(tables: &RouteTables) -> BTreeSet<BrokerName> {
-    let gone = tables.gone_masters().filter(|name| live_master(tables, name).is_none());
+    let gone = tables.gone_masters().filter(|name| tables.live_master(name).is_none());
     gone.take(AWAY_MAX).cloned().collect()
 }
 
 impl NameService {
     /// How the master of this name can be told of a change.
     pub(super) async fn reach(&self, tables: &RouteTables, name: &str) -> Reach {
-        let Some(master) = live_master(tables, name) else { return Reach::Away };
+        let Some(master) = tables.live_master(name) else { return Reach::Away };
         let closed = |why: String| match master.protocol {
             Protocol::Http => Reach::Asks(why),
             Protocol::Remoting => Reach::Closed(why),
@@ -89,7 +81,7 @@ impl NameService {
         if !is_same_host_for_all_replicas(socket.ip(), &self.log.status()) {
             return closed(format!("{address} is another host to each replica"));
         }
-        match self.may_call(&master, socket).await {
+        match self.may_call(master, socket).await {
             true => Reach::Calls(socket),
             false => closed(format!(
                 "replicas may not call {address}: none of its connections came from there, and \

@@ -11,7 +11,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep};
 
 use super::TopicOverride;
-use super::holders::{Reach, live_master};
+use super::holders::Reach;
 use super::locked::LockedTopic;
 use super::pending::{self, PENDING_TOPICS, Todo};
 use super::settings::queues_of;
@@ -79,7 +79,7 @@ impl NameService {
             for (topic, todos) in pending::all(tables) {
                 for name in todos.into_keys() {
                     let is_due = retries.get(&name).is_none_or(|retry| retry.at <= now);
-                    let Some(master) = live_master(tables, &name).filter(|_| is_due) else {
+                    let Some(master) = tables.live_master(&name).filter(|_| is_due) else {
                         continue;
                     };
                     let patience = is_known_within(master.lease_ttl_ms);
@@ -123,8 +123,8 @@ impl NameService {
         let mut locked = LockedTopic::lock(self, topic, deadline).await.map_err(failed)?;
         let Some(todo) = locked.left.remove(name) else { return Ok(()) };
         let view = self.published.load();
-        let (master, reach) =
-            (live_master(&view.tables, name), self.reach(&view.tables, name).await);
+        let master = view.tables.live_master(name).cloned();
+        let reach = self.reach(&view.tables, name).await;
         drop(view);
         if let Reach::Asks(why) | Reach::Closed(why) = &reach {
             let is_over = if matches!(reach, Reach::Asks(_)) {

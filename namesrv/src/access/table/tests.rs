@@ -13,7 +13,7 @@ impl AccessScene {
         let write = self.table.decide(self.index, change)?;
         let is_changed = write.is_some();
         match write {
-            Some(AccessWrite::Settings(settings)) => self.table.set_settings(settings),
+            Some(AccessWrite::Settings(settings)) => drop(self.table.set_settings(settings)),
             Some(AccessWrite::Credential(name, credential)) => {
                 self.table.set_credential(&name, credential.map(Arc::new));
             }
