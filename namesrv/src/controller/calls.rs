@@ -1,58 +1,44 @@
-//! What brokers and operators ask for, and how a call is sent to the leader. `leader` has what the leader does with it.
-
-mod leader;
+//! What brokers and operators ask for, and how the leader carries it out. It handles one call about a group at a time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
 use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
 use super::evidence::GroupEvidence;
-use super::plan::why_no_master;
-use crate::errors::ServiceError;
-use crate::routes::command::{BrokerName, ClusterName};
-use crate::routes::group::Group;
+use super::plan::{next_change, successor, why_no_master};
+use crate::access::{ACCESS_VERSION, Caller};
+use crate::answers::Written;
+use crate::errors::{ServiceError, Unavailable};
+use crate::routes::command::{BrokerName, ClusterName, RouteCommand};
+use crate::routes::group::{ElectionCause, Group, GroupChange, GroupRefusal};
 use crate::service::caller::AdmittedCaller;
 use crate::service::request::{Answer, Request};
 use crate::service::{NameService, explain_old_leader};
 
+/// How many changes follow from one look at a group, at most. The next look makes the others.
+const CHANGES_AT_ONCE: usize = 8;
+
 /// A call about one group. Sent between replicas: variants are only ever appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GroupCall {
-    /// 1013. The answer is [`Written`](crate::answers::Written).
-    ClaimId {
-        id: u64,
-        check_code: String,
-    },
+    /// 1013. The answer is [`Written`].
+    ClaimId { id: u64, check_code: String },
     /// 1003: a broker has started.
-    Register {
-        id: u64,
-        address: String,
-    },
+    Register { id: u64, address: String },
     /// 1002 of a broker.
-    AskForMaster {
-        id: u64,
-    },
+    AskForMaster { id: u64 },
     /// 1001.
-    SetInSync {
-        master: u64,
-        master_epoch: i32,
-        in_sync_epoch: i32,
-        members: BTreeSet<u64>,
-    },
+    SetInSync { master: u64, master_epoch: i32, in_sync_epoch: i32, members: BTreeSet<u64> },
     /// An operator elects this member, or the best one. `force`: even if it is not in sync.
-    Elect {
-        id: Option<u64>,
-        force: bool,
-    },
+    Elect { id: Option<u64>, force: bool },
+    /// An operator prefers this member as the master, or none.
     Prefer(Option<u64>),
-    /// An operator removes these members, or the whole group. `force`: even if they are alive. The answer is [`Written`](crate::answers::Written).
-    Clean {
-        ids: Option<BTreeSet<u64>>,
-        force: bool,
-    },
+    /// An operator removes these members, or the whole group. `force`: even if they are alive. The answer is [`Written`].
+    Clean { ids: Option<BTreeSet<u64>>, force: bool },
 }
 
 impl GroupCall {
@@ -74,6 +60,11 @@ pub(crate) struct GroupState {
 }
 
 impl GroupState {
+    pub(super) fn new(name: &str, group: Arc<Group>, index: Index) -> Self {
+        let evidence = GroupEvidence::default();
+        Self { name: name.to_owned(), group, evidence, index, is_elected: false }
+    }
+
     /// Why it has no master that serves, and what helps.
     pub(crate) fn why_no_master(&self) -> Option<String> {
         why_no_master(&self.group, &self.evidence)
@@ -103,4 +94,233 @@ impl NameService {
     ) -> Result<Vec<GroupState>, ServiceError> {
         self.call(None, Request::Groups(names), deadline).await.map_err(explain_old_leader)
     }
+
+    pub(crate) async fn lead_group_states(
+        &self,
+        names: Option<BTreeSet<BrokerName>>,
+        deadline: Instant,
+    ) -> Result<Vec<GroupState>, ServiceError> {
+        self.reads.rounds().confirm_as_leader(deadline).await?;
+        let mut groups =
+            self.select_groups(|name, _| names.as_ref().is_none_or(|names| names.contains(name)));
+        self.gather_groups(&mut groups).await;
+        Ok(groups)
+    }
+
+    pub(crate) async fn lead_group_call(
+        &self,
+        caller: &Caller,
+        (cluster, name): (Option<ClusterName>, BrokerName),
+        call: GroupCall,
+        deadline: Instant,
+    ) -> Result<Answer, ServiceError> {
+        let _guard = self.controller.locks.lock(&name, deadline).await?;
+        self.reads.rounds().confirm_as_leader(deadline).await?;
+        let current = self.access.cluster_version();
+        if current < ACCESS_VERSION {
+            let why = Unavailable::ClusterVersion { current };
+            // Only the broker's own log would tell why it waits.
+            self.controller
+                .too_early
+                .call_once(|| tracing::warn!(broker = name, "broker group: {why}"));
+            return Err(why.into());
+        }
+        let known =
+            self.reads.view_unchecked().tables.group(&name).map(|group| group.cluster.clone());
+        let cluster = match (cluster, known) {
+            (Some(said), Some(known)) if said != known => {
+                return Err(refused(&name, GroupRefusal::OtherCluster(known)));
+            }
+            (said, known) => {
+                said.or(known).ok_or_else(|| refused(&name, GroupRefusal::UnknownGroup))?
+            }
+        };
+        let locked = LockedGroup { service: self, caller, cluster, name: &name, deadline };
+        Ok(match call {
+            GroupCall::ClaimId { id, check_code } => {
+                locked.write(GroupChange::ClaimId { id, check_code }).await?.into()
+            }
+            GroupCall::Register { id, address } => locked.register(id, address).await?.into(),
+            GroupCall::AskForMaster { id } => locked.ask_for_master(id).await?.into(),
+            GroupCall::SetInSync { master, master_epoch, in_sync_epoch, members } => {
+                let mut state = locked.look().await?;
+                // A slave may end while its master asks to add it. Each send would then wait for it in vain.
+                let added = members.iter().filter(|id| !state.group.in_sync.contains(id));
+                let mut known = added.filter(|id| state.group.members.contains_key(id));
+                let is_master = state.group.master() == Some(master);
+                if let Some(id) =
+                    known.find(|id| is_master && !state.evidence.is_alive(&state.group, **id))
+                {
+                    return Err(refused(&name, GroupRefusal::NotAlive(*id)));
+                }
+                let set = GroupChange::SetInSync { master, master_epoch, in_sync_epoch, members };
+                locked.change(&mut state, set).await?;
+                state.into()
+            }
+            GroupCall::Elect { id, force } => locked.elect(id, force).await?.into(),
+            GroupCall::Prefer(id) => {
+                let mut state = locked.look().await?;
+                locked.change(&mut state, GroupChange::Prefer(id)).await?;
+                state.into()
+            }
+            GroupCall::Clean { ids, force } => locked.clean(ids, force).await?.into(),
+        })
+    }
+
+    /// Makes the changes that follow from the evidence about a group, whose lock the caller holds.
+    pub(super) async fn reconcile_group(
+        &self,
+        state: &mut GroupState,
+        asker: Option<u64>,
+        deadline: Instant,
+    ) -> Result<(), ServiceError> {
+        let (caller, name) = (self.own_caller("controller"), state.name.clone());
+        let cluster = state.group.cluster.clone();
+        let locked = LockedGroup { service: self, caller: &caller, cluster, name: &name, deadline };
+        for _ in 0..CHANGES_AT_ONCE {
+            let Some(change) = self.next_group_change(&name, &state.group, &state.evidence, asker)
+            else {
+                break;
+            };
+            locked.change(state, change).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn next_group_change(
+        &self,
+        name: &str,
+        group: &Group,
+        evidence: &GroupEvidence,
+        asker: Option<u64>,
+    ) -> Option<GroupChange> {
+        let view = self.reads.view_unchecked();
+        let epochs =
+            view.tables.registrations_in(&group.cluster, name).map(|live| live.master_epoch());
+        next_change(group, evidence, epochs.max().unwrap_or_default(), asker)
+    }
+}
+
+/// One group whose lock is held, with the caller and the deadline of the work on it.
+struct LockedGroup<'a> {
+    service: &'a NameService,
+    caller: &'a Caller,
+    cluster: ClusterName,
+    name: &'a str,
+    deadline: Instant,
+}
+
+impl LockedGroup<'_> {
+    async fn register(&self, id: u64, address: String) -> Result<GroupState, ServiceError> {
+        let mut former_epoch = None;
+        if let Ok(GroupState { group, evidence, .. }) = self.look().await {
+            let elsewhere = evidence.of(&group, id).filter(|heard| heard.beat.address != address);
+            if let Some(heard) = elsewhere.filter(|heard| heard.is_alive()) {
+                let address = heard.beat.address.clone();
+                return Err(refused(self.name, GroupRefusal::AliveElsewhere { id, address }));
+            }
+            former_epoch = (group.master() == Some(id)).then_some(group.master_epoch);
+        }
+        let is_known = self.group().is_ok_and(|(group, _)| {
+            group.members.get(&id).is_some_and(|member| member.address == address)
+        });
+        if !is_known {
+            self.write(GroupChange::Join { id, address }).await?;
+        }
+        let mut state = self.look().await?;
+        if let Some(epoch) = former_epoch {
+            state.evidence.master_end = Some((epoch, ElectionCause::Restarted));
+        }
+        self.service.reconcile_group(&mut state, None, self.deadline).await?;
+        Ok(state)
+    }
+
+    async fn ask_for_master(&self, id: u64) -> Result<GroupState, ServiceError> {
+        let mut state = self.look().await?;
+        state.group.require_members([&id]).map_err(|why| refused(self.name, why))?;
+        self.service.reconcile_group(&mut state, Some(id), self.deadline).await?;
+        match state.why_no_master() {
+            Some(why) => Err(refused(self.name, GroupRefusal::NoCandidate(why))),
+            None => Ok(state),
+        }
+    }
+
+    async fn elect(&self, id: Option<u64>, force: bool) -> Result<GroupState, ServiceError> {
+        let mut state = self.look().await?;
+        let GroupState { group, evidence, .. } = &state;
+        let nobody = || {
+            let why =
+                state.why_no_master().unwrap_or("no other member that is in sync is alive".into());
+            refused(self.name, GroupRefusal::NoCandidate(why))
+        };
+        let id = id.or_else(|| successor(group, evidence)).ok_or_else(nobody)?;
+        group.require_members([&id]).map_err(|why| refused(self.name, why))?;
+        if !evidence.is_alive(group, id) {
+            return Err(refused(self.name, GroupRefusal::NotAlive(id)));
+        }
+        if group.master() != Some(id) {
+            let is_forced = force && !group.may_elect(id);
+            let cause = if is_forced { ElectionCause::Forced } else { ElectionCause::Operator };
+            let former_epoch = group.master_epoch;
+            self.change(&mut state, GroupChange::Elect { id, former_epoch, cause }).await?;
+        }
+        Ok(state)
+    }
+
+    async fn clean(
+        &self,
+        ids: Option<BTreeSet<u64>>,
+        force: bool,
+    ) -> Result<Written, ServiceError> {
+        let GroupState { group, evidence, .. } = self.look().await?;
+        let mut meant =
+            group.members.keys().filter(|id| ids.as_ref().is_none_or(|ids| ids.contains(id)));
+        if let Some(id) = meant.find(|id| !force && evidence.is_alive(&group, **id)) {
+            return Err(refused(self.name, GroupRefusal::Alive(*id)));
+        }
+        self.write(GroupChange::Forget(ids)).await
+    }
+
+    fn group(&self) -> Result<(Arc<Group>, Index), ServiceError> {
+        let view = self.service.reads.view_unchecked();
+        let unknown = || refused(self.name, GroupRefusal::UnknownGroup);
+        let group = view.tables.group(self.name).ok_or_else(unknown)?;
+        Ok((Arc::clone(group), view.applied))
+    }
+
+    async fn look(&self) -> Result<GroupState, ServiceError> {
+        let (group, index) = self.group()?;
+        let mut state = GroupState::new(self.name, group, index);
+        self.service.gather_groups(std::slice::from_mut(&mut state)).await;
+        Ok(state)
+    }
+
+    async fn write(&self, change: GroupChange) -> Result<Written, ServiceError> {
+        let (cluster, name) = (self.cluster.clone(), self.name.to_owned());
+        let command = RouteCommand::ChangeGroup { cluster, name, change };
+        self.service.proposals.write(self.caller, command, self.deadline).await
+    }
+
+    /// Makes a change, and brings `state` up to date.
+    async fn change(
+        &self,
+        state: &mut GroupState,
+        change: GroupChange,
+    ) -> Result<(), ServiceError> {
+        let index = self.write(change.clone()).await?.index;
+        (state.group, state.index) = self.group()?;
+        if let GroupChange::Elect { id, cause, .. } = change {
+            let (address, epoch) = (state.group.master_address(), state.group.master_epoch);
+            let (broker, cause) = (self.name, cause.name());
+            tracing::info!(broker, member = id, address, epoch, index, cause, "master elected");
+            state.is_elected = true;
+            self.service.controller.elections.fetch_add(1, Ordering::Relaxed);
+            self.service.controller.news.notify_one();
+        }
+        Ok(())
+    }
+}
+
+fn refused(name: &str, why: GroupRefusal) -> ServiceError {
+    ServiceError::Group { name: name.to_owned(), why }
 }

@@ -22,15 +22,10 @@ impl NameService {
     ) {
         let Explanation { writable, readable, findings, .. } = explanation;
         let names: BTreeSet<String> = {
-            let view = self.reads.view_unchecked();
-            let has_master = |name: &str| {
-                view.tables.broker(name).is_some_and(|row| row.addresses.contains_key(&0))
-            };
-            let named = writable.iter().chain(readable.iter());
-            named
-                .filter(|name| view.tables.group(name).is_some() && has_master(name))
-                .cloned()
-                .collect()
+            let tables = &self.reads.view_unchecked().tables;
+            let is_led_group =
+                |name: &&String| tables.group(name).is_some() && tables.has_master(name);
+            writable.iter().chain(readable.iter()).filter(is_led_group).cloned().collect()
         };
         if names.is_empty() {
             return;

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 
+use super::calls::GroupState;
 use super::evidence::{GroupEvidence, Watched};
 use super::heartbeats::Heard;
 use crate::liveness::address::socket_of;
@@ -23,14 +24,21 @@ const PATIENCE: Duration = Duration::from_millis(250);
 /// How many addresses are dialled at once.
 const DIALS_AT_ONCE: usize = 512;
 
-/// A group as the tables had it, and its name.
-pub(super) type NamedGroup = (BrokerName, Arc<Group>);
-
 impl NameService {
-    /// The evidence about each of these groups.
-    pub(super) async fn gather_groups(&self, groups: &[NamedGroup]) -> Vec<GroupEvidence> {
+    /// The groups that `is_wanted` selects, as this replica's tables have them, still without evidence.
+    pub(super) fn select_groups(
+        &self,
+        mut is_wanted: impl FnMut(&str, &Group) -> bool,
+    ) -> Vec<GroupState> {
+        let view = self.reads.view_unchecked();
+        let wanted = view.tables.groups().filter(|(name, group)| is_wanted(name, group));
+        wanted.map(|(name, group)| GroupState::new(name, Arc::clone(group), view.applied)).collect()
+    }
+
+    /// Fills in the evidence about each of these groups.
+    pub(super) async fn gather_groups(&self, groups: &mut [GroupState]) {
         let status = self.log.status();
-        let names: Vec<BrokerName> = groups.iter().map(|(name, _)| name.clone()).collect();
+        let names: Vec<BrokerName> = groups.iter().map(|state| state.name.clone()).collect();
         let deadline = Instant::now() + PATIENCE;
         let others = status.members.iter().filter(|member| member.id != status.node_id);
         let asked = others.map(|member| async {
@@ -48,27 +56,21 @@ impl NameService {
         for (_, of_replica) in answers {
             reports.iter_mut().zip(of_replica).for_each(|(all, more)| all.extend(more));
         }
-        let judge = |(group, reports)| self.judge_group(group, reports, &status);
-        let mut evidence: Vec<GroupEvidence> = groups.iter().zip(reports).map(judge).collect();
-        if !trusts_silence {
-            for of_group in &mut evidence {
-                of_group.master_end.take_if(|(_, cause)| *cause == ElectionCause::Silent);
+        for (state, reports) in groups.iter_mut().zip(reports) {
+            state.evidence = GroupEvidence::new(&state.group, reports);
+            self.judge_group(state, &status);
+            if !trusts_silence {
+                state.evidence.master_end.take_if(|(_, cause)| *cause == ElectionCause::Silent);
             }
         }
         // An operator switches this off where a firewall refuses connections to living brokers.
         if !self.config.remoting.close_grace.is_zero() {
-            self.dial_masters(groups, &mut evidence, &status).await;
+            self.dial_masters(groups, &status).await;
         }
-        evidence
     }
 
-    fn judge_group(
-        &self,
-        (name, group): &NamedGroup,
-        reports: Vec<Heard>,
-        status: &Status,
-    ) -> GroupEvidence {
-        let mut evidence = GroupEvidence::new(group, reports);
+    fn judge_group(&self, state: &mut GroupState, status: &Status) {
+        let GroupState { name, group, evidence, .. } = state;
         let mut memory = self.controller.memory(status.term);
         let now = self.controller.now();
         let known = memory.last_heard.get(name).filter(|(epoch, _)| *epoch == group.master_epoch);
@@ -79,24 +81,14 @@ impl NameService {
             memory.last_heard.insert(name.clone(), (group.master_epoch, at));
         }
         let last_heard = last_heard.map(|at| now.saturating_sub(at));
-        evidence.judge_master(
-            group,
-            Watched { leading_for: now.saturating_sub(memory.since), last_heard },
-        );
-        evidence
+        let leading_for = now.saturating_sub(memory.since);
+        evidence.judge_master(group, Watched { leading_for, last_heard });
     }
 
-    async fn dial_masters(
-        &self,
-        groups: &[NamedGroup],
-        evidence: &mut [GroupEvidence],
-        status: &Status,
-    ) {
-        let to_dial = |(place, (_, group)): (usize, &NamedGroup)| {
-            Some((place, socket_of(evidence[place].master_to_dial(group)?)?))
-        };
-        let (places, sockets): (Vec<usize>, Vec<SocketAddr>) =
-            groups.iter().enumerate().filter_map(to_dial).unzip();
+    async fn dial_masters(&self, groups: &mut [GroupState], status: &Status) {
+        let to_dial = |state: &GroupState| socket_of(state.evidence.master_to_dial(&state.group)?);
+        let (sockets, groups): (Vec<SocketAddr>, Vec<&mut GroupState>) =
+            groups.iter_mut().filter_map(|state| Some((to_dial(state)?, state))).unzip();
         if sockets.is_empty() {
             return;
         }
@@ -106,10 +98,10 @@ impl NameService {
             self.ask::<Vec<Dialled>>(member.id, Request::DialMasters(sockets.clone()), deadline)
         });
         let (own, others) = tokio::join!(self.dial_all(&sockets), join_all(asked));
-        for (number, (place, own)) in places.into_iter().zip(own).enumerate() {
+        for (number, (state, own)) in groups.into_iter().zip(own).enumerate() {
             let found: Vec<Dialled> =
                 others.iter().flatten().filter_map(|all| all.get(number).copied()).collect();
-            evidence[place].dialled(&groups[place].1, own, &found, others.is_empty());
+            state.evidence.dialled(&state.group, own, &found, others.is_empty());
         }
     }
 

@@ -40,14 +40,9 @@ impl NameService {
         };
         if timeout(ELECTION_WITHIN, elected).await.is_ok() {
             // The leader tells it too. The broker handles one notice after the other, so either answer will do.
-            let notice = self
-                .reads
-                .view_unchecked()
-                .tables
-                .group(name)
-                .map(|group| RoleNotice::of(self, group));
-            if let Some(notice) = notice {
-                notice.send_and_wait(address).await;
+            let group = self.reads.view_unchecked().tables.group(name).cloned();
+            if let Some(group) = group {
+                RoleNotice::of(self, &group).send_and_wait(address).await;
             }
         }
     }

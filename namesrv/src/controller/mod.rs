@@ -55,7 +55,7 @@ pub(crate) use self::notices::{in_sync_body, master_header};
 use self::roles::RoleWaiters;
 pub(crate) use self::roles::roles_of;
 use crate::keyed_locks::KeyedLocks;
-use crate::liveness::address::{host_of, is_same_host_for_all_replicas};
+use crate::liveness::address::host_of;
 use crate::mutex::lock;
 use crate::routes::command::{BrokerKey, BrokerName};
 use crate::service::NameService;
@@ -171,8 +171,7 @@ impl NameService {
         origin: Option<IpAddr>,
     ) -> bool {
         host_of(address).is_some_and(|host| {
-            (origin == Some(host) || self.liveness.may_dial(key, host))
-                && is_same_host_for_all_replicas(host, &self.log.watch().borrow())
+            (origin == Some(host) || self.liveness.may_dial(key, host)) && self.is_one_host(host)
         })
     }
 }

@@ -2,7 +2,7 @@
 //! as soon as any replica has applied it, also where no replica may call them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use signpost_api::GroupRoles;
@@ -26,12 +26,6 @@ const LOOK_AT_LEAST_EVERY: Duration = Duration::from_secs(1);
 pub(super) struct RoleWaiters {
     by_name: Mutex<BTreeMap<BrokerName, watch::Sender<GroupRoles>>>,
     first: Notify,
-}
-
-impl RoleWaiters {
-    fn by_name(&self) -> MutexGuard<'_, BTreeMap<BrokerName, watch::Sender<GroupRoles>>> {
-        lock(&self.by_name)
-    }
 }
 
 /// The roles of this group.
@@ -68,7 +62,7 @@ impl NameService {
     ) -> GroupRoles {
         let waiters = &self.controller.role_waiters;
         let mut changes = {
-            let mut by_name = waiters.by_name();
+            let mut by_name = lock(&waiters.by_name);
             let now = roles_in(&self.reads.view_unchecked().tables, name);
             if known != Some(&now) {
                 return now;
@@ -87,7 +81,7 @@ impl NameService {
         let waiters = &self.controller.role_waiters;
         loop {
             let (applied, groups) = {
-                let mut by_name = waiters.by_name();
+                let mut by_name = lock(&waiters.by_name);
                 let view = self.reads.view_unchecked();
                 by_name.retain(|_, changes| changes.receiver_count() > 0);
                 for (name, changes) in &*by_name {
@@ -109,9 +103,5 @@ impl NameService {
 }
 
 fn publish(changes: &watch::Sender<GroupRoles>, now: GroupRoles) {
-    changes.send_if_modified(|before| {
-        let is_changed = *before != now;
-        *before = now;
-        is_changed
-    });
+    changes.send_if_modified(|roles| std::mem::replace(roles, now) != *roles);
 }

@@ -10,11 +10,11 @@ use super::evidence::{GroupEvidence, Watched};
 use super::heartbeats::Heartbeats;
 use super::plan::next_change;
 use super::*;
-use crate::access::{ACCESS_VERSION, AccessRole, Caller, Identity};
-use crate::fake_log::{Rounds, Scene, master, registration};
+use crate::access::{ACCESS_VERSION, Identity};
+use crate::fake_log::{Rounds, Scene, by, master, registration};
 use crate::liveness::evidence::Dialled;
 use crate::routes::RouteTables;
-use crate::routes::command::{BrokerKey, Protocol, Register, RouteCommand, RouteOutcome};
+use crate::routes::command::{Protocol, Register, RouteCommand, RouteOutcome};
 use crate::routes::group::{ElectionCause, Group, GroupChange, Mastership};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -27,12 +27,8 @@ fn beat(id: u64) -> Beat {
 
 /// On a connection that has been open for a minute.
 fn heard(id: u64, seconds_ago: u32) -> Heard {
-    Heard {
-        beat: beat(id),
-        age: seconds_ago * SECOND,
-        open_for: Some(60 * SECOND),
-        is_stopping: false,
-    }
+    let age = seconds_ago * SECOND;
+    Heard { beat: beat(id), age, open_for: Some(60 * SECOND), is_stopping: false }
 }
 
 fn closed(id: u64, seconds_ago: u32) -> Heard {
@@ -79,6 +75,7 @@ fn election(group: &Group, reports: Vec<Heard>) -> Option<(u64, ElectionCause)> 
 #[test]
 fn a_master_is_silent_only_if_its_silence_was_watched_everywhere() {
     let (group, silent) = (group(), Some(ElectionCause::Silent));
+    let namesake = Heard { beat: Beat { cluster: "D".into(), ..beat(1) }, ..heard(1, 0) };
     for (reports, leading_for, last_heard, end, why) in [
         (vec![heard(1, 10)], 0, None, silent, "a new leader has watched it as a follower"),
         (vec![heard(1, 9)], 60, None, None, "its time is not over"),
@@ -88,19 +85,10 @@ fn a_master_is_silent_only_if_its_silence_was_watched_everywhere() {
         (vec![closed(1, 50)], 10, Some(10), silent, "it has had time to come to another replica"),
         (vec![], 9, None, None, "all replicas have restarted"),
         (vec![], 10, None, silent, "and it has not come back"),
-        (
-            vec![Heard { beat: Beat { cluster: "D".into(), ..beat(1) }, ..heard(1, 0) }],
-            10,
-            None,
-            silent,
-            "a namesake",
-        ),
+        (vec![namesake], 10, None, silent, "a namesake"),
     ] {
-        assert_eq!(
-            judged(&group, reports, leading_for, last_heard).master_end(&group),
-            end,
-            "{why}"
-        );
+        let evidence = judged(&group, reports, leading_for, last_heard);
+        assert_eq!(evidence.master_end(&group), end, "{why}");
     }
 }
 
@@ -259,40 +247,26 @@ fn any_command(random: &mut Random, group: Option<&Group>) -> RouteCommand {
 #[test]
 fn no_sequence_of_commands_breaks_the_promises_of_a_group() {
     let mut random = Random::of_environment();
-    let caller = Caller {
-        identity: Identity::Operator { replica: 1 },
-        role: AccessRole::Admin,
-        address: None,
-        call: "".into(),
-    };
     let (mut elections, mut depositions) = (0, 0);
     for _ in 0..100 {
         let (mut tables, mut masters) = (RouteTables::new(), BTreeMap::new());
         tables.apply(1, RouteCommand::SetClusterVersion(ACCESS_VERSION));
         let routed = |tables: &RouteTables| {
-            tables
-                .registration(&BrokerKey { cluster: "C".into(), ..master("a") })
-                .map(|live| live.address.to_string())
+            tables.registration(&master("a")).map(|live| live.address.to_string())
         };
         for index in 2..200 {
             let (before, was_routed) = (tables.group("a").cloned(), routed(&tables));
-            let command = Box::new(any_command(&mut random, before.as_deref()));
-            let outcome = tables
-                .apply(index, RouteCommand::By { caller: caller.clone(), time_ms: 0, command });
+            let command = any_command(&mut random, before.as_deref());
+            let outcome = tables.apply(index, by(Identity::Operator { replica: 1 }, command));
             tables.check().expect("the tables are sound");
             let Some((before, group)) = before.zip(tables.group("a")) else { continue };
             assert!(!matches!(outcome, RouteOutcome::Refused(_)) || before == *group);
-            assert!(
-                group.master_epoch >= before.master_epoch
-                    && group.in_sync_epoch >= before.in_sync_epoch
-            );
+            assert!(group.master_epoch >= before.master_epoch);
+            assert!(group.in_sync_epoch >= before.in_sync_epoch);
             let Some(master) = group.master() else { continue };
             assert!(group.in_sync.contains(&master));
-            assert_eq!(
-                *masters.entry(group.master_epoch).or_insert(master),
-                master,
-                "one master in each epoch"
-            );
+            let first_of_epoch = *masters.entry(group.master_epoch).or_insert(master);
+            assert_eq!(first_of_epoch, master, "one master in each epoch");
             assert!(
                 routed(&tables).is_none_or(|address| Some(&*address) == group.master_address())
             );

@@ -9,12 +9,11 @@ use tokio::time::{Instant, sleep};
 
 use super::calls::GroupState;
 use super::evidence::GroupEvidence;
-use super::gather::NamedGroup;
 use super::notices::Notices;
 use super::troubles::Troubles;
 use crate::log::{Role, Status};
 use crate::mutex::lock;
-use crate::routes::RegistrationEvent;
+use crate::routes::RegistrationEvent::{Began, Unregistered};
 use crate::routes::group::Group;
 use crate::service::NameService;
 
@@ -45,18 +44,10 @@ impl NameService {
             let change = tokio::time::timeout(2 * INTERVAL, changes.recv()).await;
             let now = controller.now();
             match change {
-                Ok(Ok(change))
-                    if matches!(
-                        change.what,
-                        RegistrationEvent::Began | RegistrationEvent::Unregistered
-                    ) =>
-                {
-                    let at = (change.what == RegistrationEvent::Unregistered).then_some(now);
-                    if controller.heartbeats().set_unregistered(
-                        &change.key.name,
-                        &change.address,
-                        at,
-                    ) {
+                Ok(Ok(change)) if matches!(change.what, Began | Unregistered) => {
+                    let at = (change.what == Unregistered).then_some(now);
+                    let (name, address) = (&change.key.name, &change.address);
+                    if controller.heartbeats().set_unregistered(name, address, at) {
                         controller.news.notify_one();
                     }
                 }
@@ -114,25 +105,17 @@ impl NameService {
         // Silence counts from the first look of this leader.
         drop(self.controller.memory(self.log.watch().borrow().term));
         let mut calm_for = Duration::MAX;
-        let (index, wanted) = {
-            let view = self.reads.view_unchecked();
-            notices.forget_others(&view.tables);
-            let wanted = view.tables.groups();
-            let wanted = wanted.filter(|(name, group)| {
-                let calm = self.calm_for(name, group);
-                let undisturbed = calm.filter(|_| notices.are_all_sent(name, group));
-                calm_for = calm_for.min(undisturbed.unwrap_or_default());
-                calm.is_none() || notices.is_due(name, group)
-            });
-            let wanted: Vec<NamedGroup> =
-                wanted.map(|(name, group)| (name.to_string(), Arc::clone(group))).collect();
-            (view.applied, wanted)
-        };
-        let evidence =
-            if wanted.is_empty() { Vec::new() } else { self.gather_groups(&wanted).await };
-        let reconciled = wanted.into_iter().zip(evidence).map(|((name, group), evidence)| {
-            self.reconcile_watched(GroupState { name, group, evidence, index, is_elected: false })
+        notices.forget_others(&self.reads.view_unchecked().tables);
+        let mut wanted = self.select_groups(|name, group| {
+            let calm = self.calm_for(name, group);
+            let undisturbed = calm.filter(|_| notices.are_all_sent(name, group));
+            calm_for = calm_for.min(undisturbed.unwrap_or_default());
+            calm.is_none() || notices.is_due(name, group)
         });
+        if !wanted.is_empty() {
+            self.gather_groups(&mut wanted).await;
+        }
+        let reconciled = wanted.into_iter().map(|state| self.reconcile_watched(state));
         let mut reconciled =
             stream::iter(reconciled.collect::<Vec<_>>()).buffer_unordered(GROUPS_AT_ONCE);
         let mut states = Vec::new();

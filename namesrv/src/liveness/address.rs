@@ -117,10 +117,8 @@ mod tests {
         for nobody in ["0.0.0.0", "::", "255.255.255.255", "224.0.0.1", "ff02::1"] {
             assert!(!is_same_host_for_all_replicas(ip(nobody), &status), "{nobody}");
         }
-        assert!(
-            is_same_host_for_all_replicas(ip("10.0.0.1"), &status)
-                && is_same_host_for_all_replicas(ip("2001:db8::1"), &status)
-        );
+        assert!(is_same_host_for_all_replicas(ip("10.0.0.1"), &status));
+        assert!(is_same_host_for_all_replicas(ip("2001:db8::1"), &status));
         for (peers, is_one_machine) in [
             (["ns1:7876", "ns2:7876"], false),
             (["127.0.0.1:7876", "ns2:7876"], false),
@@ -130,11 +128,8 @@ mod tests {
             for (member, peer) in status.members.iter_mut().zip(peers) {
                 member.peer = peer.into();
             }
-            assert_eq!(
-                is_same_host_for_all_replicas(ip("127.0.0.1"), &status),
-                is_one_machine,
-                "{peers:?}"
-            );
+            let is_same = is_same_host_for_all_replicas(ip("127.0.0.1"), &status);
+            assert_eq!(is_same, is_one_machine, "{peers:?}");
         }
     }
 }

@@ -2,11 +2,9 @@
 //! when each broker was heard last. The functions are pure: `now` is an argument.
 //!
 //! This file takes in what happens on the connections. `knowledge` says what follows for a broker, and what the leader
-//! and the other replicas must be told. `listen_hosts` says where a broker listens, and `origins` whether a load balancer
-//! may have closed its connection.
+//! and the other replicas must be told. `origins` says whether a load balancer may have closed a connection.
 
 mod knowledge;
-mod listen_hosts;
 mod origins;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -193,10 +191,7 @@ impl ConnectionTable {
             if history.listen_host != host && registered == host {
                 history.listen_host = host;
                 is_news = true;
-            } else if is_next_epoch
-                && history.listen_host != registered
-                && history.listen_host != host
-            {
+            } else if is_next_epoch && ![registered, host].contains(&history.listen_host) {
                 // An earlier process has listened there.
                 history.listen_host = None;
             }
@@ -339,10 +334,9 @@ impl ConnectionHistory {
         self.ended = match self.ended {
             Some(known) if known.epoch > ended.epoch => Some(known),
             Some(known) if known.epoch == ended.epoch => Some(EndedConnections {
-                last: ended.last,
-                epoch: known.epoch,
                 by_broker: known.by_broker && ended.by_broker,
                 heard: known.heard.max(ended.heard),
+                ..ended
             }),
             _ => Some(ended),
         };

@@ -153,12 +153,8 @@ impl Disconnected {
             return;
         }
         if entry.due <= asked {
-            let pause = if entry.found_gone.is_some() {
-                self.grace
-            } else {
-                self.grace / FIRST_RETRY_DIVISOR
-            };
-            entry.due = asked + pause.max(paced);
+            let divisor = if entry.found_gone.is_some() { 1 } else { FIRST_RETRY_DIVISOR };
+            entry.due = asked + paced.max(self.grace / divisor);
         }
         entry.found_gone.get_or_insert(asked);
     }

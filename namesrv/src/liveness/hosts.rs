@@ -1,4 +1,6 @@
-//! Remembers the hosts that brokers call the HTTP API from. Replicas may dial a broker there ([`super::address`]).
+//! Finds the hosts at which replicas may dial brokers ([`super::address`]): where a broker calls the HTTP API from, and
+//! where its connection comes from, if it listens there. That is probed while the broker lives, so that it can be dialled
+//! when the connection has ended.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -6,12 +8,19 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::address::{host_of, is_same_host_for_all_replicas};
+use super::connections::ConnectionId;
+use super::evidence::Dialled;
 use crate::mutex::lock;
 use crate::routes::command::{BrokerKey, Register};
 use crate::service::NameService;
 use crate::service::request::Request;
 
 impl NameService {
+    /// Whether this address names the same host for all present members.
+    pub(crate) fn is_one_host(&self, host: IpAddr) -> bool {
+        is_same_host_for_all_replicas(host, &self.log.watch().borrow())
+    }
+
     /// Records the host at which replicas may connect to this broker, replacing the previous one. The host is the
     /// source of an HTTP registration (even a refused one) or of a successful heartbeat, or another replica has
     /// reported it ([`Request::CallableAt`], or the answer to a probe).
@@ -34,9 +43,7 @@ impl NameService {
     /// The host of a registration's address, if this replica's own records allow connecting to the broker there.
     pub(crate) fn callable_host(&self, register: &Register) -> Option<IpAddr> {
         let host = host_of(&register.address)?;
-        let is_callable = self.liveness.may_dial(&register.key, host)
-            && is_same_host_for_all_replicas(host, &self.log.status());
-        is_callable.then_some(host)
+        (self.liveness.may_dial(&register.key, host) && self.is_one_host(host)).then_some(host)
     }
 
     /// Before a broker registers over HTTP, this tells the leader that replicas may connect to that broker. If topics
@@ -48,5 +55,20 @@ impl NameService {
             // deleted topic is in the routes until the broker is told of the deletion, as for a broker behind a NAT.
             self.call::<()>(None, request, deadline).await.ok();
         }
+    }
+
+    /// Dials the source host of this connection in the background, and records it if the broker listens there. It is
+    /// called after each renewal on the connection.
+    pub(crate) fn probe_source_host(self: &Arc<Self>, id: ConnectionId, key: &BrokerKey) {
+        let Ok(permit) = Arc::clone(&self.liveness.host_probes).try_acquire_owned() else { return };
+        let socket = self.liveness.connections().source_socket_to_probe(id, key, Instant::now());
+        let Some(socket) = socket.filter(|at| self.is_one_host(at.ip())) else { return };
+        let (this, key) = (Arc::clone(self), key.clone());
+        self.spawn(async move {
+            if this.liveness.dial(socket).await == Dialled::Accepted {
+                this.liveness.connections().set_listen_host(id, &key);
+            }
+            drop(permit);
+        });
     }
 }

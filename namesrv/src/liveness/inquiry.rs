@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use signpost_raft::machine::{Index, NodeId};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, timeout_at};
 
 use super::connections::LiveBroker;
 use super::evidence::{
@@ -63,10 +63,7 @@ impl NameService {
             let due = self.liveness.disconnected().next_due();
             match due {
                 Some(due) if due <= Instant::now() => return,
-                Some(due) => tokio::select! {
-                    () = woken => {}
-                    () = sleep_until(due) => {}
-                },
+                Some(due) => timeout_at(due, woken).await.unwrap_or(()),
                 None => woken.await,
             }
         }
@@ -131,11 +128,10 @@ impl NameService {
         let gone = brokers.iter().map(|(key, epoch)| (key, *epoch, is_gone(key)));
         let ended = self.lessor.expire_ended_processes(round, gone, due.clone());
         let mut disconnected = self.liveness.disconnected();
-        for broker in due {
-            if ended.contains(&broker) {
-                disconnected.remove(&broker.0, broker.1, round.started);
-            } else {
-                disconnected.retry_gone(&broker.0, broker.1, round.started);
+        for broker @ (key, epoch) in &due {
+            match ended.contains(broker) {
+                true => disconnected.remove(key, *epoch, round.started),
+                false => disconnected.retry_gone(key, *epoch, round.started),
             }
         }
     }
@@ -147,13 +143,8 @@ impl NameService {
             LiveBroker::of(&view.tables, key).filter(|live| live.epoch == *epoch)?;
             let members = status.members.iter().map(|member| member.id);
             let evidence = Evidence::new(*epoch, self.config.node_id, members);
-            Some(Suspect {
-                key: key.clone(),
-                evidence,
-                heard: None,
-                closed: BTreeMap::new(),
-                dialled_host: None,
-            })
+            let (key, closed) = (key.clone(), BTreeMap::new());
+            Some(Suspect { key, evidence, heard: None, closed, dialled_host: None })
         };
         brokers.iter().filter_map(suspect).collect()
     }
@@ -180,13 +171,10 @@ impl NameService {
                 can_dial.push(member);
             }
         }
-        take_in(suspects.iter_mut(), here, probed);
+        take_in(&mut suspects, here, probed);
 
         // If the broker listens, or its host is silent, the others can find nothing that changes this.
-        let in_doubt = |suspect: &Suspect| {
-            let of_leader = suspect.evidence.by_replica.get(&here).and_then(|of| of.address);
-            matches!(of_leader, None | Some(Dialled::Refused))
-        };
+        let in_doubt = |of: &Suspect| matches!(of.dialled(here), None | Some(Dialled::Refused));
         let (mut doubtful, clear): (Vec<Suspect>, Vec<Suspect>) =
             suspects.into_iter().partition(in_doubt);
         if doubtful.is_empty() {
@@ -198,26 +186,22 @@ impl NameService {
             let probed = self.ask_to_probe(*member, &questions, deadline).await;
             (*member, probed.map(|probed| (probed, Instant::now())))
         });
-        let mut silent = Vec::new();
         for (member, probed) in join_all(asked).await {
             match probed {
-                Some(probed) => take_in(doubtful.iter_mut(), member, probed),
-                None => silent.push(member),
+                Some(probed) => take_in(&mut doubtful, member, probed),
+                // A replica that was asked to dial and did not answer counts as `Unanswered`.
+                None => doubtful.iter_mut().for_each(|suspect| {
+                    suspect.observation(member).address = Some(Dialled::Unanswered);
+                }),
             }
         }
         // If another replica was allowed to dial a broker, this replica may dial the same host.
-        let (mut allowed_by_others, mut rest): (Vec<Suspect>, Vec<Suspect>) = doubtful
+        let (mut allowed_by_others, rest): (Vec<Suspect>, Vec<Suspect>) = doubtful
             .into_iter()
-            .partition(|suspect| !suspect.has_dialled(here) && suspect.dialled_host.is_some());
+            .partition(|suspect| suspect.dialled(here).is_none() && suspect.dialled_host.is_some());
         let questions: Vec<Probe> = allowed_by_others.iter().map(Suspect::probe).collect();
         let probed = self.probe_here(&questions).await;
-        take_in(allowed_by_others.iter_mut(), here, probed);
-        // A replica that was asked to dial and did not answer counts as `Unanswered`.
-        for suspect in allowed_by_others.iter_mut().chain(&mut rest) {
-            for member in &silent {
-                suspect.observation(*member).address = Some(Dialled::Unanswered);
-            }
-        }
+        take_in(&mut allowed_by_others, here, probed);
         clear.into_iter().chain(allowed_by_others).chain(rest).collect()
     }
 
@@ -252,12 +236,8 @@ impl NameService {
 }
 
 /// Takes in what one replica has found out, in the order of the suspects.
-fn take_in<'s>(
-    suspects: impl Iterator<Item = &'s mut Suspect>,
-    replica: NodeId,
-    (probed, answered): Findings,
-) {
-    for (suspect, probed) in suspects.zip(probed) {
+fn take_in(suspects: &mut [Suspect], replica: NodeId, (probed, answered): Findings) {
+    for (suspect, probed) in suspects.iter_mut().zip(probed) {
         let Probed { open_ms, heard_ms, closed_ms, dialled, is_closed_alone } = probed;
         let (host, address) = dialled.unzip();
         suspect.dialled_host = suspect.dialled_host.or(host);
@@ -298,7 +278,7 @@ impl Suspect {
         last
     }
 
-    fn has_dialled(&self, replica: NodeId) -> bool {
-        self.evidence.by_replica.get(&replica).is_some_and(|of| of.address.is_some())
+    fn dialled(&self, replica: NodeId) -> Option<Dialled> {
+        self.evidence.by_replica.get(&replica)?.address
     }
 }

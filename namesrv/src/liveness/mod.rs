@@ -13,17 +13,15 @@
 //! | this file | [`Liveness`]: what a replica keeps for this |
 //! | `connections` | the connections of brokers to this replica (pure) |
 //! | `others` | what the other replicas have said about their connections (pure) |
-//! | `exchange` | asks the other replicas for it |
 //! | `report` | tells the leader which brokers have lost their connections |
 //! | `disconnected` | these brokers, and when the leader asks about them (pure) |
 //! | `inquiry` | the leader asks, dials and decides |
-//! | `questions` | what a replica is asked about brokers, and how it finds the answers |
+//! | `questions` | what replicas ask each other about brokers, and how they find the answers |
 //! | `evidence` | what the replicas know of one broker, and what follows from it (pure) |
 //! | `address` | which addresses may be dialled (pure) |
 //! | `calls` | brokers are called over TLS if they speak it, and with a signature |
-//! | `source_host` | whether a broker listens at the host that its connection comes from |
 //! | `presence` | the open request by which a broker that registers over HTTP has a connection |
-//! | `hosts` | the hosts that brokers which register over HTTP have called from |
+//! | `hosts` | the hosts that brokers call from, and whether they listen there |
 //! | `planted` | a wrapper around the judgement of evidence, with a bug for tests |
 
 pub(crate) mod address;
@@ -31,7 +29,6 @@ mod calls;
 pub(crate) mod connections;
 mod disconnected;
 pub(crate) mod evidence;
-mod exchange;
 mod hosts;
 mod inquiry;
 pub(crate) mod others;
@@ -39,7 +36,6 @@ mod planted;
 mod presence;
 mod questions;
 mod report;
-mod source_host;
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};

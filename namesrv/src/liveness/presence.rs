@@ -12,7 +12,7 @@ use std::time::Duration;
 use signpost_raft::machine::Index;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::address::{is_same_host_for_all_replicas, port_of, socket_of};
+use super::address::{port_of, socket_of};
 use super::connections::{ConnectionId, LiveBroker};
 use super::evidence::Dialled;
 use crate::errors::{ServiceError, Unavailable};
@@ -88,9 +88,7 @@ impl NameService {
         let may_dial = |at: &SocketAddr| at.ip() == host || self.liveness.may_dial(key, at.ip());
         let registered = socket_of(address).filter(may_dial);
         let socket = registered.or_else(|| Some(SocketAddr::new(host, port_of(address)?)));
-        let Some(socket) =
-            socket.filter(|at| is_same_host_for_all_replicas(at.ip(), &self.log.status()))
-        else {
+        let Some(socket) = socket.filter(|at| self.is_one_host(at.ip())) else {
             return false;
         };
         let mut dialled = Dialled::Unanswered;

@@ -1,18 +1,23 @@
-//! The two questions that a replica asks another one about brokers, and how they are answered.
+//! The questions that a replica asks another one about brokers, and how they are answered. It asks regularly which
+//! brokers have connected there ([`super::others`]).
 //!
 //! Members of the first release support only [`Request::ConnectionStates`], which asks which connections of some
 //! brokers they have. So all members are asked that first, with [`marker_key`] at the end of the list. A member that
 //! also supports [`Request::Probe`] answers `Open` for that key, and can then be asked to dial.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use signpost_raft::machine::NodeId;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::address::{is_same_host_for_all_replicas, port_of, socket_of};
 use super::connections::LiveBroker;
 use super::evidence::{ConnectionState, Probe, Probed, marker_key};
+use super::others::{ChangeCursor, Connected};
 use crate::answers::milliseconds;
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
@@ -20,6 +25,12 @@ use crate::service::request::Request;
 
 /// How many addresses are dialled at once.
 const DIALS_AT_ONCE: usize = 512;
+/// The pause between two questions about new connections.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How long a replica has to answer one of those.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+/// How many brokers are in one answer. The others are in the next one.
+const BROKERS_MAX: usize = 4_096;
 
 impl NameService {
     /// Asks a member which connections of these brokers it has. The second part of the answer says whether it can be
@@ -101,5 +112,46 @@ impl NameService {
             Probed { dialled, ..probed }
         });
         stream::iter(probed).buffered(DIALS_AT_ONCE).collect().await
+    }
+
+    /// Follows the connections of brokers to the other replicas, until this future is dropped.
+    pub(crate) async fn follow_connections(self: Arc<Self>) {
+        loop {
+            sleep(INTERVAL).await;
+            let others = self.other_members();
+            let deadline = Instant::now() + ANSWER_TIMEOUT;
+            let asked = others.iter().map(|id| self.ask_connected(*id, deadline));
+            let answers = join_all(asked).await;
+            let mut known = self.liveness.others();
+            for removed in known.ids().into_iter().filter(|id| !others.contains(id)) {
+                known.silent(removed);
+            }
+            for (id, answer) in others.into_iter().zip(answers) {
+                match answer {
+                    Some(connected) => known.record_answer(id, connected),
+                    None => known.silent(id),
+                }
+            }
+            if known.has_unreported() {
+                self.liveness.tell_leader();
+            }
+        }
+    }
+
+    async fn ask_connected(&self, member: NodeId, deadline: Instant) -> Option<Connected> {
+        let (cursor, answers) = {
+            let others = self.liveness.others();
+            (others.cursor(member), others.answers(member))
+        };
+        // A replica of the first release cannot read the question.
+        if !answers && !self.ask_connection_states(member, &[], deadline).await?.1 {
+            return None;
+        }
+        self.ask(member, Request::Connected(cursor), deadline).await
+    }
+
+    /// The brokers that have connected to this replica after this cursor.
+    pub(crate) fn connected(&self, after: ChangeCursor) -> Connected {
+        self.liveness.connections().connected(after, BROKERS_MAX)
     }
 }

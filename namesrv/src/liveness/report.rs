@@ -50,11 +50,9 @@ impl NameService {
             if own.is_empty() && of_others.is_empty() {
                 tokio::select! {
                     () = self.liveness.wake_reporter.notified() => {}
-                    changed = status.changed() => {
-                        if changed.is_err() {
-                            return;
-                        }
-                    }
+                    changed = status.changed() => if changed.is_err() {
+                        return;
+                    },
                 }
                 continue;
             }

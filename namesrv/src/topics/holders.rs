@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use crate::liveness::address::{is_same_host_for_all_replicas, socket_of};
+use crate::liveness::address::socket_of;
 use crate::liveness::evidence::Probe;
 use crate::routes::command::{BrokerKey, BrokerName, Protocol, Topic};
 use crate::routes::{Registration, RouteTables};
@@ -78,7 +78,7 @@ impl NameService {
                 "{address} has a host name, and replicas call IP addresses only"
             ));
         };
-        if !is_same_host_for_all_replicas(socket.ip(), &self.log.status()) {
+        if !self.is_one_host(socket.ip()) {
             return closed(format!("{address} is another host to each replica"));
         }
         match self.may_call(master, socket).await {

@@ -1,7 +1,8 @@
 //! What the table says of a broker, connection by connection.
 
-mod listen_hosts;
+use std::net::SocketAddr;
 
+use super::knowledge::HOST_PROBE_INTERVAL;
 use super::*;
 use crate::fake_log::master;
 use crate::liveness::evidence::{ConnectionState, LastHeard};
@@ -26,20 +27,30 @@ impl TableScene {
         Self { table, epoch: 50, address: ADDRESS, now: Instant::now() }
     }
 
+    /// Connection 1 has registered this epoch.
+    fn joined(epoch: Index) -> Self {
+        let mut scene = Self::new();
+        scene.join(1, epoch);
+        scene
+    }
+
+    fn register(&mut self, id: ConnectionId, host: IpAddr, address: &str, epoch: Index) {
+        self.table.arrived(id, host, &master("a"), address, self.now);
+        self.table.registered(id, &master("a"), address, epoch, self.now);
+    }
+
     fn arrive(&mut self, id: ConnectionId) -> Option<Index> {
         self.table.arrived(id, HOST, &master("a"), ADDRESS, self.now)
     }
 
     /// A registration that arrives and is acknowledged: it joins an epoch that others have begun.
     fn join(&mut self, id: ConnectionId, epoch: Index) {
-        self.arrive(id);
-        self.table.registered(id, &master("a"), ADDRESS, epoch, self.now);
+        self.register(id, HOST, ADDRESS, epoch);
         self.epoch = self.epoch.max(epoch);
     }
 
     fn begin(&mut self, id: ConnectionId, address: &'static str, epoch: Index) {
-        self.table.arrived(id, HOST, &master("a"), address, self.now);
-        self.table.registered(id, &master("a"), address, epoch, self.now);
+        self.register(id, HOST, address, epoch);
         (self.epoch, self.address) = (epoch, address);
     }
 
@@ -58,6 +69,18 @@ impl TableScene {
     fn unreported(&mut self) -> Vec<Index> {
         let live = self.live();
         self.table.take_unreported(9, |_| live).into_iter().map(|(_, epoch)| epoch).collect()
+    }
+
+    fn listens_at(&self, host: IpAddr) -> bool {
+        self.table.is_listen_host(&master("a"), host)
+    }
+
+    fn listen_host(&self, epoch: Index) -> Option<IpAddr> {
+        self.table.listen_host(&master("a"), epoch)
+    }
+
+    fn probe(&mut self, id: ConnectionId) -> Option<SocketAddr> {
+        self.table.source_socket_to_probe(id, &master("a"), self.now)
     }
 }
 
@@ -83,8 +106,7 @@ fn a_connection_is_open_before_anything_was_acknowledged_and_leaves_nothing_then
 #[test]
 fn a_lost_connection_is_reported_once_and_to_each_new_leader_however_it_ended() {
     for by_broker in [true, false] {
-        let mut scene = TableScene::new();
-        scene.join(1, 50);
+        let mut scene = TableScene::joined(50);
         assert!(scene.table.ended(1, by_broker, None));
         let ended = match by_broker {
             true => ConnectionState::ClosedByBroker { epoch: 50 },
@@ -106,8 +128,7 @@ fn a_lost_connection_is_reported_once_and_to_each_new_leader_however_it_ended() 
 
 #[test]
 fn who_comes_back_before_the_leader_was_told_is_connected() {
-    let mut scene = TableScene::new();
-    scene.join(1, 50);
+    let mut scene = TableScene::joined(50);
     scene.table.ended(1, true, None);
     scene.arrive(2);
     assert!(scene.unreported().is_empty());
@@ -121,8 +142,7 @@ fn who_comes_back_before_the_leader_was_told_is_connected() {
 #[test]
 fn the_broker_must_have_closed_all_connections_that_renewed_an_epoch_in_any_order() {
     for first in [true, false] {
-        let mut scene = TableScene::new();
-        scene.join(1, 50);
+        let mut scene = TableScene::joined(50);
         scene.join(2, 50);
         scene.table.ended(1, first, None);
         assert_eq!(scene.state(), ConnectionState::Open);
@@ -130,8 +150,7 @@ fn the_broker_must_have_closed_all_connections_that_renewed_an_epoch_in_any_orde
         assert_eq!(scene.state(), ConnectionState::ClosedOtherwise { epoch: 50 });
     }
     // One of an earlier epoch has no say in a later one.
-    let mut scene = TableScene::new();
-    scene.join(1, 50);
+    let mut scene = TableScene::joined(50);
     scene.table.ended(1, false, None);
     scene.join(2, 60);
     scene.table.ended(2, true, None);
@@ -148,11 +167,8 @@ fn a_new_connection_learns_once_what_former_ones_renewed() {
     assert_eq!(scene.table.latest(2, &master("a")), None);
     scene.table.renewed(2, &master("a"), 50, scene.now);
     assert_eq!((scene.table.latest(2, &master("a")), scene.own(2)), (Some(50), Some(50)));
-    assert_eq!(
-        scene.table.owned_epoch(2, &master("a"), "10.0.0.2:10911", scene.now),
-        None,
-        "another's"
-    );
+    let owned = scene.table.owned_epoch(2, &master("a"), "10.0.0.2:10911", scene.now);
+    assert_eq!(owned, None, "another's");
 }
 
 #[test]
@@ -162,15 +178,14 @@ fn what_is_acknowledged_after_its_connection_ended_is_reported_too() {
     scene.table.ended(1, false, None);
     assert!(scene.table.registered(1, &master("a"), ADDRESS, 50, scene.now));
     assert_eq!(scene.state(), ConnectionState::ClosedOtherwise { epoch: 50 });
-    assert!(scene.table.is_listen_host(&master("a"), HOST), "so that it can be dialled");
+    assert!(scene.listens_at(HOST), "so that it can be dialled");
     assert_eq!(scene.unreported(), [50]);
     assert_eq!(scene.arrive(2), Some(50));
 }
 
 #[test]
 fn unregistering_leaves_nothing_to_report() {
-    let mut scene = TableScene::new();
-    scene.join(1, 50);
+    let mut scene = TableScene::joined(50);
     scene.table.unregistered(1, &master("a"));
     scene.table.ended(1, true, None);
     assert!(scene.unreported().is_empty());
@@ -179,8 +194,7 @@ fn unregistering_leaves_nothing_to_report() {
 
 #[test]
 fn the_connections_of_an_ended_epoch_are_found() {
-    let mut scene = TableScene::new();
-    scene.join(1, 50);
+    let mut scene = TableScene::joined(50);
     scene.join(2, 60);
     assert_eq!(scene.table.connections_of(&master("a"), 50), [1]);
     assert_eq!(scene.table.connections_of(&master("a"), 60), [2]);
@@ -190,16 +204,14 @@ fn the_connections_of_an_ended_epoch_are_found() {
 #[test]
 fn connections_that_outlive_their_epoch_leave_nothing_unless_they_began_another() {
     for by_broker in [true, false] {
-        let mut scene = TableScene::new();
-        scene.join(1, 50);
+        let mut scene = TableScene::joined(50);
         scene.table.forget(&master("a"), 50);
         assert_eq!(scene.state(), ConnectionState::Open);
         scene.table.ended(1, by_broker, None);
         assert_eq!(scene.state(), UNSEEN);
         assert!(scene.unreported().is_empty());
     }
-    let mut scene = TableScene::new();
-    scene.join(1, 50);
+    let mut scene = TableScene::joined(50);
     scene.table.forget(&master("a"), 50);
     scene.join(1, 60);
     scene.table.ended(1, true, None);
@@ -209,8 +221,7 @@ fn connections_that_outlive_their_epoch_leave_nothing_unless_they_began_another(
 #[test]
 fn a_connection_joins_what_begins_at_its_address_elsewhere_and_its_end_is_reported() {
     for by_broker in [true, false] {
-        let mut scene = TableScene::new();
-        scene.join(1, 50);
+        let mut scene = TableScene::joined(50);
         let known = scene.table.connected(ChangeCursor::default(), 9).upto;
         // The broker's connection to another replica was closed, and the next one has begun an epoch.
         scene.table.forget(&master("a"), 50);
@@ -233,8 +244,7 @@ fn a_connection_joins_what_begins_at_its_address_elsewhere_and_its_end_is_report
 
 #[test]
 fn a_sweep_forgets_the_past_of_epochs_that_have_ended() {
-    let mut scene = TableScene::new();
-    scene.join(1, 50);
+    let mut scene = TableScene::joined(50);
     scene.table.ended(1, true, None);
     scene.table.sweep(|_, epoch| epoch == 50);
     assert_eq!(scene.state(), ConnectionState::ClosedByBroker { epoch: 50 });
@@ -244,8 +254,7 @@ fn a_sweep_forgets_the_past_of_epochs_that_have_ended() {
 
 #[test]
 fn a_process_holds_what_it_renewed_first_unless_it_lives_on_with_a_later_epoch() {
-    let mut scene = TableScene::new();
-    scene.join(1, 20);
+    let mut scene = TableScene::joined(20);
     // The process that follows it has begun one, and this one repeats itself before it ends.
     scene.join(1, 30);
     assert_eq!(scene.own(1), Some(20));
@@ -255,8 +264,7 @@ fn a_process_holds_what_it_renewed_first_unless_it_lives_on_with_a_later_epoch()
 
 #[test]
 fn a_master_that_was_a_slave_for_a_while_holds_what_it_registered_since() {
-    let mut scene = TableScene::new();
-    scene.join(1, 20);
+    let mut scene = TableScene::joined(20);
     let slave = BrokerKey { id: 1, ..master("a") };
     scene.table.arrived(1, HOST, &slave, ADDRESS, scene.now);
     scene.table.registered(1, &slave, ADDRESS, 30, scene.now);
@@ -267,8 +275,7 @@ fn a_master_that_was_a_slave_for_a_while_holds_what_it_registered_since() {
 
 #[test]
 fn a_former_master_does_not_speak_for_the_new_one() {
-    let mut scene = TableScene::new();
-    scene.join(1, 20);
+    let mut scene = TableScene::joined(20);
     let elsewhere = "10.0.0.2:10911";
     scene.begin(2, elsewhere, 60);
     scene.table.epoch_began(&master("a"), 60, elsewhere);
@@ -285,8 +292,7 @@ fn a_former_master_does_not_speak_for_the_new_one() {
 
 #[test]
 fn a_broker_that_was_taken_back_before_its_loss_was_heard_of_stays_with_its_process() {
-    let mut scene = TableScene::new();
-    scene.join(1, 20);
+    let mut scene = TableScene::joined(20);
     scene.join(1, 40);
     scene.table.epoch_began(&master("a"), 30, "10.0.0.2:10911");
     assert_eq!(scene.own(1), Some(40));
@@ -294,8 +300,7 @@ fn a_broker_that_was_taken_back_before_its_loss_was_heard_of_stays_with_its_proc
 
 #[test]
 fn tables_that_lag_do_not_make_a_former_master_speak_for_the_new_one() {
-    let mut scene = TableScene::new();
-    scene.join(1, 20);
+    let mut scene = TableScene::joined(20);
     scene.begin(2, "10.0.0.2:10911", 60);
     scene.table.ended(2, true, None);
     for live in [Some(LiveBroker { epoch: 20, address: ADDRESS }), None] {
@@ -322,4 +327,50 @@ async fn a_broker_was_heard_when_its_last_request_came() {
     assert_eq!(heard(&scene, 2), LastHeard { open, last });
     scene.table.ended(1, true, None);
     assert_eq!(heard(&scene, 2), LastHeard { open: None, last });
+}
+
+#[test]
+fn its_listen_host_is_the_host_that_it_registered_and_came_from() {
+    let mut scene = TableScene::new();
+    let elsewhere = IpAddr::from([10, 0, 0, 2]);
+    scene.arrive(1);
+    assert!(!scene.listens_at(HOST), "nothing was acknowledged yet");
+    scene.join(1, 50);
+    assert!(scene.listens_at(HOST) && !scene.listens_at(elsewhere));
+    scene.table.ended(1, true, None);
+    assert!(scene.listens_at(HOST), "as long as its epoch lives");
+    scene.table.forget(&master("a"), 50);
+    assert!(!scene.listens_at(HOST));
+    // Through a load balancer, or with another host's address.
+    scene.register(2, elsewhere, ADDRESS, 60);
+    assert!(!scene.listens_at(HOST) && !scene.listens_at(elsewhere));
+}
+
+#[test]
+fn a_connection_from_another_host_may_show_where_the_broker_listens() {
+    let mut scene = TableScene::new();
+    let balancer = IpAddr::from([10, 0, 0, 99]);
+    // It has registered a name, and the host of its connection is its own.
+    scene.register(1, HOST, "broker.test:10911", 50);
+    let listen_host = SocketAddr::new(HOST, 10911);
+    assert_eq!((scene.probe(1), scene.probe(1)), (Some(listen_host), None), "once");
+    assert_eq!(scene.listen_host(50), None, "nobody has answered yet");
+    scene.table.set_listen_host(1, &master("a"));
+    assert_eq!(scene.listen_host(50), Some(HOST));
+    assert_eq!(scene.listen_host(60), None, "of another process nothing is known");
+
+    // The next process is elsewhere, behind a load balancer, which does not listen for it.
+    scene.register(2, balancer, "other.test:10911", 60);
+    assert_eq!(scene.listen_host(60), None);
+    let at_balancer = SocketAddr::new(balancer, 10911);
+    assert_eq!(scene.probe(2), Some(at_balancer));
+    scene.now += HOST_PROBE_INTERVAL;
+    assert_eq!(scene.probe(2), Some(at_balancer), "it may have been too early");
+    scene.table.set_listen_host(1, &master("a"));
+    assert_eq!(scene.listen_host(60), None, "an answer of the former process");
+
+    // Where a connection comes from the registered host nobody has to look.
+    scene.register(3, HOST, ADDRESS, 70);
+    assert_eq!(scene.probe(3), None);
+    assert_eq!(scene.listen_host(70), Some(HOST));
 }

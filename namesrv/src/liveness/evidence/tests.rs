@@ -11,10 +11,6 @@ fn lost(epoch: Index) -> Option<ConnectionState> {
     Some(ConnectionState::ClosedOtherwise { epoch })
 }
 
-fn unseen() -> Option<ConnectionState> {
-    Some(ConnectionState::NoConnection { since: None })
-}
-
 /// What the members say, the leader first.
 fn judge<const N: usize>(said: [(Option<ConnectionState>, Option<Dialled>); N]) -> Judgement {
     let mut evidence = Evidence::new(EPOCH, LEADER, LEADER..LEADER + N as NodeId);
@@ -31,6 +27,8 @@ fn by_connections<const N: usize>(states: [Option<ConnectionState>; N]) -> Judge
     judge(said)
 }
 
+const OPEN: Option<ConnectionState> = Some(ConnectionState::Open);
+const UNSEEN: Option<ConnectionState> = Some(ConnectionState::NoConnection { since: None });
 const REFUSED: Option<Dialled> = Some(Dialled::Refused);
 const ACCEPTED: Option<Dialled> = Some(Dialled::Accepted);
 const UNANSWERED: Option<Dialled> = Some(Dialled::Unanswered);
@@ -39,11 +37,11 @@ const UNANSWERED: Option<Dialled> = Some(Dialled::Unanswered);
 fn an_address_that_refuses_the_leader_and_another_replica_is_proof_whoever_is_silent() {
     for others in [
         [(left(EPOCH), REFUSED), (None, None)],
-        [(None, None), (unseen(), REFUSED)],
+        [(None, None), (UNSEEN, REFUSED)],
         [(lost(EPOCH), REFUSED), (lost(EPOCH), UNANSWERED)],
         [(left(EPOCH - 1), REFUSED), (None, REFUSED)],
     ] {
-        for leader in [left(EPOCH), lost(EPOCH), unseen()] {
+        for leader in [left(EPOCH), lost(EPOCH), UNSEEN] {
             let [second, third] = others;
             let judgement = judge([(leader, REFUSED), second, third]);
             assert_eq!(judgement, Judgement::Gone, "{leader:?}, {others:?}");
@@ -76,17 +74,10 @@ fn where_nobody_may_dial_the_lease_decides() {
 #[test]
 fn an_open_connection_keeps_it_whatever_its_address_says() {
     for address in [None, REFUSED, ACCEPTED, UNANSWERED] {
-        let said = [
-            (left(EPOCH), address),
-            (left(EPOCH), address),
-            (Some(ConnectionState::Open), address),
-        ];
+        let said = [(left(EPOCH), address), (left(EPOCH), address), (OPEN, address)];
         assert_eq!(judge(said), Judgement::Connected, "{address:?}");
     }
-    assert_eq!(
-        by_connections([left(EPOCH), None, Some(ConnectionState::Open)]),
-        Judgement::Connected
-    );
+    assert_eq!(by_connections([left(EPOCH), None, OPEN]), Judgement::Connected);
 }
 
 #[test]
@@ -103,7 +94,7 @@ fn an_open_connection_that_has_missed_what_others_heard_is_a_dead_one() {
             (of.state, of.address) = (left(EPOCH), refused);
             of.heard = LastHeard { open: None, last: Some(seconds(last)) };
             if *id == 3 {
-                of.state = Some(ConnectionState::Open);
+                of.state = OPEN;
                 of.heard = LastHeard { open: Some(seconds(open)), last: Some(seconds(open)) };
             }
         }
@@ -116,8 +107,8 @@ fn who_refuses_the_only_one_that_may_dial_and_has_left_every_replica_is_gone() {
     for states in [
         [left(EPOCH), left(EPOCH), left(EPOCH)],
         // One that never had a connection abstains.
-        [left(EPOCH), unseen(), unseen()],
-        [unseen(), left(EPOCH), left(EPOCH - 7)],
+        [left(EPOCH), UNSEEN, UNSEEN],
+        [UNSEEN, left(EPOCH), left(EPOCH - 7)],
         [left(EPOCH), left(EPOCH - 7), lost(EPOCH - 1)],
     ] {
         assert_eq!(by_connections(states), Judgement::Gone, "{states:?}");
@@ -135,6 +126,6 @@ fn where_one_alone_may_dial_each_word_against_it_leaves_it_to_the_lease() {
         let judgement = by_connections([left(EPOCH), word, left(EPOCH)]);
         assert_eq!(judgement, Judgement::Undecided, "{why}");
     }
-    let judgement = by_connections([left(EPOCH - 1), unseen(), unseen()]);
+    let judgement = by_connections([left(EPOCH - 1), UNSEEN, UNSEEN]);
     assert_eq!(judgement, Judgement::Undecided, "nobody renewed this one");
 }
