@@ -123,12 +123,8 @@ fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
         ),
         (
             |scene| {
-                let (broker_name, writable) = ("a".into(), false);
-                scene.ask(RouteCommand::SetWritePermission {
-                    cluster: None,
-                    broker_name,
-                    writable,
-                });
+                let (cluster, broker_name, writable) = (None, "a".into(), false);
+                scene.ask(RouteCommand::SetWritePermission { cluster, broker_name, writable });
                 scene.register("a", 2, &["T", "U"])
             },
             &["permission-wiped a 3"],
@@ -214,7 +210,8 @@ fn changes_are_filtered_and_paged_and_those_without_effect_are_left_out() {
     let (b, kv) = (scene.register("b", 1, &["U"]), scene.ask(put()));
     scene.ask(put());
     scene.register("a", 2, &["T"]);
-    let (other_topic, changed) = (scene.register("a", 3, &["T", "V"]), scene.put(queues_of(8)));
+    let other_topic = scene.register("a", 3, &["T", "V"]);
+    let changed = scene.put(QueueConfig { read_queues: 8, write_queues: 8, ..queues() });
     let all = Filter::default();
     assert_eq!(scene.indices(all), [1, 2, b, kv, other_topic, changed]);
     assert_eq!(scene.indices(Filter { kind: Some("kv"), ..all }), [kv]);
@@ -230,8 +227,4 @@ fn changes_are_filtered_and_paged_and_those_without_effect_are_left_out() {
     assert_eq!(page(Some(1), 3), (vec![2, b, kv], kv));
     assert_eq!(page(Some(kv), 3), (vec![other_topic, changed], changed));
     assert_eq!(page(Some(99), 3), (vec![], 99));
-}
-
-fn queues_of(count: u32) -> QueueConfig {
-    QueueConfig { read_queues: count, write_queues: count, ..queues() }
 }

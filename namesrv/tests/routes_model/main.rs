@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 
 use generator::{Generator, TOPICS};
 use model::{Entry, Model};
-use signpost_namesrv::routes::command::{QueueConfig, RouteCommand, RouteOutcome};
+use signpost_namesrv::routes::command::{Refusal, RouteCommand, RouteOutcome};
 use signpost_namesrv::routes::{Admission, Pace, RouteTables, at_once};
 use signpost_testkit::needs::is_long;
 use signpost_testkit::random::number_from;
@@ -29,6 +29,8 @@ const FENCES_MAX: usize = 3;
 
 /// How often each kind of outcome came up: a generator that no longer reaches one is a broken test.
 type Tally = BTreeMap<&'static str, u64>;
+/// The 18 names that [`kind`] gives, and "narrowed", "early" and "snapshot".
+const KINDS: usize = 21;
 
 fn run_share(share: u64, shares: u64) {
     if let Some(seed) = number_from("ROUTES_SEED") {
@@ -45,31 +47,8 @@ fn run_share(share: u64, shares: u64) {
         }
     }
     println!("{tally:#?}");
-    for kind in [
-        "begun",
-        "changed",
-        "retried",
-        "unregistered",
-        "already gone",
-        "expired",
-        "written",
-        "superseded",
-        "live elsewhere",
-        "stale",
-        "moved",
-        "not registered",
-        "in other cluster",
-        "unknown broker",
-        "index mismatch",
-        "cluster version",
-        "denied",
-        "access conflict",
-        "narrowed",
-        "early",
-        "snapshot",
-    ] {
-        assert!(tally.get(kind).copied().unwrap_or(0) >= 20, "hardly ever {kind}: {tally:?}");
-    }
+    assert_eq!(tally.len(), KINDS, "a kind never came up: {tally:?}");
+    assert!(tally.values().all(|count| *count >= 20), "a kind hardly ever came up: {tally:?}");
 }
 
 #[test]
@@ -90,36 +69,34 @@ fn run(seed: u64, tally: &mut Tally) {
     let mut follower = RouteTables::with_fences_max(FENCES_MAX);
     for index in 1..=STEPS {
         let command = generator.command(&tables);
-        let at = || format!("ROUTES_SEED={seed}, step {index}: {command:?}");
+        let at = format!("ROUTES_SEED={seed}, step {index}: {command:?}");
 
         check_narrowing(&tables, index, &command, tally, &at);
         let expected = model.apply(index, &command);
         let before = tables.clone();
         let outcome = tables.apply(index, command.clone());
-        assert_eq!(outcome, expected, "{}", at());
-        assert_eq!(follower.apply(index, command.clone()), expected, "follower, {}", at());
-        assert_eq!(tables.digest(), follower.digest(), "{}", at());
+        assert_eq!(outcome, expected, "{at}");
+        assert_eq!(follower.apply(index, command.clone()), expected, "follower, {at}");
+        assert_eq!(tables.digest(), follower.digest(), "{at}");
         let changes_nothing = matches!(
             outcome,
             RouteOutcome::Refused(_) | RouteOutcome::Registered { changed: false, .. }
         );
         if changes_nothing {
-            assert_eq!(before.digest(), tables.digest(), "changed all the same, {}", at());
+            assert_eq!(before.digest(), tables.digest(), "changed all the same, {at}");
         }
         check_early(&before, &tables, index, &command, tally, &at);
         *tally.entry(kind(&outcome)).or_default() += 1;
         learn_digests(&tables, &mut model, &at);
 
         if index.is_multiple_of(10) || index == STEPS {
-            compare(&tables, &model, &at());
+            compare(&tables, &model, &at);
         }
         if generator.random.one_in(50) {
             let mut restored = RouteTables::with_fences_max(FENCES_MAX);
-            restored
-                .restore(index, &mut tables.sections())
-                .unwrap_or_else(|e| panic!("{e}, {}", at()));
-            assert_eq!(restored.digest(), tables.digest(), "{}", at());
-            compare_rows(&restored, &model, &at());
+            restored.restore(index, &mut tables.sections()).unwrap_or_else(|e| panic!("{e}, {at}"));
+            assert_eq!(restored.digest(), tables.digest(), "{at}");
+            compare_rows(&restored, &model, &at);
             follower = restored;
             *tally.entry("snapshot").or_default() += 1;
         }
@@ -136,7 +113,7 @@ fn check_narrowing(
     index: u64,
     command: &RouteCommand,
     tally: &mut Tally,
-    at: &dyn Fn() -> String,
+    at: &str,
 ) {
     let RouteCommand::Register(register) = command else { return };
     if register.base.is_some() {
@@ -148,8 +125,8 @@ fn check_narrowing(
     let (mut whole_tables, mut narrow_tables) = (tables.clone(), tables.clone());
     let whole = whole_tables.apply(index, command.clone());
     let outcome = narrow_tables.apply(index, RouteCommand::Register(narrow));
-    assert_eq!(outcome, whole, "narrowed, {}", at());
-    assert_eq!(narrow_tables.digest(), whole_tables.digest(), "narrowed, {}", at());
+    assert_eq!(outcome, whole, "narrowed, {at}");
+    assert_eq!(narrow_tables.digest(), whole_tables.digest(), "narrowed, {at}");
     *tally.entry("narrowed").or_default() += 1;
 }
 
@@ -160,7 +137,7 @@ fn check_early(
     index: u64,
     command: &RouteCommand,
     tally: &mut Tally,
-    at: &dyn Fn() -> String,
+    at: &str,
 ) {
     let shown = Arc::new(Mutex::new(None));
     let reader = Arc::clone(&shown);
@@ -170,10 +147,10 @@ fn check_early(
     });
     let mut tables = before.clone();
     at_once(tables.apply_in_steps(index, command.clone(), &mut pace));
-    assert_eq!(tables.digest(), after.digest(), "in steps, {}", at());
+    assert_eq!(tables.digest(), after.digest(), "in steps, {at}");
     let Some(early) = shown.lock().expect("no panic").take() else { return };
     *tally.entry("early").or_default() += 1;
-    assert_eq!(early.index(), index, "{}", at());
+    assert_eq!(early.index(), index, "{at}");
     let all = early.with_topics(TOPICS);
     for topic in TOPICS {
         let one = early.with_topics([topic]);
@@ -181,37 +158,30 @@ fn check_early(
             for with_order_conf in [false, true] {
                 let (early, later) =
                     [tables, after].map(|tables| tables.route(topic, with_order_conf)).into();
-                assert_eq!(early, later, "early route of {topic}, {}", at());
+                assert_eq!(early, later, "early route of {topic}, {at}");
             }
             let (early, later) = (tables.absent_modified(topic), after.absent_modified(topic));
-            assert_eq!(early, later, "early deletion of {topic}, {}", at());
+            assert_eq!(early, later, "early deletion of {topic}, {at}");
         }
     }
     let living = |tables: &RouteTables| -> Vec<_> {
         let live = tables.registrations();
         live.map(|live| (live.key.clone(), live.claim, live.epoch, live.lease_ttl_ms)).collect()
     };
-    assert_eq!(living(&all), living(after), "early registrations, {}", at());
+    assert_eq!(living(&all), living(after), "early registrations, {at}");
     // Keys and the clusters' brokers are read from tables in which no topic is up to date.
     let none = early.with_topics([]);
-    let groups = |tables: &RouteTables| -> Vec<_> {
-        tables.brokers().map(|(name, row)| (name.clone(), row.clone())).collect()
-    };
-    let clusters = |tables: &RouteTables| -> Vec<(_, Vec<_>)> {
-        let clusters = tables.clusters();
-        clusters.map(|(cluster, names)| (cluster.clone(), names.cloned().collect())).collect()
-    };
-    assert_eq!(groups(&none), groups(after), "early addresses, {}", at());
-    assert_eq!(clusters(&none), clusters(after), "early clusters, {}", at());
-    assert_eq!(all.fences_len(), after.fences_len(), "early fences, {}", at());
+    assert_eq!(Vec::from_iter(none.brokers()), Vec::from_iter(after.brokers()), "early, {at}");
+    assert_eq!(clusters_of(&none), clusters_of(after), "early clusters, {at}");
+    assert_eq!(all.fences_len(), after.fences_len(), "early fences, {at}");
 }
 
 /// Content digests stand for contents one to one; the model judges bases by that.
-fn learn_digests(tables: &RouteTables, model: &mut Model, at: &dyn Fn() -> String) {
+fn learn_digests(tables: &RouteTables, model: &mut Model, at: &str) {
     for live in tables.registrations() {
-        let content = model.whole_content(&live.key).unwrap_or_else(|| panic!("{}", at()));
+        let content = model.whole_content(&live.key).unwrap_or_else(|| panic!("{at}"));
         let known = model.digests.entry(live.content_digest).or_insert_with(|| content.clone());
-        assert_eq!(*known, content, "one digest for two contents, {}", at());
+        assert_eq!(*known, content, "one digest for two contents, {at}");
     }
 }
 
@@ -228,30 +198,21 @@ fn compare(tables: &RouteTables, model: &Model, at: &str) {
 
 fn compare_rows(tables: &RouteTables, model: &Model, at: &str) {
     assert_eq!(tables.cluster_version(), model.version, "{at}");
-    let topics: BTreeMap<String, BTreeMap<String, (QueueConfig, bool)>> = tables
-        .topics()
-        .map(|(topic, row)| {
-            let queues = row.queues.iter();
-            let queues =
-                queues.map(|(b, row)| (b.to_string(), (row.queues.clone(), row.registered)));
-            (topic.to_string(), queues.collect())
-        })
-        .collect();
-    assert_eq!(topics, model.topics, "topics, {at}");
+    let topics = tables.topics().map(|(topic, row)| {
+        let queues = row.queues.iter();
+        let queues = queues.map(|(b, row)| (b.to_string(), (row.queues.clone(), row.registered)));
+        (topic.to_string(), queues.collect())
+    });
+    assert_eq!(BTreeMap::from_iter(topics), model.topics, "topics, {at}");
 
     let live: Vec<_> = tables.registrations().map(|live| (*live.key).clone()).collect();
     assert_eq!(live, model.live.keys().cloned().collect::<Vec<_>>(), "live, {at}");
     for (key, expected) in &model.live {
         let live = tables.registration(key).expect("listed above");
-        let fields = (live.claim, live.epoch, &*live.address, &*live.ha_address, live.data_version);
-        let expected_fields = (
-            expected.claim,
-            expected.epoch,
-            &*expected.address,
-            &*expected.ha_address,
-            expected.version,
-        );
-        assert_eq!(fields, expected_fields, "{key:?}, {at}");
+        assert_eq!((live.claim, live.epoch), (expected.claim, expected.epoch), "{key:?}, {at}");
+        assert_eq!(*live.address, expected.address, "{key:?}, {at}");
+        assert_eq!(*live.ha_address, expected.ha_address, "{key:?}, {at}");
+        assert_eq!(live.data_version, expected.version, "{key:?}, {at}");
         assert_eq!(live.lease_ttl_ms, expected.ttl_ms, "{key:?}, {at}");
         let listed: Vec<&str> = live.content.iter().map(|(topic, _)| &**topic).collect();
         let expected: Vec<&str> = expected.topics.keys().map(|topic| &**topic).collect();
@@ -267,37 +228,23 @@ fn compare_rows(tables: &RouteTables, model: &Model, at: &str) {
             names.push(key.name.clone());
         }
     }
-    let listed: BTreeMap<String, Vec<String>> = tables
-        .clusters()
-        .map(|(cluster, names)| (cluster.to_string(), names.map(|name| name.to_string()).collect()))
-        .collect();
-    assert_eq!(listed, clusters, "clusters, {at}");
+    assert_eq!(clusters_of(tables), clusters, "clusters, {at}");
 
-    let kv: BTreeMap<String, BTreeMap<String, (String, u64)>> = model
-        .kv
-        .keys()
-        .map(|namespace| {
-            let rows = tables.kv_namespace_rows(namespace).into_iter().flatten();
-            let rows =
-                rows.map(|(key, row)| (key.to_string(), (row.value.to_string(), row.modified)));
-            (namespace.clone(), rows.collect())
-        })
-        .collect();
-    assert_eq!(kv, model.kv, "kv, {at}");
+    for (namespace, expected) in &model.kv {
+        let rows = tables.kv_namespace_rows(namespace).into_iter().flatten();
+        let rows = rows.map(|(key, row)| (key.to_string(), (row.value.to_string(), row.modified)));
+        assert_eq!(BTreeMap::from_iter(rows), *expected, "kv of {namespace}, {at}");
+    }
 
     let access = tables.access();
     assert_eq!(access.mode(), model.access.mode, "{at}");
-    let credentials: BTreeMap<String, Entry> = access
-        .credentials()
-        .map(|(name, of)| {
-            let proofs = of.proofs.iter();
-            let proofs =
-                proofs.map(|(label, of)| (label.to_string(), (of.proof.clone(), of.added)));
-            let (role, brokers) = (of.role, of.brokers.clone());
-            (name.to_string(), Entry { role, brokers, proofs: proofs.collect() })
-        })
-        .collect();
-    assert_eq!(credentials, model.access.credentials, "credentials, {at}");
+    let credentials = access.credentials().map(|(name, of)| {
+        let proofs = of.proofs.iter();
+        let proofs = proofs.map(|(label, of)| (label.to_string(), (of.proof.clone(), of.added)));
+        let (role, brokers) = (of.role, of.brokers.clone());
+        (name.to_string(), Entry { role, brokers, proofs: proofs.collect() })
+    });
+    assert_eq!(BTreeMap::from_iter(credentials), model.access.credentials, "credentials, {at}");
 
     assert_eq!(tables.fences_len(), model.fences.len(), "fences, {at}");
     for (key, (claim, removed)) in &model.fences {
@@ -314,8 +261,12 @@ fn compare_rows(tables: &RouteTables, model: &Model, at: &str) {
     }
 }
 
+fn clusters_of(tables: &RouteTables) -> BTreeMap<String, Vec<String>> {
+    let clusters = tables.clusters();
+    clusters.map(|(of, names)| (of.to_string(), names.map(ToString::to_string).collect())).collect()
+}
+
 fn kind(outcome: &RouteOutcome) -> &'static str {
-    use signpost_namesrv::routes::command::Refusal;
     match outcome {
         RouteOutcome::Registered { new_epoch: true, .. } => "begun",
         RouteOutcome::Registered { changed: true, .. } => "changed",

@@ -2,13 +2,12 @@
 //! found by comparing what was before with what is after. It shares no code with the tables.
 
 mod access;
-mod answers;
 mod operators;
 mod registrations;
-mod removals;
 
 use std::collections::BTreeMap;
 
+use serde_json::{Value, json};
 use signpost_namesrv::routes::command::*;
 
 pub(crate) use self::access::Entry;
@@ -46,7 +45,7 @@ type SeenBroker = (Broker, Vec<Vec<String>>, bool);
 /// A registration's content as a digest stands for it: without claim and epoch.
 pub(crate) type WholeContent = (Living, Vec<String>);
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Model {
     pub version: u32,
     pub topics: BTreeMap<String, Queues>,
@@ -69,55 +68,13 @@ pub(crate) struct Model {
 
 impl Model {
     pub(crate) fn new(fences_max: usize) -> Self {
-        Self {
-            version: 1,
-            topics: BTreeMap::new(),
-            brokers: BTreeMap::new(),
-            live: BTreeMap::new(),
-            filters: BTreeMap::new(),
-            kv: BTreeMap::new(),
-            fences: BTreeMap::new(),
-            access: access::Access::default(),
-            drains: BTreeMap::new(),
-            topic_modified: BTreeMap::new(),
-            order_modified: BTreeMap::new(),
-            broker_modified: BTreeMap::new(),
-            deleted: BTreeMap::new(),
-            digests: BTreeMap::new(),
-            fences_max,
-        }
+        Self { version: 1, fences_max, ..Self::default() }
     }
 
+    /// Applies a command, and notes the index for everything that clients see changed.
     pub(crate) fn apply(&mut self, index: u64, command: &RouteCommand) -> RouteOutcome {
         let (topics, brokers, kv) = (self.topics.clone(), self.seen_brokers(), self.kv.clone());
         let outcome = self.act(index, command);
-        self.stamp(index, &topics, &brokers, &kv);
-        outcome
-    }
-
-    /// What clients can tell of each broker name.
-    fn seen_brokers(&self) -> BTreeMap<String, SeenBroker> {
-        let seen = |name: &String, broker: &Broker| {
-            let keys = broker.addresses.iter().map(|(id, (_, cluster))| BrokerKey {
-                cluster: cluster.clone(),
-                name: name.clone(),
-                id: *id,
-            });
-            keys.map(|key| self.filters.get(&key).cloned().unwrap_or_default()).collect()
-        };
-        self.brokers
-            .iter()
-            .map(|(n, b)| (n.clone(), (b.clone(), seen(n, b), self.drains.contains_key(n))))
-            .collect()
-    }
-
-    fn stamp(
-        &mut self,
-        index: u64,
-        topics: &BTreeMap<String, Queues>,
-        brokers: &BTreeMap<String, SeenBroker>,
-        kv: &BTreeMap<String, BTreeMap<String, (String, u64)>>,
-    ) {
         let visible = |queues: &Queues| -> BTreeMap<String, QueueConfig> {
             queues.iter().map(|(broker, (config, _))| (broker.clone(), config.clone())).collect()
         };
@@ -147,6 +104,19 @@ impl Model {
                 self.order_modified.insert(topic.clone(), index);
             }
         }
+        outcome
+    }
+
+    /// What clients can tell of each broker name.
+    fn seen_brokers(&self) -> BTreeMap<String, SeenBroker> {
+        let seen = |(name, broker): (&String, &Broker)| {
+            let filters = broker.addresses.iter().map(|(id, (_, cluster))| {
+                let key = BrokerKey { cluster: cluster.clone(), name: name.clone(), id: *id };
+                self.filters.get(&key).cloned().unwrap_or_default()
+            });
+            (name.clone(), (broker.clone(), filters.collect(), self.drains.contains_key(name)))
+        };
+        self.brokers.iter().map(seen).collect()
     }
 
     /// Does what a command says, whoever has asked for it.
@@ -182,10 +152,10 @@ impl Model {
                 self.delete_topic(topic, cluster.as_ref())
             }
             RouteCommand::PutKv { namespace, key, value, if_index } => {
-                self.put_kv(index, (namespace, key), value, *if_index)
+                self.set_kv(index, (namespace, key), Some(value), *if_index)
             }
             RouteCommand::DeleteKv { namespace, key, if_index } => {
-                self.delete_kv(namespace, key, *if_index)
+                self.set_kv(index, (namespace, key), None, *if_index)
             }
             RouteCommand::SetClusterVersion(version) => {
                 let changed = u32::from(*version > self.version);
@@ -219,5 +189,50 @@ impl Model {
         let live = &self.live[key];
         base.epoch == live.epoch
             && self.digests.get(&base.content_digest) == self.whole_content(key).as_ref()
+    }
+
+    /// The route as JSON, and its `modified`.
+    pub(crate) fn route(&self, topic: &str, with_order_conf: bool) -> Option<(Value, u64)> {
+        let queues = self.topics.get(topic)?;
+        let mut modified = self.topic_modified[topic];
+        let (mut queue_datas, mut brokers, mut filters) = (vec![], vec![], json!({}));
+        for (name, (config, _)) in queues {
+            let perm = if self.drains.contains_key(name) { config.perm & !2 } else { config.perm };
+            queue_datas.push(json!({
+                "brokerName": name, "perm": perm, "readQueueNums": config.read_queues,
+                "writeQueueNums": config.write_queues, "topicSysFlag": config.sys_flag,
+            }));
+            let broker = &self.brokers[name];
+            modified = modified.max(self.broker_modified[name]);
+            let mut addresses = json!({});
+            for (id, (address, cluster)) in &broker.addresses {
+                addresses[id.to_string()] = json!(address);
+                let key = BrokerKey { cluster: cluster.clone(), name: name.clone(), id: *id };
+                if let Some(servers) = self.filters.get(&key) {
+                    filters[address] = json!(servers);
+                }
+            }
+            let mut data = json!({
+                "brokerName": name, "cluster": broker.cluster, "brokerAddrs": addresses,
+                "enableActingMaster": broker.acting,
+            });
+            if let Some(zone) = &broker.zone {
+                data["zoneName"] = json!(zone);
+            }
+            brokers.push(((broker.cluster.clone(), name.clone()), data));
+        }
+        brokers.sort_by(|a, b| a.0.cmp(&b.0));
+        let broker_datas: Vec<Value> = brokers.into_iter().map(|(_, data)| data).collect();
+        let mut route = json!({
+            "brokerDatas": broker_datas, "queueDatas": queue_datas, "filterServerTable": filters,
+        });
+        if with_order_conf {
+            modified = modified.max(self.order_modified.get(topic).copied().unwrap_or(0));
+            let conf = self.kv.get("ORDER_TOPIC_CONFIG").and_then(|rows| rows.get(topic));
+            if let Some((value, _)) = conf.filter(|(value, _)| !value.is_empty()) {
+                route["orderTopicConf"] = json!(value);
+            }
+        }
+        Some((route, modified))
     }
 }

@@ -4,9 +4,11 @@ use signpost_namesrv::routes::command::*;
 
 use crate::build::*;
 
+const WRITTEN: RouteOutcome = RouteOutcome::Written { changed: 1 };
+
 /// A log in which the rules are enforced. `ops` is an administrator, and `broker-a` may speak for C/a.
 fn enforced() -> Log {
-    let mut log = Log::new();
+    let mut log = Log::default();
     log.apply(RouteCommand::SetClusterVersion(2));
     for (name, role, brokers) in
         [("ops", AccessRole::Admin, vec![]), ("broker-a", AccessRole::Broker, vec!["C/a"])]
@@ -38,38 +40,23 @@ fn denied(log: &mut Log, identity: Identity, command: RouteCommand) -> Denial {
 
 #[test]
 fn a_write_that_was_proposed_before_its_credential_was_removed_changes_nothing() {
-    type Removal = fn() -> AccessChange;
-    let removals: [(Removal, Denial); 3] = [
-        (|| AccessChange::RemoveCredential { name: "ops".into() }, Denial::Removed),
-        (
-            || AccessChange::RemoveProof { credential: "ops".into(), label: "cert:ops".into() },
-            Denial::Removed,
-        ),
-        (
-            || AccessChange::PutCredential {
-                name: "ops".into(),
-                role: AccessRole::Reader,
-                brokers: vec![],
-            },
-            Denial::Role { has: AccessRole::Reader, needs: AccessRole::Admin },
-        ),
-    ];
-    for (removal, expected) in removals {
+    let (name, role) = (|| "ops".to_owned(), AccessRole::Reader);
+    let demoted = Denial::Role { has: role, needs: AccessRole::Admin };
+    let label = "cert:ops".to_owned();
+    for (removal, expected) in [
+        (AccessChange::RemoveCredential { name: name() }, Denial::Removed),
+        (AccessChange::RemoveProof { credential: name(), label }, Denial::Removed),
+        (AccessChange::PutCredential { name: name(), role, brokers: vec![] }, demoted),
+    ] {
         let mut log = enforced();
         let ops = || credential("ops");
-        assert_eq!(
-            log.apply(by(ops(), put_kv("n", "k", "1"))),
-            RouteOutcome::Written { changed: 1 }
-        );
-        log.change_access(removal());
+        assert_eq!(log.apply(by(ops(), put_kv("n", "k", "1"))), WRITTEN);
+        log.change_access(removal.clone());
         assert_eq!(denied(&mut log, ops(), put_kv("n", "k", "2")), expected);
         assert_eq!(&*log.tables.kv("n", "k").expect("as it was").value, "1");
         set_mode(&mut log, AccessMode::Open);
-        assert_eq!(
-            log.apply(by(ops(), put_kv("n", "k", "3"))),
-            RouteOutcome::Written { changed: 1 }
-        );
-        let change = RouteCommand::ChangeAccess(removal());
+        assert_eq!(log.apply(by(ops(), put_kv("n", "k", "3"))), WRITTEN);
+        let change = RouteCommand::ChangeAccess(removal);
         let still = denied(&mut log, ops(), change);
         assert_eq!(still, expected, "access control itself needs an administrator in every mode");
     }
@@ -95,7 +82,7 @@ fn a_broker_is_registered_only_by_whoever_may_speak_for_it() {
         let brokers = [(name.to_owned(), queues(4))].into();
         RouteCommand::PutTopic { topic: "U".into(), brokers }
     };
-    assert_eq!(log.apply(by(of_a(), put_topic("a"))), RouteOutcome::Written { changed: 1 });
+    assert_eq!(log.apply(by(of_a(), put_topic("a"))), WRITTEN);
     // Only brokers that speak RocketMQ's protocol may have the name of a broker in another cluster.
     let mut namesake = broker("a", 1, &["T", "U"]);
     (namesake.protocol, namesake.claim) = (Protocol::Remoting, None);
@@ -124,7 +111,7 @@ fn only_leases_end_without_a_caller_once_the_rules_are_enforced() {
 
 #[test]
 fn access_control_waits_for_the_version_of_the_cluster() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     let mode = AccessChange::SetMode { mode: Some(AccessMode::Observe), anonymous_reads: None };
     for command in [put_kv("n", "k", "1"), RouteCommand::ChangeAccess(mode)] {
         assert_eq!(log.refused(by(OPERATOR, command)), Refusal::ClusterVersion { current: 1 });
@@ -133,7 +120,7 @@ fn access_control_waits_for_the_version_of_the_cluster() {
 
 #[test]
 fn access_control_that_is_taken_back_leaves_no_row() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     log.begin(&broker("a", 0, &["T"]));
     log.apply(RouteCommand::SetClusterVersion(2));
     let digest = log.tables.digest();

@@ -8,19 +8,16 @@ use signpost_namesrv::routes::{RouteTables, RouteView};
 pub(crate) const OPERATOR: Identity = Identity::Operator { replica: 1 };
 
 /// Tables at the end of a log, which are checked after each command.
+#[derive(Default)]
 pub(crate) struct Log {
     pub(crate) tables: RouteTables,
     pub(crate) index: u64,
 }
 
 impl Log {
-    pub(crate) fn new() -> Self {
-        Self { tables: RouteTables::new(), index: 0 }
-    }
-
     /// A log that holds this registration, under epoch 1.
     pub(crate) fn of(register: &Register) -> Self {
-        let mut log = Self::new();
+        let mut log = Self::default();
         log.begin(register);
         log
     }

@@ -39,14 +39,9 @@ fn no_step_of_a_long_command_touches_more_rows_than_its_bound() {
         let broker_name = "a".to_owned();
         RouteCommand::SetWritePermission { cluster: None, broker_name, writable }
     };
-    let deleted = large("a", MANY).topics.names().map(|topic| (topic.to_owned(), None)).collect();
-    let patch = Patch {
-        key: key("a", 0),
-        claim: claim(1, 9),
-        epoch: 1,
-        data_version: None,
-        topics: deleted,
-    };
+    let topics = large("a", MANY).topics.names().map(|topic| (topic.to_owned(), None)).collect();
+    let patch =
+        Patch { key: key("a", 0), claim: claim(1, 9), epoch: 1, data_version: None, topics };
     let mut commands = vec![
         ("a registration of new topics", whole("a", 1, 8)),
         ("a registration of known topics", whole("b", 1, 8)),
@@ -58,19 +53,13 @@ fn no_step_of_a_long_command_touches_more_rows_than_its_bound() {
     ];
     let small = |number| RouteCommand::Register(broker(&named(number), 0, &[]));
     commands.extend((0..MANY).map(|number| ("one of many brokers", small(number))));
-    commands.push((
-        "a topic on many brokers",
-        RouteCommand::PutTopic { topic: shared.clone(), brokers: many_brokers().collect() },
-    ));
-    commands.push((
-        "the end of a topic on many brokers",
-        RouteCommand::DeleteTopic { topic: shared, cluster: None },
-    ));
+    let put = RouteCommand::PutTopic { topic: shared.clone(), brokers: many_brokers().collect() };
+    let delete = RouteCommand::DeleteTopic { topic: shared, cluster: None };
+    commands.extend([("a topic on many brokers", put), ("the end of that topic", delete)]);
     // One pace for all: many small commands are as long as a large one.
     let mut pace = Pace::new(STEP);
     let mut since_pause = 0;
-    for (at, (what, command)) in commands.into_iter().enumerate() {
-        let index = at as u64 + 1;
+    for (index, (what, command)) in (1..).zip(commands) {
         let mut at_once = tables.clone();
         let expected = at_once.apply(index, command.clone());
         let mut steps = Box::pin(tables.apply_in_steps(index, command, &mut pace));
@@ -92,7 +81,7 @@ fn no_step_of_a_long_command_touches_more_rows_than_its_bound() {
 
 #[test]
 fn only_the_first_change_after_a_publication_copies_the_list_of_a_topics_brokers() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     let mut begin = |name: &str| log.begin(&broker(name, 0, &["shared"]));
     let epochs: Vec<u64> = ["a", "b", "c", "d", "e", "f"].map(&mut begin).into();
     let place = |log: &Log| Arc::as_ptr(log.tables.topic("shared").expect("it is there"));

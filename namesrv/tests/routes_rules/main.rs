@@ -7,7 +7,6 @@ mod access;
 mod answers;
 mod build;
 mod cost;
-mod heartbeats;
 mod registration;
 mod released;
 mod removal;

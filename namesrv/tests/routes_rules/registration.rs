@@ -1,5 +1,5 @@
-//! Registrations over HTTP, as docs/GUARANTEES.md describes them. `routes_model` tests any other sequence of them, and
-//! those on 9876.
+//! Registrations over HTTP and their heartbeats, as docs/GUARANTEES.md describes them. `routes_model` tests any other
+//! sequence of registrations, and those on 9876.
 
 use signpost_namesrv::routes::command::*;
 use signpost_namesrv::routes::{Admission, RegistrationEvent};
@@ -110,4 +110,22 @@ fn only_what_differs_is_proposed_and_only_against_its_base() {
 
     let late = Register { claim: Some(claim(1, 3)), ..narrow };
     assert_eq!(log.register_refused(&late), Refusal::Moved { epoch: 1 }, "the base has moved");
+}
+
+#[test]
+fn a_heartbeat_renews_only_the_registration_it_means() {
+    let mut log = Log::of(&with_claim(&broker("a", 0, &["T"]), 2, 1));
+    let admit = |log: &Log, incarnation, epoch| {
+        log.tables.admit_heartbeat(&key("a", 0), incarnation, epoch)
+    };
+    let superseded = Refusal::Superseded { highest: claim(2, 1) };
+    assert_eq!(admit(&log, Some(2), 1), Ok(120_000));
+    assert_eq!(admit(&log, None, 1), Ok(120_000));
+    assert_eq!(admit(&log, None, 7), Err(Refusal::Moved { epoch: 1 }));
+    assert_eq!(admit(&log, Some(1), 1), Err(superseded.clone()));
+    assert_eq!(admit(&log, Some(3), 1), Err(Refusal::NotRegistered));
+    log.expire(&key("a", 0), 1);
+    assert_eq!(admit(&log, Some(2), 1), Err(Refusal::NotRegistered));
+    assert_eq!(admit(&log, None, 1), Err(Refusal::NotRegistered));
+    assert_eq!(admit(&log, Some(1), 1), Err(superseded), "a former process, though none is live");
 }

@@ -37,7 +37,7 @@ fn a_late_registration_from_before_the_unregister_changes_nothing() {
 
 #[test]
 fn an_unregister_that_overtook_its_registration_still_fences_it() {
-    let mut log = Log::new();
+    let mut log = Log::default();
     let gone = log.apply(unregister("a", Some(claim(4, 2)), None));
     assert_eq!(gone, RouteOutcome::Unregistered { removed: false });
     let late = with_claim(&broker("a", 0, &["T"]), 4, 1);

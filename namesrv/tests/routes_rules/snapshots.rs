@@ -7,7 +7,7 @@ use crate::build::*;
 
 /// Something in every table.
 fn full() -> Log {
-    let mut log = Log::new();
+    let mut log = Log::default();
     let topics: Vec<String> = (0..2_000).map(|n| format!("topic-{n}")).collect();
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
     for name in ["a", "b"] {

@@ -14,7 +14,7 @@ pub(crate) struct Entry {
     pub proofs: BTreeMap<String, (Proof, u64)>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Access {
     pub mode: AccessMode,
     pub anonymous_reads: bool,
@@ -39,8 +39,7 @@ fn is_network(proof: &Proof) -> bool {
 
 impl Access {
     pub(super) fn change(&mut self, index: u64, change: &AccessChange) -> RouteOutcome {
-        let before = (self.mode, self.anonymous_reads, self.brokers_key.clone());
-        let credentials = self.credentials.clone();
+        let before = self.clone();
         match change {
             AccessChange::PutCredential { name, role, brokers } => {
                 let proofs = self.credentials.get(name).map(|of| of.proofs.clone());
@@ -66,7 +65,8 @@ impl Access {
                     return conflict(AccessConflict::NetworkProvesBrokersOnly { credential });
                 }
                 let label = proof.label();
-                let owner = credentials.iter().find(|(_, of)| of.proofs.contains_key(&label));
+                let owner =
+                    before.credentials.iter().find(|(_, of)| of.proofs.contains_key(&label));
                 match owner {
                     Some((owner, of)) if owner == credential => {
                         if of.proofs[&label].0 == *proof {
@@ -94,9 +94,7 @@ impl Access {
             }
             AccessChange::SetBrokersKey(key) => self.brokers_key = key.clone(),
         }
-        let after = (self.mode, self.anonymous_reads, self.brokers_key.clone());
-        let is_changed = before != after || credentials != self.credentials;
-        RouteOutcome::Written { changed: is_changed.into() }
+        RouteOutcome::Written { changed: (before != *self).into() }
     }
 }
 

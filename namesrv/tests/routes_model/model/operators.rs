@@ -74,11 +74,11 @@ impl Model {
         RouteOutcome::Written { changed }
     }
 
-    pub(super) fn put_kv(
+    pub(super) fn set_kv(
         &mut self,
         index: u64,
         (namespace, key): (&str, &str),
-        value: &str,
+        value: Option<&String>,
         if_index: Option<u64>,
     ) -> RouteOutcome {
         let rows = self.kv.get(namespace);
@@ -87,26 +87,12 @@ impl Model {
         if if_index.is_some_and(|expected| expected != modified) {
             return RouteOutcome::Refused(Refusal::IndexMismatch { modified });
         }
-        if before.is_some_and(|(before, _)| before == value) {
+        if before.as_ref().map(|(before, _)| before) == value {
             return RouteOutcome::Written { changed: 0 };
         }
         let rows = self.kv.entry(namespace.to_owned()).or_default();
-        rows.insert(key.to_owned(), (value.to_owned(), index));
+        rows.remove(key);
+        rows.extend(value.map(|value| (key.to_owned(), (value.clone(), index))));
         RouteOutcome::Written { changed: 1 }
-    }
-
-    pub(super) fn delete_kv(
-        &mut self,
-        namespace: &str,
-        key: &str,
-        if_index: Option<u64>,
-    ) -> RouteOutcome {
-        let rows = self.kv.get_mut(namespace);
-        let modified = rows.as_ref().and_then(|rows| rows.get(key)).map_or(0, |row| row.1);
-        if if_index.is_some_and(|expected| expected != modified) {
-            return RouteOutcome::Refused(Refusal::IndexMismatch { modified });
-        }
-        let gone = rows.and_then(|rows| rows.remove(key)).is_some();
-        RouteOutcome::Written { changed: u32::from(gone) }
     }
 }
