@@ -33,7 +33,6 @@ impl ProducerState {
     pub(crate) async fn attempt(
         &self,
         outgoing: &Outgoing,
-        sys_flag: i32,
         to: &Destination,
         number: u32,
         until: Instant,
@@ -52,7 +51,7 @@ impl ProducerState {
             properties: outgoing.properties.clone(),
         };
         hooks.before(&mut context).map_err(AttemptFailure::not_stored)?;
-        let request = self.request(outgoing, sys_flag, &to.queue, context.properties.clone());
+        let request = self.request(outgoing, &to.queue, context.properties.clone());
         let ended = self.exchange(outgoing, to, request, number, until).await;
         hooks.after(&context, ended.as_deref().map_err(|failure| &failure.cause));
         ended
@@ -102,13 +101,24 @@ impl ProducerState {
             // store the message twice.
             AttemptFailure { cause, maybe_stored: true }
         })?;
-        Ok(sent_from_response(&outgoing.message_ids, &to.queue, &response, status, number))
+        // The broker may have chosen another queue than the one that was asked for.
+        let queue_id = u32::try_from(response.queue_id).unwrap_or(to.queue.queue_id);
+        let mut offset_ids = response.message_id.split(',');
+        let sent = |(message_id, at): (&String, i64)| Sent {
+            message_id: message_id.clone(),
+            offset_message_id: offset_ids.next().unwrap_or_default().to_owned(),
+            queue: MessageQueue { queue_id, ..to.queue.clone() },
+            // Messages of a batch follow each other.
+            queue_offset: response.queue_offset.saturating_add(at),
+            status,
+            attempts: number,
+        };
+        Ok(outgoing.message_ids.iter().zip(0..).map(sent).collect())
     }
 
     fn request(
         &self,
         outgoing: &Outgoing,
-        sys_flag: i32,
         queue: &MessageQueue,
         properties: String,
     ) -> RemotingCommand {
@@ -119,7 +129,7 @@ impl ProducerState {
             default_topic: config.default_topic.clone(),
             default_topic_queue_nums: saturating_i32(config.default_topic_queue_nums),
             queue_id: saturating_i32(queue.queue_id),
-            sys_flag,
+            sys_flag: outgoing.sys_flag,
             born_timestamp_ms: outgoing.born_timestamp_ms,
             flag: outgoing.flag,
             properties,
@@ -137,30 +147,6 @@ impl ProducerState {
             .with_ext(header.encode(code))
             .with_body(outgoing.body.clone())
     }
-}
-
-/// Where each message is stored. Messages of a batch follow each other.
-fn sent_from_response(
-    message_ids: &[String],
-    queue: &MessageQueue,
-    response: &SendResponse,
-    status: SendStatus,
-    attempts: u32,
-) -> Vec<Sent> {
-    let mut offset_ids = response.message_id.split(',');
-    let sent = |(message_id, at): (&String, i64)| Sent {
-        message_id: message_id.clone(),
-        offset_message_id: offset_ids.next().unwrap_or_default().to_owned(),
-        queue: MessageQueue {
-            // The broker may have chosen another queue than the one that was asked for.
-            queue_id: u32::try_from(response.queue_id).unwrap_or(queue.queue_id),
-            ..queue.clone()
-        },
-        queue_offset: response.queue_offset.saturating_add(at),
-        status,
-        attempts,
-    };
-    message_ids.iter().zip(0..).map(sent).collect()
 }
 
 /// Whether brokers answer with this code only before they store anything. `SYSTEM_ERROR` is not such a code, because

@@ -128,31 +128,30 @@ pub enum DecompressError {
 /// # Errors
 /// See [`DecompressError`].
 pub fn decompress(flag: i32, body: &Bytes, limit_bytes: usize) -> Result<Bytes, DecompressError> {
-    let plain = match Codec::of(flag)? {
-        None => return Ok(body.clone()),
-        Some(Codec::Zlib) => read(flate2::read::ZlibDecoder::new(&**body), limit_bytes)?,
-        Some(Codec::Lz4) => read(lz4_flex::frame::FrameDecoder::new(&**body), limit_bytes)?,
+    match Codec::of(flag)? {
+        None => Ok(body.clone()),
+        Some(Codec::Zlib) => read(flate2::read::ZlibDecoder::new(&**body), limit_bytes),
+        Some(Codec::Lz4) => read(lz4_flex::frame::FrameDecoder::new(&**body), limit_bytes),
         Some(Codec::Zstd) => {
             let mut decoder = zstd::stream::read::Decoder::with_buffer(&**body)?;
             // A frame may ask for a window far beyond its content; the content is bounded below.
             decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
-            read(decoder, limit_bytes)?
+            read(decoder, limit_bytes)
         }
-    };
-    Ok(plain.into())
+    }
 }
 
 /// 8 MiB: what every zstd decoder must grant, and twice the longest body.
 const ZSTD_WINDOW_LOG_MAX: u32 = 23;
 
-fn read(from: impl Read, limit_bytes: usize) -> Result<Vec<u8>, DecompressError> {
+fn read(from: impl Read, limit_bytes: usize) -> Result<Bytes, DecompressError> {
     let mut plain = Vec::new();
     let limit = u64::try_from(limit_bytes).unwrap_or(u64::MAX);
     from.take(limit.saturating_add(1)).read_to_end(&mut plain)?;
     if plain.len() > limit_bytes {
         return Err(DecompressError::TooLarge { limit_bytes });
     }
-    Ok(plain)
+    Ok(plain.into())
 }
 
 #[cfg(test)]

@@ -98,7 +98,6 @@ struct Fault {
     /// When it may be chosen again.
     available_at: Instant,
     reachable: bool,
-    probe_at: Instant,
 }
 
 impl FaultTable {
@@ -124,7 +123,7 @@ impl FaultTable {
         };
         let available_at = now + self.rules.duration(latency);
         let fault = self.brokers.entry(broker.to_owned());
-        let fault = fault.or_insert(Fault { available_at, reachable, probe_at: now });
+        let fault = fault.or_insert(Fault { available_at, reachable });
         fault.available_at = fault.available_at.max(available_at);
         fault.reachable = reachable;
         if fault.reachable && fault.available_at <= now {
@@ -142,15 +141,9 @@ impl FaultTable {
         self.brokers.get(broker).is_none_or(|fault| fault.reachable)
     }
 
-    /// The brokers that are due to be probed. Each is due again one interval later.
-    pub(crate) fn due_probes(&mut self, now: Instant) -> Vec<String> {
-        let Some(detector) = self.rules.detector else { return Vec::new() };
-        let due = self.brokers.iter_mut().filter(|(_, fault)| fault.probe_at <= now);
-        due.map(|(broker, fault)| {
-            fault.probe_at = now + detector.interval;
-            broker.clone()
-        })
-        .collect()
+    /// The brokers that the detector probes in each round.
+    pub(crate) fn faulty_brokers(&self) -> Vec<String> {
+        self.brokers.keys().cloned().collect()
     }
 
     /// A probe has reached the broker.
@@ -237,12 +230,10 @@ mod tests {
     fn a_failed_broker_is_unreachable_until_it_answers_or_is_probed() {
         let rules = FaultAvoidance { detector: Some(Detector::default()), ..Default::default() };
         let (mut faults, broker, now) = table(rules);
-        assert!(faults.due_probes(now).is_empty());
+        assert!(faults.faulty_brokers().is_empty());
         faults.record(broker, ms(1), UNREACHABLE, now);
         assert!(!faults.is_reachable(broker));
-        assert_eq!(faults.due_probes(now), [broker]);
-        assert!(faults.due_probes(now + ms(1_999)).is_empty());
-        assert_eq!(faults.due_probes(now + ms(2_000)).len(), 1);
+        assert_eq!(faults.faulty_brokers(), [broker]);
         faults.reached(broker);
         assert!(faults.is_reachable(broker) && !faults.is_available(broker, now));
         faults.record(broker, ms(1), UNREACHABLE, now);

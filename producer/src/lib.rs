@@ -5,17 +5,17 @@
 //! | --- | --- |
 //! | [`Producer`] (`producer.rs`) | the public API: sync, async, one-way and batch sends, and the end of the producer |
 //! | `outgoing.rs` | checks a message, waits while too many sends are in flight, and compresses the body |
-//! | `send.rs`, [`Pending`] (`pending.rs`) | the send loop: attempts, retries at other brokers, two deadlines; the outcome of an async send |
+//! | `send.rs` | the send loop: attempts, retries at other brokers, two deadlines |
 //! | `attempt.rs`, `brokers.rs` | one attempt; one request to a broker; both call the hooks |
 //! | `routes.rs` | the route cache: a topic's own route, or that of `TBW102` if the topic does not exist yet |
 //! | [`TopicQueues`] (`queues.rs`) | which queues of a route can be written, and which is next (pure) |
 //! | [`QueueSelector`] (`selector.rs`) | to which queue an ordered message goes (pure) |
-//! | [`FaultAvoidance`] (`faults.rs`), `detector.rs` | which slow or failing brokers are avoided for a while (pure); probes that find out when they are back |
+//! | [`FaultAvoidance`] (`faults.rs`) | which slow or failing brokers are avoided for a while (pure) |
 //! | [`Compression`], [`decompress`] (`compression.rs`) | compresses and decompresses bodies (pure) |
 //! | [`Hooks`] (`hooks.rs`) | functions of the program that are called for each message |
-//! | `heartbeat.rs` | sends heartbeats to brokers, and unregisters the producer at the end |
+//! | `background.rs` | sends heartbeats to brokers, and unregisters the producer at the end; probes brokers that failed |
 //! | [`Message`] (`message.rs`), [`split_into_batches`] (`batch.rs`) | a message, its check and properties; several messages together |
-//! | [`Sent`], [`SendError`] (`outcome.rs`) | how a send ended |
+//! | [`Sent`], [`SendError`], [`Pending`] (`outcome.rs`) | how a send ended |
 //! | [`ProducerConfig`] (`config.rs`) | deadlines, retries, limits |
 //!
 //! What happens to a message:
@@ -92,18 +92,16 @@
 //! ```
 
 mod attempt;
+mod background;
 mod batch;
 mod brokers;
 mod compression;
 mod config;
-mod detector;
 mod faults;
-mod heartbeat;
 mod hooks;
 mod message;
 mod outcome;
 mod outgoing;
-mod pending;
 mod producer;
 mod queues;
 mod routes;
@@ -119,8 +117,7 @@ pub use hooks::{
     SendMessageHook,
 };
 pub use message::{InvalidMessage, Message};
-pub use outcome::{Attempt, Cause, SendError, SendStatus, Sent};
-pub use pending::Pending;
+pub use outcome::{Attempt, Cause, Pending, SendError, SendStatus, Sent};
 pub use producer::Producer;
 pub use queues::{MessageQueue, TopicQueues};
 pub use selector::{ByKey, QueueSelector};

@@ -1,6 +1,11 @@
 //! How a send ended.
 
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
 use signpost_remoting::InvokeError;
+use tokio::task::JoinHandle;
 
 use crate::message::InvalidMessage;
 use crate::queues::MessageQueue;
@@ -172,9 +177,26 @@ impl SendError {
             Self::Failed { attempts, .. } | Self::Unknown { attempts, .. } => attempts,
         }
     }
+}
 
-    /// Before anything was tried.
-    pub(crate) fn before_first_attempt(cause: impl Into<Cause>) -> Self {
-        Self::Failed { cause: cause.into(), attempts: Vec::new() }
+/// An async send that is under way. Awaiting it returns its outcome. Dropping it does not stop the send.
+#[must_use = "the outcome of the send is told here only"]
+pub struct Pending<T = Sent>(pub(crate) JoinHandle<Result<T, SendError>>);
+
+impl<T> fmt::Debug for Pending<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pending").field("is_finished", &self.0.is_finished()).finish()
+    }
+}
+
+impl<T> Future for Pending<T> {
+    type Output = Result<T, SendError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0).poll(context).map(|ended| {
+            // The task has panicked, or was aborted by the end of the runtime. A request may have been sent before.
+            let lost = SendError::Unknown { cause: Cause::Ended, attempts: Vec::new() };
+            ended.unwrap_or(Err(lost))
+        })
     }
 }

@@ -23,6 +23,13 @@ use crate::selector::{ByKey, QueueSelector};
 /// Longer bodies are compressed on a blocking thread, because that takes milliseconds.
 const BLOCKING_COMPRESSION_BYTES: usize = 64 << 10;
 
+/// What a caller wants to send.
+#[derive(Clone, Copy)]
+pub(crate) enum Content<'a> {
+    Single(&'a Message),
+    Batch(&'a [Message]),
+}
+
 /// A message, or a batch of them, that has been checked and may be sent.
 pub(crate) struct Outgoing {
     pub(crate) topic: Arc<TopicState>,
@@ -36,8 +43,8 @@ pub(crate) struct Outgoing {
     /// The encoded properties. In a batch, each message has its own properties in the body.
     pub(crate) properties: String,
     pub(crate) body: Bytes,
-    /// `None` means that the body is sent as it is.
-    pub(crate) compression: Option<Compression>,
+    /// It says how the body is compressed.
+    pub(crate) sys_flag: i32,
     pub(crate) flag: i32,
     pub(crate) born_timestamp_ms: i64,
     pub(crate) message_type: MessageType,
@@ -47,57 +54,36 @@ pub(crate) struct Outgoing {
 }
 
 impl ProducerState {
-    /// Checks a message, and waits until it may be sent.
+    /// Checks a message or a batch, and waits until it may be sent.
     pub(crate) async fn prepare(
         &self,
-        message: &Message,
+        content: Content<'_>,
         selector: Option<&dyn QueueSelector>,
         mode: CommunicationMode,
     ) -> Result<Outgoing, SendError> {
         let deadline = Instant::now() + self.config.send_timeout;
         let born_timestamp_ms = wall_clock_ms();
-        let id = self.next_message_id(born_timestamp_ms);
-        let checked = message.check(self.config.max_message_bytes, &id);
-        let properties = checked.map_err(SendError::before_first_attempt)?;
-        let topic = self.routes.topic(&message.topic).map_err(SendError::before_first_attempt)?;
-        let _permits = self.permits(message.body.len(), deadline).await?;
-        Ok(Outgoing {
-            fixed_queue: self.fixed_queue(&topic, message, selector, deadline).await?,
-            topic,
-            mode,
-            deadline,
-            message_ids: vec![id],
-            properties,
-            body: message.body.clone(),
-            compression: self.config.compression,
-            flag: message.flag,
-            born_timestamp_ms,
-            message_type: match message.delay_level {
-                Some(_) => MessageType::Delay,
-                None => MessageType::Normal,
-            },
-            is_batch: false,
-            _permits,
-        })
-    }
-
-    /// Works like [`Self::prepare`], but for a batch of messages.
-    pub(crate) async fn prepare_batch(
-        &self,
-        messages: &[Message],
-        selector: Option<&dyn QueueSelector>,
-        mode: CommunicationMode,
-    ) -> Result<Outgoing, SendError> {
-        let deadline = Instant::now() + self.config.send_timeout;
-        let born_timestamp_ms = wall_clock_ms();
-        let message_ids: Vec<_> =
-            messages.iter().map(|_| self.next_message_id(born_timestamp_ms)).collect();
-        let checked = batch::check(messages, &message_ids, self.config.max_message_bytes);
-        let (first, body) = checked.map_err(SendError::before_first_attempt)?;
-        // The batch itself gets no message id, because a 4.9 broker would overwrite each message's id with it.
-        let mut properties = String::new();
-        properties::append(&mut properties, properties::WAIT, "true");
-        let topic = self.routes.topic(&first.topic).map_err(SendError::before_first_attempt)?;
+        let next_id = || {
+            let counter = self.counter.fetch_add(1, Ordering::Relaxed);
+            unique_id(&self.process, born_timestamp_ms, counter)
+        };
+        let max_bytes = self.config.max_message_bytes;
+        let (first, message_ids, properties, body, flag) = match content {
+            Content::Single(message) => {
+                let id = next_id();
+                let properties = message.check(max_bytes, &id).map_err(not_begun)?;
+                (message, vec![id], properties, message.body.clone(), message.flag)
+            }
+            Content::Batch(messages) => {
+                let ids: Vec<_> = messages.iter().map(|_| next_id()).collect();
+                let (first, body) = batch::check(messages, &ids, max_bytes).map_err(not_begun)?;
+                // The batch itself gets no message id, because a 4.9 broker would overwrite each message's id with it.
+                let mut properties = String::new();
+                properties::append(&mut properties, properties::WAIT, "true");
+                (first, ids, properties, body, 0)
+            }
+        };
+        let topic = self.routes.topic(&first.topic).map_err(not_begun)?;
         let _permits = self.permits(body.len(), deadline).await?;
         Ok(Outgoing {
             fixed_queue: self.fixed_queue(&topic, first, selector, deadline).await?,
@@ -107,18 +93,13 @@ impl ProducerState {
             message_ids,
             properties,
             body,
-            compression: None,
-            flag: 0,
+            sys_flag: 0,
+            flag,
             born_timestamp_ms,
-            message_type: MessageType::Normal,
-            is_batch: true,
+            message_type: first.delay_level.map_or(MessageType::Normal, |_| MessageType::Delay),
+            is_batch: matches!(content, Content::Batch(_)),
             _permits,
         })
-    }
-
-    /// An id that no other message has.
-    fn next_message_id(&self, now_ms: i64) -> String {
-        unique_id(&self.process, now_ms, self.counter.fetch_add(1, Ordering::Relaxed))
     }
 
     /// The queue that the selector chooses, or else the one of the message's order key; None if it has neither.
@@ -133,15 +114,12 @@ impl ProducerState {
         let Some(selector) = selector.or(by_key.as_ref().map(|by_key| by_key as _)) else {
             return Ok(None);
         };
-        let queues =
-            self.routes.queues(topic, deadline).await.map_err(SendError::before_first_attempt)?;
+        let queues = self.routes.queues(topic, deadline).await.map_err(not_begun)?;
         let index = selector.select(message, &queues);
         match index.and_then(|index| queues.nth(&topic.name, index)) {
             Some((queue, Some(address))) => Ok(Some(Destination { queue, address })),
-            Some((queue, None)) => Err(SendError::before_first_attempt(Cause::QueueGone(queue))),
-            None => Err(SendError::before_first_attempt(Cause::NotSelected {
-                topic: topic.name.clone(),
-            })),
+            Some((queue, None)) => Err(not_begun(Cause::QueueGone(queue))),
+            None => Err(not_begun(Cause::NotSelected { topic: topic.name.clone() })),
         }
     }
 
@@ -155,8 +133,8 @@ impl ProducerState {
             let permits = u32::try_from(permits).unwrap_or(u32::MAX);
             match timeout_at(deadline, Arc::clone(semaphore).acquire_many_owned(permits)).await {
                 Ok(Ok(permits)) => Ok(permits),
-                Ok(Err(_closed)) => Err(SendError::before_first_attempt(Cause::Closed)),
-                Err(_elapsed) => Err(SendError::before_first_attempt(Cause::Deadline)),
+                Ok(Err(_closed)) => Err(not_begun(Cause::Closed)),
+                Err(_elapsed) => Err(not_begun(Cause::Deadline)),
             }
         };
         let one = acquire(&self.sends, 1).await?;
@@ -166,6 +144,11 @@ impl ProducerState {
     }
 }
 
+/// The error of a send that fails before its first attempt.
+fn not_begun(cause: impl Into<Cause>) -> SendError {
+    SendError::Failed { cause: cause.into(), attempts: Vec::new() }
+}
+
 /// Now, in ms since 1970.
 fn wall_clock_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -173,17 +156,17 @@ fn wall_clock_ms() -> i64 {
 }
 
 impl Outgoing {
-    /// Compresses the body if that makes it smaller, and returns what that adds to the message's `sysFlag`.
-    pub(crate) async fn compress(&mut self) -> i32 {
-        let Some(compression) = self.compression else { return 0 };
+    /// Compresses the body of a single message, if that makes it smaller.
+    pub(crate) async fn compress(&mut self, compression: Option<Compression>) {
+        let Some(compression) = compression.filter(|_| !self.is_batch) else { return };
         let plain = self.body.clone();
         let compressed = match plain.len() < BLOCKING_COMPRESSION_BYTES {
             true => Ok(compression.apply(&plain)),
             false => tokio::task::spawn_blocking(move || compression.apply(&plain)).await,
         };
         // The task is cancelled only when the runtime shuts down, and then the message is not sent anyway.
-        let Ok((body, sys_flag)) = compressed else { return 0 };
-        self.body = body;
-        sys_flag
+        if let Ok(compressed) = compressed {
+            (self.body, self.sys_flag) = compressed;
+        }
     }
 }

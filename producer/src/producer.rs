@@ -10,16 +10,16 @@ use signpost_remoting::message::id::Process;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
 
+use crate::background::BrokersInUse;
 use crate::brokers::Brokers;
 use crate::config::{ConfigError, ProducerConfig};
-use crate::detector;
 use crate::faults::FaultTable;
-use crate::heartbeat::Heartbeats;
 use crate::hooks::CommunicationMode;
 use crate::message::Message;
-use crate::outcome::{Cause, SendError, Sent};
-use crate::pending::Pending;
+use crate::outcome::{Cause, Pending, SendError, Sent};
+use crate::outgoing::Content::{Batch, Single};
 use crate::queues::TopicQueues;
 use crate::routes::Routes;
 use crate::selector::QueueSelector;
@@ -37,11 +37,11 @@ pub(crate) struct ProducerState {
     /// Each send that is under way holds one of these permits for each byte of its body.
     pub(crate) bytes: Arc<Semaphore>,
     faults: Option<Arc<Mutex<FaultTable>>>,
-    heartbeats: Heartbeats,
     /// Message ids are built from these two fields and the time.
     pub(crate) process: Process,
     pub(crate) counter: AtomicU16,
-    _ends_detector: DropGuard,
+    background: TaskTracker,
+    stop_background: DropGuard,
 }
 
 impl fmt::Debug for Producer {
@@ -73,43 +73,35 @@ impl Producer {
     pub fn with_routes(watch: RouteWatch, config: ProducerConfig) -> Result<Self, ConfigError> {
         config.check()?;
         let seed = config.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
-        let routes = Routes::new(
-            watch,
-            config.default_topic.clone(),
-            config.default_topic_queue_nums,
-            // Producers that start together do not all begin with the same queue.
-            (seed >> 48) as usize,
-        );
+        // Producers that start together do not all begin with the same queue.
+        let routes = Routes::new(watch, &config, (seed >> 48) as usize);
         let pid = std::process::id();
         let process = Process { ip: config.client_ip, pid: pid as u16, nonce: seed as u32 };
         let brokers = Arc::new(Brokers::new(config.brokers.clone(), config.hooks.rpc.clone()));
         let client_id = format!("{}@{pid}#{seed}", config.client_ip);
-        let heartbeats = Heartbeats::start(
-            Arc::clone(&brokers),
-            routes.changes(),
-            config.group.clone(),
-            client_id,
-            config.heartbeat_interval,
-        );
+        let in_use = BrokersInUse { brokers: Arc::clone(&brokers), routes: routes.changes() };
+        let (background, stop) = (TaskTracker::new(), CancellationToken::new());
+        let (group, interval) = (config.group.clone(), config.heartbeat_interval);
+        background.spawn(in_use.clone().keep_registered(group, client_id, interval, stop.clone()));
         let faults = config.fault_avoidance.clone();
         let faults = faults.map(|rules| Arc::new(Mutex::new(FaultTable::new(rules))));
-        let detector_ends = CancellationToken::new();
         let rules = config.fault_avoidance.as_ref().and_then(|rules| rules.detector);
         if let Some((faults, detector)) = faults.clone().zip(rules) {
-            let run = detector::run(faults, detector, Arc::clone(&brokers), routes.changes());
-            tokio::spawn(detector_ends.clone().run_until_cancelled_owned(run));
+            let probes = in_use.probe(faults, detector);
+            background.spawn(stop.clone().run_until_cancelled_owned(probes));
         }
+        background.close();
         Ok(Self(Arc::new(ProducerState {
             brokers,
             sends: Arc::new(Semaphore::new(config.max_in_flight)),
             bytes: Arc::new(Semaphore::new(config.max_in_flight_bytes)),
             faults,
-            heartbeats,
             config,
             routes,
             process,
             counter: AtomicU16::new(0),
-            _ends_detector: detector_ends.drop_guard(),
+            background,
+            stop_background: stop.drop_guard(),
         })))
     }
 
@@ -120,7 +112,7 @@ impl Producer {
     /// [`SendError::Failed`]: the message was surely not stored. [`SendError::Unknown`]: it may have been stored.
     /// If the future is dropped before it completes, the message may have been stored, too.
     pub async fn send(&self, message: &Message) -> Result<Sent, SendError> {
-        let outgoing = self.0.prepare(message, None, CommunicationMode::Sync).await?;
+        let outgoing = self.0.prepare(Single(message), None, CommunicationMode::Sync).await?;
         self.0.deliver(outgoing).await.map(single_outcome)
     }
 
@@ -133,7 +125,8 @@ impl Producer {
         message: &Message,
         selector: &dyn QueueSelector,
     ) -> Result<Sent, SendError> {
-        let outgoing = self.0.prepare(message, Some(selector), CommunicationMode::Sync).await?;
+        let outgoing =
+            self.0.prepare(Single(message), Some(selector), CommunicationMode::Sync).await?;
         self.0.deliver(outgoing).await.map(single_outcome)
     }
 
@@ -165,7 +158,7 @@ impl Producer {
         message: &Message,
         selector: Option<&dyn QueueSelector>,
     ) -> Result<Pending, SendError> {
-        let outgoing = self.0.prepare(message, selector, CommunicationMode::Async).await?;
+        let outgoing = self.0.prepare(Single(message), selector, CommunicationMode::Async).await?;
         let inner = Arc::clone(&self.0);
         Ok(Pending(tokio::spawn(async move { inner.deliver(outgoing).await.map(single_outcome) })))
     }
@@ -175,7 +168,7 @@ impl Producer {
     /// # Errors
     /// As [`Producer::send`].
     pub async fn send_oneway(&self, message: &Message) -> Result<(), SendError> {
-        let outgoing = self.0.prepare(message, None, CommunicationMode::OneWay).await?;
+        let outgoing = self.0.prepare(Single(message), None, CommunicationMode::OneWay).await?;
         self.0.deliver(outgoing).await.map(|_none| ())
     }
 
@@ -187,7 +180,7 @@ impl Producer {
     /// As [`Producer::send`], for all of them together. They also fail if they cannot form a batch: they have different
     /// topics or order keys, a delay, or a retry topic.
     pub async fn send_batch(&self, messages: &[Message]) -> Result<Vec<Sent>, SendError> {
-        let outgoing = self.0.prepare_batch(messages, None, CommunicationMode::Sync).await?;
+        let outgoing = self.0.prepare(Batch(messages), None, CommunicationMode::Sync).await?;
         self.0.deliver(outgoing).await
     }
 
@@ -201,7 +194,7 @@ impl Producer {
         selector: &dyn QueueSelector,
     ) -> Result<Vec<Sent>, SendError> {
         let mode = CommunicationMode::Sync;
-        let outgoing = self.0.prepare_batch(messages, Some(selector), mode).await?;
+        let outgoing = self.0.prepare(Batch(messages), Some(selector), mode).await?;
         self.0.deliver(outgoing).await
     }
 
@@ -213,7 +206,7 @@ impl Producer {
         &self,
         messages: &[Message],
     ) -> Result<Pending<Vec<Sent>>, SendError> {
-        let outgoing = self.0.prepare_batch(messages, None, CommunicationMode::Async).await?;
+        let outgoing = self.0.prepare(Batch(messages), None, CommunicationMode::Async).await?;
         let inner = Arc::clone(&self.0);
         Ok(Pending(tokio::spawn(async move { inner.deliver(outgoing).await })))
     }
@@ -240,7 +233,8 @@ impl Producer {
         let all = u32::try_from(self.0.config.max_in_flight).unwrap_or(u32::MAX);
         let _under_way = self.0.sends.acquire_many(all).await;
         self.0.sends.close();
-        self.0.heartbeats.stop().await;
+        self.0.stop_background.token().cancel();
+        self.0.background.wait().await;
         self.0.brokers.close();
     }
 }

@@ -127,7 +127,7 @@ impl TopicQueues {
         topic: &str,
         index: usize,
     ) -> Option<(MessageQueue, Option<Arc<str>>)> {
-        let (broker, queue_id) = self.at(index, |_| true)?;
+        let (broker, queue_id) = queue_at(self.brokers.iter(), index)?;
         Some((broker.queue(topic, queue_id), broker.address.clone()))
     }
 
@@ -176,29 +176,26 @@ impl TopicQueues {
         position: usize,
         is_usable: impl Fn(&str) -> bool,
     ) -> Option<Destination> {
-        let is_usable =
-            |broker: &BrokerQueues| broker.address.is_some() && is_usable(&broker.broker_name);
-        let usable = self.brokers.iter().filter(|broker| is_usable(broker));
-        let count: usize = usable.map(|broker| broker.count as usize).sum();
-        let (broker, queue_id) = self.at(position.checked_rem(count)?, is_usable)?;
+        let with_master = self.brokers.iter().filter(|broker| broker.address.is_some());
+        let usable = with_master.filter(|broker| is_usable(&broker.broker_name));
+        let count: usize = usable.clone().map(|broker| broker.count as usize).sum();
+        let (broker, queue_id) = queue_at(usable, position.checked_rem(count)?)?;
         Some(Destination { queue: broker.queue(topic, queue_id), address: broker.address.clone()? })
     }
+}
 
-    /// The `index`th queue of the usable brokers.
-    fn at(
-        &self,
-        mut index: usize,
-        is_usable: impl Fn(&BrokerQueues) -> bool,
-    ) -> Option<(&BrokerQueues, u32)> {
-        for broker in self.brokers.iter().filter(|broker| is_usable(broker)) {
-            let count = broker.count as usize;
-            if index < count {
-                return Some((broker, u32::try_from(index).ok()?));
-            }
-            index -= count;
+/// The `index`th queue of these brokers.
+fn queue_at<'a>(
+    brokers: impl Iterator<Item = &'a BrokerQueues>,
+    mut index: usize,
+) -> Option<(&'a BrokerQueues, u32)> {
+    for broker in brokers {
+        match index.checked_sub(broker.count as usize) {
+            Some(rest) => index = rest,
+            None => return Some((broker, u32::try_from(index).ok()?)),
         }
-        None
     }
+    None
 }
 
 /// The address of a broker's master.

@@ -1,7 +1,7 @@
 //! The route cache. A task of its own watches the routes of all topics that the producer uses. Sends read its latest
 //! table. If the watch has reached its topic limit, the least recently used topic is evicted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -9,9 +9,10 @@ use signpost_client::{RouteTable, RouteWatch, WatchError};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
+use crate::config::ProducerConfig;
 use crate::message::check_topic;
 use crate::outcome::Cause;
-use crate::queues::{TopicQueues, master};
+use crate::queues::TopicQueues;
 
 /// The route cache.
 pub(crate) struct Routes {
@@ -40,18 +41,6 @@ pub(crate) struct TopicState {
     computed: Mutex<Option<(Arc<RouteTable>, Arc<TopicQueues>)>>,
 }
 
-/// The addresses of all masters in these routes.
-pub(crate) fn masters(table: &RouteTable) -> BTreeSet<Arc<str>> {
-    let brokers = table.routes.values().flatten().flat_map(|route| &route.broker_datas);
-    brokers.filter_map(|broker| broker.master()).map(Arc::from).collect()
-}
-
-/// Any topic that this broker serves, and the address of the broker's master.
-pub(crate) fn any_topic_of<'a>(table: &'a RouteTable, broker: &str) -> Option<(&'a str, &'a str)> {
-    let mut routes = table.routes.iter();
-    routes.find_map(|(topic, route)| Some((topic.as_str(), master(route.as_ref()?, broker)?)))
-}
-
 impl TopicState {
     /// Advances the round-robin counter, and returns its previous value.
     pub(crate) fn next_position(&self) -> usize {
@@ -60,12 +49,9 @@ impl TopicState {
 }
 
 impl Routes {
-    pub(crate) fn new(
-        watch: RouteWatch,
-        default_topic: String,
-        default_topic_queue_nums: u32,
-        first_position: usize,
-    ) -> Self {
+    pub(crate) fn new(watch: RouteWatch, config: &ProducerConfig, first_position: usize) -> Self {
+        let default_topic = config.default_topic.clone();
+        let default_topic_queue_nums = config.default_topic_queue_nums;
         let topics = Mutex::default();
         Self { watch, default_topic, default_topic_queue_nums, topics, first_position }
     }

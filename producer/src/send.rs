@@ -33,26 +33,18 @@ use crate::queues::Destination;
 /// the reason for the refusal.
 const RETRY_TIME_MIN: Duration = Duration::from_millis(250);
 
-/// What has been tried so far.
-#[derive(Default)]
-struct AttemptHistory {
-    attempts: Vec<Attempt>,
-    /// Brokers that failed, in order.
-    avoid: Vec<String>,
-    /// A broker may have stored the message.
-    maybe_stored: bool,
-    /// A broker has stored the message, but has not confirmed its flush or its copy on a slave.
-    stored: Option<Vec<Sent>>,
-}
-
 impl ProducerState {
     /// Sends until a broker has stored the message, no attempt is left, or the deadline has passed. Returns one outcome
     /// for each message, and none for a one-way send.
     pub(crate) async fn deliver(&self, mut outgoing: Outgoing) -> Result<Vec<Sent>, SendError> {
-        let sys_flag = outgoing.compress().await;
+        outgoing.compress(self.config.compression).await;
         let (outgoing, deadline) = (&outgoing, outgoing.deadline);
         let attempts = self.attempts(outgoing);
-        let mut tried = AttemptHistory::default();
+        // The attempts that failed, and the brokers that have been tried, both in order.
+        let (mut failed, mut avoid) = (Vec::new(), Vec::new());
+        let mut maybe_stored = false;
+        // A broker has stored the message, but has not confirmed its flush or its copy on a slave.
+        let mut stored = None;
         let mut last = Cause::Deadline;
         for number in 1..=attempts {
             if Instant::now() >= deadline {
@@ -61,7 +53,7 @@ impl ProducerState {
             let to = match &outgoing.fixed_queue {
                 Some(fixed) if number == 1 => Ok(fixed.clone()),
                 // The queue is looked up for each attempt, because the route may have changed since the last one.
-                _ => self.choose(outgoing, &tried.avoid).await,
+                _ => self.choose(outgoing, &avoid).await,
             };
             let to = match to {
                 Ok(to) => to,
@@ -76,10 +68,10 @@ impl ProducerState {
                 true => deadline.min(begun + self.config.attempt_timeout),
                 false => deadline,
             };
-            let ended = self.attempt(outgoing, sys_flag, &to, number, until).await;
+            let ended = self.attempt(outgoing, &to, number, until).await;
             let broker = to.queue.broker_name.clone();
             self.record(&broker, begun.elapsed(), &ended);
-            let AttemptFailure { cause, maybe_stored } = match ended {
+            let failure = match ended {
                 Ok(sent) => {
                     let is_confirmed = sent.iter().all(|sent| sent.status == SendStatus::Ok);
                     // At a fixed queue, another attempt would only store the message there once more.
@@ -87,30 +79,33 @@ impl ProducerState {
                     if is_confirmed || !(self.config.retry_not_store_ok && may_go_elsewhere) {
                         return Ok(sent);
                     }
-                    tried.stored = Some(sent);
-                    tried.avoid.push(broker);
+                    stored = Some(sent);
+                    avoid.push(broker);
                     continue;
                 }
                 Err(failure) => failure,
             };
-            tracing::debug!(message_id = ?outgoing.message_ids.first(), %cause, broker,
+            last = failure.cause;
+            tracing::debug!(message_id = ?outgoing.message_ids.first(), cause = %last, broker,
                 attempt = number, "attempt to send failed");
-            tried.maybe_stored |= maybe_stored;
+            maybe_stored |= failure.maybe_stored;
             let (queue, address) = (to.queue, to.address.to_string());
-            tried.attempts.push(Attempt { queue, address, cause: cause.clone() });
-            let again = self.may_try_again(&cause, outgoing.mode);
-            last = cause;
+            failed.push(Attempt { queue, address, cause: last.clone() });
             let margin = RETRY_TIME_MIN.min(self.config.send_timeout / 10);
-            let gives_up = match tried.maybe_stored {
+            let gives_up = match maybe_stored {
                 true => !self.config.retry_unknown,
                 false => Instant::now() + margin >= deadline,
             };
-            if !again || gives_up {
+            if gives_up || !self.may_try_again(&last, outgoing.mode) {
                 break;
             }
-            tried.avoid.push(broker);
+            avoid.push(broker);
         }
-        tried.outcome(last)
+        match stored {
+            Some(stored) => Ok(stored),
+            None if maybe_stored => Err(SendError::Unknown { cause: last, attempts: failed }),
+            None => Err(SendError::Failed { cause: last, attempts: failed }),
+        }
     }
 
     /// Returns the maximum number of attempts for this send, including the first one.
@@ -168,16 +163,5 @@ impl ProducerState {
             Err(_) => Verdict::Failed { unreachable: true },
         };
         faults.record(broker, latency, verdict, Instant::now());
-    }
-}
-
-impl AttemptHistory {
-    fn outcome(self, cause: Cause) -> Result<Vec<Sent>, SendError> {
-        let Self { attempts, maybe_stored, stored, .. } = self;
-        match stored {
-            Some(stored) => Ok(stored),
-            None if maybe_stored => Err(SendError::Unknown { cause, attempts }),
-            None => Err(SendError::Failed { cause, attempts }),
-        }
     }
 }
