@@ -31,7 +31,7 @@ use tokio::time::{Instant, sleep_until};
 use self::failures::Failures;
 pub(crate) use self::request::{Floor, Request, RequestKind};
 use self::verdict::Verdict;
-use crate::connection::{AttemptError, Endpoint, RawAnswer};
+use crate::connection::{Endpoint, RawAnswer};
 use crate::jitter::Jitter;
 use crate::options::Options;
 use crate::outcome::{CallError, Cause, Freshness};
@@ -96,7 +96,7 @@ impl Shared {
         &self,
         request: &Request,
         timeout: Duration,
-    ) -> Result<(RawAnswer, Freshness), CallError> {
+    ) -> Result<RawAnswer, CallError> {
         let begun = Instant::now();
         let deadline = begun + timeout + request.wait;
         let launch_before = match request.kind {
@@ -111,15 +111,15 @@ impl Shared {
         let mut rounds = 0;
         let mut launch_at = begun;
         let mut pause: Option<Duration> = None;
-        let mut failures = Failures::new(request.kind);
+        let mut failures = Failures::new();
         loop {
             let now = Instant::now();
             if now >= launch_at && now < launch_before {
                 let next = self.replicas().next(now, &tried);
-                if let Some((at, endpoint)) = next {
-                    tried.push(at);
+                if let Some(endpoint) = next {
+                    tried.push(endpoint.number);
                     let until = self.attempt_deadline(request, now, deadline);
-                    in_flight.push(self.attempt(request, at, endpoint, until));
+                    in_flight.push(self.attempt(request, endpoint, until));
                     let hedge = request.kind == RequestKind::Read && request.wait.is_zero();
                     launch_at = if hedge { now + self.options.hedge_after } else { never };
                 } else if in_flight.is_empty() {
@@ -142,7 +142,7 @@ impl Shared {
             tokio::select! {
                 biased;
                 Some(verdict) = in_flight.next(), if !in_flight.is_empty() => match verdict {
-                    Verdict::Done(raw, freshness) => return Ok((raw, freshness)),
+                    Verdict::Done(raw) => return Ok(raw),
                     Verdict::Stop(error) => return Err(failures.stopped(error)),
                     Verdict::Retry { cause, maybe_done, pause: asked } => {
                         match Instant::now() < deadline {
@@ -182,17 +182,16 @@ impl Shared {
         }
     }
 
-    /// Sends the request to the replica `at` once, and judges the answer.
+    /// Sends the request to this replica once, and judges the answer.
     async fn attempt(
         &self,
         request: &Request,
-        at: usize,
         endpoint: Arc<Endpoint>,
         deadline: Instant,
     ) -> Verdict {
         let (history, seen) = {
             let session = self.session();
-            (session.history().clone(), session.highest_index())
+            (session.history.clone(), session.highest_index)
         };
         let floor = match request.floor {
             Floor::None | Floor::NotIndexed => 0,
@@ -213,19 +212,15 @@ impl Shared {
         let attempt = endpoint.attempt(&*self.dialer, &self.options, outgoing, deadline).await;
         let raw = match attempt {
             Ok(raw) => raw,
-            Err(broken) => {
-                self.replicas().failed(at, Instant::now());
-                let writes = request.kind != RequestKind::Read;
-                return match broken {
-                    AttemptError::NotSent(why) => Verdict::retry(Cause::Unreachable(why), false),
-                    AttemptError::Lost(why) => Verdict::retry(Cause::NoAnswer(why), writes),
-                };
+            Err(cause) => {
+                self.replicas().failed(endpoint.number, Instant::now());
+                let was_sent = matches!(cause, Cause::NoAnswer(_));
+                return Verdict::retry(cause, was_sent && request.kind != RequestKind::Read);
             }
         };
-        let freshness = Freshness::read(&raw.headers, &endpoint.authority);
-        let seen = self.observe(history.generation, &freshness);
-        let verdict = verdict::judge(request, shows_proof, raw, freshness, seen, floor);
-        self.note(request, at, &verdict);
+        let seen = self.observe(history.generation, &raw.freshness);
+        let verdict = verdict::judge(request, shows_proof, raw, seen, floor);
+        self.note(request, endpoint.number, &verdict);
         verdict
     }
 
@@ -233,12 +228,11 @@ impl Shared {
     pub(crate) async fn attempt_once(
         &self,
         request: &Request,
-        at: usize,
         endpoint: Arc<Endpoint>,
         deadline: Instant,
-    ) -> Result<(RawAnswer, Freshness), Cause> {
-        match self.attempt(request, at, endpoint, deadline).await {
-            Verdict::Done(raw, freshness) => Ok((raw, freshness)),
+    ) -> Result<RawAnswer, Cause> {
+        match self.attempt(request, endpoint, deadline).await {
+            Verdict::Done(raw) => Ok(raw),
             Verdict::Retry { cause, .. } => Err(cause),
             Verdict::Stop(CallError::Failed(cause) | CallError::Unknown(cause)) => Err(cause),
         }
@@ -291,7 +285,7 @@ impl Shared {
     fn observe(&self, generation: u64, freshness: &Freshness) -> AnswerHistory {
         let mut session = self.session();
         let seen = session.observe(generation, freshness.cluster.as_deref());
-        let history = session.history().clone();
+        let history = session.history.clone();
         if seen == AnswerHistory::Changed {
             tracing::warn!(cluster = ?history.cluster, replica = %freshness.replica,
                 "the name cluster is another than before: indices, epochs and caches are dropped");
@@ -307,7 +301,7 @@ impl Shared {
     /// Notes what an attempt has shown about its replica.
     fn note(&self, request: &Request, at: usize, verdict: &Verdict) {
         match verdict {
-            Verdict::Done(_, freshness) => {
+            Verdict::Done(RawAnswer { freshness, .. }) => {
                 if request.chooses_replica {
                     self.replicas().succeeded(at);
                 }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::call::{Request, RequestKind, Shared};
 use crate::connection::RawAnswer;
 use crate::options::{Options, OptionsError, check_scheme, parse_replica};
-use crate::outcome::{Answer, CallError, Cause};
+use crate::outcome::{Answer, CallError};
 use crate::session::History;
 use crate::transport::{Dial, TcpDialer};
 
@@ -126,7 +126,7 @@ impl Client {
     /// The highest index of all answers from the present history. Later answers are not older.
     #[must_use]
     pub fn highest_index(&self) -> u64 {
-        self.shared.session().highest_index()
+        self.shared.session().highest_index
     }
 
     /// The history that the answers come from, and its changes.
@@ -137,7 +137,10 @@ impl Client {
 
     /// Calls and reads the answer as JSON.
     pub(crate) async fn json<T: DeserializeOwned>(&self, request: &Request) -> CallResult<T> {
-        self.call(request, parse).await
+        self.call(request).await?.parse().map_err(|cause| match request.kind {
+            RequestKind::Read => CallError::Failed(cause),
+            RequestKind::Idempotent | RequestKind::Once => CallError::Unknown(cause),
+        })
     }
 
     /// The same for a read where 404 means None.
@@ -146,30 +149,16 @@ impl Client {
         request: Request,
     ) -> CallResult<Option<T>> {
         let request = Request { also_an_answer: Some(StatusCode::NOT_FOUND), ..request };
-        let read = |raw: &RawAnswer, replica: &str| match raw.status {
-            StatusCode::NOT_FOUND => Ok(None),
-            _ => parse(raw, replica).map(Some),
-        };
-        self.call(&request, read).await
-    }
-
-    async fn call<T>(
-        &self,
-        request: &Request,
-        read: impl FnOnce(&RawAnswer, &str) -> Result<T, Cause>,
-    ) -> CallResult<T> {
-        let (raw, freshness) = self.shared.call(request, self.call_timeout).await?;
-        self.look_for_members(&raw.headers, &freshness);
-        match read(&raw, &freshness.replica) {
-            Ok(value) => Ok(Answer { value, freshness }),
-            Err(cause) if request.kind == RequestKind::Read => Err(CallError::Failed(cause)),
-            Err(cause) => Err(CallError::Unknown(cause)),
+        let raw = self.call(&request).await?;
+        if raw.status == StatusCode::NOT_FOUND {
+            return Ok(Answer { value: None, freshness: raw.freshness });
         }
+        Ok(raw.parse().map_err(CallError::Failed)?.map(Some))
     }
-}
 
-/// Reads an answer's body.
-pub(crate) fn parse<T: DeserializeOwned>(raw: &RawAnswer, replica: &str) -> Result<T, Cause> {
-    serde_json::from_slice(&raw.body)
-        .map_err(|error| Cause::Malformed(format!("{replica}: status {}: {error}", raw.status)))
+    async fn call(&self, request: &Request) -> Result<RawAnswer, CallError> {
+        let raw = self.shared.call(request, self.call_timeout).await?;
+        self.look_for_members(&raw);
+        Ok(raw)
+    }
 }

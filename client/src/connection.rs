@@ -12,15 +12,19 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{HeaderMap, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::options::Options;
+use crate::outcome::{Answer, Cause, Freshness};
 use crate::transport::Dial;
 use crate::types::headers::BACKUP;
 
 /// One replica's address and its idle connections.
 #[derive(Debug)]
 pub(crate) struct Endpoint {
+    /// Identifies the replica. The client uses no number twice, also after it has dropped a replica.
+    pub(crate) number: usize,
     /// `host:port`, as dialled and as sent in `Host`.
     pub(crate) authority: String,
     idle: Mutex<Vec<Idle>>,
@@ -37,41 +41,45 @@ struct Idle {
 pub(crate) struct RawAnswer {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
+    pub(crate) freshness: Freshness,
     pub(crate) body: Bytes,
     /// The body of a backup instead, which is too large to be kept in memory.
     pub(crate) unread: Option<Incoming>,
 }
 
-/// An attempt without an answer.
-#[derive(Debug)]
-pub(crate) enum AttemptError {
-    /// The request was not sent, so it was surely not executed.
-    NotSent(String),
-    /// The request was sent, and may have been executed.
-    Lost(String),
+impl RawAnswer {
+    /// Reads the body as JSON.
+    pub(crate) fn parse<T: DeserializeOwned>(self) -> Result<Answer<T>, Cause> {
+        let Self { status, freshness, body, .. } = self;
+        let value = serde_json::from_slice(&body).map_err(|error| {
+            Cause::Malformed(format!("{}: status {status}: {error}", freshness.replica))
+        })?;
+        Ok(Answer { value, freshness })
+    }
 }
 
 impl Endpoint {
-    pub(crate) fn new(authority: String) -> Self {
-        Self { authority, idle: Mutex::new(Vec::new()) }
+    pub(crate) fn new(number: usize, authority: String) -> Self {
+        Self { number, authority, idle: Mutex::new(Vec::new()) }
     }
 
-    /// Sends `request` and reads the whole answer before `deadline`.
+    /// Sends `request` and reads the whole answer before `deadline`. After [`Cause::Unreachable`] the request was not sent,
+    /// so it was surely not executed. After [`Cause::NoAnswer`] it may have been.
     pub(crate) async fn attempt(
         &self,
         dialer: &dyn Dial,
         options: &Options,
         request: Request<Full<Bytes>>,
         deadline: Instant,
-    ) -> Result<RawAnswer, AttemptError> {
+    ) -> Result<RawAnswer, Cause> {
         let sent = AtomicBool::new(false);
         let whole = self.exchange(dialer, options, request, &sent);
         timeout_at(deadline, whole).await.unwrap_or_else(|_elapsed| {
             let replica = &self.authority;
             Err(if sent.load(Ordering::Relaxed) {
-                AttemptError::Lost(format!("{replica} did not answer in time"))
+                Cause::NoAnswer(format!("{replica} did not answer in time"))
             } else {
-                AttemptError::NotSent(format!("{replica} was not reached in time"))
+                Cause::Unreachable(format!("{replica} was not reached in time"))
             })
         })
     }
@@ -82,7 +90,7 @@ impl Endpoint {
         options: &Options,
         mut request: Request<Full<Bytes>>,
         sent: &AtomicBool,
-    ) -> Result<RawAnswer, AttemptError> {
+    ) -> Result<RawAnswer, Cause> {
         let replica = &self.authority;
         loop {
             let (mut sender, pooled) = match self.take_idle(options).await {
@@ -95,12 +103,12 @@ impl Endpoint {
                 Err(mut error) => {
                     let unsent = error.take_message();
                     let why = format!("{replica}: {}", error.error());
-                    let Some(unsent) = unsent else { return Err(AttemptError::Lost(why)) };
+                    let Some(unsent) = unsent else { return Err(Cause::NoAnswer(why)) };
                     // The connection was closed before it took the request. If it was an old one, the replica may
                     // be well, so try a new connection.
                     sent.store(false, Ordering::Relaxed);
                     if !pooled {
-                        return Err(AttemptError::NotSent(why));
+                        return Err(Cause::Unreachable(why));
                     }
                     request = unsent;
                     continue;
@@ -108,16 +116,18 @@ impl Endpoint {
             };
             let (head, body) = response.into_parts();
             let (status, headers) = (head.status, head.headers);
+            let freshness = Freshness::read(&headers, replica);
             if headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind == BACKUP) {
-                return Ok(RawAnswer { status, headers, body: Bytes::new(), unread: Some(body) });
+                let unread = Some(body);
+                return Ok(RawAnswer { status, headers, freshness, body: Bytes::new(), unread });
             }
             let body = Limited::new(body, options.max_answer_bytes)
                 .collect()
                 .await
-                .map_err(|error| AttemptError::Lost(format!("{replica}: {error}")))?
+                .map_err(|error| Cause::NoAnswer(format!("{replica}: {error}")))?
                 .to_bytes();
             self.put_idle(sender, options);
-            return Ok(RawAnswer { status, headers, body, unread: None });
+            return Ok(RawAnswer { status, headers, freshness, body, unread: None });
         }
     }
 
@@ -125,9 +135,9 @@ impl Endpoint {
         &self,
         dialer: &dyn Dial,
         options: &Options,
-    ) -> Result<SendRequest<Full<Bytes>>, AttemptError> {
+    ) -> Result<SendRequest<Full<Bytes>>, Cause> {
         let replica = &self.authority;
-        let not_sent = |why: String| AttemptError::NotSent(format!("{replica}: {why}"));
+        let not_sent = |why: String| Cause::Unreachable(format!("{replica}: {why}"));
         let stream = timeout(options.connect_timeout, dialer.dial(replica))
             .await
             .map_err(|_elapsed| not_sent("not connected in time".to_owned()))?

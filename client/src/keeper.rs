@@ -1,6 +1,7 @@
 //! [`LeaseKeeper`] keeps a broker registered for as long as it lives. `lease.rs` has the rules; the task in
 //! `keeper/driver.rs` carries them out.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,6 @@ pub use self::driver::LeaseStatus;
 use self::driver::{Command, Driver};
 use self::presence::Presence;
 use crate::client::{BrokerIdentity, Client};
-use crate::incarnations::Incarnations;
 use crate::lease::{Lease, StopCause, TopicChange};
 use crate::types::Registration;
 
@@ -41,6 +41,30 @@ pub struct LeaseOptions {
     pub takeover: bool,
     /// Seed of the jitter. `None` means a random one.
     pub seed: Option<u64>,
+}
+
+/// The incarnations of the processes that have used one disk, one after the other.
+pub trait Incarnations: Send + Sync + 'static {
+    /// Those of earlier processes, the latest one last.
+    fn former(&self) -> Vec<u64>;
+
+    /// Stores a higher incarnation, under which this process continues. Later processes of the disk must take one above it.
+    /// May block for file operations.
+    ///
+    /// # Errors
+    /// When it cannot be stored. Then the incarnation is not used.
+    fn rise(&self, incarnation: u64) -> io::Result<()>;
+}
+
+/// Knows earlier incarnations, and stores nothing.
+impl Incarnations for Vec<u64> {
+    fn former(&self) -> Vec<u64> {
+        self.clone()
+    }
+
+    fn rise(&self, _: u64) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 impl LeaseKeeper {

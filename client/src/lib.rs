@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | [`types`] | the bodies and headers of the HTTP API: the crate `signpost-api` |
 //! | [`Client`] (`client.rs`, `client/`) | the calls |
-//! | [`RouteWatch`] (`watch.rs`, `watch/`) | routes as they change |
+//! | [`RouteWatch`] (`watch.rs`) | routes as they change |
 //! | [`LeaseKeeper`] (`keeper.rs`, `keeper/`, `lease.rs`, `lease/`) | keeps a broker registered: the task, and its rules |
 //! | `call.rs`, `call/` | one call: its request, attempts, hedging, definite and unknown outcomes |
 //! | `connection.rs` | one attempt, and whether its request was sent |
@@ -25,7 +25,6 @@
 mod call;
 mod client;
 mod connection;
-mod incarnations;
 mod jitter;
 mod keeper;
 mod lease;
@@ -39,8 +38,7 @@ mod watch;
 
 pub use client::backup::BackupDownload;
 pub use client::{BrokerIdentity, CallResult, Claim, Client, EventQuery, ReadMode};
-pub use incarnations::Incarnations;
-pub use keeper::{LeaseKeeper, LeaseOptions, LeaseStatus};
+pub use keeper::{Incarnations, LeaseKeeper, LeaseOptions, LeaseStatus};
 pub use lease::{StopCause, TopicChange};
 pub use options::{Options, OptionsError};
 pub use outcome::{Answer, CallError, Cause, Consistency, Freshness};

@@ -70,6 +70,12 @@ pub struct Answer<T> {
     pub freshness: Freshness,
 }
 
+impl<T> Answer<T> {
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Answer<U> {
+        Answer { value: convert(self.value), freshness: self.freshness }
+    }
+}
+
 /// The error of a call. It tells whether the call may have been executed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {

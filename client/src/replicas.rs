@@ -26,21 +26,21 @@ const FAILURES_OF_ONE_GONE: u32 = 2;
 /// The client asks for the members at most once in this time.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Identifies a replica. The client uses no number twice, also after it has dropped a replica.
-pub(crate) type ReplicaNumber = usize;
-
 /// The replicas that a client knows.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Replicas {
     list: Vec<Replica>,
-    next_number: ReplicaNumber,
-    preferred: ReplicaNumber,
-    members: Members,
+    next_number: usize,
+    preferred: usize,
+    follows_members: bool,
+    /// The membership that the client knows: the cluster's uuid, and the log index.
+    membership: (Option<String>, u64),
+    /// The client must not ask for the members again before this time.
+    next_question: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Replica {
-    number: ReplicaNumber,
     endpoint: Arc<Endpoint>,
     /// The client knows it only as a member: neither the user nor a removed replica has named it.
     is_member_only: bool,
@@ -49,26 +49,15 @@ struct Replica {
     removed: bool,
 }
 
-/// What is known of the cluster's membership.
-#[derive(Debug, Default)]
-struct Members {
-    is_followed: bool,
-    /// The membership that the client knows: the cluster's uuid, and the log index.
-    known: (Option<String>, u64),
-    /// The client must not ask for the members again before this time.
-    next_question: Option<Instant>,
-}
-
 impl Replicas {
     /// There must be at least one. `start` chooses which is asked first.
     pub(crate) fn new(authorities: Vec<String>, start: u64) -> Self {
         debug_assert!(!authorities.is_empty());
         let count = authorities.len().max(1) as u64;
-        let members = Members::default();
-        let mut replicas = Self { list: Vec::new(), next_number: 0, preferred: 0, members };
+        let mut replicas = Self::default();
         authorities.into_iter().for_each(|authority| replicas.add(authority, false));
         let first = replicas.list.get(usize::try_from(start % count).unwrap_or(0));
-        replicas.preferred = first.map_or(0, |replica| replica.number);
+        replicas.preferred = first.map_or(0, |replica| replica.endpoint.number);
         replicas
     }
 
@@ -80,8 +69,7 @@ impl Replicas {
         let number = self.next_number;
         self.next_number += 1;
         self.list.push(Replica {
-            number,
-            endpoint: Arc::new(Endpoint::new(authority)),
+            endpoint: Arc::new(Endpoint::new(number, authority)),
             is_member_only,
             failures: 0,
             aside_until: None,
@@ -95,28 +83,24 @@ impl Replicas {
     }
 
     /// The best one that is not in `tried`. `None` means that all have been tried.
-    pub(crate) fn next(
-        &self,
-        now: Instant,
-        tried: &[ReplicaNumber],
-    ) -> Option<(ReplicaNumber, Arc<Endpoint>)> {
-        let count = self.list.len();
-        let first = self.list.iter().position(|it| it.number == self.preferred).unwrap_or(0);
+    pub(crate) fn next(&self, now: Instant, tried: &[usize]) -> Option<Arc<Endpoint>> {
+        let is_preferred = |replica: &Replica| replica.endpoint.number == self.preferred;
+        let first = self.list.iter().position(is_preferred).unwrap_or(0);
         let all_removed = self.list.iter().all(|replica| replica.removed);
         let given_are_gone = self.list.iter().all(Replica::is_gone);
         let may_be_asked = |replica: &Replica| {
             (all_removed || !replica.removed)
-                && (!replica.is_member_only || given_are_gone || replica.number == self.preferred)
+                && (!replica.is_member_only || given_are_gone || is_preferred(replica))
         };
-        (0..count)
-            .map(|step| (step, &self.list[(first + step) % count]))
-            .filter(|(_, replica)| !tried.contains(&replica.number) && may_be_asked(replica))
-            .min_by_key(|(step, replica)| (replica.aside_until.filter(|until| *until > now), *step))
-            .map(|(_, replica)| (replica.number, Arc::clone(&replica.endpoint)))
+        let in_turn = self.list[first..].iter().chain(&self.list[..first]);
+        in_turn
+            .filter(|replica| !tried.contains(&replica.endpoint.number) && may_be_asked(replica))
+            .min_by_key(|replica| replica.aside_until.filter(|until| *until > now))
+            .map(|replica| Arc::clone(&replica.endpoint))
     }
 
     /// It has answered, and is asked first from now on.
-    pub(crate) fn succeeded(&mut self, number: ReplicaNumber) {
+    pub(crate) fn succeeded(&mut self, number: usize) {
         if let Some(replica) = self.find(number) {
             (replica.failures, replica.aside_until, replica.removed) = (0, None, false);
             self.preferred = number;
@@ -124,7 +108,7 @@ impl Replicas {
     }
 
     /// It did not answer, or cannot do what is asked at the moment.
-    pub(crate) fn failed(&mut self, number: ReplicaNumber, now: Instant) {
+    pub(crate) fn failed(&mut self, number: usize, now: Instant) {
         if let Some(replica) = self.find(number) {
             let aside = MIN_ASIDE.saturating_mul(1 << replica.failures.min(16)).min(MAX_ASIDE);
             replica.failures = replica.failures.saturating_add(1);
@@ -133,7 +117,7 @@ impl Replicas {
     }
 
     /// It is no longer a member of the cluster, and names `others`.
-    pub(crate) fn removed(&mut self, number: ReplicaNumber, others: Vec<String>) {
+    pub(crate) fn removed(&mut self, number: usize, others: Vec<String>) {
         if let Some(replica) = self.find(number) {
             replica.removed = true;
         }
@@ -142,7 +126,7 @@ impl Replicas {
 
     /// Follows the members from now on.
     pub(crate) fn follow_members(&mut self) {
-        self.members.is_followed = true;
+        self.follows_members = true;
     }
 
     /// Notes the membership that an answer names, and returns whether to ask for the members now.
@@ -152,13 +136,13 @@ impl Replicas {
         membership_index: u64,
         now: Instant,
     ) -> bool {
-        let Members { is_followed, known: (known_cluster, known_index), next_question } =
-            &mut self.members;
+        let (known_cluster, known_index) = &self.membership;
         // Replicas learn of a change one after the other, so an older membership means nothing.
         let is_news = known_cluster.as_deref() != cluster || *known_index < membership_index;
-        let is_due = *is_followed && is_news && next_question.is_none_or(|at| now >= at);
+        let is_due =
+            self.follows_members && is_news && self.next_question.is_none_or(|at| now >= at);
         if is_due {
-            *next_question = Some(now + MEMBERS_INTERVAL);
+            self.next_question = Some(now + MEMBERS_INTERVAL);
         }
         is_due
     }
@@ -170,7 +154,7 @@ impl Replicas {
         membership_index: u64,
         members: Vec<String>,
     ) {
-        self.members.known = (cluster, membership_index);
+        self.membership = (cluster, membership_index);
         let is_member = |replica: &Replica| members.contains(&replica.endpoint.authority);
         self.list.retain(|replica| !replica.is_member_only || is_member(replica));
         // A removed replica's address may have been given to a new one.
@@ -183,8 +167,8 @@ impl Replicas {
         members.into_iter().for_each(|authority| self.add(authority, true));
     }
 
-    fn find(&mut self, number: ReplicaNumber) -> Option<&mut Replica> {
-        self.list.iter_mut().find(|replica| replica.number == number)
+    fn find(&mut self, number: usize) -> Option<&mut Replica> {
+        self.list.iter_mut().find(|replica| replica.endpoint.number == number)
     }
 }
 
@@ -205,8 +189,8 @@ mod tests {
 
     fn order(replicas: &Replicas, now: Instant) -> Vec<usize> {
         let mut tried = Vec::new();
-        while let Some((at, _)) = replicas.next(now, &tried) {
-            tried.push(at);
+        while let Some(endpoint) = replicas.next(now, &tried) {
+            tried.push(endpoint.number);
         }
         tried
     }

@@ -14,8 +14,9 @@ pub struct History {
 /// What a client remembers.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    history: History,
-    highest_index: u64,
+    pub(crate) history: History,
+    /// The highest index of the answers from this history.
+    pub(crate) highest_index: u64,
 }
 
 /// Which history an answer comes from.
@@ -30,36 +31,21 @@ pub(crate) enum AnswerHistory {
 }
 
 impl Session {
-    pub(crate) fn history(&self) -> &History {
-        &self.history
-    }
-
-    /// The highest index of the answers from this history.
-    pub(crate) fn highest_index(&self) -> u64 {
-        self.highest_index
-    }
-
     /// Notes the cluster of an answer. `generation` is that of the history when the call began.
     pub(crate) fn observe(&mut self, generation: u64, cluster: Option<&str>) -> AnswerHistory {
-        let Some(cluster) = cluster else {
-            return if generation == self.history.generation {
-                AnswerHistory::Same
-            } else {
-                AnswerHistory::Outdated
-            };
+        let Some(known) = self.history.cluster.as_deref() else {
+            self.history.cluster = cluster.map(str::to_owned);
+            return AnswerHistory::Same;
         };
-        match self.history.cluster.as_deref() {
-            Some(known) if known == cluster => AnswerHistory::Same,
-            Some(_) if generation != self.history.generation => AnswerHistory::Outdated,
-            Some(_) => {
+        match cluster {
+            Some(cluster) if cluster == known => AnswerHistory::Same,
+            _ if generation != self.history.generation => AnswerHistory::Outdated,
+            None => AnswerHistory::Same,
+            Some(cluster) => {
                 self.history.generation += 1;
                 self.history.cluster = Some(cluster.to_owned());
                 self.highest_index = 0;
                 AnswerHistory::Changed
-            }
-            None => {
-                self.history.cluster = Some(cluster.to_owned());
-                AnswerHistory::Same
             }
         }
     }
@@ -83,9 +69,9 @@ mod tests {
         assert_eq!(session.observe(0, Some("old")), AnswerHistory::Same);
         session.raise(100, Some("old"));
         session.raise(90, None);
-        assert_eq!(session.highest_index(), 100);
+        assert_eq!(session.highest_index, 100);
         assert_eq!(session.observe(0, Some("new")), AnswerHistory::Changed);
-        assert_eq!((session.highest_index(), session.history().generation), (0, 1));
+        assert_eq!((session.highest_index, session.history.generation), (0, 1));
         assert_eq!(
             session.observe(0, Some("old")),
             AnswerHistory::Outdated,
@@ -93,7 +79,7 @@ mod tests {
         );
         assert_eq!(session.observe(0, None), AnswerHistory::Outdated);
         session.raise(101, Some("old"));
-        assert_eq!(session.highest_index(), 0, "an index of the old one says nothing here");
+        assert_eq!(session.highest_index, 0, "an index of the old one says nothing here");
         assert_eq!(session.observe(0, Some("new")), AnswerHistory::Same);
         assert_eq!(session.observe(1, Some("old")), AnswerHistory::Changed, "it really went back");
     }

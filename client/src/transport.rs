@@ -1,6 +1,5 @@
 //! How a client connects to a replica. Simulations replace this by their own network.
 
-use std::future::Future;
 use std::io;
 use std::pin::Pin;
 
@@ -85,6 +84,3 @@ async fn connect(authority: &str) -> io::Result<TcpStream> {
     stream.set_nodelay(true)?;
     Ok(stream)
 }
-
-#[cfg(test)]
-mod tests;

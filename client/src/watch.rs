@@ -14,12 +14,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::client::Client;
-use crate::types::{Route, headers};
-
-mod task;
+use crate::call::{Floor, Request};
+use crate::client::routes::waiting_request;
+use crate::client::{Client, ReadMode};
+use crate::connection::Endpoint;
+use crate::outcome::{Answer, CallError, Cause};
+use crate::session::History;
+use crate::types::{Route, Routes, headers};
 
 /// The encoded names of one watch's topics must fit into a request line.
 const MAX_TOPICS_BYTES: usize = 48 << 10;
@@ -29,6 +33,12 @@ const MAX_TOPICS: usize = 1000;
 const MAX_TOPIC_BYTES: usize = 255;
 /// Longest wait that the name service allows.
 const MAX_WAIT: Duration = Duration::from_secs(60);
+/// A linearizable read that takes longer is replaced by a local one.
+const LINEARIZABLE_TIMEOUT: Duration = Duration::from_millis(300);
+/// The pause after a failed read. It doubles up to [`MAX_PAUSE`].
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+/// The longest pause while no replica answers.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// How a watch behaves.
 #[derive(Debug, Clone)]
@@ -103,7 +113,7 @@ impl Client {
         let options = WatchOptions { wait: options.wait.min(MAX_WAIT), ..options };
         let watch = RouteWatch::with_task(|wanted, table_sender| {
             let client = self.clone();
-            task::WatchTask { client, options, wanted, table_sender, failures: 0 }.run()
+            WatchTask { client, options, wanted, table_sender, failures: 0 }.run()
         });
         watch.topics.send_replace(topics);
         Ok(watch)
@@ -175,4 +185,156 @@ fn check(topics: &BTreeSet<String>) -> Result<(), WatchError> {
         return Err(WatchError::TooMany);
     }
     Ok(())
+}
+
+/// The task behind a [`RouteWatch`] of the name cluster.
+struct WatchTask {
+    client: Client,
+    options: WatchOptions,
+    wanted: watch::Receiver<BTreeSet<String>>,
+    table_sender: watch::Sender<Arc<RouteTable>>,
+    failures: u32,
+}
+
+impl WatchTask {
+    /// Runs until it is cancelled or the watch is dropped.
+    async fn run(mut self) {
+        loop {
+            let topics = self.wanted.borrow_and_update().clone();
+            if topics.is_empty() {
+                if self.wanted.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            }
+            let generation = self.client.history().borrow().generation;
+            match self.read(&topics).await {
+                Ok(answer) => {
+                    self.failures = 0;
+                    self.publish(&topics, generation, answer);
+                    self.long_poll(&topics).await;
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "cannot read routes; the cached routes stay in use");
+                    self.pause().await;
+                }
+            }
+        }
+    }
+
+    /// Reads the routes without waiting for a change. If a linearizable read fails or is too slow, a local one follows.
+    async fn read(&self, topics: &BTreeSet<String>) -> Result<Answer<Routes>, CallError> {
+        let names = || topics.iter().map(String::as_str);
+        let impatient = self.client.with_timeout(LINEARIZABLE_TIMEOUT);
+        match impatient.routes(names(), ReadMode::Linearizable).await {
+            Ok(answer) => Ok(answer),
+            Err(_no_quorum) => self.client.routes(names(), ReadMode::Local).await,
+        }
+    }
+
+    /// Waits for changes until the periodic full read is due, the topics change or the replica fails.
+    async fn long_poll(&mut self, topics: &BTreeSet<String>) {
+        let poll_at = Instant::now() + self.options.poll;
+        loop {
+            let table = self.table_sender.borrow().clone();
+            let generation = self.client.history().borrow().generation;
+            if generation != table.generation {
+                return;
+            }
+            let chosen = self.client.shared.replicas().next(Instant::now(), &[]);
+            let Some(endpoint) = chosen else { return };
+            // This is a clone, so `run` still sees a change on its own receiver.
+            let mut wanted = self.wanted.clone();
+            let answered = tokio::select! {
+                biased;
+                answered = self.wait(topics, table.index, &endpoint) => answered,
+                cause = self.probe(&endpoint) => Err(cause),
+                _ = wanted.changed() => return,
+                () = sleep_until(poll_at) => return,
+            };
+            match answered {
+                Ok(answer) => self.publish(topics, generation, answer),
+                Err(cause) => {
+                    let replica = &endpoint.authority;
+                    tracing::debug!(%replica, %cause, "no longer waiting at this replica");
+                    self.client.shared.replicas().failed(endpoint.number, Instant::now());
+                    return self.pause().await;
+                }
+            }
+        }
+    }
+
+    /// Sends one waiting read to a replica.
+    async fn wait(
+        &self,
+        topics: &BTreeSet<String>,
+        index: u64,
+        endpoint: &Arc<Endpoint>,
+    ) -> Result<Answer<Routes>, Cause> {
+        let shared = &self.client.shared;
+        let names = topics.iter().map(String::as_str);
+        let request = waiting_request(names, index, self.options.wait, ReadMode::Local);
+        let deadline = Instant::now() + self.options.wait + shared.options.attempt_timeout;
+        shared.attempt_once(&request, Arc::clone(endpoint), deadline).await?.parse()
+    }
+
+    /// Probes the replica until it fails or has lost its quorum.
+    async fn probe(&self, endpoint: &Arc<Endpoint>) -> Cause {
+        let shared = &self.client.shared;
+        let request = Request::read("/livez", Floor::NotIndexed);
+        loop {
+            sleep(self.options.probe).await;
+            let deadline = Instant::now() + shared.options.attempt_timeout;
+            match shared.attempt_once(&request, Arc::clone(endpoint), deadline).await {
+                Ok(raw) => {
+                    self.client.look_for_members(&raw);
+                    let age = raw.freshness.quorum_age_ms.map(Duration::from_millis);
+                    if age.is_some_and(|age| age > self.options.max_quorum_age) {
+                        return Cause::NoAnswer("it has lost its quorum".to_owned());
+                    }
+                }
+                Err(cause) => return cause,
+            }
+        }
+    }
+
+    async fn pause(&mut self) {
+        let jitter = &self.client.shared.jitter;
+        sleep(jitter.backoff(self.failures, MIN_PAUSE, MAX_PAUSE)).await;
+        self.failures = self.failures.saturating_add(1);
+    }
+
+    /// Publishes an answer, unless it is older than the last one.
+    fn publish(&self, topics: &BTreeSet<String>, generation_at_start: u64, answer: Answer<Routes>) {
+        let History { cluster, generation } = self.client.history().borrow().clone();
+        // If the cluster's id has changed during the read (as after a restore), only an answer with the new id counts.
+        if generation != generation_at_start && cluster != answer.freshness.cluster {
+            return;
+        }
+        let index = answer.freshness.index;
+        let mut answered = answer.value.routes;
+        self.table_sender.send_if_modified(|table| {
+            let same_history = table.generation == generation;
+            if same_history && index < table.index {
+                return false;
+            }
+            let mut next = RouteTable { generation, index, ..RouteTable::default() };
+            for topic in topics {
+                let known = table.routes.get(topic).filter(|_| same_history);
+                let route = match (answered.remove(topic), known) {
+                    // Routes that have not changed are shared with the table before.
+                    (Some(route), Some(known)) if route.as_ref() == known.as_deref() => {
+                        known.clone()
+                    }
+                    (Some(route), _) => route.map(Arc::new),
+                    (None, Some(known)) => known.clone(),
+                    (None, None) => continue,
+                };
+                next.routes.insert(topic.clone(), route);
+            }
+            let news = !same_history || next.routes != table.routes;
+            *table = Arc::new(next);
+            news
+        });
+    }
 }

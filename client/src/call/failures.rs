@@ -2,7 +2,6 @@
 //!
 //! This is seldom the last one: two replicas may be dead, while a third has answered that there is no quorum.
 
-use super::RequestKind;
 use crate::outcome::{CallError, Cause};
 use crate::types::Conflict;
 
@@ -13,7 +12,6 @@ const FORBIDDEN: u16 = 403;
 
 /// The failed attempts of one call.
 pub(super) struct Failures {
-    kind: RequestKind,
     /// The best explanation so far.
     cause: Cause,
     /// The last attempt after which the request may have been executed.
@@ -24,14 +22,14 @@ pub(super) struct Failures {
 
 impl Failures {
     /// No attempt has been made yet.
-    pub(super) fn new(kind: RequestKind) -> Self {
+    pub(super) fn new() -> Self {
         let cause = Cause::Unreachable("the call's deadline is zero".to_owned());
-        Self { kind, cause, unknown: None, silence: None }
+        Self { cause, unknown: None, silence: None }
     }
 
-    /// Adds a failed attempt. `maybe_done` says whether its request may have been executed.
+    /// Adds a failed attempt. `maybe_done` says whether it was a write that may have been executed.
     pub(super) fn add(&mut self, cause: Cause, maybe_done: bool) {
-        if maybe_done && self.kind != RequestKind::Read {
+        if maybe_done {
             self.unknown = Some(cause.clone());
         }
         if let Cause::Unreachable(why) | Cause::NoAnswer(why) = &cause {
@@ -114,17 +112,16 @@ mod tests {
         Cause::Refused { problem: Box::new(problem), retry_after: None, replica: "r:1".into() }
     }
 
-    fn given_up(kind: RequestKind, attempts: &[(Cause, bool)]) -> CallError {
-        let mut failures = Failures::new(kind);
-        attempts.iter().for_each(|(cause, maybe_done)| failures.add(cause.clone(), *maybe_done));
+    fn given_up(attempts: &[&Cause]) -> CallError {
+        let mut failures = Failures::new();
+        attempts.iter().for_each(|&cause| failures.add(cause.clone(), false));
         failures.given_up()
     }
 
     #[test]
     fn the_end_of_the_time_does_not_hide_why_earlier_attempts_failed() {
         let [expired, late] = ["expired", "not in time"].map(|why| Cause::Unreachable(why.into()));
-        let (mut only, mut last) =
-            (Failures::new(RequestKind::Read), Failures::new(RequestKind::Read));
+        let (mut only, mut last) = (Failures::new(), Failures::new());
         last.add(expired.clone(), false);
         only.add_cut_short(late.clone(), false);
         last.add_cut_short(late.clone(), false);
@@ -147,12 +144,7 @@ mod tests {
             (vec![&quorum, &token], &quorum),
             (vec![&other, &dead], &dead),
         ] {
-            let attempts: Vec<_> =
-                attempts.into_iter().map(|cause| (cause.clone(), false)).collect();
-            assert_eq!(
-                given_up(RequestKind::Idempotent, &attempts),
-                CallError::Failed(told.clone())
-            );
+            assert_eq!(given_up(&attempts), CallError::Failed(told.clone()));
         }
     }
 
@@ -160,14 +152,10 @@ mod tests {
     fn a_replica_that_is_silent_may_know_the_caller() {
         let (token, dead) = (refused(401, "unauthorized"), Cause::Unreachable("dead".into()));
         for attempts in [[&token, &dead], [&dead, &token]] {
-            let attempts = attempts.map(|cause| (cause.clone(), false));
-            let error = given_up(RequestKind::Once, &attempts);
+            let error = given_up(&attempts);
             assert_eq!(error.status(), Some(401));
             assert!(error.to_string().contains("did not answer (dead)"), "{error}");
         }
-        assert_eq!(
-            given_up(RequestKind::Once, &[(token.clone(), false)]),
-            CallError::Failed(token)
-        );
+        assert_eq!(given_up(&[&token]), CallError::Failed(token));
     }
 }

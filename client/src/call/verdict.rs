@@ -24,14 +24,14 @@ const MAX_EXCERPT_CHARS: usize = 256;
 )]
 pub(super) enum Verdict {
     /// The call has its answer.
-    Done(RawAnswer, Freshness),
+    Done(RawAnswer),
     /// The call has failed, and other attempts are useless.
     Stop(CallError),
     /// Another attempt may succeed.
     Retry {
         /// What went wrong.
         cause: Cause,
-        /// The request may have been executed.
+        /// The request is a write, and may have been executed.
         maybe_done: bool,
         /// How long the replica asked to wait before the next attempt.
         pause: Option<Duration>,
@@ -50,7 +50,6 @@ pub(super) fn judge(
     request: &Request,
     shows_proof: bool,
     raw: RawAnswer,
-    freshness: Freshness,
     history: AnswerHistory,
     floor: u64,
 ) -> Verdict {
@@ -66,15 +65,15 @@ pub(super) fn judge(
             AnswerHistory::Outdated => true,
         };
         if reads && of_other_history {
-            let why = format!("{} answered from another history", freshness.replica);
+            let why = format!("{} answered from another history", raw.freshness.replica);
             return retry_or_stop(request, Cause::Malformed(why));
         }
-        if reads && history == AnswerHistory::Same && freshness.index < floor {
-            let Freshness { replica, index, .. } = freshness;
+        if reads && history == AnswerHistory::Same && raw.freshness.index < floor {
+            let Freshness { replica, index, .. } = raw.freshness;
             let why = format!("{replica} answered at index {index}, below {floor} seen before");
             return Verdict::retry(Cause::Malformed(why), false);
         }
-        return Verdict::Done(raw, freshness);
+        return Verdict::Done(raw);
     }
     let retry_after = (raw.status == StatusCode::TOO_MANY_REQUESTS).then(|| retry_after(&raw));
     let status = raw.status;
@@ -86,7 +85,7 @@ pub(super) fn judge(
     let other_history = problem.conflict() == Some(Conflict::OtherHistory);
     let for_good = request.refused_for_good
         && matches!(problem.reason.as_deref(), Some("refused" | "cluster-version"));
-    let cause = Cause::Refused { problem, retry_after, replica: freshness.replica };
+    let cause = Cause::Refused { problem, retry_after, replica: raw.freshness.replica };
     match status {
         StatusCode::CONFLICT if other_history => retry_or_stop(request, cause),
         // This may be the admin token of another replica. And a replica that lags behind does not know new credentials

@@ -23,13 +23,13 @@ impl Client {
     /// one begins to answer.
     pub async fn backup(&self, mode: ReadMode) -> CallResult<BackupDownload> {
         let request = mode.request("/v1/backup").by_admin();
-        let (raw, freshness) = self.shared.call(&request, self.call_timeout).await?;
-        let replica = freshness.replica.clone();
+        let raw = self.shared.call(&request, self.call_timeout).await?;
+        let replica = raw.freshness.replica.clone();
         let Some(body) = raw.unread else {
             return Err(CallError::Failed(Cause::Malformed(format!("{replica}: it is no backup"))));
         };
         let value = BackupDownload { body, replica, patience: self.call_timeout };
-        Ok(Answer { value, freshness })
+        Ok(Answer { value, freshness: raw.freshness })
     }
 }
 

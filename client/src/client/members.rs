@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use hyper::HeaderMap;
 use tokio::time::{Instant, sleep};
 
-use super::{Client, parse};
+use super::Client;
 use crate::call::{Floor, Request};
+use crate::connection::RawAnswer;
 use crate::options::parse_replica;
-use crate::outcome::Freshness;
 use crate::types::{ClusterStatus, headers};
 
 /// How often a client that makes no other calls looks whether the members have changed. Replacing all replicas takes
@@ -33,9 +32,9 @@ impl Client {
     }
 
     /// Asks for the members in the background, if this answer names a later membership than the known one.
-    pub(crate) fn look_for_members(&self, answer: &HeaderMap, freshness: &Freshness) {
+    pub(crate) fn look_for_members(&self, answer: &RawAnswer) {
         let Some(index) = membership_index(answer) else { return };
-        let cluster = freshness.cluster.as_deref();
+        let cluster = answer.freshness.cluster.as_deref();
         if self.shared.replicas().are_members_due(cluster, index, Instant::now()) {
             let client = self.clone();
             tokio::spawn(async move { client.fetch_members().await });
@@ -47,27 +46,24 @@ impl Client {
         let request = Request::read("/livez", Floor::NotIndexed);
         loop {
             sleep(LOOK_INTERVAL).await;
-            if let Ok((raw, freshness)) = self.shared.call(&request, self.call_timeout).await {
-                self.look_for_members(&raw.headers, &freshness);
-            }
+            // Each answer is looked at for a later membership.
+            let _ = self.call(&request).await;
         }
     }
 
     async fn fetch_members(&self) {
         let request = Request::read("/v1/cluster", Floor::NotIndexed);
         // If there is no answer, the next call leads to another try.
-        let Ok((raw, freshness)) = self.shared.call(&request, self.call_timeout).await else {
-            return;
-        };
-        let status = parse::<ClusterStatus>(&raw, &freshness.replica);
-        let (Ok(status), Some(index)) = (status, membership_index(&raw.headers)) else { return };
-        let said = status.members.iter().map(|member| parse_replica(&member.http));
+        let Ok(raw) = self.shared.call(&request, self.call_timeout).await else { return };
+        let Some(index) = membership_index(&raw) else { return };
+        let Ok(status) = raw.parse::<ClusterStatus>() else { return };
+        let said = status.value.members.iter().map(|member| parse_replica(&member.http));
         let members: Vec<String> = said.filter_map(Result::ok).collect();
         tracing::debug!(index, ?members, "the members of the name cluster");
-        self.shared.replicas().set_members(freshness.cluster, index, members);
+        self.shared.replicas().set_members(status.freshness.cluster, index, members);
     }
 }
 
-fn membership_index(answer: &HeaderMap) -> Option<u64> {
-    answer.get(headers::MEMBERS)?.to_str().ok()?.parse().ok()
+fn membership_index(answer: &RawAnswer) -> Option<u64> {
+    answer.headers.get(headers::MEMBERS)?.to_str().ok()?.parse().ok()
 }

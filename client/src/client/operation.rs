@@ -4,9 +4,9 @@
 use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
-use super::{CallResult, Client, parse};
+use super::{CallResult, Client};
 use crate::call::{Floor, Request};
-use crate::outcome::{Answer, CallError, Cause};
+use crate::outcome::{CallError, Cause};
 use crate::types::{AddMember, Alarms, ClusterStatus, Probe, TransferLeader, Written};
 
 impl Client {
@@ -66,14 +66,12 @@ impl Client {
             request.query.push("quorum".to_owned());
         }
         let now = Instant::now();
-        let Some((at, endpoint)) = self.shared.replicas().next(now, &[]) else {
+        let Some(endpoint) = self.shared.replicas().next(now, &[]) else {
             return Err(CallError::Failed(Cause::Unreachable("no replica is known".to_owned())));
         };
         let deadline = now + self.shared.options.attempt_timeout;
-        let answer = self.shared.attempt_once(&request, at, endpoint, deadline).await;
-        let (raw, freshness) = answer.map_err(CallError::Failed)?;
-        let value = parse(&raw, &freshness.replica).map_err(CallError::Failed)?;
-        Ok(Answer { value, freshness })
+        let answer = self.shared.attempt_once(&request, endpoint, deadline).await;
+        answer.and_then(|raw| raw.parse()).map_err(CallError::Failed)
     }
 }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
+use super::Incarnations;
 use crate::client::{BrokerIdentity, Client};
-use crate::incarnations::Incarnations;
 use crate::lease::{Lease, Outgoing, Refusal, Reply, Step, StopCause, TopicChange};
 use crate::outcome::{Answer, CallError};
 use crate::types::{Conflict, Heartbeat};
@@ -50,7 +50,7 @@ pub(super) enum Command {
     Leave,
 }
 
-/// The task behind a [`LeaseKeeper`](super::LeaseKeeper).
+/// The task behind a [`LeaseKeeper`](super::LeaseKeeper). It is aborted when the keeper is dropped.
 pub(super) struct Driver {
     pub(super) client: Client,
     pub(super) broker: BrokerIdentity,
@@ -85,7 +85,7 @@ impl Driver {
                     let until = self.origin + at.min(now + NEVER);
                     tokio::select! {
                         () = sleep_until(until) => {}
-                        command = self.inbox.recv() => self.obey(command),
+                        Some(command) = self.inbox.recv() => self.obey(command),
                         () = self.client.keep_looking_for_members() => {}
                     }
                 }
@@ -119,12 +119,9 @@ impl Driver {
         let outcome = loop {
             tokio::select! {
                 outcome = &mut call => break outcome,
-                command = self.inbox.recv() => {
-                    let gives_up = match command {
-                        Some(Command::Change(_) | Command::Renew) => false,
-                        Some(Command::Leave) => !matches!(outgoing, Outgoing::Register { .. }),
-                        None => true,
-                    };
+                Some(command) = self.inbox.recv() => {
+                    let gives_up = matches!(command, Command::Leave)
+                        && !matches!(outgoing, Outgoing::Register { .. });
                     self.obey(command);
                     if gives_up {
                         return;
@@ -154,13 +151,11 @@ impl Driver {
         value
     }
 
-    /// Obeys a command. `None` means that the keeper was dropped.
-    fn obey(&mut self, command: Option<Command>) {
+    fn obey(&mut self, command: Command) {
         match command {
-            Some(Command::Change(change)) => self.lease.change(change),
-            Some(Command::Renew) => self.lease.renew_at_once(),
-            Some(Command::Leave) => self.lease.leave(),
-            None => self.lease.abandon(),
+            Command::Change(change) => self.lease.change(change),
+            Command::Renew => self.lease.renew_at_once(),
+            Command::Leave => self.lease.leave(),
         }
     }
 
@@ -222,9 +217,6 @@ async fn perform(
     outgoing: &Outgoing,
     ttl: Duration,
 ) -> Result<Answer<Reply>, CallError> {
-    fn as_reply<T>(reply: fn(T) -> Reply) -> impl Fn(Answer<T>) -> Answer<Reply> {
-        move |Answer { value, freshness }| Answer { value: reply(value), freshness }
-    }
     match outgoing {
         Outgoing::Register { registration, takeover } => {
             let client = client.with_timeout(REGISTER_TIMEOUT);
@@ -237,19 +229,16 @@ async fn perform(
                 tracing::info!(%broker, "replacing the registration of this disk's former process");
                 answer = client.register(broker, registration, true).await;
             }
-            answer.map(as_reply(Reply::Registered))
+            Ok(answer?.map(Reply::Registered))
         }
         Outgoing::Heartbeat(beat) => {
             let quarter = (ttl / 4).max(MIN_HEARTBEAT_TIMEOUT);
             let client = client.with_timeout(client.call_timeout().min(quarter));
-            client.heartbeat(broker, *beat).await.map(as_reply(Reply::Renewed))
+            Ok(client.heartbeat(broker, *beat).await?.map(Reply::Renewed))
         }
-        Outgoing::Patch(patch) => {
-            client.patch_topics(broker, patch).await.map(as_reply(Reply::Patched))
-        }
+        Outgoing::Patch(patch) => Ok(client.patch_topics(broker, patch).await?.map(Reply::Patched)),
         Outgoing::Unregister { claim, epoch } => {
-            let answer = client.unregister(broker, Some(*claim), *epoch).await;
-            answer.map(as_reply(|_| Reply::Unregistered))
+            Ok(client.unregister(broker, Some(*claim), *epoch).await?.map(|_| Reply::Unregistered))
         }
     }
 }

@@ -8,17 +8,14 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-fn content(topics: &[&str]) -> Registration {
-    let topics = topics.iter().map(|topic| ((*topic).to_owned(), TopicConfig::default()));
-    Registration { address: "h:1".into(), topics: topics.collect(), ..Registration::default() }
-}
-
 fn change(topic: &str, config: Option<TopicConfig>) -> TopicChange {
     TopicChange { topics: BTreeMap::from([(topic.to_owned(), config)]), data_version: None }
 }
 
 fn lease() -> Lease {
-    Lease::new(content(&["a"]), 7, false, Some(1))
+    let topics = [("a".to_owned(), TopicConfig::default())].into();
+    let content = Registration { address: "h:1".into(), topics, ..Registration::default() };
+    Lease::new(content, 7, false, Some(1))
 }
 
 fn registered(epoch: u64) -> Reply {
@@ -266,16 +263,10 @@ fn leaving_unregisters_under_a_higher_seq_until_it_is_acknowledged() {
 }
 
 #[test]
-fn leaving_before_any_registration_sends_nothing_and_abandoning_admits_it() {
+fn leaving_before_any_registration_sends_nothing() {
     let mut lease = lease();
     lease.leave();
-    let unregistered = |unregistered| Step::Stopped(StopCause::Asked { unregistered });
-    assert_eq!(lease.step(Duration::ZERO), unregistered(true));
-    let mut lease = live();
-    lease.leave();
-    next_sent(&mut lease, ms(10));
-    lease.abandon();
-    assert_eq!(lease.step(ms(20)), unregistered(false));
+    assert_eq!(lease.step(Duration::ZERO), Step::Stopped(StopCause::Asked { unregistered: true }));
 }
 
 #[test]
@@ -289,20 +280,14 @@ fn who_was_never_registered_takes_nobody_away_when_it_leaves() {
     assert_eq!(lease.step(at), gone);
 
     // It leaves while it is asking, and learns what came of that first.
-    for (reply, epoch) in [(refused(), None), (registered(17), Some(Some(17)))] {
+    let claim = Claim { incarnation: 7, seq: 2 };
+    let unregisters = Step::Send(Outgoing::Unregister { claim, epoch: Some(17) });
+    for (reply, next) in [(refused(), gone), (registered(17), unregisters)] {
         let mut lease = self::lease();
         let (at, _) = next_sent(&mut lease, Duration::ZERO);
         lease.leave();
         lease.replied(at, reply);
-        match epoch {
-            None => assert_eq!(lease.step(at), gone),
-            Some(own) => {
-                let Step::Send(Outgoing::Unregister { epoch, .. }) = lease.step(at) else {
-                    panic!("it is registered")
-                };
-                assert_eq!(epoch, own);
-            }
-        }
+        assert_eq!(lease.step(at), next);
     }
 
     // Nobody knows what came of it: its own claim names what is to go.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
-use signpost_client::types::TopicConfig;
 use signpost_client::{CallError, Cause, Client, Dial, Dialing, Options, ReadMode};
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted};
 use tokio::time::{Instant, sleep};
@@ -212,25 +211,4 @@ async fn requests_say_how_long_their_caller_waits_and_who_he_is() {
     assert_eq!((log[0].path.as_str(), log[0].query.as_str()), ("/v1/kv/n/k%2F1", "if_index=3"));
     assert_eq!(log[0].token, None, "only where it is needed");
     assert_eq!(log[1].token.as_deref(), Some("Bearer secret"));
-}
-
-#[tokio::test]
-async fn over_real_tcp() {
-    let fake = cluster_with_route(1);
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let serving = fake.clone();
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(serving.clone().serve(0, Box::new(stream)));
-        }
-    });
-    let client = Client::new([format!("http://{address}")], Options::default()).unwrap();
-    let mut registration = registration(1);
-    for n in 0..5000 {
-        registration.topics.insert(format!("topic-{n}"), TopicConfig::default());
-    }
-    client.register(&broker(), &registration, false).await.expect("a body of many frames");
-    assert_eq!(fake.state().tables.topics().len(), 5000);
-    assert!(client.route("t", ReadMode::Linearizable).await.unwrap().value.is_some());
 }

@@ -5,6 +5,7 @@ mod failover;
 mod index;
 mod lease_keeper;
 mod outcomes;
+mod transports;
 mod watch;
 
 use signpost_client::BrokerIdentity;
