@@ -1,7 +1,6 @@
 //! A connection that a server has accepted. Its first byte tells TLS from plain text, so that one port serves both:
 //! a TLS handshake begins with 0x16, which begins no message of the protocols served here.
 
-use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -10,7 +9,7 @@ use std::time::Duration;
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Timeout, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::{Accept, TlsStream};
 
@@ -23,6 +22,35 @@ const HANDSHAKE: u8 = 0x16;
 
 /// How long a handshake may take.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Whether a port speaks plain text, TLS, or both.
+#[derive(Debug, Clone, Default)]
+pub enum PortSecurity {
+    /// Plain text. Whoever begins a TLS handshake is refused.
+    #[default]
+    Plain,
+    /// Both. The first byte of each connection tells which.
+    Both(TlsKeys),
+    /// TLS alone.
+    TlsOnly(TlsKeys),
+}
+
+impl PortSecurity {
+    /// The keys with which TLS is spoken. `None`: it is not.
+    #[must_use]
+    pub fn keys(&self) -> Option<&TlsKeys> {
+        match self {
+            Self::Plain => None,
+            Self::Both(keys) | Self::TlsOnly(keys) => Some(keys),
+        }
+    }
+
+    /// Whether plain text is refused.
+    #[must_use]
+    pub fn needs_tls(&self) -> bool {
+        matches!(self, Self::TlsOnly(_))
+    }
+}
 
 /// What the TLS handshake of a connection has proved about its other end. It is known from the first bytes that were
 /// read. Clones stand for the same connection.
@@ -57,41 +85,11 @@ enum State<Io> {
     /// Nothing has been read yet.
     New(Reread<Io>),
     Plain(Reread<Io>),
-    Handshake(Box<Handshake<Io>>),
+    /// The handshake, and the keys with which it has begun.
+    Handshake(Pin<Box<Timeout<Accept<Reread<Io>>>>>, Arc<Loaded>),
     Encrypted(Box<TlsStream<Reread<Io>>>),
     /// The handshake has failed, or the other end may not connect.
     Refused,
-}
-
-/// The names in a client's certificate, or why it has none that count.
-type ClientNames = Result<Vec<String>, String>;
-
-struct Handshake<Io> {
-    accept: Accept<Reread<Io>>,
-    loaded: Arc<Loaded>,
-    due: Pin<Box<Sleep>>,
-}
-
-impl<Io: AsyncRead + AsyncWrite + Unpin> Future for Handshake<Io> {
-    type Output = io::Result<(TlsStream<Reread<Io>>, ClientNames)>;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let this = self.get_mut();
-        match Pin::new(&mut this.accept).poll(cx) {
-            Poll::Ready(Ok(stream)) => {
-                let names = this.loaded.names_of(stream.get_ref().1.peer_certificates());
-                Poll::Ready(Ok((stream, names)))
-            }
-            Poll::Ready(Err(error)) => {
-                Poll::Ready(Err(io::Error::new(error.kind(), format!("TLS handshake: {error}"))))
-            }
-            Poll::Pending => {
-                ready!(this.due.as_mut().poll(cx));
-                let why = "the TLS handshake took too long";
-                Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)))
-            }
-        }
-    }
 }
 
 impl<Io: AsyncRead + AsyncWrite + Unpin> AcceptedStream<Io> {
@@ -137,8 +135,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AcceptedStream<Io> {
         {
             io.put_back(read);
             let accept = TlsAcceptor::from(server).accept(io);
-            let due = Box::pin(sleep(HANDSHAKE_TIME_MAX));
-            self.state = State::Handshake(Box::new(Handshake { accept, loaded, due }));
+            self.state = State::Handshake(Box::pin(timeout(HANDSHAKE_TIME_MAX, accept)), loaded);
         } else if self.replicas_only && !read.is_empty() {
             return Err(denied("plain text, where only replicas with a certificate are served"));
         } else {
@@ -148,8 +145,8 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AcceptedStream<Io> {
     }
 
     /// Notes what a handshake has proved.
-    fn encrypted(&mut self, stream: TlsStream<Reread<Io>>, names: ClientNames) -> io::Result<()> {
-        let names = match names {
+    fn encrypted(&mut self, stream: TlsStream<Reread<Io>>, loaded: &Loaded) -> io::Result<()> {
+        let names = match loaded.names_of(stream.get_ref().1.peer_certificates()) {
             Ok(names) if self.replicas_only && !names.iter().any(|name| is_replica(name)) => {
                 return Err(denied(&format!(
                     "the certificate of {names:?} is not that of a replica"
@@ -170,7 +167,8 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AcceptedStream<Io> {
 }
 
 impl Loaded {
-    fn names_of(&self, chain: Option<&[CertificateDer<'_>]>) -> ClientNames {
+    /// The names in a client's certificate, or why it has none that count.
+    fn names_of(&self, chain: Option<&[CertificateDer<'_>]>) -> Result<Vec<String>, String> {
         let (Some(clients), Some([own, others @ ..])) = (&self.clients, chain) else {
             return Err("it has shown no certificate".to_owned());
         };
@@ -209,11 +207,17 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncRead for AcceptedStream<Io> {
                     }
                     buffer.set_filled(before);
                 }
-                State::Handshake(handshake) => {
-                    let ended = ready!(Pin::new(&mut **handshake).poll(cx));
+                State::Handshake(handshake, loaded) => {
+                    let ended = ready!(handshake.as_mut().poll(cx));
+                    let loaded = Arc::clone(loaded);
                     this.state = State::Refused;
-                    let (stream, names) = ended?;
-                    this.encrypted(stream, names)?;
+                    let too_long = "the TLS handshake took too long";
+                    let ended =
+                        ended.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, too_long))?;
+                    let stream = ended.map_err(|error| {
+                        io::Error::new(error.kind(), format!("TLS handshake: {error}"))
+                    })?;
+                    this.encrypted(stream, &loaded)?;
                 }
                 State::Refused => return Poll::Ready(Err(refused())),
             }
@@ -231,7 +235,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for AcceptedStream<Io> {
         match &mut self.get_mut().state {
             State::Plain(io) => Pin::new(io).poll_write(cx, bytes),
             State::Encrypted(stream) => Pin::new(&mut **stream).poll_write(cx, bytes),
-            State::New(_) | State::Handshake(_) | State::Refused => Poll::Ready(Err(refused())),
+            State::New(_) | State::Handshake(..) | State::Refused => Poll::Ready(Err(refused())),
         }
     }
 
@@ -243,7 +247,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for AcceptedStream<Io> {
         match &mut self.get_mut().state {
             State::Plain(io) => Pin::new(io).poll_write_vectored(cx, slices),
             State::Encrypted(stream) => Pin::new(&mut **stream).poll_write_vectored(cx, slices),
-            State::New(_) | State::Handshake(_) | State::Refused => Poll::Ready(Err(refused())),
+            State::New(_) | State::Handshake(..) | State::Refused => Poll::Ready(Err(refused())),
         }
     }
 
@@ -251,7 +255,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for AcceptedStream<Io> {
         match &self.state {
             State::New(io) | State::Plain(io) => io.is_write_vectored(),
             State::Encrypted(stream) => stream.is_write_vectored(),
-            State::Handshake(_) | State::Refused => false,
+            State::Handshake(..) | State::Refused => false,
         }
     }
 
@@ -259,7 +263,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for AcceptedStream<Io> {
         match &mut self.get_mut().state {
             State::New(io) | State::Plain(io) => Pin::new(io).poll_flush(cx),
             State::Encrypted(stream) => Pin::new(&mut **stream).poll_flush(cx),
-            State::Handshake(_) | State::Refused => Poll::Ready(Ok(())),
+            State::Handshake(..) | State::Refused => Poll::Ready(Ok(())),
         }
     }
 
@@ -267,7 +271,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for AcceptedStream<Io> {
         match &mut self.get_mut().state {
             State::New(io) | State::Plain(io) => Pin::new(io).poll_shutdown(cx),
             State::Encrypted(stream) => Pin::new(&mut **stream).poll_shutdown(cx),
-            State::Handshake(_) | State::Refused => Poll::Ready(Ok(())),
+            State::Handshake(..) | State::Refused => Poll::Ready(Ok(())),
         }
     }
 }

@@ -40,7 +40,7 @@ pub(crate) struct Loaded {
     /// `None` means that no authority is trusted, so that no client has a name.
     pub(crate) clients: Option<Arc<dyn ClientCertVerifier>>,
     roots: Option<Arc<RootCertStore>>,
-    own: Option<Arc<CertifiedKey>>,
+    own: Option<Arc<SingleCertAndKey>>,
     /// The settings of outgoing connections for each [`ServerCheck`], made when they are first needed. Connections that
     /// share them can resume each other's sessions.
     outgoing: [OnceLock<Arc<ClientConfig>>; 3],
@@ -145,14 +145,19 @@ impl Loaded {
         if let Some(path) = &files.authority {
             let trusted = certificates(path, authority)?;
             validities.extend(trusted.iter().filter_map(validity_of));
-            let trusted = Arc::new(root_store(path, trusted)?);
-            clients = Some(client_verifier(&trusted)?);
+            let mut store = RootCertStore::empty();
+            let added = trusted.into_iter().try_for_each(|certificate| store.add(certificate));
+            added.map_err(|error| wrong(path, format!("not usable: {error}")))?;
+            let trusted = Arc::new(store);
+            let verifier = WebPkiClientVerifier::builder_with_provider(trusted.clone(), provider());
+            let verifier = verifier.allow_unauthenticated().build();
+            clients = Some(verifier.map_err(|error| rustls::Error::General(error.to_string()))?);
             roots = Some(trusted);
         }
         if let (Some(path), Some(key_path)) = (&files.certificate, &files.key) {
             let chain = certificates(path, certificate)?;
             validities.extend(chain.iter().filter_map(validity_of));
-            own = Some(Arc::new(certified_key(path, chain, key_path, key)?));
+            own = Some(Arc::new(certified_key(path, chain, key_path, key)?.into()));
         }
         let server = match &own {
             None => None,
@@ -189,14 +194,14 @@ impl Loaded {
         };
         let config = match &self.own {
             None => builder.with_no_client_auth(),
-            Some(own) => builder.with_client_cert_resolver(resolver(own)),
+            Some(own) => builder.with_client_cert_resolver(own.clone()),
         };
         Ok(Arc::clone(made.get_or_init(|| Arc::new(config))))
     }
 }
 
 fn server_config(
-    own: &Arc<CertifiedKey>,
+    own: &Arc<SingleCertAndKey>,
     clients: Option<&Arc<dyn ClientCertVerifier>>,
 ) -> Result<ServerConfig, rustls::Error> {
     let builder =
@@ -207,31 +212,7 @@ fn server_config(
             builder.with_client_cert_verifier(Arc::new(AnyClient(Arc::clone(clients))))
         }
     };
-    Ok(builder.with_cert_resolver(resolver(own)))
-}
-
-fn resolver(own: &Arc<CertifiedKey>) -> Arc<SingleCertAndKey> {
-    Arc::new(SingleCertAndKey::from(Arc::clone(own)))
-}
-
-fn client_verifier(
-    roots: &Arc<RootCertStore>,
-) -> Result<Arc<dyn ClientCertVerifier>, rustls::Error> {
-    WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider())
-        .allow_unauthenticated()
-        .build()
-        .map_err(|error| rustls::Error::General(error.to_string()))
-}
-
-fn root_store(
-    path: &Path,
-    trusted: Vec<CertificateDer<'static>>,
-) -> Result<RootCertStore, TlsError> {
-    let mut store = RootCertStore::empty();
-    for certificate in trusted {
-        store.add(certificate).map_err(|error| wrong(path, format!("not usable: {error}")))?;
-    }
-    Ok(store)
+    Ok(builder.with_cert_resolver(own.clone()))
 }
 
 fn certified_key(

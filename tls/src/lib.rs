@@ -4,8 +4,7 @@
 //! | --- | --- |
 //! | [`keys`] | [`TlsKeys`]: certificate, key and trusted authority of a process, read again when their files change |
 //! | `files` | [`TlsFiles`], and errors that name the file |
-//! | `port` | [`PortSecurity`]: whether a port speaks plain text, TLS, or both |
-//! | [`accept`] | [`AcceptedStream`]: a connection that tells TLS from plain text by its first byte |
+//! | [`accept`] | [`AcceptedStream`]: a connection that tells TLS from plain text by its first byte; [`PortSecurity`]: which of them a port speaks |
 //! | `reread` | a stream whose first bytes may be read once more |
 //! | [`connect`] | [`TlsClient`]: outgoing connections, and whose certificate they accept |
 //! | `verify` | the rules for certificates that rustls does not have |
@@ -21,15 +20,13 @@ mod files;
 pub mod issue;
 pub mod keys;
 mod names;
-mod port;
 mod reread;
 #[cfg(test)]
 mod tests;
 mod verify;
 
-pub use accept::{AcceptedStream, TlsPeer};
+pub use accept::{AcceptedStream, PortSecurity, TlsPeer};
 pub use connect::{ServerCheck, TlsClient, TlsStream};
 pub use files::{TlsError, TlsFiles};
 pub use keys::TlsKeys;
 pub use names::replica_name;
-pub use port::PortSecurity;

@@ -6,18 +6,15 @@ use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy, split};
 use tokio::time::Instant;
 
-use super::{DAY, TestAuthority, answer, connection, greet, meet};
+use super::{DAY, TestAuthority, answer, connection, greet, meet, say_hello};
 use crate::{AcceptedStream, ServerCheck, TlsClient, replica_name};
 
 /// Greets a server over TLS or in plain text, and checks its answer.
-async fn greet_as(authority: &TestAuthority, speaks_tls: bool, mut io: DuplexStream) {
+async fn greet_as(authority: &TestAuthority, speaks_tls: bool, io: DuplexStream) {
     if speaks_tls {
         greet(&TlsClient::new(authority.trust(), ServerCheck::Host), io).await.expect("served");
     } else {
-        io.write_all(b"hello").await.expect("written");
-        let mut answer = [0; 5];
-        io.read_exact(&mut answer).await.expect("served");
-        assert_eq!(&answer, b"hello");
+        say_hello(io).await.expect("served");
     }
 }
 

@@ -2,9 +2,7 @@
 
 use std::fs;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-use super::{ADDRESS, TestAuthority, around_now, connection, meet};
+use super::{ADDRESS, TestAuthority, answer, around_now, connection, meet, say_hello};
 use crate::{AcceptedStream, ServerCheck, TlsClient, TlsError, TlsFiles, TlsKeys};
 
 #[test]
@@ -48,17 +46,11 @@ async fn a_renewed_certificate_is_for_new_connections_and_a_broken_one_for_none(
     let (near, far) = connection();
     let mut accepted = AcceptedStream::new(far, Some(server.clone()));
     let connecting = TlsClient::new(client.clone(), ServerCheck::Host);
-    let mut greeting = [0; 5];
-    let (mut open, read) = tokio::join!(
-        async {
-            let mut stream = connecting.connect(near, ADDRESS).await.expect("accepted");
-            stream.write_all(b"hello").await.expect("written");
-            stream.flush().await.expect("written");
-            stream
-        },
-        accepted.read_exact(&mut greeting)
-    );
-    read.expect("greeted");
+    let opening = async {
+        let mut stream = connecting.connect(near, ADDRESS).await?;
+        say_hello(&mut stream).await.map(|()| stream)
+    };
+    let (open, ()) = tokio::try_join!(opening, answer(&mut accepted)).expect("greeted");
 
     assert!(!server.reload().expect("readable"), "nothing has changed");
     authority.write("server.example", around_now());
@@ -71,8 +63,5 @@ async fn a_renewed_certificate_is_for_new_connections_and_a_broken_one_for_none(
     assert!(error.contains("tls.key"), "{error}");
     assert_eq!(meet(&server, client, ServerCheck::Host).await.0.expect("served"), renewed);
 
-    accepted.write_all(b"still").await.expect("open");
-    accepted.flush().await.expect("open");
-    open.read_exact(&mut greeting).await.expect("open");
-    assert_eq!(&greeting, b"still");
+    tokio::try_join!(say_hello(open), answer(accepted)).expect("it is still open");
 }

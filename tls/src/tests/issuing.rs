@@ -1,27 +1,15 @@
 //! Authorities that are opened again.
 
-use std::fs;
-
 use super::{DAY, TestAuthority, meet};
 use crate::issue::{Authority, IssueError};
 use crate::{ServerCheck, TlsFiles, TlsKeys};
 
 #[tokio::test]
 async fn an_authority_that_is_opened_again_is_the_same() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let files = TlsFiles::in_dir(dir.path());
     for name in ["names", "Names of \"prod\", eu+us = \\o/ Köln"] {
         let (_, issued) = Authority::create(name, DAY).expect("an authority");
         let again = Authority::open(&issued.certificate, &issued.key).expect("its own");
-        let leaf = again.issue(vec!["server.example".to_owned()], DAY).expect("issued");
-        for (path, text) in [
-            (&files.authority, issued.certificate),
-            (&files.certificate, leaf.certificate),
-            (&files.key, leaf.key),
-        ] {
-            fs::write(path.as_ref().expect("named"), text).expect("written");
-        }
-        let keys = TlsKeys::load(files.clone()).expect("usable");
+        let keys = TestAuthority::of(again, &issued.certificate).keys("server.example");
         let (greeted, names) = meet(&keys, keys.clone(), ServerCheck::Host).await;
         greeted.expect("both trust the first certificate");
         assert_eq!(names, ["server.example"]);

@@ -12,7 +12,9 @@ use std::time::{Duration, SystemTime};
 
 use rustls::pki_types::CertificateDer;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
+use tokio::io::{
+    AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream, duplex,
+};
 
 use crate::issue::Authority;
 use crate::{AcceptedStream, ServerCheck, TlsClient, TlsFiles, TlsKeys};
@@ -30,9 +32,13 @@ struct TestAuthority {
 
 impl TestAuthority {
     fn new() -> Self {
-        let dir = TempDir::new().expect("a directory");
         let (authority, issued) = Authority::create("test", DAY).expect("an authority");
-        fs::write(dir.path().join("ca.crt"), issued.certificate).expect("written");
+        Self::of(authority, &issued.certificate)
+    }
+
+    fn of(authority: Authority, certificate: &str) -> Self {
+        let dir = TempDir::new().expect("a directory");
+        fs::write(dir.path().join("ca.crt"), certificate).expect("written");
         Self { dir, authority }
     }
 
@@ -75,21 +81,27 @@ fn connection() -> (DuplexStream, DuplexStream) {
 }
 
 /// Answers one greeting with the same.
-async fn answer(mut accepted: AcceptedStream<DuplexStream>) -> io::Result<()> {
+async fn answer(mut accepted: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
     let mut greeting = [0; 5];
     accepted.read_exact(&mut greeting).await?;
     accepted.write_all(&greeting).await?;
     accepted.flush().await
 }
 
-/// Greets a server, and returns its certificate.
-async fn greet(client: &TlsClient, io: DuplexStream) -> io::Result<CertificateDer<'static>> {
-    let mut stream = client.connect(io, ADDRESS).await?;
+/// Sends a greeting, and checks the answer.
+async fn say_hello(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
     stream.write_all(b"hello").await?;
     stream.flush().await?;
     let mut answer = [0; 5];
     stream.read_exact(&mut answer).await?;
     assert_eq!(&answer, b"hello");
+    Ok(())
+}
+
+/// Greets a server over TLS, and returns its certificate.
+async fn greet(client: &TlsClient, io: DuplexStream) -> io::Result<CertificateDer<'static>> {
+    let mut stream = client.connect(io, ADDRESS).await?;
+    say_hello(&mut stream).await?;
     let certificates = stream.get_ref().1.peer_certificates().expect("a server has one");
     Ok(certificates[0].clone())
 }
