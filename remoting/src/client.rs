@@ -92,8 +92,8 @@ struct ClientState {
     options: ClientOptions,
     connections: Mutex<BTreeMap<String, Connecting>>,
     next_id: AtomicU64,
-    closed: CancellationToken,
-    _close_on_drop: DropGuard,
+    /// Closes all connections when it is cancelled or dropped.
+    closed: DropGuard,
 }
 
 /// A connection that is open or being opened, and shared by all who wait for it.
@@ -102,13 +102,11 @@ type Connecting = Shared<Pin<Box<dyn Future<Output = Result<Connection, Arc<io::
 impl Client {
     /// A client without connections.
     pub fn new(options: ClientOptions) -> Self {
-        let closed = CancellationToken::new();
         let shared = ClientState {
             options,
             connections: Mutex::default(),
             next_id: AtomicU64::new(1),
-            _close_on_drop: closed.clone().drop_guard(),
-            closed,
+            closed: CancellationToken::new().drop_guard(),
         };
         Self { shared: Arc::new(shared), key: None }
     }
@@ -166,7 +164,7 @@ impl Client {
         address: &str,
         deadline: Instant,
     ) -> Result<Connection, InvokeError> {
-        if self.shared.closed.is_cancelled() {
+        if self.shared.closed.token().is_cancelled() {
             return Err(InvokeError::NotSent(Cause::Closed));
         }
         loop {
@@ -182,7 +180,7 @@ impl Client {
 
     /// Closes all connections. Later requests fail.
     pub fn close(&self) {
-        self.shared.closed.cancel();
+        self.shared.closed.token().cancel();
     }
 
     fn connections(&self) -> MutexGuard<'_, BTreeMap<String, Connecting>> {
@@ -205,7 +203,7 @@ impl Client {
     fn connect(&self, address: String) -> Connecting {
         let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
         let options = self.shared.options.clone();
-        let closed = self.shared.closed.clone();
+        let closed = self.shared.closed.token().clone();
         let (opened, connection) = tokio::sync::oneshot::channel();
         tokio::spawn(async move {
             let dialed = timeout(options.connect_timeout, (options.dial)(address)).await;

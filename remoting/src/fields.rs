@@ -37,11 +37,9 @@ impl HeaderError {
 }
 
 /// The type of a field, which is a text in the command. A field is mandatory unless it is a `bool` or an `Option`.
-pub(crate) trait Field {
+pub(crate) trait Field: Sized {
     /// Reads the text of the field with this name. `None` means that the command has no such field.
-    fn parse(text: Option<&str>, name: &'static str) -> Result<Self, HeaderError>
-    where
-        Self: Sized;
+    fn parse(text: Option<&str>, name: &'static str) -> Result<Self, HeaderError>;
     fn write(&self, ext: &mut ExtFields, name: &'static str);
 }
 
@@ -245,17 +243,12 @@ mod tests {
 
     #[test]
     fn optional_fields_may_be_missing_or_malformed() {
-        let missing = broker();
-        let mut malformed = broker();
-        for (name, text) in [
-            ("bodyCrc32", "many"),
-            ("heartbeatTimeoutMillis", "1e4"),
-            ("enableActingMaster", "TRUE"),
-            ("compressed", "yes"),
-        ] {
-            malformed.insert(name, text);
-        }
-        for (ext, acting) in [(missing, None), (malformed, Some(true))] {
+        let malformed = broker()
+            .with("bodyCrc32", "many")
+            .with("heartbeatTimeoutMillis", "1e4")
+            .with("enableActingMaster", "TRUE")
+            .with("compressed", "yes");
+        for (ext, acting) in [(broker(), None), (malformed, Some(true))] {
             let header = RegisterBrokerHeader::from_ext(&ext).unwrap();
             assert_eq!((header.body_crc32, header.compressed), (0, false));
             assert_eq!((header.heartbeat_timeout_ms, header.enable_acting_master), (None, acting));

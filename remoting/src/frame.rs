@@ -177,11 +177,7 @@ impl FrameCodec {
         dst: &mut BytesMut,
     ) -> Result<(), FrameError> {
         let start = dst.len();
-        let written = self.append(command, dst);
-        if written.is_err() {
-            dst.truncate(start);
-        }
-        written
+        self.append(command, dst).inspect_err(|_| dst.truncate(start))
     }
 
     fn append(&self, command: &RemotingCommand, dst: &mut BytesMut) -> Result<(), FrameError> {
@@ -278,21 +274,4 @@ impl Encoder<RemotingCommand> for FrameCodec {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_large_frame_leaves_no_large_buffer_and_the_next_frame_whole() {
-        let (mut codec, mut buffer) = (FrameCodec::default(), BytesMut::new());
-        let bodies = [vec![1; REUSED_BYTES_MAX], vec![2; 100]];
-        for body in &bodies {
-            let command = RemotingCommand::request(103).with_body(body.clone());
-            codec.encode_into(&command, &mut buffer).expect("within the limits");
-        }
-        for body in bodies {
-            let command = codec.decode(&mut buffer).expect("a frame").expect("whole");
-            assert!(command.body == body);
-        }
-        assert!(!buffer.try_reclaim(REUSED_BYTES_MAX));
-    }
-}
+mod tests;

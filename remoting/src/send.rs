@@ -5,120 +5,78 @@ use crate::fields::{Field, HeaderError, read};
 use crate::message::properties;
 use crate::{ExtFields, request};
 
-/// The header of a send, whose fields have long or one-letter names.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SendHeader {
-    /// Group of the producer.
-    pub producer_group: String,
-    /// Topic to store to.
-    pub topic: String,
-    /// Topic whose configuration is copied if the topic is new, `TBW102`.
-    pub default_topic: String,
-    /// Queues that the producer wishes a new topic to have.
-    pub default_topic_queue_nums: i32,
-    /// Queue in which the message is to be stored. Negative: the broker chooses.
-    pub queue_id: i32,
-    /// See [`crate::message::sys_flag`].
-    pub sys_flag: i32,
-    /// When the producer made the message, in ms since 1970.
-    pub born_timestamp_ms: i64,
-    /// The application's own flag.
-    pub flag: i32,
-    /// Properties as text, see [`crate::message::properties`].
-    pub properties: String,
-    /// How often consumers have failed to process it.
-    pub reconsume_times: i32,
-    /// Whether the producer belongs to a unit.
-    pub unit_mode: bool,
-    /// The maximum number of retries, only for retry topics.
-    pub max_reconsume_times: Option<i32>,
-    /// Whether the body is a batch.
-    pub batch: bool,
-    /// From 4.9.5 on: name of the broker that is meant.
-    pub broker_name: Option<String>,
-}
-
-/// Names of the fields, long and one-letter, in the order of [`SendHeader`].
-const NAMES: [(&str, &str); 14] = [
-    ("producerGroup", "a"),
-    ("topic", "b"),
-    ("defaultTopic", "c"),
-    ("defaultTopicQueueNums", "d"),
-    ("queueId", "e"),
-    ("sysFlag", "f"),
-    ("bornTimestamp", "g"),
-    ("flag", "h"),
-    ("properties", "i"),
-    ("reconsumeTimes", "j"),
-    ("unitMode", "k"),
-    ("maxReconsumeTimes", "l"),
-    ("batch", "m"),
-    ("bname", "n"),
-];
-
-impl SendHeader {
-    /// Reads the header of a request with this code: long names for 10, one-letter names for 310 and 320.
-    ///
-    /// # Errors
-    /// The first field that is missing or malformed.
-    pub fn decode(code: i32, ext: &ExtFields) -> Result<Self, HeaderError> {
-        let name = |at| name(code, at);
-        let optional_int = |at| {
-            if ext.get(name(at)).is_none_or(str::is_empty) {
-                Ok(None)
-            } else {
-                read::<i32>(ext, name(at)).map(Some)
-            }
-        };
-        let text = |at| ext.get(name(at)).unwrap_or_default().to_owned();
-        Ok(Self {
-            producer_group: read(ext, name(0))?,
-            topic: read(ext, name(1))?,
-            default_topic: text(2),
-            default_topic_queue_nums: read(ext, name(3))?,
-            queue_id: read(ext, name(4))?,
-            sys_flag: read(ext, name(5))?,
-            born_timestamp_ms: read(ext, name(6))?,
-            flag: read(ext, name(7))?,
-            properties: text(8),
-            reconsume_times: optional_int(9)?.unwrap_or_default(),
-            unit_mode: read(ext, name(10))?,
-            max_reconsume_times: optional_int(11)?,
-            batch: read(ext, name(12))?,
-            broker_name: read(ext, name(13))?,
-        })
-    }
-
-    /// Writes the header of a request with this code.
-    pub fn encode(&self, code: i32) -> ExtFields {
-        let mut ext = ExtFields::new();
-        let fields: [&dyn Field; 14] = [
-            &self.producer_group,
-            &self.topic,
-            &self.default_topic,
-            &self.default_topic_queue_nums,
-            &self.queue_id,
-            &self.sys_flag,
-            &self.born_timestamp_ms,
-            &self.flag,
-            &self.properties,
-            &self.reconsume_times,
-            &self.unit_mode,
-            &self.max_reconsume_times,
-            &self.batch,
-            &self.broker_name,
-        ];
-        for (at, field) in fields.into_iter().enumerate() {
-            field.write(&mut ext, name(code, at));
+/// Declares [`SendHeader`]. Each field has its long name, its one-letter name, and the function that reads it.
+macro_rules! send_header {
+    ($($(#[$doc:meta])* $field:ident: $kind:ty = $long:literal | $short:literal, $read:ident;)+) => {
+        /// The header of a send, whose fields have long or one-letter names.
+        #[derive(Debug, Clone, PartialEq, Eq)]
+        pub struct SendHeader {
+            $($(#[$doc])* pub $field: $kind,)+
         }
-        ext
-    }
+
+        impl SendHeader {
+            /// Reads the header of a request with this code: long names for 10, one-letter names for 310 and 320.
+            ///
+            /// # Errors
+            /// The first field that is missing or malformed.
+            pub fn decode(code: i32, ext: &ExtFields) -> Result<Self, HeaderError> {
+                let is_long = code == request::SEND_MESSAGE;
+                Ok(Self { $($field: $read(ext, if is_long { $long } else { $short })?,)+ })
+            }
+
+            /// Writes the header of a request with this code.
+            pub fn encode(&self, code: i32) -> ExtFields {
+                let (is_long, mut ext) = (code == request::SEND_MESSAGE, ExtFields::new());
+                $(self.$field.write(&mut ext, if is_long { $long } else { $short });)+
+                ext
+            }
+        }
+    };
 }
 
-/// The name of a field in a request with this code.
-fn name(code: i32, at: usize) -> &'static str {
-    let (long, short) = NAMES[at];
-    if code == request::SEND_MESSAGE { long } else { short }
+send_header! {
+    /// Group of the producer.
+    producer_group: String = "producerGroup" | "a", read;
+    /// Topic to store to.
+    topic: String = "topic" | "b", read;
+    /// Topic whose configuration is copied if the topic is new, `TBW102`.
+    default_topic: String = "defaultTopic" | "c", text_or_empty;
+    /// Queues that the producer wishes a new topic to have.
+    default_topic_queue_nums: i32 = "defaultTopicQueueNums" | "d", read;
+    /// Queue in which the message is to be stored. Negative: the broker chooses.
+    queue_id: i32 = "queueId" | "e", read;
+    /// See [`crate::message::sys_flag`].
+    sys_flag: i32 = "sysFlag" | "f", read;
+    /// When the producer made the message, in ms since 1970.
+    born_timestamp_ms: i64 = "bornTimestamp" | "g", read;
+    /// The application's own flag.
+    flag: i32 = "flag" | "h", read;
+    /// Properties as text, see [`crate::message::properties`].
+    properties: String = "properties" | "i", text_or_empty;
+    /// How often consumers have failed to process it.
+    reconsume_times: i32 = "reconsumeTimes" | "j", number_or_zero;
+    /// Whether the producer belongs to a unit.
+    unit_mode: bool = "unitMode" | "k", read;
+    /// The maximum number of retries, only for retry topics.
+    max_reconsume_times: Option<i32> = "maxReconsumeTimes" | "l", number_if_given;
+    /// Whether the body is a batch.
+    batch: bool = "batch" | "m", read;
+    /// From 4.9.5 on: name of the broker that is meant.
+    broker_name: Option<String> = "bname" | "n", read;
+}
+
+fn text_or_empty(ext: &ExtFields, name: &'static str) -> Result<String, HeaderError> {
+    Ok(ext.get(name).unwrap_or_default().to_owned())
+}
+
+/// Reads a number that may be missing or empty, but not malformed.
+fn number_if_given(ext: &ExtFields, name: &'static str) -> Result<Option<i32>, HeaderError> {
+    let text = ext.get(name).filter(|text| !text.is_empty());
+    text.map(|text| i32::parse(Some(text), name)).transpose()
+}
+
+fn number_or_zero(ext: &ExtFields, name: &'static str) -> Result<i32, HeaderError> {
+    number_if_given(ext, name).map(Option::unwrap_or_default)
 }
 
 /// The header of a send's response. Clients need queue id and offset with codes 0, 10, 11 and 12.

@@ -1,7 +1,7 @@
 //! Which queues a consumer is to read, for those that leave it to the broker (400).
 //! Source: RocketMQ `QueryAssignmentRequestBody`, `QueryAssignmentResponseBody`.
 
-use serde::Serialize;
+use serde_json::json;
 
 use super::declare::{bodies, from_json};
 use super::{QueueRef, json};
@@ -28,19 +28,9 @@ from_json!(AssignmentQuery);
 /// The answer to 400: these queues, all of which the consumer is to pull.
 #[must_use]
 pub fn pulled(queues: &[QueueRef]) -> Vec<u8> {
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Assignment<'a> {
-        message_queue: &'a QueueRef,
-        mode: &'static str,
-    }
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Answer<'a> {
-        message_queue_assignments: Vec<Assignment<'a>>,
-    }
-    let all = queues.iter().map(|message_queue| Assignment { message_queue, mode: "PULL" });
-    json::standard(&Answer { message_queue_assignments: all.collect() })
+    let all: Vec<_> =
+        queues.iter().map(|queue| json!({"messageQueue": queue, "mode": "PULL"})).collect();
+    json::standard(&json!({"messageQueueAssignments": all}))
 }
 
 #[cfg(test)]

@@ -3,8 +3,7 @@
 //! | file | holds |
 //! | --- | --- |
 //! | [`registration`] | [`RegisterBody`]: what a broker registers (103), plain or compressed |
-//! | [`topic`] | what a registration says of one topic: [`TopicConfig`], [`TopicQueueMappingInfo`] |
-//! | [`version`] | [`DataVersion`] (103, 322) |
+//! | [`topic`] | what a registration says of one topic: [`TopicConfig`], [`TopicQueueMappingInfo`]; the [`DataVersion`] (103, 322) |
 //! | [`route`] | [`TopicRouteData`] (105, 217), [`BrokerData`], [`QueueData`] |
 //! | [`lists`] | [`TopicList`], [`KvTable`], [`ClusterInfo`], [`BrokerMemberGroup`] |
 //! | [`heartbeat`] | [`Heartbeat`]: a client's groups and [`Subscription`]s (34); what a filter check asks (46) |
@@ -37,7 +36,6 @@ pub mod route;
 pub mod stats;
 pub mod table;
 pub mod topic;
-pub mod version;
 
 pub use consumers::{ConsumerConnections, LockBatch, QueueRef};
 pub use group::SubscriptionGroup;
@@ -46,8 +44,7 @@ pub use lists::{BrokerMemberGroup, ClusterInfo, KvTable, MemberGroupAnswer, Topi
 pub use registration::RegisterBody;
 pub use route::{BrokerData, QueueData, TopicRouteData};
 pub use table::Table;
-pub use topic::{TopicConfig, TopicQueueMappingInfo};
-pub use version::DataVersion;
+pub use topic::{DataVersion, TopicConfig, TopicQueueMappingInfo};
 
 /// From this protocol version on (3.0.11) a registration is a `RegisterBrokerBody`; before, it is
 /// the table of topics alone.

@@ -6,16 +6,18 @@
 //! that does not read its answers.
 
 use std::cell::Cell;
-use std::future::Future;
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
 use futures_util::stream::{FuturesUnordered, Stream};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 use tokio_util::codec::Decoder;
 use tokio_util::io::poll_read_buf;
 
@@ -25,7 +27,7 @@ use super::time_limits::TimeLimits;
 use super::wake_flag::WakeFlag;
 use super::{
     Cause, CloseReason, Connection, ConnectionLimits, Ended, Handler, InvokeError, Opening,
-    Outgoing, Reply, Stop,
+    Outgoing, Ready, Reply, Stop,
 };
 use crate::{FrameCodec, FrameError, HeaderKind, RemotingCommand, response};
 
@@ -33,15 +35,99 @@ use crate::{FrameCodec, FrameError, HeaderKind, RemotingCommand, response};
 const READ_MIN_BYTES: usize = 1024;
 const READ_MAX_BYTES: usize = 64 * 1024;
 
+/// How long a peer of another protocol may take to read its refusal.
+const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
+
 thread_local! {
     /// The last command that this thread has received. Its memory is used for the next one, unless the handler took it. With
     /// thousands of connections, memory that each one kept for itself would no longer be in the processor's cache.
     static RECEIVED: Cell<Option<Box<RemotingCommand>>> = const { Cell::new(None) };
 }
 
-/// The state of that task.
-pub(super) struct Engine<Io> {
-    pub(super) io: Io,
+/// Serves one connection until it ends. `opened` is called before anything is read.
+pub(crate) async fn run<Io: AsyncRead + AsyncWrite + Unpin>(
+    io: Io,
+    opening: Opening,
+    handler: Arc<dyn Handler>,
+    limits: ConnectionLimits,
+    stop: Stop,
+    opened: impl FnOnce(&Connection),
+) -> CloseReason {
+    let closed = stop.close.child_token();
+    let (connection, outgoing) = Connection::new(&opening, limits.max_calls, closed);
+    handler.connected(&connection);
+    let ended = Ended {
+        reason: CloseReason::Requested,
+        unanswered: 0,
+        last_answer_code: None,
+        draining: false,
+    };
+    let mut end = EndNotice { connection: connection.clone(), handler: handler.clone(), ended };
+    opened(&connection);
+    let closed = connection.0.closed.clone();
+    let close: SignalFuture = Box::pin(closed.cancelled_owned().map(|()| Signal::Close));
+    let drain: SignalFuture = Box::pin(stop.drain.cancelled_owned().map(|()| Signal::Drain));
+    let mut engine = Engine {
+        io,
+        outbox: Outbox::default(),
+        codec: FrameCodec::new(limits.frame),
+        inbox: opening.inbox,
+        read_bytes: READ_MIN_BYTES,
+        answers: FuturesUnordered::new(),
+        outgoing,
+        calls: PendingCalls::default(),
+        unanswered: 0,
+        last_answer_code: None,
+        ending: opening.ending,
+        draining: false,
+        time_limits: TimeLimits::new(limits),
+        wake_flag: WakeFlag::new(),
+        poll_queue: true,
+        signals: [close, drain].into_iter().collect(),
+        connection,
+        handler,
+        limits,
+    };
+    let reason = poll_fn(|cx| engine.poll(cx)).await;
+    engine.fail_calls();
+    if matches!(reason, CloseReason::OtherProtocol(_)) {
+        // If the peer does not close the connection in time, we do.
+        let _ = timeout(REFUSAL_TIME_MAX, close_gently(&mut engine.io)).await;
+    }
+    end.ended = engine.ended(reason);
+    end.ended.reason.clone()
+}
+
+/// Ends our side and reads what the peer still sends. If a connection is closed with unread bytes, it is
+/// reset, and many programs do not show an answer that came just before a reset.
+async fn close_gently(io: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> std::io::Result<()> {
+    io.shutdown().await?;
+    let mut unread = [0; 1024];
+    while io.read(&mut unread).await? > 0 {}
+    Ok(())
+}
+
+/// Tells the handler that the connection has ended, also if its task was dropped or the handler panicked.
+struct EndNotice {
+    connection: Connection,
+    handler: Arc<dyn Handler>,
+    ended: Ended,
+}
+
+impl Drop for EndNotice {
+    fn drop(&mut self) {
+        self.connection.0.closed.cancel();
+        self.connection.0.calls.close();
+        if std::thread::panicking() {
+            self.ended.reason = CloseReason::Panicked;
+        }
+        self.handler.ended(&self.connection, &self.ended);
+    }
+}
+
+/// The state of a connection's task.
+struct Engine<Io> {
+    io: Io,
     codec: FrameCodec,
     inbox: BytesMut,
     /// How many bytes the next read asks for.
@@ -70,44 +156,8 @@ pub(super) struct Engine<Io> {
 }
 
 impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
-    pub(super) fn new(
-        io: Io,
-        opening: Opening,
-        connection: Connection,
-        outgoing: mpsc::Receiver<Outgoing>,
-        handler: Arc<dyn Handler>,
-        limits: ConnectionLimits,
-        stop: Stop,
-    ) -> Self {
-        let codec = FrameCodec::new(limits.frame);
-        let closed = connection.0.closed.clone();
-        let close: SignalFuture = Box::pin(closed.cancelled_owned().map(|()| Signal::Close));
-        let drain: SignalFuture = Box::pin(stop.drain.cancelled_owned().map(|()| Signal::Drain));
-        Self {
-            io,
-            outbox: Outbox::new(codec.clone()),
-            codec,
-            inbox: opening.inbox,
-            read_bytes: READ_MIN_BYTES,
-            answers: FuturesUnordered::new(),
-            outgoing,
-            calls: PendingCalls::default(),
-            unanswered: 0,
-            last_answer_code: None,
-            ending: opening.ending,
-            draining: false,
-            time_limits: TimeLimits::new(limits),
-            wake_flag: WakeFlag::new(),
-            poll_queue: true,
-            signals: [close, drain].into_iter().collect(),
-            connection,
-            handler,
-            limits,
-        }
-    }
-
     /// Ready when the connection must be closed.
-    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<CloseReason> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<CloseReason> {
         if self.wake_flag.take(cx) {
             self.poll_queue = true;
             self.time_limits.woken();
@@ -209,7 +259,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
                 Err(error) => {
                     if let FrameError::OtherProtocol(protocol) = error {
                         let refusal = protocol.refusal(&self.handler.advice_for_http());
-                        self.outbox.put_bytes(&refusal);
+                        self.outbox.bytes.extend_from_slice(&refusal);
                     }
                     self.end(error.into());
                 }
@@ -226,11 +276,11 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
         let RemotingCommand { opaque, header, .. } = *received;
         let request = RequestId { opaque, header, oneway: received.is_oneway() };
         self.unanswered += usize::from(!request.oneway);
-        if let Some(ready) = self.handler.ready(&self.connection, received) {
+        if let Some(Ready { answer, body }) = self.handler.ready(&self.connection, received) {
             if !request.oneway {
-                let (code, put) =
-                    (ready.answer.code(), self.outbox.put_ready(&ready, opaque, header));
-                self.answered(request, code, put);
+                let outbox = &mut self.outbox.bytes;
+                let put = self.codec.encode_prepared(answer, opaque, header, &body, outbox);
+                self.answered(request, answer.code(), put);
             }
             return;
         }
@@ -244,7 +294,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
     fn answer(&mut self, request: RequestId, mut answer: RemotingCommand) {
         if !request.oneway {
             answer.mark_response_to(request.opaque, request.header);
-            let put = self.outbox.put(&answer);
+            let put = self.codec.encode_into(&answer, &mut self.outbox.bytes);
             self.answered(request, answer.code, put);
         }
     }
@@ -256,7 +306,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
             let mut instead = RemotingCommand::error(response::SYSTEM_ERROR, error.to_string());
             instead.mark_response_to(request.opaque, request.header);
             code = instead.code;
-            if let Err(error) = self.outbox.put(&instead) {
+            if let Err(error) = self.codec.encode_into(&instead, &mut self.outbox.bytes) {
                 self.end(CloseReason::Failed(error.to_string()));
                 return;
             }
@@ -270,8 +320,8 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
             return; // The caller has given up, and nothing has been sent.
         }
         command.opaque = self.calls.next_opaque();
-        let start = self.outbox.written_total + self.outbox.len() as u64;
-        match (self.outbox.put(&command), reply) {
+        let start = self.outbox.written_total + self.outbox.bytes.len() as u64;
+        match (self.codec.encode_into(&command, &mut self.outbox.bytes), reply) {
             (Ok(()), Some(reply)) => {
                 self.calls.insert(command.opaque, PendingCall { start, reply });
             }
@@ -287,7 +337,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
     }
 
     fn has_room(&self) -> bool {
-        self.outbox.len() < self.limits.max_unsent_bytes
+        self.outbox.bytes.len() < self.limits.max_unsent_bytes
     }
 
     fn may_begin_request(&self) -> bool {
@@ -303,7 +353,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
     }
 
     /// Why the connection has ended, and its state.
-    pub(super) fn ended(&mut self, reason: CloseReason) -> Ended {
+    fn ended(&mut self, reason: CloseReason) -> Ended {
         let mut unanswered = self.unanswered + usize::from(!self.outbox.is_empty());
         while let Ok(Some(command)) = self.codec.decode(&mut self.inbox) {
             unanswered += usize::from(!command.is_response() && !command.is_oneway());
@@ -313,7 +363,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
     }
 
     /// Tells all callers that the connection has ended.
-    pub(super) fn fail_calls(&mut self) {
+    fn fail_calls(&mut self) {
         self.outgoing.close();
         while let Ok(Outgoing { reply, .. }) = self.outgoing.try_recv() {
             if let Some(reply) = reply {

@@ -5,23 +5,20 @@
 //! | --- | --- |
 //! | this file | [`Connection`], the handle of a connection, [`Handler`], and [`ConnectionLimits`] |
 //! | `opening` | what a server reads before the first frame |
-//! | `run`, `engine` | the task that owns the stream |
+//! | `engine` | the task that owns the stream |
 //! | `outbox`, `pending_calls` | the frames that wait to be written, and our requests that wait for responses |
 //! | `time_limits`, `wake_flag` | when a connection is closed, and how its timer is polled rarely |
-//! | `ended`, `invoke_error` | how a connection ends, and how a request fails |
+//! | `ended` | how a connection ends |
 
 mod ended;
 mod engine;
-mod invoke_error;
 mod opening;
 mod outbox;
 mod pending_calls;
-mod run;
 mod time_limits;
 mod wake_flag;
 
 use std::fmt;
-use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -37,9 +34,9 @@ use tokio_util::sync::CancellationToken;
 use crate::{FrameLimits, Prepared, RemotingCommand};
 
 pub use ended::{CloseReason, Ended};
-pub use invoke_error::{Cause, InvokeError};
+pub(crate) use engine::run;
 pub(crate) use opening::Opening;
-pub(crate) use run::run;
+pub use pending_calls::{Cause, InvokeError};
 
 /// What a program does with the requests of a peer.
 pub trait Handler: Send + Sync + 'static {

@@ -63,20 +63,16 @@ pub(crate) fn decode(mut header: &[u8]) -> Result<RemotingCommand, FrameError> {
         header: HeaderKind::Binary,
         ..RemotingCommand::request(0)
     };
-    let remark = take(&mut header, 4, "the remark")?;
+    let remark = text(&mut header, 4, "the remark")?;
     command.remark = (!remark.is_empty()).then(|| remark.to_owned());
 
     if header.len() < 4 {
         return Err(FrameError::Header("the fields' length is missing".to_owned()));
     }
-    let length = header.get_i32();
-    let mut fields = usize::try_from(length)
-        .ok()
-        .and_then(|length| header.get(..length))
-        .ok_or_else(|| beyond("the fields", length.into()))?;
+    let mut fields = take(&mut header, 4, "the fields")?;
     while !fields.is_empty() {
-        let key = take(&mut fields, 2, "a field's name")?;
-        let value = take(&mut fields, 4, "a field's value")?;
+        let key = text(&mut fields, 2, "a field's name")?;
+        let value = text(&mut fields, 4, "a field's value")?;
         if !key.is_empty() && !value.is_empty() {
             command.ext.insert(key, value);
         }
@@ -87,20 +83,17 @@ pub(crate) fn decode(mut header: &[u8]) -> Result<RemotingCommand, FrameError> {
     Ok(command)
 }
 
-/// Takes a text whose length stands before it in two or four bytes.
-fn take<'a>(from: &mut &'a [u8], length_bytes: usize, what: &str) -> Result<&'a str, FrameError> {
+/// Takes bytes whose length stands before them in two or four bytes.
+fn take<'a>(from: &mut &'a [u8], length_bytes: usize, what: &str) -> Result<&'a [u8], FrameError> {
     if from.len() < length_bytes {
         return Err(FrameError::Header(format!("the length of {what} is missing")));
     }
     let length = from.get_int(length_bytes);
-    let text = usize::try_from(length)
-        .ok()
-        .and_then(|length| from.get(..length))
-        .ok_or_else(|| beyond(what, length))?;
-    from.advance(text.len());
-    std::str::from_utf8(text).map_err(|_| FrameError::Header(format!("{what} is not UTF-8")))
+    let beyond = || FrameError::Header(format!("{what} of {length} bytes does not fit the header"));
+    usize::try_from(length).ok().and_then(|length| from.split_off(..length)).ok_or_else(beyond)
 }
 
-fn beyond(what: &str, length: i64) -> FrameError {
-    FrameError::Header(format!("{what} of {length} bytes does not fit the header"))
+fn text<'a>(from: &mut &'a [u8], length_bytes: usize, what: &str) -> Result<&'a str, FrameError> {
+    let text = take(from, length_bytes, what)?;
+    std::str::from_utf8(text).map_err(|_| FrameError::Header(format!("{what} is not UTF-8")))
 }

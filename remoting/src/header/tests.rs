@@ -1,6 +1,7 @@
 //! The documented bytes of both header kinds, the tolerances towards peers, hostile headers.
 
 use bytes::BytesMut;
+use proptest::prelude::*;
 use tokio_util::codec::Decoder as _;
 
 use super::{binary, json};
@@ -109,18 +110,8 @@ fn json_is_read_as_tolerantly_as_stock_java_reads_it() {
     let node = read(
         r#"{"extFields":{"q":0,"k":false,"g":1795360492160,"f":1.50,"e":1E5,"n":null,"s":"x"}}"#,
     );
-    let fields: Vec<_> = node.ext.iter().collect();
-    assert_eq!(
-        fields,
-        [
-            ("e", "1E5"),
-            ("f", "1.50"),
-            ("g", "1795360492160"),
-            ("k", "false"),
-            ("q", "0"),
-            ("s", "x")
-        ]
-    );
+    let fields: Vec<_> = node.ext.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    assert_eq!(fields, ["e=1E5", "f=1.50", "g=1795360492160", "k=false", "q=0", "s=x"]);
 
     let empty = read(" { } ");
     assert_eq!((empty.code, empty.flag, empty.version, empty.opaque), (0, 0, 0, 0));
@@ -142,16 +133,9 @@ fn json_is_read_as_tolerantly_as_stock_java_reads_it() {
 #[test]
 fn binary_is_read_as_stock_java_reads_it() {
     // An empty remark, and fields with an empty name or value, mean null; a name set twice keeps the last.
-    let mut fields = Vec::new();
-    for (key, value) in [("a", "1"), ("b", ""), ("", "x"), ("a", "2")] {
-        fields.extend((key.len() as i16).to_be_bytes());
-        fields.extend(key.as_bytes());
-        fields.extend((value.len() as i32).to_be_bytes());
-        fields.extend(value.as_bytes());
-    }
-    let mut header = hex("0D72 63 0199 FFFFFFFF 00000002 00000000").to_vec();
-    header.extend((fields.len() as i32).to_be_bytes());
-    header.extend(fields);
+    // The fields are `a=1`, `b=`, `=x` and `a=2`.
+    let fields = "0001 61 00000001 31  0001 62 00000000  0000 00000001 78  0001 61 00000001 32";
+    let header = hex(&format!("0D72 63 0199 FFFFFFFF 00000002 00000000 0000001E {fields}"));
     let command = binary::decode(&header).unwrap();
     assert_eq!((command.code, command.opaque, command.remark.as_deref()), (3442, -1, None));
     assert!(command.is_oneway() && !command.is_response());
@@ -222,44 +206,27 @@ fn hostile_headers_are_refused() {
     }
 }
 
-/// One command after the other in the same memory, as a connection reads them.
-mod in_one_memory {
-    use proptest::prelude::*;
-
-    use super::*;
-    use crate::ExtFields;
-
-    fn command() -> impl Strategy<Value = RemotingCommand> {
-        let kind = prop_oneof![Just(HeaderKind::Json), Just(HeaderKind::Binary)];
-        let ext = prop::collection::vec(("[a-d]{0,3}", "[a-z\"]{0,60}"), 0..40);
-        let remark = prop::option::of("[a-z]{0,9}");
-        (kind, ext, remark, "[a-z]{0,9}", any::<i32>(), 0..2).prop_map(
-            |(header, ext, remark, body, opaque, flag)| RemotingCommand {
-                remark,
-                flag,
-                opaque,
-                header,
-                ..RemotingCommand::request(34)
-                    .with_ext(ext.into_iter().collect::<ExtFields>())
-                    .with_body(body)
-            },
-        )
+prop_compose! {
+    fn command()(
+        header in prop_oneof![Just(HeaderKind::Json), Just(HeaderKind::Binary)],
+        ext in prop::collection::vec(("[a-d]{0,3}", "[a-z\"]{0,60}"), 0..40),
+        remark in prop::option::of("[a-z]{0,9}"), body in "[a-z]{0,9}", opaque: i32, flag in 0..2,
+    ) -> RemotingCommand {
+        let command = RemotingCommand::request(34).with_ext(ext.into_iter().collect());
+        RemotingCommand { remark, flag, opaque, header, ..command.with_body(body) }
     }
+}
 
-    proptest! {
-        #[test]
-        fn nothing_of_the_former_command_is_left(commands in prop::collection::vec(command(), 1..8)) {
-            let mut bytes = BytesMut::new();
-            let codec = FrameCodec::default();
-            for command in &commands {
-                codec.encode_into(command, &mut bytes).unwrap();
-            }
-            let mut read = RemotingCommand::request(0);
-            for command in &commands {
-                prop_assert!(codec.decode_into(&mut bytes, &mut read).unwrap());
-                prop_assert_eq!(&read, &decode(encode(command)));
-            }
-            prop_assert!(!codec.decode_into(&mut bytes, &mut read).unwrap());
+proptest! {
+    /// A connection reads one command after the other into the same memory.
+    #[test]
+    fn nothing_of_the_former_command_is_left(commands in prop::collection::vec(command(), 1..8)) {
+        let mut bytes: BytesMut = commands.iter().flat_map(encode).collect();
+        let (codec, mut read) = (FrameCodec::default(), RemotingCommand::request(0));
+        for command in &commands {
+            prop_assert!(codec.decode_into(&mut bytes, &mut read).unwrap());
+            prop_assert_eq!(&read, &decode(encode(command)));
         }
+        prop_assert!(!codec.decode_into(&mut bytes, &mut read).unwrap());
     }
 }

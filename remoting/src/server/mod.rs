@@ -1,11 +1,7 @@
 //! [`serve`]: the TCP server.
 
 mod slots;
-#[cfg(test)]
-mod tests;
-mod tls;
 
-use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,9 +15,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::slots::ConnectionSlots;
-use self::tls::RefusePlainText;
-pub use self::tls::SecuredListener;
-use crate::connection::{self, Connection, ConnectionLimits, Handler, Opening, Stop};
+use crate::connection::{self, Connection, ConnectionLimits, Handler, Opening, Reply, Stop};
+use crate::{RemotingCommand, response};
 
 /// The longest pause after an error of `accept`, which mostly means that there are too many open files.
 const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -86,6 +81,34 @@ impl Listener for TcpListener {
     }
 }
 
+/// A listener whose port speaks TLS, beside plain text or alone.
+///
+/// Where it speaks TLS alone, requests in plain text are answered with an error that says so, and none is carried out.
+#[derive(Debug)]
+pub struct SecuredListener<L> {
+    listener: L,
+    security: PortSecurity,
+}
+
+impl<L: Listener> SecuredListener<L> {
+    /// Speaks so on the port of this listener.
+    pub fn new(listener: L, security: PortSecurity) -> Self {
+        Self { listener, security }
+    }
+}
+
+impl<L: Listener> Listener for SecuredListener<L> {
+    type Io = L::Io;
+
+    async fn accept(&mut self) -> io::Result<(L::Io, SocketAddr)> {
+        self.listener.accept().await
+    }
+
+    fn security(&self) -> PortSecurity {
+        self.security.clone()
+    }
+}
+
 /// Serves connections until `shutdown`. Then no more connections are accepted and no more requests are begun.
 /// Those that were begun may be answered for `limits.drain`, after which all connections are closed.
 pub async fn serve<L: Listener>(
@@ -98,10 +121,7 @@ pub async fn serve<L: Listener>(
     let slots = ConnectionSlots::new(limits);
     let tasks = TaskTracker::new();
     let close = CancellationToken::new();
-    let mut next_id = 0_u64;
-    loop {
-        next_id += 1;
-        let id = next_id;
+    for id in 1_u64.. {
         // A slot is taken after a connection has arrived, because others may be closed to free one.
         let accepted = async {
             let (io, peer) = accept(&mut listener).await;
@@ -137,6 +157,24 @@ pub async fn serve<L: Listener>(
         tracing::warn!(connections = tasks.len(), "cutting connections that did not drain");
         close.cancel();
         tasks.wait().await;
+    }
+}
+
+/// Serves the connections in plain text of a port that speaks TLS alone. Stock programs can show this answer, but not
+/// why a connection was closed. The port's own handler is asked for nothing but its advice.
+struct RefusePlainText(Arc<dyn Handler>);
+
+impl Handler for RefusePlainText {
+    fn advice_for_http(&self) -> String {
+        self.0.advice_for_http()
+    }
+
+    fn request(&self, _connection: &Connection, _request: RemotingCommand) -> Reply {
+        Reply::Now(RemotingCommand::error(
+            response::NO_PERMISSION,
+            "access denied by Signpost: this port speaks TLS alone, and the request came in plain text; start the \
+             client with TLS (Java: -Dtls.enable=true)",
+        ))
     }
 }
 

@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_remoting::connection::{Cause, CloseReason};
-use signpost_remoting::{
-    Client, ClientOptions, Connection, Handler, InvokeError, RemotingCommand, Reply, response,
-};
+use signpost_remoting::{Client, ClientOptions, InvokeError, RemotingCommand, Reply, response};
 use tokio::time::{Instant, sleep};
 
 use crate::SECOND;
@@ -16,8 +14,8 @@ const BROKER: &str = "broker:10911";
 
 #[tokio::test(start_paused = true)]
 async fn concurrent_calls_share_one_connection_and_get_their_own_answers() {
-    let (server, ended) = answering(after_code_ms);
-    let client = server.net.client();
+    let mut server = answering(after_code_ms).start();
+    let client = server.at.client();
     let calls = (0..100_u8).map(|number| {
         let command = RemotingCommand::request(i32::from(200 - number)).with_body(vec![number]);
         let client = client.clone();
@@ -28,17 +26,17 @@ async fn concurrent_calls_share_one_connection_and_get_their_own_answers() {
     }
     drop(client);
     server.shut_down().await;
-    assert_eq!(ended.lock().unwrap().len(), 1);
+    assert_eq!(server.take_reasons().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_closed_connection_is_made_anew_by_the_next_call() {
-    let (server, ended) = answering(echo);
-    let client = server.net.client();
+    let server = answering(echo).start();
+    let client = server.at.client();
     client.invoke(BROKER, request(1, 0), SECOND).await.unwrap();
     // Longer than the idle time: the client closes it, before the server does.
     sleep(119 * SECOND).await;
-    assert_eq!(*ended.lock().unwrap(), [CloseReason::ByPeer]);
+    assert_eq!(server.take_reasons(), [CloseReason::ByPeer]);
     client.invoke(BROKER, request(1, 0), SECOND).await.unwrap();
 }
 
@@ -126,8 +124,8 @@ async fn after_a_silent_timeout_the_next_call_takes_a_new_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn after_a_timeout_on_a_living_connection_the_next_call_keeps_it() {
-    let (server, ended) = answering(after_code_ms);
-    let client = server.net.client();
+    let mut server = answering(after_code_ms).start();
+    let client = server.at.client();
     let held = client.invoke(BROKER, request(5000, 0), SECOND);
     let quick = async {
         sleep(SECOND / 2).await;
@@ -141,13 +139,13 @@ async fn after_a_timeout_on_a_living_connection_the_next_call_keeps_it() {
     assert_eq!(answer.body, "mine");
     drop(client);
     server.shut_down().await;
-    assert_eq!(ended.lock().unwrap().len(), 1);
+    assert_eq!(server.take_reasons().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_request_that_is_no_frame_is_definite_and_harms_nobody() {
-    let (server, _) = answering(echo);
-    let client = server.net.client();
+    let server = answering(echo).start();
+    let client = server.at.client();
     let too_large = RemotingCommand::request(10).with_body(vec![0; 17 * 1024 * 1024]);
     let error = client.invoke(BROKER, too_large, SECOND).await.unwrap_err();
     assert!(matches!(error, InvokeError::NotSent(Cause::Frame(_))), "{error}");
@@ -165,16 +163,10 @@ async fn one_way_requests_arrive_and_wait_for_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn requests_of_the_server_are_answered_by_the_handler_or_with_3() {
-    struct Consumer;
-    impl Handler for Consumer {
-        fn request(&self, _: &Connection, request: RemotingCommand) -> Reply {
-            Reply::Now(RemotingCommand::response(0).with_body(request.body))
-        }
-    }
     let (net, mut arrivals) = Net::new();
     let plain = net.client();
     let serving =
-        Client::new(ClientOptions { handler: Arc::new(Consumer), ..net.client_options() });
+        Client::new(ClientOptions { handler: Arc::new(answering(echo)), ..net.client_options() });
     for (client, code) in [(plain, response::REQUEST_CODE_NOT_SUPPORTED), (serving, 0)] {
         let call = client.invoke(BROKER, request(34, 0), SECOND);
         let server = async {
@@ -193,7 +185,7 @@ async fn requests_of_the_server_are_answered_by_the_handler_or_with_3() {
 
 #[tokio::test(start_paused = true)]
 async fn a_server_calls_its_client_over_the_client_s_connection() {
-    let (server, _) = answering(|connection, request| {
+    let server = answering(|connection, request| {
         let connection = connection.clone();
         Reply::later(async move {
             let deadline = Instant::now() + SECOND;
@@ -201,16 +193,17 @@ async fn a_server_calls_its_client_over_the_client_s_connection() {
             assert!(connection.try_notify(RemotingCommand::request(40)));
             RemotingCommand::response(answer.code).with_body(request.body)
         })
-    });
-    let client = server.net.client();
+    })
+    .start();
+    let client = server.at.client();
     let answer = client.invoke(BROKER, request(34, 0), SECOND).await.unwrap();
     assert_eq!(answer.code, response::REQUEST_CODE_NOT_SUPPORTED);
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_more_calls_wait_than_the_bound() {
-    let (server, _) = answering(after_code_ms);
-    let mut options = server.net.client_options();
+    let server = answering(after_code_ms).start();
+    let mut options = server.at.client_options();
     options.connection.max_calls = 2;
     let client = Client::new(options);
     let began = Instant::now();
@@ -228,17 +221,11 @@ async fn no_more_calls_wait_than_the_bound() {
 
 #[tokio::test(start_paused = true)]
 async fn a_closed_client_closes_its_connections_and_refuses_calls() {
-    let (server, ended) = answering(echo);
-    let client = server.net.client();
+    let server = answering(echo).start();
+    let client = server.at.client();
     client.invoke(BROKER, request(1, 0), SECOND).await.unwrap();
     client.close();
     let error = client.invoke(BROKER, request(1, 0), SECOND).await.unwrap_err();
     assert!(matches!(error, InvokeError::NotSent(Cause::Closed)), "{error}");
-    tokio::time::timeout(SECOND, async {
-        while ended.lock().unwrap().is_empty() {
-            sleep(Duration::from_millis(1)).await;
-        }
-    })
-    .await
-    .unwrap();
+    tokio::time::timeout(SECOND, server.next_end()).await.unwrap();
 }

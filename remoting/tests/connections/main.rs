@@ -5,6 +5,7 @@ mod endings;
 mod net;
 mod proxied;
 mod server;
+mod tls;
 
 use std::time::Duration;
 

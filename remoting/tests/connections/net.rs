@@ -1,23 +1,27 @@
 //! A network in memory, servers on it, and peers that read and write frames themselves.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use signpost_remoting::connection::CloseReason;
-use signpost_remoting::server::Listener;
+use signpost_remoting::connection::{CloseReason, Ended};
+use signpost_remoting::server::{Listener, SecuredListener};
 use signpost_remoting::{
     Client, ClientOptions, Connection, FrameCodec, Handler, RemotingCommand, Reply, ServerLimits,
     serve,
 };
+use signpost_testkit::wait::until_within;
+use signpost_tls::PortSecurity;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::codec::Decoder;
 use tokio_util::sync::CancellationToken;
+
+use crate::SECOND;
 
 /// What a pipe of this network holds before its writer waits.
 pub(crate) const PIPE_BYTES: usize = 1024;
@@ -57,11 +61,10 @@ impl Net {
         (Self(net), Arrivals(arrivals))
     }
 
-    /// A new connection; fails as a refused one does when nobody listens any more.
-    pub(crate) fn connect(&self) -> io::Result<DuplexStream> {
+    pub(crate) fn connect(&self) -> DuplexStream {
         let (near, far) = duplex(PIPE_BYTES);
-        self.0.send(far).map_err(|_| io::Error::from(io::ErrorKind::ConnectionRefused))?;
-        Ok(near)
+        self.0.send(far).expect("somebody listens");
+        near
     }
 
     pub(crate) fn client(&self) -> Client {
@@ -73,47 +76,100 @@ impl Net {
         ClientOptions {
             dial: Arc::new(move |_address| {
                 let stream = net.connect();
-                Box::pin(async move { Ok((Box::new(stream?) as Box<_>, peer())) })
+                Box::pin(async move { Ok((Box::new(stream) as Box<_>, peer())) })
             }),
             ..ClientOptions::default()
         }
     }
 }
 
-/// A server on the network; `stop` shuts it down, `done` ends when it has drained.
-pub(crate) struct Running {
-    pub(crate) net: Net,
+/// How a server answers.
+type Answer = dyn Fn(&Connection, RemotingCommand) -> Reply + Send + Sync;
+
+/// Answers by a function, and remembers how connections have ended.
+pub(crate) struct Recording {
+    answer: Box<Answer>,
+    /// The load balancer that is believed.
+    pub(crate) proxy: Option<IpAddr>,
+    ended: Mutex<Vec<Ended>>,
+}
+
+impl Handler for Recording {
+    fn trusts_proxy(&self, proxy: SocketAddr) -> bool {
+        self.proxy == Some(proxy.ip())
+    }
+
+    fn request(&self, connection: &Connection, request: RemotingCommand) -> Reply {
+        (self.answer)(connection, request)
+    }
+
+    fn ended(&self, _connection: &Connection, ended: &Ended) {
+        self.ended.lock().unwrap().push(ended.clone());
+    }
+}
+
+pub(crate) fn answering(
+    answer: impl Fn(&Connection, RemotingCommand) -> Reply + Send + Sync + 'static,
+) -> Recording {
+    Recording { answer: Box::new(answer), proxy: None, ended: Mutex::default() }
+}
+
+impl Recording {
+    /// Starts a server on a network in memory.
+    pub(crate) fn start(self) -> Running<Net> {
+        self.start_within(ServerLimits::default())
+    }
+
+    pub(crate) fn start_within(self, limits: ServerLimits) -> Running<Net> {
+        let (net, arrivals) = Net::new();
+        self.serve(arrivals, limits, net)
+    }
+
+    pub(crate) async fn start_on_tcp(self, security: PortSecurity) -> Running<String> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        self.serve(SecuredListener::new(listener, security), ServerLimits::default(), address)
+    }
+
+    fn serve<At>(self, listener: impl Listener, limits: ServerLimits, at: At) -> Running<At> {
+        let (handler, stop) = (Arc::new(self), CancellationToken::new());
+        let done = tokio::spawn(serve(listener, handler.clone(), limits, stop.clone()));
+        Running { at, stop, handler, done }
+    }
+}
+
+/// A server; `stop` shuts it down, `done` ends when it has drained.
+pub(crate) struct Running<At> {
+    /// Its network in memory, or its TCP address.
+    pub(crate) at: At,
     pub(crate) stop: CancellationToken,
+    handler: Arc<Recording>,
     done: JoinHandle<()>,
 }
 
-pub(crate) fn start(handler: impl Handler, limits: ServerLimits) -> Running {
-    let (net, arrivals) = Net::new();
-    let stop = CancellationToken::new();
-    let done = tokio::spawn(serve(arrivals, Arc::new(handler), limits, stop.clone()));
-    Running { net, stop, done }
-}
-
-/// A server on a TCP port: its address, what shuts it down, and its task.
-pub(crate) async fn start_on_tcp(
-    handler: impl Handler,
-) -> (SocketAddr, CancellationToken, JoinHandle<()>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, stop) = (listener.local_addr().unwrap(), CancellationToken::new());
-    let serving = serve(listener, Arc::new(handler), ServerLimits::default(), stop.clone());
-    (address, stop, tokio::spawn(serving))
-}
-
-impl Running {
+impl<At> Running<At> {
     /// Shuts the server down, and waits until it has drained.
-    pub(crate) async fn shut_down(self) {
+    pub(crate) async fn shut_down(&mut self) {
         self.stop.cancel();
-        self.done.await.unwrap();
+        (&mut self.done).await.unwrap();
     }
 
+    /// Why its connections have ended since this was last asked.
+    pub(crate) fn take_reasons(&self) -> Vec<CloseReason> {
+        self.handler.ended.lock().unwrap().drain(..).map(|ended| ended.reason).collect()
+    }
+
+    /// Waits until a connection has ended.
+    pub(crate) async fn next_end(&self) -> Ended {
+        let look = async || self.handler.ended.lock().unwrap().pop().ok_or("all are open");
+        until_within(10 * SECOND, "a connection ends", look).await
+    }
+}
+
+impl Running<Net> {
     /// A new connection to the server.
     pub(crate) fn connect(&self) -> Raw {
-        Raw::new(self.net.connect().unwrap())
+        Raw::new(self.at.connect())
     }
 }
 
@@ -172,42 +228,6 @@ impl Raw {
             panic!("received {command:?}");
         }
     }
-}
-
-/// Remembers why connections ended; answers by the given function.
-pub(crate) struct Recording<F> {
-    pub(crate) answer: F,
-    pub(crate) ended: EndReasons,
-}
-
-pub(crate) type EndReasons = Arc<Mutex<Vec<CloseReason>>>;
-
-impl<F: Fn(&Connection, RemotingCommand) -> Reply + Send + Sync + 'static> Handler
-    for Recording<F>
-{
-    fn request(&self, connection: &Connection, request: RemotingCommand) -> Reply {
-        (self.answer)(connection, request)
-    }
-
-    fn closed(&self, _connection: &Connection, reason: &CloseReason) {
-        self.ended.lock().unwrap().push(reason.clone());
-    }
-}
-
-/// A server that answers by this function, and the reasons for which its connections have ended.
-pub(crate) fn answering(
-    answer: impl Fn(&Connection, RemotingCommand) -> Reply + Send + Sync + 'static,
-) -> (Running, EndReasons) {
-    answering_within(ServerLimits::default(), answer)
-}
-
-/// The same with these limits.
-pub(crate) fn answering_within(
-    limits: ServerLimits,
-    answer: impl Fn(&Connection, RemotingCommand) -> Reply + Send + Sync + 'static,
-) -> (Running, EndReasons) {
-    let ended = EndReasons::default();
-    (start(Recording { answer, ended: ended.clone() }, limits), ended)
 }
 
 /// Answers at once with the request's body.

@@ -1,39 +1,19 @@
 //! Connections that a load balancer passes on: whose they are, and who is believed.
 
-use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
-
-use signpost_remoting::connection::{CloseReason, Ended};
-use signpost_remoting::{Connection, Handler, RemotingCommand, Reply, ServerLimits};
+use signpost_remoting::connection::CloseReason;
+use signpost_remoting::{Connection, RemotingCommand, Reply};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep};
 
 use crate::SECOND;
-use crate::net::{frames, peer, request, start};
+use crate::net::{answering, frames, peer, request};
 
 const V2_START: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 
 /// Answers with the address that a connection comes from.
-#[derive(Clone, Default)]
-struct Origins {
-    trusts: bool,
-    ended: Arc<Mutex<Vec<CloseReason>>>,
-}
-
-impl Handler for Origins {
-    fn trusts_proxy(&self, proxy: SocketAddr) -> bool {
-        assert_eq!(proxy, peer());
-        self.trusts
-    }
-
-    fn request(&self, connection: &Connection, _request: RemotingCommand) -> Reply {
-        assert_eq!(connection.peer(), peer());
-        Reply::Now(RemotingCommand::response(0).with_body(connection.origin().to_string()))
-    }
-
-    fn ended(&self, _connection: &Connection, ended: &Ended) {
-        self.ended.lock().unwrap().push(ended.reason.clone());
-    }
+fn with_origin(connection: &Connection, _request: RemotingCommand) -> Reply {
+    assert_eq!(connection.peer(), peer());
+    Reply::Now(RemotingCommand::response(0).with_body(connection.origin().to_string()))
 }
 
 /// A binary header for a connection from 10.1.1.1:40000, with so much behind its addresses.
@@ -49,7 +29,9 @@ async fn a_header_is_read_over_and_believed_of_trusted_proxies_alone() {
     let mapped = b"PROXY TCP6 ::ffff:10.1.1.1 ::ffff:10.1.1.2 40000 9876\r\n";
     let local = [V2_START, &[0x20, 0, 0, 0]].concat();
     for trusts in [false, true] {
-        let server = start(Origins { trusts, ..Origins::default() }, ServerLimits::default());
+        let mut handler = answering(with_origin);
+        handler.proxy = trusts.then(|| peer().ip());
+        let server = handler.start();
         for (header, names_one) in [
             (&b""[..], false),
             (text, true),
@@ -77,8 +59,7 @@ async fn a_header_is_read_over_and_believed_of_trusted_proxies_alone() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broken_header_and_one_that_does_not_end_cost_the_connection() {
-    let handler = Origins::default();
-    let server = start(handler.clone(), ServerLimits::default());
+    let server = answering(with_origin).start();
     for (bytes, expected) in [
         (&b"PROXY TCP4 nobody\r\n"[..], "a PROXY header that is not"),
         (b"PROXY TCP4 10.1.1.1 ", "did not end a frame"),
@@ -91,18 +72,17 @@ async fn a_broken_header_and_one_that_does_not_end_cost_the_connection() {
         let begun = Instant::now();
         assert_eq!(raw.stream.read(&mut [0; 9]).await.unwrap(), 0);
         assert!(begun.elapsed() <= 120 * SECOND, "{:?}", begun.elapsed());
-        let reason = handler.ended.lock().unwrap().pop().expect("it was told").to_string();
+        let reason = server.take_reasons().pop().expect("it was told").to_string();
         assert!(reason.contains(expected), "{reason}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_does_not_wait_for_a_header() {
-    let handler = Origins::default();
-    let server = start(handler.clone(), ServerLimits::default());
+    let mut server = answering(with_origin).start();
     let mut raw = server.connect();
     raw.stream.write_all(b"PROXY ").await.unwrap();
     sleep(SECOND).await;
     server.shut_down().await;
-    assert_eq!(*handler.ended.lock().unwrap(), [CloseReason::Drained]);
+    assert_eq!(server.take_reasons(), [CloseReason::Drained]);
 }

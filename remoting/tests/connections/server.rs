@@ -9,15 +9,13 @@ use signpost_remoting::connection::{CloseReason, ConnectionLimits};
 use signpost_remoting::{
     FrameCodec, HeaderKind, OtherProtocol, RemotingCommand, Reply, ServerLimits, response,
 };
+use signpost_tls::PortSecurity;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::FramedRead;
 
 use crate::SECOND;
-use crate::net::{
-    Raw, Recording, after_code_ms, answering, answering_within, echo, frames, oneway, request,
-    start_on_tcp,
-};
+use crate::net::{Raw, after_code_ms, answering, echo, frames, oneway, request};
 
 fn limits(change: impl FnOnce(&mut ConnectionLimits)) -> ServerLimits {
     let mut limits = ServerLimits::default();
@@ -27,7 +25,7 @@ fn limits(change: impl FnOnce(&mut ConnectionLimits)) -> ServerLimits {
 
 #[tokio::test(start_paused = true)]
 async fn answers_overtake_each_other_and_mirror_their_requests() {
-    let (server, _) = answering(after_code_ms);
+    let server = answering(after_code_ms).start();
     let mut raw = server.connect();
     raw.send(&RemotingCommand { header: HeaderKind::Binary, ..request(300, -7) }).await;
     raw.send(&request(100, 8)).await;
@@ -39,7 +37,7 @@ async fn answers_overtake_each_other_and_mirror_their_requests() {
 
 #[tokio::test(start_paused = true)]
 async fn one_way_requests_get_no_answer_and_others_always_do() {
-    let (server, _) = answering(echo);
+    let server = answering(echo).start();
     let mut raw = server.connect();
     raw.send(&oneway(15, 1)).await;
     assert_eq!(raw.ask(&request(15, 2)).await.opaque, 2);
@@ -51,10 +49,11 @@ async fn no_more_requests_are_begun_than_may_be_in_flight() {
     let begun = Arc::new(AtomicUsize::new(0));
     let count = begun.clone();
     let limits = limits(|limits| limits.max_in_flight = 2);
-    let (server, _) = answering_within(limits, move |connection, request| {
+    let server = answering(move |connection, request| {
         count.fetch_add(1, Ordering::SeqCst);
         after_code_ms(connection, request)
-    });
+    })
+    .start_within(limits);
     let mut raw = server.connect();
     for opaque in 0..5 {
         raw.send(&request(1000, opaque)).await;
@@ -69,7 +68,7 @@ async fn no_more_requests_are_begun_than_may_be_in_flight() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_is_closed_when_nothing_moves_for_the_idle_time() {
-    let (server, ended) = answering(echo);
+    let server = answering(echo).start();
     let mut raw = server.connect();
     sleep(100 * SECOND).await;
     raw.ask(&request(34, 1)).await;
@@ -77,7 +76,7 @@ async fn a_connection_is_closed_when_nothing_moves_for_the_idle_time() {
     assert_eq!(raw.receive().await, None);
     let idle = moved.elapsed();
     assert!(idle >= 120 * SECOND && idle <= 136 * SECOND, "{idle:?}");
-    assert_eq!(*ended.lock().unwrap(), [CloseReason::Idle(120 * SECOND)]);
+    assert_eq!(server.take_reasons(), [CloseReason::Idle(120 * SECOND)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -86,10 +85,11 @@ async fn a_peer_that_does_not_read_is_not_read_from_and_then_cut_off() {
     let count = begun.clone();
     let stall = 15 * SECOND;
     let limits = limits(|limits| limits.max_unsent_bytes = 25_000);
-    let (server, ended) = answering_within(limits, move |_, _| {
+    let server = answering(move |_, _| {
         count.fetch_add(1, Ordering::SeqCst);
         Reply::Now(RemotingCommand::response(0).with_body(vec![7; 10_000]))
-    });
+    })
+    .start_within(limits);
     let mut raw = server.connect();
     let began = Instant::now();
     let flood = async {
@@ -100,7 +100,7 @@ async fn a_peer_that_does_not_read_is_not_read_from_and_then_cut_off() {
         }
     };
     timeout(60 * SECOND, flood).await.expect("the connection was cut");
-    assert_eq!(*ended.lock().unwrap(), [CloseReason::SlowReader(stall)]);
+    assert_eq!(server.take_reasons(), [CloseReason::SlowReader(stall)]);
     let took = began.elapsed();
     assert!(took >= stall && took < stall + SECOND, "{took:?}");
     assert_eq!(begun.load(Ordering::SeqCst), 3, "answers of 25,000 bytes may wait, one beyond");
@@ -108,7 +108,7 @@ async fn a_peer_that_does_not_read_is_not_read_from_and_then_cut_off() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_does_not_end_its_frame_is_cut_off() {
-    let (server, ended) = answering(|_, _| Reply::Now(RemotingCommand::response(0)));
+    let server = answering(|_, _| Reply::Now(RemotingCommand::response(0))).start();
     let mut raw = server.connect();
     let bytes = frames(&[request(11, 1)]);
     // Whole ones, each with the beginning of the next, are never too late.
@@ -117,7 +117,7 @@ async fn a_peer_that_does_not_end_its_frame_is_cut_off() {
         sleep(40 * SECOND).await;
         raw.stream.write_all(&bytes[5..]).await.unwrap();
     }
-    assert!(ended.lock().unwrap().is_empty());
+    assert!(server.take_reasons().is_empty());
     let began = Instant::now();
     for byte in &bytes[..bytes.len() - 1] {
         if raw.stream.write_all(&[*byte]).await.is_err() {
@@ -125,14 +125,15 @@ async fn a_peer_that_does_not_end_its_frame_is_cut_off() {
         }
         sleep(2 * SECOND).await;
     }
-    assert_eq!(*ended.lock().unwrap(), [CloseReason::SlowWriter(60 * SECOND)]);
+    assert_eq!(server.take_reasons(), [CloseReason::SlowWriter(60 * SECOND)]);
     assert!(began.elapsed() < 65 * SECOND, "{:?}", began.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_reads_slowly_but_steadily_gets_everything() {
-    let (server, _) =
-        answering(|_, _| Reply::Now(RemotingCommand::response(0).with_body(vec![7; 10_000])));
+    let server =
+        answering(|_, _| Reply::Now(RemotingCommand::response(0).with_body(vec![7; 10_000])))
+            .start();
     let mut raw = server.connect();
     raw.send(&request(11, 1)).await;
     let mut read = Vec::new();
@@ -147,7 +148,7 @@ async fn a_peer_that_reads_slowly_but_steadily_gets_everything() {
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_answers_what_was_begun_and_begins_nothing() {
-    let (server, ended) = answering(after_code_ms);
+    let mut server = answering(after_code_ms).start();
     let mut raw = server.connect();
     let mut resting = server.connect();
     raw.send(&request(2000, 1)).await;
@@ -159,27 +160,27 @@ async fn a_shutdown_answers_what_was_begun_and_begins_nothing() {
     assert_eq!(raw.receive().await.unwrap().opaque, 1);
     assert_eq!(raw.receive().await, None);
     server.shut_down().await;
-    assert_eq!(*ended.lock().unwrap(), [CloseReason::Drained, CloseReason::Drained]);
+    assert_eq!(server.take_reasons(), [CloseReason::Drained, CloseReason::Drained]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_ends_even_when_an_answer_does_not_come() {
     let limits = ServerLimits { drain: 3 * SECOND, ..ServerLimits::default() };
-    let (server, ended) =
-        answering_within(limits, |_, _| Reply::Later(Box::pin(std::future::pending())));
+    let mut server =
+        answering(|_, _| Reply::Later(Box::pin(std::future::pending()))).start_within(limits);
     let mut raw = server.connect();
     raw.send(&request(11, 1)).await;
     sleep(SECOND).await;
     let began = Instant::now();
     server.shut_down().await;
     assert_eq!(began.elapsed().as_secs(), 3);
-    assert_eq!(*ended.lock().unwrap(), [CloseReason::Requested]);
+    assert_eq!(server.take_reasons(), [CloseReason::Requested]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn connections_beyond_the_bound_wait_for_a_place() {
     let limits = ServerLimits { max_connections: 1, ..ServerLimits::default() };
-    let (server, _) = answering_within(limits, echo);
+    let server = answering(echo).start_within(limits);
     let mut first = server.connect();
     first.ask(&request(105, 1)).await;
     let mut second = server.connect();
@@ -193,12 +194,13 @@ async fn connections_beyond_the_bound_wait_for_a_place() {
 async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
     let silence = Some(2 * SECOND);
     let limits = ServerLimits { max_connections: 3, silence, ..ServerLimits::default() };
-    let (server, ended) = answering_within(limits, |connection, request| {
+    let server = answering(|connection, request| {
         if request.code == 103 {
             connection.keep();
         }
         echo(connection, request)
-    });
+    })
+    .start_within(limits);
     let ask = async |raw: &mut Raw, code| {
         raw.send(&request(code, 7)).await;
         timeout(3 * SECOND, raw.receive()).await.expect("it is served").expect("it is open")
@@ -212,10 +214,10 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
         ask(&mut busy, 105).await;
         sleep(SECOND).await;
     }
-    assert!(ended.lock().unwrap().is_empty(), "nobody needs a place");
+    assert!(server.take_reasons().is_empty(), "nobody needs a place");
     let mut new = server.connect();
     ask(&mut new, 105).await;
-    assert_eq!(*ended.lock().unwrap(), [CloseReason::Drained]);
+    assert_eq!(server.take_reasons(), [CloseReason::Drained]);
     assert_eq!(silent.receive().await, None);
     // The next one waits until one of those that ask has been silent for as long.
     let mut next = server.connect();
@@ -234,7 +236,7 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
 
 #[tokio::test(start_paused = true)]
 async fn what_is_no_frame_closes_the_connection_after_earlier_answers() {
-    let (server, ended) = answering(echo);
+    let server = answering(echo).start();
     for (bytes, expected) in [
         (&[0x7F; 8][..], "over the limit"),
         (&[0, 0, 0, 6, 0, 0, 0, 2, b'{', b'!'], "cannot be read"),
@@ -244,14 +246,14 @@ async fn what_is_no_frame_closes_the_connection_after_earlier_answers() {
         raw.stream.write_all(bytes).await.unwrap();
         assert_eq!(raw.receive().await.unwrap().opaque, 1);
         assert_eq!(raw.receive().await, None);
-        let reason = ended.lock().unwrap().pop().unwrap().to_string();
+        let reason = server.take_reasons().pop().unwrap().to_string();
         assert!(reason.contains(expected), "{reason}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn peers_of_other_protocols_are_told_so_in_their_own() {
-    let (server, ended) = answering(echo);
+    let server = answering(echo).start();
     let hello = [&[0x16, 0x03, 0x01, 0x07, 0x00, 0x01][..], &[0xAA; 1786]].concat();
     let cookies = format!("GET /v1/topics HTTP/1.1\r\ncookie: {}\r\n\r\n", "c".repeat(20_000));
     for (bytes, expected, protocol) in [
@@ -259,7 +261,7 @@ async fn peers_of_other_protocols_are_told_so_in_their_own() {
         (cookies.as_bytes(), b"HTTP/1.1 400 Bad Request\r\n", OtherProtocol::Http),
         (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", b"HTTP/1.1 400 Bad Request\r\n", OtherProtocol::Http),
     ] {
-        let mut stream = server.net.connect().unwrap();
+        let mut stream = server.at.connect();
         // All that it says is taken from it, so that nothing resets the connection before it has read.
         stream.write_all(bytes).await.unwrap();
         let mut answer = Vec::new();
@@ -273,21 +275,21 @@ async fn peers_of_other_protocols_are_told_so_in_their_own() {
         }
         drop(stream);
         sleep(SECOND).await;
-        assert_eq!(ended.lock().unwrap().pop(), Some(CloseReason::OtherProtocol(protocol)));
+        assert_eq!(server.take_reasons().pop(), Some(CloseReason::OtherProtocol(protocol)));
     }
     // Who does not end its side is not waited for.
-    let mut raw = server.net.connect().unwrap();
+    let mut raw = server.at.connect();
     raw.write_all(b"GET ").await.unwrap();
     sleep(2 * SECOND).await;
-    assert_eq!(ended.lock().unwrap().len(), 1);
+    assert_eq!(server.take_reasons().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_answer_over_the_limit_becomes_an_error() {
     let limits = limits(|limits| limits.frame.max_frame_bytes = 1000);
-    let (server, _) = answering_within(limits, |_, _| {
-        Reply::Now(RemotingCommand::response(0).with_body(vec![0; 2000]))
-    });
+    let server =
+        answering(|_, _| Reply::Now(RemotingCommand::response(0).with_body(vec![0; 2000])))
+            .start_within(limits);
     let mut raw = server.connect();
     let answer = raw.ask(&request(11, 9)).await;
     assert_eq!((answer.code, answer.opaque), (response::SYSTEM_ERROR, 9));
@@ -297,10 +299,11 @@ async fn an_answer_over_the_limit_becomes_an_error() {
 #[tokio::test(start_paused = true)]
 async fn a_handler_that_panics_costs_its_connection_only() {
     let limits = ServerLimits { max_connections: 2, ..ServerLimits::default() };
-    let (server, ended) = answering_within(limits, |connection, request| match request.code {
+    let server = answering(|connection, request| match request.code {
         666 => panic!("on purpose"),
         _ => echo(connection, request),
-    });
+    })
+    .start_within(limits);
     let mut good = server.connect();
     for _ in 0..3 {
         let mut bad = server.connect();
@@ -308,14 +311,13 @@ async fn a_handler_that_panics_costs_its_connection_only() {
         assert_eq!(bad.receive().await, None);
     }
     assert_eq!(good.ask(&request(105, 2)).await.opaque, 2);
-    assert_eq!(*ended.lock().unwrap(), vec![CloseReason::Panicked; 3]);
+    assert_eq!(server.take_reasons(), vec![CloseReason::Panicked; 3]);
 }
 
 #[tokio::test]
 async fn over_tcp_many_requests_in_one_write_are_all_answered() {
-    let (address, stop, done) =
-        start_on_tcp(Recording { answer: echo, ended: Arc::default() }).await;
-    let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
+    let mut server = answering(echo).start_on_tcp(PortSecurity::Plain).await;
+    let mut stream = tokio::net::TcpStream::connect(&server.at).await.unwrap();
     let requests = (0..5000).map(|opaque| request(105, opaque).with_body(vec![opaque as u8; 300]));
     let bytes = frames(&requests.collect::<Vec<_>>());
     let (mut reader, mut writer) = stream.split();
@@ -328,8 +330,7 @@ async fn over_tcp_many_requests_in_one_write_are_all_answered() {
     };
     let (wrote, ()) = tokio::join!(writer.write_all(&bytes), read);
     wrote.unwrap();
-    stop.cancel();
-    timeout(10 * SECOND, done).await.unwrap().unwrap();
-    let error = tokio::net::TcpStream::connect(address).await.unwrap_err();
+    timeout(10 * SECOND, server.shut_down()).await.unwrap();
+    let error = tokio::net::TcpStream::connect(&server.at).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
 }

@@ -1,11 +1,12 @@
 //! Reads the files of golden frames.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 
 use bytes::BytesMut;
 use signpost_remoting::{FrameCodec, RemotingCommand};
 use tokio_util::codec::Decoder as _;
+
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden");
 
 /// One file.
 pub(crate) struct Capture {
@@ -18,15 +19,8 @@ pub(crate) struct Capture {
 
 impl Capture {
     pub(crate) fn all() -> Vec<Self> {
-        let mut files: Vec<PathBuf> =
-            fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().path()).collect();
-        files.retain(|file| file.extension().is_some_and(|extension| extension == "txt"));
-        files.sort();
-        files.iter().map(|file| Self::read(file)).collect()
-    }
-
-    pub(crate) fn load(name: &str) -> Self {
-        Self::read(&folder().join(format!("{name}.txt")))
+        let files = fs::read_dir(FOLDER).unwrap().map(|entry| entry.unwrap().file_name());
+        files.filter_map(|file| file.to_str()?.strip_suffix(".txt").map(Self::load)).collect()
     }
 
     pub(crate) fn commands(&self) -> impl Iterator<Item = &RemotingCommand> {
@@ -38,8 +32,8 @@ impl Capture {
         &self.answer.as_ref().expect("it has an answer").body
     }
 
-    fn read(file: &Path) -> Self {
-        let name = file.file_stem().unwrap().to_str().unwrap().to_owned();
+    pub(crate) fn load(name: &str) -> Self {
+        let file = format!("{FOLDER}/{name}.txt");
         let text = fs::read_to_string(file).unwrap_or_else(|error| panic!("{name}: {error}"));
         let (mut request_bytes, mut answer_bytes) = (Vec::new(), Vec::new());
         let mut section: Option<&mut Vec<u8>> = None;
@@ -54,13 +48,9 @@ impl Capture {
                 _ => panic!("{name}: what is `{word}`?"),
             }
         }
-        let answer = (!answer_bytes.is_empty()).then(|| command(&name, &answer_bytes));
-        Self { request: command(&name, &request_bytes), name, request_bytes, answer }
+        let answer = (!answer_bytes.is_empty()).then(|| command(name, &answer_bytes));
+        Self { request: command(name, &request_bytes), name: name.into(), request_bytes, answer }
     }
-}
-
-fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
 }
 
 fn command(name: &str, bytes: &[u8]) -> RemotingCommand {

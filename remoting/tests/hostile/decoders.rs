@@ -28,9 +28,11 @@ pub(crate) enum Form {
 }
 
 /// Reads bytes; says whether it took them.
+pub(crate) type Decode = fn(&[u8]) -> bool;
+
 pub(crate) struct Decoder {
     pub(crate) name: &'static str,
-    pub(crate) decode: fn(&[u8]) -> bool,
+    pub(crate) decode: Decode,
     pub(crate) good: Vec<u8>,
     pub(crate) form: Form,
     /// Takes any text; then no input is malformed.
@@ -39,12 +41,7 @@ pub(crate) struct Decoder {
     pub(crate) zlib: bool,
 }
 
-fn decoder(
-    name: &'static str,
-    form: Form,
-    decode: fn(&[u8]) -> bool,
-    good: impl Into<Vec<u8>>,
-) -> Decoder {
+fn decoder(name: &'static str, form: Form, decode: Decode, good: impl Into<Vec<u8>>) -> Decoder {
     Decoder { name, decode, good: good.into(), form, refuses: true, zlib: false }
 }
 
@@ -141,29 +138,15 @@ fn messages() -> [Decoder; 4] {
         let without = properties::without(&text, "TAGS");
         properties::get(&without, "TAGS").is_none() && properties::get(&text, "KEYS").is_some()
     };
+    let is_records: Decode = |body| StoredMessage::decode_all(Bytes::copy_from_slice(body)).is_ok();
+    let is_batch: Decode = |body| batch::decode(Bytes::copy_from_slice(body), 1024).is_ok();
+    let is_id: Decode = |id| str::from_utf8(id).is_ok_and(|id| id::parse_offset_id(id).is_some());
+    let properties = decoder("properties", Form::Binary, read_properties, "TAGS\x01A\x02KEYS\x01k");
     [
-        decoder(
-            "message records",
-            Form::Binary,
-            |body| StoredMessage::decode_all(Bytes::copy_from_slice(body)).is_ok(),
-            records,
-        ),
-        decoder(
-            "batch",
-            Form::Binary,
-            |body| batch::decode(Bytes::copy_from_slice(body), 1024).is_ok(),
-            entries,
-        ),
-        Decoder {
-            refuses: false,
-            ..decoder("properties", Form::Binary, read_properties, &b"TAGS\x01A\x02KEYS\x01k"[..])
-        },
-        decoder(
-            "offset id",
-            Form::Binary,
-            |id| std::str::from_utf8(id).is_ok_and(|id| id::parse_offset_id(id).is_some()),
-            id::offset_id(host, 198),
-        ),
+        decoder("message records", Form::Binary, is_records, records),
+        decoder("batch", Form::Binary, is_batch, entries),
+        Decoder { refuses: false, ..properties },
+        decoder("offset id", Form::Binary, is_id, id::offset_id(host, 198)),
     ]
 }
 

@@ -11,8 +11,7 @@ use signpost_remoting::body::{
 };
 use signpost_remoting::namesrv::RegisterBrokerHeader;
 
-/// Reads bytes; says whether it took them.
-pub(crate) type Decode = fn(&[u8]) -> bool;
+use crate::decoders::Decode;
 
 /// One body.
 pub(crate) struct Large {

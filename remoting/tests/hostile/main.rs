@@ -48,15 +48,6 @@ const BESIDES_BYTES: usize = 64 * 1024;
 /// Malformed inputs for each decoder, at least.
 const MALFORMED: usize = 200;
 
-/// What one decoder did.
-#[derive(Default)]
-struct Count {
-    inputs: usize,
-    refused: usize,
-    /// The most bytes that one input took, and what was received of it.
-    worst: (usize, usize),
-}
-
 #[test]
 fn nothing_panics_and_nothing_swells() {
     let _alone = lock(&ONE_AT_A_TIME);
@@ -72,18 +63,9 @@ fn nothing_panics_and_nothing_swells() {
             Form::Binary if decoder.zlib => &zlib,
             Form::Binary | Form::Fields => &[],
         };
-        let count = judge(&decoder, all.iter().chain(dense), &mut swollen);
-        let name = decoder.name;
-        println!(
-            "{name}: {} inputs, {} refused, most {} bytes for {}",
-            count.inputs, count.refused, count.worst.0, count.worst.1
-        );
-        // What takes any text refuses none.
-        let malformed = if decoder.refuses { count.refused } else { count.inputs };
-        assert!(malformed >= MALFORMED, "{name}: only {malformed} were bad");
         decoders += 1;
-        count_of_inputs += count.inputs;
-        refused += count.refused;
+        count_of_inputs += all.len() + dense.len();
+        refused += judge(&decoder, all.iter().chain(dense), &mut swollen);
     }
     println!("{decoders} decoders, {count_of_inputs} inputs, {refused} refused");
     assert!(swollen.is_empty(), "{} swell:\n{}", swollen.len(), swollen.join("\n"));
@@ -109,25 +91,27 @@ fn inflated_bytes(input: &[u8], max_bytes: usize) -> usize {
     inflated.len()
 }
 
+/// Has a decoder read these inputs, and notes the first that take too much memory. Returns how many it has refused.
 fn judge<'a>(
     decoder: &Decoder,
     inputs: impl Iterator<Item = &'a Vec<u8>>,
     swollen: &mut Vec<String>,
-) -> Count {
+) -> usize {
     let Decoder { name, decode, good, zlib, .. } = decoder;
     assert!(decode(good), "{name} takes what is good");
-    let mut count = Count::default();
-    let mut said = 0;
+    let (mut count, mut refused, mut said) = (0, 0, 0);
+    // The most bytes that one input took, and what was received of it.
+    let mut worst = (0, 0);
     for input in inputs {
         let received =
             input.len().max(if *zlib { inflated_bytes(input, INFLATED_BYTES_MAX) } else { 0 });
         let (taken, took) = measured(&MEMORY, || decode(input));
-        count.inputs += 1;
-        count.refused += usize::from(!taken);
+        count += 1;
+        refused += usize::from(!taken);
         let share = |(took, bytes): (usize, usize)| took as f64 / bytes.max(1) as f64;
         let this = (took, received);
-        if took > BESIDES_BYTES && share(this) > share(count.worst) {
-            count.worst = this;
+        if took > BESIDES_BYTES && share(this) > share(worst) {
+            worst = this;
         }
         if took > FACTOR * received + BESIDES_BYTES && said < 3 {
             said += 1;
@@ -135,5 +119,9 @@ fn judge<'a>(
             swollen.push(format!("{name}: {took} bytes for {received}: {shown}"));
         }
     }
-    count
+    println!("{name}: {count} inputs, {refused} refused, most {} bytes for {}", worst.0, worst.1);
+    // What takes any text refuses none.
+    let malformed = if decoder.refuses { refused } else { count };
+    assert!(malformed >= MALFORMED, "{name}: only {malformed} were bad");
+    refused
 }

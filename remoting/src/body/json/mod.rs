@@ -7,7 +7,6 @@
 //!
 //! Source: RocketMQ `RemotingSerializable`, `ClientRequestProcessor`.
 
-mod allowance;
 mod entries;
 mod scalar;
 mod unquoted_keys;
@@ -19,8 +18,7 @@ use serde::de::DeserializeOwned;
 use serde_json::ser::{CharEscape, CompactFormatter, Formatter, Serializer};
 use serde_json::value::RawValue;
 
-pub(super) use self::allowance::Allowance;
-pub(super) use self::entries::{Object, exactly, list, object, table, table_by};
+pub(super) use self::entries::{Allowance, Object, exactly, list, object, table, table_by};
 pub(super) use self::scalar::Scalar;
 use self::unquoted_keys::JsonSizes;
 use super::BodyError;

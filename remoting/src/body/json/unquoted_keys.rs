@@ -83,7 +83,8 @@ enum Found {
 
 /// Calls `found` for every string and every key without quotes.
 fn walk(text: &[u8], mut found: impl FnMut(Found)) -> Result<(), BodyError> {
-    let mut nesting = Nesting::default();
+    // The first byte of each object and list that has begun and not ended.
+    let (mut open, mut depth) = ([0; DEPTH_MAX], 0_usize);
     let mut key_next = false;
     let mut at = 0;
     while let Some(&byte) = text.get(at) {
@@ -95,19 +96,17 @@ fn walk(text: &[u8], mut found: impl FnMut(Found)) -> Result<(), BodyError> {
                 at = end;
                 continue;
             }
-            b'{' => {
-                nesting.enter(true)?;
-                key_next = true;
-            }
-            b'[' => {
-                nesting.enter(false)?;
-                key_next = false;
+            b'{' | b'[' => {
+                *open.get_mut(depth).ok_or(BodyError::TooDeep { limit: DEPTH_MAX })? = byte;
+                depth += 1;
+                key_next = byte == b'{';
             }
             b'}' | b']' => {
-                nesting.leave();
+                // If more end than have begun, serde_json refuses the text.
+                depth = depth.saturating_sub(1);
                 key_next = false;
             }
-            b',' => key_next = nesting.in_object(),
+            b',' => key_next = open[..depth].last() == Some(&b'{'),
             _ if key_next && is_key_byte(byte) => {
                 let end = at + text[at..].iter().take_while(|byte| is_key_byte(**byte)).count();
                 found(Found::UnquotedKey(at..end));
@@ -138,35 +137,6 @@ fn after_string(text: &[u8], start: usize) -> (usize, bool) {
         }
     }
     (text.len(), escaped)
-}
-
-/// The objects and lists that have begun and not ended, with one bit for each, which is set for objects.
-#[derive(Default)]
-struct Nesting {
-    depth: usize,
-    objects: u64,
-}
-
-impl Nesting {
-    fn enter(&mut self, object: bool) -> Result<(), BodyError> {
-        const { assert!(DEPTH_MAX <= u64::BITS as usize) };
-        if self.depth == DEPTH_MAX {
-            return Err(BodyError::TooDeep { limit: DEPTH_MAX });
-        }
-        self.depth += 1;
-        self.objects = self.objects << 1 | u64::from(object);
-        Ok(())
-    }
-
-    /// If more end than have begun, serde_json refuses the text.
-    fn leave(&mut self) {
-        self.depth = self.depth.saturating_sub(1);
-        self.objects >>= 1;
-    }
-
-    fn in_object(&self) -> bool {
-        self.objects & 1 == 1
-    }
 }
 
 #[cfg(test)]

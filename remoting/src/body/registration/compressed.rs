@@ -11,7 +11,7 @@
 //! Integers are big-endian. The layout has no `topicSysFlag` and no `order`.
 //! Source: RocketMQ `RegisterBrokerBody.encode` and `decode`, `TopicConfig.encode`.
 
-use std::io::{Read as _, Write as _};
+use std::io::{self, Read as _, Write};
 
 use flate2::Compression;
 use flate2::bufread::ZlibDecoder;
@@ -33,7 +33,10 @@ pub(super) fn decode(
     version: i32,
     inflated_bytes_max: usize,
 ) -> Result<RegisterBody, BodyError> {
-    let inflated = inflate(body, inflated_bytes_max)?;
+    // The buffer grows by doubling, so that it takes up to three times the inflated bytes.
+    let mut inflated = Vec::new();
+    inflate(body, inflated_bytes_max, &mut inflated)?;
+    inflated.shrink_to_fit();
     let allowance = Allowance::of(inflated.len());
     allowance.take(inflated.len()).map_err(json::refused)?;
     let mut rest = Rest(&inflated);
@@ -50,31 +53,16 @@ pub(super) fn decode(
     Ok(RegisterBody { topics, data_version, filter_servers, mapping_infos })
 }
 
-fn inflate(body: &[u8], max_bytes: usize) -> Result<Vec<u8>, BodyError> {
-    let mut inflated = Vec::new();
-    // The buffer grows by doubling, so that it takes up to three times the inflated bytes.
-    within(max_bytes, |readable| {
-        ZlibDecoder::new(body).take(readable).read_to_end(&mut inflated).map(|bytes| bytes as u64)
-    })?;
-    inflated.shrink_to_fit();
-    Ok(inflated)
-}
-
-/// Counts the bytes to which a body inflates, without keeping them.
-pub(super) fn inflated_bytes(body: &[u8], max_bytes: usize) -> Result<usize, BodyError> {
-    within(max_bytes, |readable| {
-        std::io::copy(&mut ZlibDecoder::new(body).take(readable), &mut std::io::sink())
-    })
-}
-
-/// Has `inflate` produce at most `max_bytes`, and returns how many it has produced.
-fn within(
+/// Inflates a body to at most `max_bytes`, and returns how many bytes it has written.
+pub(super) fn inflate(
+    body: &[u8],
     max_bytes: usize,
-    inflate: impl FnOnce(u64) -> std::io::Result<u64>,
+    to: &mut impl Write,
 ) -> Result<usize, BodyError> {
     // One more byte shows whether the body is larger than allowed.
     let readable = u64::try_from(max_bytes).unwrap_or(u64::MAX).saturating_add(1);
-    let bytes = inflate(readable).map_err(|error| BodyError::Zlib(error.to_string()))?;
+    let copied = io::copy(&mut ZlibDecoder::new(body).take(readable), to);
+    let bytes = copied.map_err(|error| BodyError::Zlib(error.to_string()))?;
     match usize::try_from(bytes) {
         Ok(bytes) if bytes <= max_bytes => Ok(bytes),
         _ => Err(BodyError::TooLarge { limit: max_bytes }),

@@ -75,7 +75,7 @@ impl RegisterBody {
     ) -> Result<usize, BodyError> {
         match body.first() {
             Some(&ZLIB_FIRST_BYTE) if version >= REGISTER_BODY_VERSION => {
-                compressed::inflated_bytes(body, inflated_bytes_max)
+                compressed::inflate(body, inflated_bytes_max, &mut std::io::sink())
             }
             _ => Ok(body.len()),
         }

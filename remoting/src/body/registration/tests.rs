@@ -42,13 +42,9 @@ fn part(bytes: &[u8]) -> Vec<u8> {
 }
 
 prop_compose! {
-    fn config()(
-        ints in prop::array::uniform4(any::<i32>()), order: bool,
-    ) -> TopicConfig {
+    fn config()(ints in any::<[i32; 4]>(), order: bool) -> TopicConfig {
         let [read_queue_nums, write_queue_nums, perm, topic_sys_flag] = ints;
-        TopicConfig {
-            read_queue_nums, write_queue_nums, perm, topic_sys_flag, order,
-        }
+        TopicConfig { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order }
     }
 }
 
@@ -64,20 +60,14 @@ prop_compose! {
     }
 }
 
-fn version() -> impl Strategy<Value = DataVersion> {
-    any::<(i64, i64, i64)>().prop_map(|(state_version, counter, timestamp_ms)| DataVersion {
-        state_version,
-        counter,
-        timestamp_ms,
-    })
-}
-
 prop_compose! {
     fn body()(
-        topics in prop::collection::btree_map("[^ ]{1,10}", config(), 0..6), data_version in version(),
+        topics in prop::collection::btree_map("[^ ]{1,10}", config(), 0..6),
+        (state_version, counter, timestamp_ms) in any::<(i64, i64, i64)>(),
         filter_servers in prop::option::of(prop::collection::vec(".{0,8}", 0..3)),
         mappings in prop::collection::btree_map(".{0,8}", mapping(), 0..3),
     ) -> RegisterBody {
+        let data_version = DataVersion { state_version, counter, timestamp_ms };
         let named = mappings.into_iter().map(|(topic, info)| {
             (topic.clone(), TopicQueueMappingInfo { topic, ..info })
         });

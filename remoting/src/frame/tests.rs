@@ -1,12 +1,9 @@
-//! Frames: round trips of both header kinds, every cut, and hostile lengths.
+//! Frames: round trips of both header kinds, every cut, hostile lengths, and prepared answers.
 
-use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
-use signpost_remoting::{
-    ExtFields, FrameCodec, FrameError, FrameLimits, HeaderKind, Language, OtherProtocol,
-    RemotingCommand,
-};
-use tokio_util::codec::{Decoder, Encoder};
+
+use super::*;
+use crate::{ExtFields, Language, response};
 
 prop_compose! {
     fn command()(
@@ -115,14 +112,50 @@ fn the_largest_frame_goes_and_one_byte_more_does_not() {
 }
 
 #[test]
-fn fields_are_signed_in_the_order_they_are_kept() {
-    let fields: ExtFields = [("topic", "T"), ("AccessKey", "k"), ("a", "1")].into_iter().collect();
-    let values: String = fields.iter().map(|(_, value)| value).collect();
-    assert_eq!(values, "k1T");
+fn a_large_frame_leaves_no_large_buffer_and_the_next_frame_whole() {
+    let bodies = [vec![1; REUSED_BYTES_MAX], vec![2; 100]];
+    let commands = bodies.clone().map(|body| RemotingCommand::request(103).with_body(body));
+    let (mut codec, mut buffer) = (FrameCodec::default(), encode(&commands));
+    for body in bodies {
+        let command = codec.decode(&mut buffer).expect("a frame").expect("whole");
+        assert!(command.body == body);
+    }
+    assert!(!buffer.try_reclaim(REUSED_BYTES_MAX));
+}
+
+/// Writes a prepared answer behind other bytes, which must stay. Returns its frame, unless it is refused.
+fn prepared(limits: FrameLimits, answer: &RemotingCommand) -> Option<BytesMut> {
+    let (prepared, codec) = (Prepared::new(answer).expect("fits"), FrameCodec::new(limits));
+    assert_eq!(prepared.code(), answer.code);
+    let mut bytes = BytesMut::from("before");
+    let put =
+        codec.encode_prepared(&prepared, answer.opaque, answer.header, &answer.body, &mut bytes);
+    assert_eq!(bytes.split_to("before".len()), "before");
+    assert_eq!(put.is_err(), bytes.is_empty());
+    put.ok().map(|()| bytes)
 }
 
 #[test]
-fn an_empty_body_is_no_body() {
-    let mut bytes = encode(&[RemotingCommand::request(105).with_body(Bytes::new())]);
-    assert!(FrameCodec::default().decode(&mut bytes).unwrap().unwrap().body.is_empty());
+fn a_prepared_answer_has_the_same_bytes_and_limits_as_another() {
+    let roomy = FrameLimits::default();
+    let ext = ExtFields::new().with("opaque", "\"opaque\":1").with("other", "é");
+    let plain = RemotingCommand::response(response::SUCCESS);
+    let wordy = RemotingCommand::error(response::SYSTEM_ERROR, ",\"opaque\":7").with_ext(ext);
+    for response in [plain, wordy] {
+        for kind in [HeaderKind::Json, HeaderKind::Binary] {
+            for (opaque, body) in [(0, ""), (7, "{}"), (i32::MAX, "b"), (i32::MIN, "body")] {
+                let mut answer = response.clone().with_body(body);
+                answer.mark_response_to(opaque, kind);
+                let frame = encode(std::slice::from_ref(&answer));
+                let (whole, header) = (frame.len(), frame.len() - HEADER_START - body.len());
+                for (limits, expected) in [
+                    (FrameLimits { max_frame_bytes: whole, ..roomy }, Some(frame)),
+                    (FrameLimits { max_frame_bytes: whole - 1, ..roomy }, None),
+                    (FrameLimits { max_header_bytes: header - 1, ..roomy }, None),
+                ] {
+                    assert_eq!(prepared(limits, &answer), expected, "{answer:?}");
+                }
+            }
+        }
+    }
 }

@@ -1,25 +1,20 @@
 //! Accepted sockets, and ports that speak TLS.
 
-use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::sync::Arc;
 
-use bytes::BytesMut;
+use signpost_remoting::connection::CloseReason;
+use signpost_remoting::server::Listener;
+use signpost_remoting::{
+    Client, ClientOptions, Connection, DialTls, RemotingCommand, Reply, SigningKey, response,
+};
 use signpost_testkit::certificates::TestAuthority;
-use signpost_testkit::wait::until;
-use signpost_tls::{PortSecurity, ServerCheck, TlsClient, TlsStream};
+use signpost_tls::{PortSecurity, ServerCheck, TlsClient, TlsKeys, TlsStream};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
 
-use super::{Listener, SecuredListener, ServerLimits, serve};
-use crate::client::DialTls;
-use crate::connection::{CloseReason, Connection, Ended, Handler, Reply};
-use crate::{Client, ClientOptions, FrameCodec, RemotingCommand, SigningKey, response};
-
-const PATIENCE: Duration = Duration::from_secs(10);
+use crate::SECOND;
+use crate::net::{Running, answering, frames, request};
 
 #[tokio::test]
 async fn accepted_connections_have_keepalive() {
@@ -34,51 +29,26 @@ async fn accepted_connections_have_keepalive() {
 
 /// Answers with what it knows of a connection: its origin, whether it is encrypted, and the client's names. A request
 /// with a body is answered with a body of 4 MiB, and a signed one with its access key.
-#[derive(Clone, Default)]
-struct WhoIsThere {
-    ended: Arc<Mutex<Vec<CloseReason>>>,
-}
-
-impl Handler for WhoIsThere {
-    fn trusts_proxy(&self, _peer: SocketAddr) -> bool {
-        true
-    }
-
-    fn request(&self, connection: &Connection, request: RemotingCommand) -> Reply {
-        let (origin, tls) = (connection.origin().ip(), connection.tls());
-        let body = if !request.body.is_empty() {
-            vec![7; 4 << 20]
-        } else if key().has_signed(&request) {
-            key().access_key().into()
-        } else {
-            format!("{origin} {} {:?}", tls.is_encrypted(), tls.names()).into_bytes()
-        };
-        Reply::Now(RemotingCommand::response(response::SUCCESS).with_body(body))
-    }
-
-    fn ended(&self, _connection: &Connection, ended: &Ended) {
-        self.ended.lock().unwrap().push(ended.reason.clone());
-    }
+fn who_is_there(connection: &Connection, request: RemotingCommand) -> Reply {
+    let (origin, tls) = (connection.origin().ip(), connection.tls());
+    let body = if !request.body.is_empty() {
+        vec![7; 4 << 20]
+    } else if key().has_signed(&request) {
+        key().access_key().into()
+    } else {
+        format!("{origin} {} {:?}", tls.is_encrypted(), tls.names()).into_bytes()
+    };
+    Reply::Now(RemotingCommand::response(response::SUCCESS).with_body(body))
 }
 
 fn key() -> SigningKey {
     SigningKey::new("signpost-example", "not-a-real-secret")
 }
 
-struct Server {
-    address: String,
-    handler: WhoIsThere,
-    stop: CancellationToken,
-    done: JoinHandle<()>,
-}
-
-async fn start(security: PortSecurity) -> Server {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let (handler, stop) = (WhoIsThere::default(), CancellationToken::new());
-    let listener = SecuredListener::new(listener, security);
-    let serving = serve(listener, Arc::new(handler.clone()), ServerLimits::default(), stop.clone());
-    Server { address, handler, stop, done: tokio::spawn(serving) }
+async fn start(security: PortSecurity) -> Running<String> {
+    let mut handler = answering(who_is_there);
+    handler.proxy = Some([127, 0, 0, 1].into());
+    handler.start_on_tcp(security).await
 }
 
 fn client(tls: Option<(&TlsClient, DialTls)>) -> Client {
@@ -89,10 +59,10 @@ fn client(tls: Option<(&TlsClient, DialTls)>) -> Client {
     })
 }
 
-impl Server {
+impl Running<String> {
     /// The answer to a request, or what went wrong.
     async fn asked_by(&self, client: &Client) -> Result<RemotingCommand, String> {
-        let answer = client.invoke(&self.address, RemotingCommand::request(105), PATIENCE).await;
+        let answer = client.invoke(&self.at, request(105, 0), 10 * SECOND).await;
         answer.map_err(|error| error.to_string())
     }
 }
@@ -150,34 +120,29 @@ async fn a_server_that_is_not_trusted_gets_no_request() {
     }
 }
 
-/// Sends a request with this body over a TLS connection of its own, which begins with these bytes in plain text.
-/// Returns the connection and the length of the answer's frame.
+/// Starts a server, and sends it a request with this body over a TLS connection that begins with `header` in plain text.
+/// Returns the server, the connection, and a buffer for the rest of the answer's frame.
 async fn begin(
-    server: &Server,
-    authority: &TestAuthority,
+    security: fn(TlsKeys) -> PortSecurity,
     header: &[u8],
     body: &'static str,
-) -> (TlsStream<TcpStream>, usize) {
+) -> (Running<String>, TlsStream<TcpStream>, Vec<u8>) {
+    let authority = TestAuthority::new();
+    let server = start(security(authority.keys(&["127.0.0.1"]))).await;
     let tls = TlsClient::new(authority.trust(), ServerCheck::Host);
-    let mut stream = TcpStream::connect(&server.address).await.unwrap();
+    let mut stream = TcpStream::connect(&server.at).await.unwrap();
     stream.write_all(header).await.unwrap();
-    let mut stream = tls.connect(stream, &server.address).await.expect("served");
-    let request = RemotingCommand::request(105).with_body(body);
-    let mut frame = BytesMut::new();
-    FrameCodec::default().encode_into(&request, &mut frame).unwrap();
-    stream.write_all(&frame).await.unwrap();
+    let mut stream = tls.connect(stream, &server.at).await.expect("served");
+    stream.write_all(&frames(&[request(105, 0).with_body(body)])).await.unwrap();
     stream.flush().await.unwrap();
     let length = stream.read_u32().await.expect("an answer");
-    (stream, length as usize)
+    (server, stream, vec![0; length as usize])
 }
 
 #[tokio::test]
 async fn a_load_balancer_that_passes_tls_through_names_the_client() {
-    let authority = TestAuthority::new();
-    let server = start(PortSecurity::TlsOnly(authority.keys(&["127.0.0.1"]))).await;
     let header = b"PROXY TCP4 10.1.1.1 10.1.1.2 40000 9876\r\n";
-    let (mut stream, length) = begin(&server, &authority, header, "").await;
-    let mut answer = vec![0; length];
+    let (_server, mut stream, mut answer) = begin(PortSecurity::TlsOnly, header, "").await;
     stream.read_exact(&mut answer).await.expect("the answer");
     assert!(answer.ends_with(b"10.1.1.1 true []"), "{}", answer.escape_ascii());
 }
@@ -185,27 +150,19 @@ async fn a_load_balancer_that_passes_tls_through_names_the_client() {
 /// What TLS has taken and not sent yet must not get lost when the server stops.
 #[tokio::test]
 async fn a_shutdown_sends_all_of_an_encrypted_answer() {
-    let authority = TestAuthority::new();
-    let server = start(PortSecurity::TlsOnly(authority.keys(&["127.0.0.1"]))).await;
-    let (mut stream, length) = begin(&server, &authority, b"", "much").await;
+    let (mut server, mut stream, mut answer) = begin(PortSecurity::TlsOnly, b"", "much").await;
     server.stop.cancel();
-    let mut answer = vec![0; length];
     stream.read_exact(&mut answer).await.expect("it is sent to its end");
     assert!(answer.ends_with(&[7; 1000]));
-    server.done.await.unwrap();
-    assert_eq!(*server.handler.ended.lock().unwrap(), [CloseReason::Drained]);
+    server.shut_down().await;
+    assert_eq!(server.take_reasons(), [CloseReason::Drained]);
 }
 
 /// The process of a broker that ends does not send the last message that TLS asks for.
 #[tokio::test]
 async fn a_client_whose_process_ends_has_closed_the_connection() {
-    let authority = TestAuthority::new();
-    let server = start(PortSecurity::Both(authority.keys(&["127.0.0.1"]))).await;
-    let (mut stream, length) = begin(&server, &authority, b"", "").await;
-    stream.read_exact(&mut vec![0; length]).await.expect("the answer");
+    let (server, mut stream, mut answer) = begin(PortSecurity::Both, b"", "").await;
+    stream.read_exact(&mut answer).await.expect("the answer");
     drop(stream);
-    let reason = until("it is noticed", async || {
-        server.handler.ended.lock().unwrap().pop().ok_or("it is open")
-    });
-    assert_eq!(reason.await, CloseReason::ByPeer);
+    assert_eq!(server.next_end().await.reason, CloseReason::ByPeer);
 }
