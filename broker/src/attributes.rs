@@ -42,24 +42,12 @@ impl TopicAttributes {
         TableFile::open(path, "table of topics' attributes", |_| false).map(Self)
     }
 
-    /// A topic's attributes.
     pub(crate) fn of(&self, topic: &str) -> Attributes {
         self.0.look().topic_attributes.get(topic).cloned().unwrap_or_default()
     }
 
-    /// Replaces a topic's attributes.
     pub(crate) async fn set(&self, topic: &str, attributes: Attributes) -> Result<(), Refused> {
-        let decide = |table: &mut AttributeTable| {
-            table.version += 1;
-            let table = &mut table.topic_attributes;
-            let before = table.remove(topic).unwrap_or_default();
-            let is_changed = before != attributes;
-            if !attributes.is_empty() {
-                table.insert(topic.to_owned(), attributes);
-            }
-            Ok(is_changed.then_some(()))
-        };
-        self.0.change(topic, decide, |_| ()).await.map(drop)
+        self.0.set(topic, Some(attributes).filter(|all| !all.is_empty())).await
     }
 }
 
@@ -73,13 +61,9 @@ pub(crate) fn changed(
     let mut after = before.clone();
     let mut names = Vec::new();
     for change in text.split(',').filter(|change| !change.is_empty()) {
-        let (name, value) = match (change.strip_prefix('+'), change.strip_prefix('-')) {
-            (Some(set), _) => match set.split_once('=') {
-                Some((name, value)) => (name, Some(value)),
-                None => {
-                    return refused(format!("add/alter attribute format is wrong: {change:.64}"));
-                }
-            },
+        let set = change.strip_prefix('+').and_then(|set| set.split_once('='));
+        let (name, value) = match (set, change.strip_prefix('-')) {
+            (Some((name, value)), _) => (name, Some(value)),
             (_, Some(name)) => (name, None),
             _ => return refused(format!("add/alter attribute format is wrong: {change:.64}")),
         };

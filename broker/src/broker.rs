@@ -5,9 +5,10 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use signpost_client::tls::PortSecurity;
 use signpost_client::types::Registration;
 use signpost_client::{
@@ -16,35 +17,30 @@ use signpost_client::{
 use signpost_remoting::message::StoredMessage;
 use signpost_remoting::server::SecuredListener;
 use tokio::net::{TcpListener, lookup_host};
-use tokio::sync::{Mutex as AsyncMutex, mpsc, watch};
+use tokio::sync::{Mutex as AsyncMutex, mpsc};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::attributes::TopicAttributes;
-use crate::clients::Clients;
 use crate::clock::{self, Clock};
 use crate::concurrency_limit::ConcurrencyLimit;
 use crate::config::{BrokerConfig, ConfigError};
-use crate::data_dir::{DataDir, DataDirError, Processes};
+use crate::data_dir::{DataDir, DataDirError};
 use crate::deletions::Deletions;
-use crate::exit::Exit;
 use crate::groups::Groups;
 use crate::held::HeldPulls;
-use crate::locks::QueueLocks;
 use crate::metrics::Metrics;
 use crate::name_cluster::NameCluster;
-use crate::name_replicas::NameReplicas;
+use crate::name_replicas;
 use crate::offsets::Offsets;
 use crate::panics::Panics;
-use crate::replication::{Member, Membership, Replication};
-use crate::running::{self, Listeners, RegistrationMode};
+use crate::replication::{Member, Replication};
+use crate::running::{self, Exit, Listeners, RegistrationMode};
 use crate::schedule::Schedule;
 use crate::service::Service;
 use crate::store::{Recovery, Store, StoreError};
-use crate::topic_changes::TopicChanges;
-use crate::topic_file::TopicFile;
-use crate::topics::TopicTable;
+use crate::topics::TopicFile;
 
 const HA_PORT_ADVICE: &str = "by default slaves are served at the port after --listen: choose another one \
                               with --ha-listen";
@@ -112,30 +108,25 @@ impl Broker {
         let (changes, topic_changes) = mpsc::unbounded_channel();
         let names = client.clone();
         let opened = spawn_blocking(move || open(config, &names, changes)).await;
-        let Opened { mut service, processes, name_replicas, recovery } =
+        let (mut service, recovery, name_replicas) =
             opened.map_err(|panic| io::Error::other(panic.to_string()))??;
 
         let config = &service.config;
-        let (listener, addr) = listen("listen", &config.listen).await?;
+        let (listener, addr) = listen("listen", &config.listen, None).await?;
         let listener = SecuredListener::new(listener, security.clone());
         let advertised = config.advertise.clone().unwrap_or_else(|| addr.to_string());
         let host = advertised.rsplit_once(':').map_or("", |(host, _)| host).to_owned();
         let advertised =
             if advertised.ends_with(":0") { format!("{host}:{}", addr.port()) } else { advertised };
-        let ha_listener = match config.ha_listen_address().filter(|_| config.replicate.is_some()) {
-            Some(address) if config.ha_listen.is_some() => {
-                Some(listen("ha-listen", &address).await?)
-            }
-            Some(address) => Some(listen_beside("ha-listen", &address, HA_PORT_ADVICE).await?),
-            None => None,
-        };
-        let mut stock_slaves = None;
+        let (mut ha_listener, mut stock_slaves) = (None, None);
+        if let Some(address) = config.ha_listen_address().filter(|_| config.replicate.is_some()) {
+            let advice = config.ha_listen.is_none().then_some(HA_PORT_ADVICE);
+            ha_listener = Some(listen("ha-listen", &address, advice).await?);
+        }
         if config.stock_slaves {
             let below = SocketAddr::new(addr.ip(), addr.port().saturating_sub(2)).to_string();
-            stock_slaves = Some(SecuredListener::new(
-                listen_beside("stock-slaves", &below, TOPICS_PORT_ADVICE).await?.0,
-                security.clone(),
-            ));
+            let (listener, _) = listen("stock-slaves", &below, Some(TOPICS_PORT_ADVICE)).await?;
+            stock_slaves = Some(SecuredListener::new(listener, security.clone()));
         }
         let store_host = resolve(&advertised).await.map_err(|source| StartError::Address {
             option: "advertise",
@@ -143,11 +134,11 @@ impl Broker {
             source,
         })?;
         let (metrics_listener, metrics_addr) = match &config.metrics_listen {
-            Some(address) => Some(listen("metrics-listen", address).await?).unzip(),
+            Some(address) => Some(listen("metrics-listen", address, None).await?).unzip(),
             None => (None, None),
         };
 
-        let incarnation = processes.incarnation();
+        let incarnation = service.data_dir.incarnation();
         let mut registration = Registration {
             address: advertised.clone(),
             lease_ttl_ms: config.lease_ttl.map(|ttl| ttl.as_millis() as u64),
@@ -158,19 +149,19 @@ impl Broker {
             registration.ha_address = ha_advertise.or(Some(format!("{host}:{}", ha_addr.port())));
             let log = service.store.stand_by().await?;
             let replication = Arc::new(Replication::new(&name, &security, log.epochs.last()));
-            let lease = watch::Sender::default();
-            (service.replication, service.name_cluster.lease) =
-                (Some(replication.clone()), lease.subscribe());
-            let membership =
-                Membership { client, processes, registration, ha_listener, security, lease };
-            RegistrationMode::InGroup(Box::new(Member::new(&service, replication, membership)))
+            let member =
+                Member::new(&service, &replication, client, registration, ha_listener, security);
+            service.replication = Some(replication);
+            service.name_cluster.lease = member.lease.subscribe();
+            RegistrationMode::InGroup(Box::new(member))
         } else {
             let table = service.topics.table();
             registration.data_version = Some(table.data_version.into());
             registration.topics = table.to_register();
             let identity = BrokerIdentity { cluster, name, id };
             let options = LeaseOptions { incarnation, takeover, seed: None };
-            let keeper = LeaseKeeper::start_on(processes, client, identity, registration, options)
+            let data_dir = service.data_dir.clone();
+            let keeper = LeaseKeeper::start_on(data_dir, client, identity, registration, options)
                 .with_presence();
             service.name_cluster.lease = keeper.status();
             RegistrationMode::Alone(keeper)
@@ -184,7 +175,7 @@ impl Broker {
         let (stop, kill) = (CancellationToken::new(), CancellationToken::new());
         let service = Arc::new(service);
         let listeners = Listeners { clients: listener, metrics: metrics_listener, stock_slaves };
-        let following = service.panics.watch(name_replicas.follow());
+        let following = service.panics.watch(name_replicas);
         tokio::spawn(kill.clone().run_until_cancelled_owned(following));
         let running =
             running::run(listeners, service, registration_mode, topic_changes, stop.clone());
@@ -218,46 +209,38 @@ impl Broker {
     }
 }
 
-/// What a start has read from the disk.
-struct Opened {
-    /// Its `store_host` is not known yet.
-    service: Service,
-    processes: Arc<Processes>,
-    name_replicas: NameReplicas,
-    recovery: Recovery,
-}
-
+/// Reads all that is on the disk. The service's `store_host` is not known yet. The future is that of
+/// [`name_replicas::remember`].
 fn open(
     config: BrokerConfig,
     names: &Client,
     changes: mpsc::UnboundedSender<TopicChange>,
-) -> Result<Opened, StartError> {
+) -> Result<(Service, Recovery, impl Future<Output = ()> + use<>), StartError> {
     let (now_ms, slave_reads_behind) = (clock::wall_ms(), config.slave_reads_limit()?);
-    let data_dir = DataDir::open(&config, now_ms.unsigned_abs())?;
-    let file = |name: &str| data_dir.path.join(name);
-    let prepare = |table: &mut TopicTable| table.add_system_topics(&config);
-    let topics = TopicFile::open(file("topics.json"), config.topics_max, prepare, changes)?;
+    let (data_dir, lock) = DataDir::open(&config, now_ms.unsigned_abs())?;
+    let file = |name: &str| config.data_dir.join(name);
+    let topics = TopicFile::open(file("topics.json"), &config, changes)?;
     let attributes = TopicAttributes::open(file("topicAttributes.json"))?;
-    let deletions_file = file("deletedTopics.json");
     let groups = Groups::open(file("subscriptionGroup.json"), config.groups_max)?;
     let offsets = Arc::new(Offsets::open(file("consumerOffset.json"))?);
     let clock = Arc::new(Clock::open(file("clock"))?);
     let levels_ms = config.delay_levels_ms();
     let mut schedule = Schedule::open(file("delayOffset.json"), levels_ms, clock.clone(), now_ms)?;
-    let name_replicas = NameReplicas::open(file("nameReplicas.json"), names.clone())?;
+    let name_replicas = name_replicas::remember(file("nameReplicas.json"), names.clone())?;
 
     let held_per_connection = config.in_flight_max - config.in_flight_max / 4;
     let held = Arc::new(HeldPulls::new(config.held_pulls_max, held_per_connection));
     let waking = held.clone();
     let wake = Box::new(move |message: &StoredMessage| waking.arrived(message));
-    let options = config.store_options(data_dir.log_id);
+    let options = config.store_options(data_dir.log_id());
     // The store keeps the lock. So, however the broker ends, no other process opens the directory before the thread
     // that writes the log has ended.
-    let (store, recovery) = Store::open(&data_dir.path, options, vec![wake], Some(data_dir.lock))?;
-    schedule.begin_at(recovery.end_offset);
+    let (store, recovery) = Store::open(&config.data_dir, options, vec![wake], Some(lock))?;
+    schedule.log_end = recovery.end_offset.cast_signed();
     let log_start = store.reader().stats().log_start;
-    let deletions = Deletions::open(deletions_file, log_start, recovery.end_offset)?;
+    let deletions = Deletions::open(file("deletedTopics.json"), log_start, recovery.end_offset)?;
     let service = Service {
+        data_dir: Arc::new(data_dir),
         clock,
         reader: store.reader(),
         store,
@@ -267,11 +250,11 @@ fn open(
         attributes,
         deletions,
         name_cluster: NameCluster::new(names, &config.name),
-        topic_changes: AsyncMutex::new(TopicChanges::default()),
+        topic_changes: AsyncMutex::default(),
         groups,
         offsets,
-        clients: Mutex::new(Clients::default()),
-        locks: Mutex::new(QueueLocks::default()),
+        clients: Mutex::default(),
+        locks: Mutex::default(),
         held,
         schedule,
         metrics: Metrics::new(&config.cluster, &config.name, now_ms),
@@ -283,38 +266,30 @@ fn open(
         stopping: AtomicBool::new(false),
         config,
     };
-    Ok(Opened { service, processes: data_dir.processes, name_replicas, recovery })
+    Ok((service, recovery, name_replicas))
 }
 
+/// `advice` is for a port that follows from `--listen`. The operator has not named it, so an error says where it comes from.
 async fn listen(
     option: &'static str,
     address: &str,
+    advice: Option<&str>,
 ) -> Result<(TcpListener, SocketAddr), StartError> {
-    let bound = TcpListener::bind(address).await.and_then(|listener| {
-        let addr = listener.local_addr()?;
-        Ok((listener, addr))
-    });
-    bound.map_err(|source| StartError::Address { option, address: address.to_owned(), source })
-}
-
-/// The same at a port that follows from `--listen`. The operator has not named it, so an error says where it comes from.
-async fn listen_beside(
-    option: &'static str,
-    address: &str,
-    advice: &str,
-) -> Result<(TcpListener, SocketAddr), StartError> {
-    let mut bound = listen(option, address).await;
-    if let Err(StartError::Address { source, .. }) = &mut bound {
-        *source = io::Error::new(source.kind(), format!("{source}; {advice}"));
-    }
-    bound
+    let failed = |mut source: io::Error| {
+        if let Some(advice) = advice {
+            source = io::Error::new(source.kind(), format!("{source}; {advice}"));
+        }
+        StartError::Address { option, address: address.to_owned(), source }
+    };
+    let listener = TcpListener::bind(address).await.map_err(failed)?;
+    let addr = listener.local_addr().map_err(failed)?;
+    Ok((listener, addr))
 }
 
 /// The address that goes into messages: IPv4 if there is one, which every client can read.
 async fn resolve(advertised: &str) -> io::Result<SocketAddr> {
-    let mut found: Vec<_> = lookup_host(advertised).await?.collect();
-    found.sort_by_key(SocketAddr::is_ipv6);
-    let address = found.first().copied().ok_or(io::ErrorKind::NotFound)?;
+    let found = lookup_host(advertised).await?;
+    let address = found.min_by_key(SocketAddr::is_ipv6).ok_or(io::ErrorKind::NotFound)?;
     if address.ip().is_unspecified() {
         let problem = "is no address that clients can dial: set `advertise` to one";
         return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, problem));

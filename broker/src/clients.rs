@@ -152,11 +152,8 @@ impl<C: Clone> Clients<C> {
 
     /// The groups that subscribe to a topic now.
     pub(crate) fn groups_of(&self, topic: &str) -> BTreeSet<String> {
-        let groups = self.consumers.iter();
-        groups
-            .filter(|(_, group)| group.subscriptions.contains_key(topic))
-            .map(|(name, _)| name.clone())
-            .collect()
+        let groups = self.consumers.iter().filter(|(_, of)| of.subscriptions.contains_key(topic));
+        groups.map(|(name, _)| name.clone()).collect()
     }
 
     /// A consumer group as tools are shown it.
@@ -190,11 +187,8 @@ impl<C: Clone> Clients<C> {
 
     /// Members of a consumer group, by client id: all, or only the one of this id.
     pub(crate) fn members(&self, group: &str, client_id: Option<&str>) -> BTreeMap<String, C> {
-        let members = self.consumers.get(group).map(|group| group.members.values());
-        let meant = members
-            .into_iter()
-            .flatten()
-            .filter(|member| client_id.is_none_or(|client_id| member.shown.client_id == client_id));
+        let members = self.consumers.get(group).into_iter().flat_map(|of| of.members.values());
+        let meant = members.filter(|one| client_id.is_none_or(|id| one.shown.client_id == id));
         meant.map(|member| (member.shown.client_id.clone(), member.connection.clone())).collect()
     }
 
@@ -234,19 +228,14 @@ impl<C: Clone> ConsumerGroup<C> {
     fn subscribe(&mut self, mut data: ConsumerData) -> bool {
         let wanted = by_topic(std::mem::take(&mut data.subscription_data_set));
         self.data = data;
-        let known = self.subscriptions.len();
-        self.subscriptions.retain(|topic, _| wanted.contains_key(topic));
-        let mut changed = known != self.subscriptions.len();
-        for (topic, subscription) in wanted {
-            match self.subscriptions.get_mut(&topic) {
-                Some(known) if subscription.sub_version > known.sub_version => {
-                    *known = subscription
-                }
-                Some(_) => {}
-                None => {
-                    self.subscriptions.insert(topic, subscription);
-                    changed = true;
-                }
+        let changed = !self.subscriptions.keys().eq(wanted.keys());
+        for (topic, known) in std::mem::replace(&mut self.subscriptions, wanted) {
+            if self
+                .subscriptions
+                .get(&topic)
+                .is_some_and(|new| new.sub_version <= known.sub_version)
+            {
+                self.subscriptions.insert(topic, known);
             }
         }
         changed

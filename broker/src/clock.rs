@@ -8,14 +8,13 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-use crate::mutex::lock;
-use crate::{checked, durable};
+use crate::durable;
 
 /// The count is written no more often, in ms.
 const KEEP_EVERY_MS: i64 = 60_000;
@@ -49,7 +48,8 @@ pub(crate) struct Clock {
     boot_id: String,
     /// The count is ahead of the time since the boot by this.
     ahead_ms: i64,
-    opened_ms: i64,
+    /// The count when this process began.
+    pub(crate) opened_ms: i64,
     /// The count that is in the file.
     kept_ms: Mutex<i64>,
 }
@@ -57,18 +57,12 @@ pub(crate) struct Clock {
 impl Clock {
     /// Goes on with the count that is in the file; begins anew if there is none.
     pub(crate) fn open(path: PathBuf) -> io::Result<Self> {
-        let kept = match std::fs::read(&path) {
-            Ok(line) => {
-                let kept = checked::read(&line);
-                if kept.is_none() {
-                    let path = path.display();
-                    tracing::warn!(%path, "damaged: the age of all messages counts from now on");
-                }
-                kept
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(error),
-        };
+        let line = durable::if_found(std::fs::read(&path))?;
+        let kept = line.as_deref().and_then(durable::read_line);
+        if line.is_some() && kept.is_none() {
+            let path = path.display();
+            tracing::warn!(%path, "damaged: the age of all messages counts from now on");
+        }
         let boot_id = std::fs::read_to_string(BOOT_ID).unwrap_or_default().trim().to_owned();
         let now = Moment { boot_id, since_boot_ms: since_boot_ms() };
         let opened_ms = count(kept.as_ref(), &now);
@@ -84,14 +78,9 @@ impl Clock {
         self.ahead_ms + since_boot_ms()
     }
 
-    /// The count when this process began.
-    pub(crate) fn opened_ms(&self) -> i64 {
-        self.opened_ms
-    }
-
     /// Writes the count down if that was not done for a minute. Blocks for file operations.
     pub(crate) fn tick(&self) {
-        let kept_ms = *lock(&self.kept_ms);
+        let kept_ms = *self.kept_ms.lock();
         if self.now_ms() - kept_ms >= KEEP_EVERY_MS
             && let Err(error) = self.keep()
         {
@@ -104,8 +93,8 @@ impl Clock {
         let passed_ms = self.now_ms();
         let since_boot_ms = passed_ms - self.ahead_ms;
         let at = Moment { boot_id: self.boot_id.clone(), since_boot_ms };
-        durable::write_file(&self.path, &checked::line(&Kept { passed_ms, at })?)?;
-        *lock(&self.kept_ms) = passed_ms;
+        durable::write_file(&self.path, &durable::checked_line(&Kept { passed_ms, at })?)?;
+        *self.kept_ms.lock() = passed_ms;
         Ok(())
     }
 }
@@ -159,15 +148,15 @@ mod tests {
         let path = directory.path().join("clock");
         let first = Clock::open(path.clone()).unwrap();
         let then_ms = first.now_ms();
-        assert!(first.opened_ms() == 1 && then_ms >= 1);
+        assert!(first.opened_ms == 1 && then_ms >= 1);
         let second = Clock::open(path.clone()).unwrap();
-        assert!(second.opened_ms() >= then_ms && second.now_ms() <= first.now_ms());
+        assert!(second.opened_ms >= then_ms && second.now_ms() <= first.now_ms());
         // As after another boot.
         let at = moment("another", 5);
-        let line = checked::line(&Kept { passed_ms: 1 << 40, at }).unwrap();
+        let line = durable::checked_line(&Kept { passed_ms: 1 << 40, at }).unwrap();
         std::fs::write(&path, line).unwrap();
-        assert_eq!(Clock::open(path.clone()).unwrap().opened_ms(), 1 << 40);
+        assert_eq!(Clock::open(path.clone()).unwrap().opened_ms, 1 << 40);
         std::fs::write(&path, "{}").unwrap();
-        assert_eq!(Clock::open(path).unwrap().opened_ms(), 1);
+        assert_eq!(Clock::open(path).unwrap().opened_ms, 1);
     }
 }

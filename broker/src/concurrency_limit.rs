@@ -48,8 +48,7 @@ mod tests {
     async fn beyond_the_limit_it_is_busy_and_turns_are_given_back() {
         let limit = ConcurrencyLimit::new(1, 2);
         let first = limit.acquire().await.unwrap();
-        let waiting = limit.acquire();
-        let mut waiting = std::pin::pin!(waiting);
+        let mut waiting = std::pin::pin!(limit.acquire());
         assert!(futures_util::poll!(waiting.as_mut()).is_pending());
         let refused = limit.acquire().await.err().unwrap();
         assert_eq!((refused.code, limit.taken()), (response::SYSTEM_BUSY, 2));

@@ -1,16 +1,15 @@
 //! The data directory: to which broker it belongs, which process has it open, and the number of that process.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
 
+use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use signpost_client::{BrokerIdentity, Incarnations};
 
 use crate::config::BrokerConfig;
-use crate::mutex::lock;
 use crate::{durable, table_file};
 
 /// So many former incarnations are remembered.
@@ -84,86 +83,22 @@ struct Identity {
     former: Vec<u64>,
 }
 
-/// A data directory that this process has to itself until the lock is dropped.
+/// A data directory, and the processes that have had it. A registration of theirs is this broker's own.
 pub(crate) struct DataDir {
-    pub(crate) path: PathBuf,
-    pub(crate) log_id: u64,
-    pub(crate) processes: Arc<Processes>,
-    /// The lock goes with the descriptor, however the process ends.
-    pub(crate) lock: File,
-}
-
-/// The processes that have had this directory. A registration of theirs is this broker's own.
-pub(crate) struct Processes {
     file: PathBuf,
     identity: Mutex<Identity>,
-}
-
-impl Processes {
-    fn identity(&self) -> MutexGuard<'_, Identity> {
-        lock(&self.identity)
-    }
-
-    /// This process: above every former one. Durable before anybody sees it.
-    pub(crate) fn incarnation(&self) -> u64 {
-        self.identity().incarnation
-    }
-
-    /// Stores and returns a higher incarnation, as [`DataDir::open`] chooses it.
-    pub(crate) fn next_incarnation(&self, now_ms: u64) -> io::Result<u64> {
-        let next = self.incarnation().saturating_add(1).max(now_ms);
-        self.rise(next).map(|()| next)
-    }
-
-    pub(crate) fn log_id(&self) -> u64 {
-        self.identity().log_id
-    }
-
-    /// The broker, under its member id or 0.
-    pub(crate) fn broker(&self) -> BrokerIdentity {
-        let Identity { cluster, name, id, has_left, .. } = self.identity().clone();
-        BrokerIdentity { cluster, name, id: if has_left { 0 } else { id } }
-    }
-
-    /// Stores the member id that the name cluster has given.
-    pub(crate) fn become_member(&self, id: u64) -> io::Result<()> {
-        let mut identity = self.identity();
-        let next = Identity { id, has_left: false, ..identity.clone() };
-        table_file::write(&self.file, &next)?;
-        *identity = next;
-        Ok(())
-    }
-}
-
-impl Incarnations for Processes {
-    fn former(&self) -> Vec<u64> {
-        self.identity().former.clone()
-    }
-
-    fn rise(&self, incarnation: u64) -> io::Result<()> {
-        let mut identity = self.identity();
-        let next = Identity { incarnation, ..identity.clone() };
-        table_file::write(&self.file, &next)?;
-        *identity = next;
-        Ok(())
-    }
 }
 
 impl DataDir {
     /// Opens or makes the directory and begins a new incarnation: one above the last, or the wall
     /// clock in ms if that is more. So a new directory is mostly above a lost one; if it is not, the
-    /// lease keeper finds out.
-    pub(crate) fn open(config: &BrokerConfig, now_ms: u64) -> Result<Self, DataDirError> {
+    /// lease keeper finds out. This process has the directory to itself until the returned file is closed.
+    pub(crate) fn open(config: &BrokerConfig, now_ms: u64) -> Result<(Self, File), DataDirError> {
         let path = &config.data_dir;
         durable::create_directory(path).map_err(|error| io_error(path, error))?;
         let lock = lock_file(path)?;
         let file = path.join("identity.json");
-        let known = read(&file)?;
-        let ours = |identity: &Identity| {
-            let Identity { cluster, name, id, .. } = identity;
-            format!("{cluster}/{name}/{id}")
-        };
-        let mut identity = known.unwrap_or_else(|| Identity {
+        let mut identity = read(&file)?.unwrap_or_else(|| Identity {
             cluster: config.cluster.clone(),
             name: config.name.clone(),
             id: config.id,
@@ -172,10 +107,10 @@ impl DataDir {
             incarnation: 0,
             former: Vec::new(),
         });
-        let expected = format!("{}/{}/{}", config.cluster, config.name, config.id);
         if (&identity.cluster, &identity.name) != (&config.cluster, &config.name) {
-            let theirs = ours(&identity);
-            return Err(DataDirError::OtherBroker { path: path.clone(), theirs, ours: expected });
+            let theirs = format!("{}/{}/{}", identity.cluster, identity.name, identity.id);
+            let ours = format!("{}/{}/{}", config.cluster, config.name, config.id);
+            return Err(DataDirError::OtherBroker { path: path.clone(), theirs, ours });
         }
         if identity.id != config.id && !identity.has_left && config.replicate.is_none() {
             if !config.leave_group {
@@ -194,35 +129,69 @@ impl DataDir {
             return Err(DataDirError::NoIncarnation(last));
         }
         table_file::write(&file, &identity).map_err(|error| io_error(&file, error))?;
-        let log_id = identity.log_id;
-        let processes = Arc::new(Processes { file, identity: Mutex::new(identity) });
-        Ok(Self { path: path.clone(), log_id, processes, lock })
+        Ok((Self { file, identity: Mutex::new(identity) }, lock))
+    }
+
+    /// This process: above every former one. Durable before anybody sees it.
+    pub(crate) fn incarnation(&self) -> u64 {
+        self.identity.lock().incarnation
+    }
+
+    /// Stores and returns a higher incarnation, as [`DataDir::open`] chooses it.
+    pub(crate) fn next_incarnation(&self, now_ms: u64) -> io::Result<u64> {
+        let next = self.incarnation().saturating_add(1).max(now_ms);
+        self.rise(next).map(|()| next)
+    }
+
+    pub(crate) fn log_id(&self) -> u64 {
+        self.identity.lock().log_id
+    }
+
+    /// The broker, under its member id or 0.
+    pub(crate) fn broker(&self) -> BrokerIdentity {
+        let Identity { cluster, name, id, has_left, .. } = self.identity.lock().clone();
+        BrokerIdentity { cluster, name, id: if has_left { 0 } else { id } }
+    }
+
+    /// Stores the member id that the name cluster has given.
+    pub(crate) fn become_member(&self, id: u64) -> io::Result<()> {
+        self.change(|identity| Identity { id, has_left: false, ..identity })
+    }
+
+    fn change(&self, change: impl FnOnce(Identity) -> Identity) -> io::Result<()> {
+        let mut identity = self.identity.lock();
+        let next = change(identity.clone());
+        table_file::write(&self.file, &next)?;
+        *identity = next;
+        Ok(())
+    }
+}
+
+impl Incarnations for DataDir {
+    fn former(&self) -> Vec<u64> {
+        self.identity.lock().former.clone()
+    }
+
+    fn rise(&self, incarnation: u64) -> io::Result<()> {
+        self.change(|identity| Identity { incarnation, ..identity })
     }
 }
 
 /// The number that tells the commit log of a data directory from others, for reading it offline.
 pub fn log_id(data_dir: &Path) -> Result<u64, DataDirError> {
     let file = data_dir.join("identity.json");
-    match read(&file)? {
-        Some(identity) => Ok(identity.log_id),
-        None => Err(io_error(&file, io::ErrorKind::NotFound.into())),
-    }
+    Ok(read(&file)?.ok_or_else(|| io_error(&file, io::ErrorKind::NotFound.into()))?.log_id)
 }
 
 fn read(file: &Path) -> Result<Option<Identity>, DataDirError> {
-    match std::fs::read(file) {
-        Ok(text) => serde_json::from_slice(&text).map(Some).map_err(|error| {
-            io_error(file, io::Error::new(io::ErrorKind::InvalidData, error.to_string()))
-        }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(io_error(file, error)),
-    }
+    let text = durable::if_found(std::fs::read(file)).map_err(|error| io_error(file, error))?;
+    let identity = text.map(|text| serde_json::from_slice(&text)).transpose();
+    identity.map_err(|error| io_error(file, io::Error::new(io::ErrorKind::InvalidData, error)))
 }
 
 fn lock_file(path: &Path) -> Result<File, DataDirError> {
     let file = path.join("lock");
-    let mut options = OpenOptions::new();
-    let opened = options.write(true).create(true).truncate(false).open(&file);
+    let opened = File::options().write(true).create(true).truncate(false).open(&file);
     let opened = opened.map_err(|error| io_error(&file, error))?;
     match flock(&opened, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(opened),
@@ -245,23 +214,23 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let config = BrokerConfig { data_dir: directory.path().join("b"), ..config(&[]) };
         let open = |now_ms| {
-            DataDir::open(&config, now_ms).map(|dir| (dir.processes.incarnation(), dir.log_id))
+            DataDir::open(&config, now_ms).map(|(dir, _)| (dir.incarnation(), dir.log_id()))
         };
         let (first, log) = open(1000).unwrap();
         assert_eq!(first, 1000);
         assert_eq!(open(500).unwrap(), (1001, log));
         assert_eq!(open(5000).unwrap(), (5000, log));
         assert_eq!(log_id(&config.data_dir).unwrap(), log);
-        assert_eq!(DataDir::open(&config, 0).unwrap().processes.former(), [1000, 1001, 5000]);
+        assert_eq!(DataDir::open(&config, 0).unwrap().0.former(), [1000, 1001, 5000]);
         assert!(matches!(open(1 << 53), Err(DataDirError::NoIncarnation(5001))));
         for _ in 0..FORMER_MAX {
             open(0).unwrap();
         }
-        let former = DataDir::open(&config, 0).unwrap().processes.former();
+        let former = DataDir::open(&config, 0).unwrap().0.former();
         assert_eq!((former.len(), former[FORMER_MAX - 1]), (FORMER_MAX, 5001 + FORMER_MAX as u64));
         // It goes on under a higher one: so do those after it.
-        DataDir::open(&config, 0).unwrap().processes.rise(1 << 50).unwrap();
-        let next = DataDir::open(&config, 0).unwrap().processes;
+        DataDir::open(&config, 0).unwrap().0.rise(1 << 50).unwrap();
+        let next = DataDir::open(&config, 0).unwrap().0;
         assert_eq!(next.incarnation(), (1 << 50) + 1);
         assert_eq!(next.former().last(), Some(&(1 << 50)));
     }
@@ -271,7 +240,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let open = |words: &[&str]| {
             let config = BrokerConfig { data_dir: directory.path().into(), ..config(words) };
-            DataDir::open(&config, 1).map(|dir| dir.processes)
+            DataDir::open(&config, 1).map(|(dir, _)| dir)
         };
         let replicating = || open(&["--replicate=sync"]).unwrap();
         replicating().become_member(2).unwrap();
@@ -293,11 +262,8 @@ mod tests {
         assert!(matches!(DataDir::open(&config, 1), Err(DataDirError::InUse(_))));
         drop(held);
         let other = BrokerConfig { name: "broker-b".into(), ..config.clone() };
-        let error = DataDir::open(&other, 1).err().unwrap();
-        assert!(
-            error.to_string().contains("belongs to broker DefaultCluster/broker-a/0"),
-            "{error}"
-        );
+        let error = DataDir::open(&other, 1).err().unwrap().to_string();
+        assert!(error.contains("belongs to broker DefaultCluster/broker-a/0"), "{error}");
         std::fs::write(directory.path().join("identity.json"), "{").unwrap();
         assert!(matches!(DataDir::open(&config, 1), Err(DataDirError::Io { .. })));
     }

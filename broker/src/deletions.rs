@@ -46,23 +46,14 @@ impl Deletions {
 
     /// Remembers a deletion, durably.
     pub(crate) async fn add(&self, topic: &str, physical_offset: i64) -> Result<(), Refused> {
-        let decide = |table: &mut DeletionTable| {
-            table.version += 1;
-            table.deleted_at.insert(topic.to_owned(), physical_offset);
-            Ok(Some(()))
-        };
-        self.0.change(topic, decide, |_| ()).await.map(drop)
+        self.0.set(topic, Some(physical_offset)).await
     }
 
     /// Forgets the deletions from this log offset on, which a slave has cut off.
     pub(crate) async fn forget_from(&self, log_offset: u64) -> Result<(), Refused> {
-        let decide = |table: &mut DeletionTable| {
-            let before = table.deleted_at.len();
-            table.deleted_at.retain(|_, at| at.unsigned_abs() < log_offset);
-            table.version += 1;
-            table.deleted_at.len() < before
-        };
-        self.0.replace(decide).await
+        self.0
+            .replace(|table| table.deleted_at.retain(|_, at| at.unsigned_abs() < log_offset))
+            .await
     }
 
     /// Whether the topic was deleted after the message at this physical offset was stored.

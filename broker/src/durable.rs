@@ -1,9 +1,15 @@
-//! Small files that are either as before or as after, whatever happens in between.
+//! Small files that are either as before or as after, whatever happens in between, and lines with a checksum.
 
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// Length of the checksum, in hexadecimal, and of the blank behind it.
+const CRC_BYTES: usize = 9;
 
 /// Replaces a file: a new one is written and synced beside it, then renamed over it, and the
 /// directory is synced. When this returns the content survives a power cut.
@@ -41,6 +47,31 @@ pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
+/// Turns the error that there is no such file into `None`.
+pub(crate) fn if_found<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+    match outcome {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// A line of text, with its end, that holds JSON and a checksum of it: it is read as it was written, or not at all.
+pub(crate) fn checked_line<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
+    let text = serde_json::to_vec(value)?;
+    let mut line = format!("{:08x} ", crc32fast::hash(&text)).into_bytes();
+    line.extend_from_slice(&text);
+    line.push(b'\n');
+    Ok(line)
+}
+
+/// What a line holds; none if it is not whole.
+pub(crate) fn read_line<T: DeserializeOwned>(line: &[u8]) -> Option<T> {
+    let (crc, text) = line.strip_suffix(b"\n")?.split_at_checked(CRC_BYTES)?;
+    let crc = std::str::from_utf8(crc).ok()?.strip_suffix(' ')?;
+    let is_whole = u32::from_str_radix(crc, 16).ok()? == crc32fast::hash(text);
+    is_whole.then(|| serde_json::from_slice(text).ok())?
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -56,5 +87,17 @@ mod tests {
         write_file(&path, b"two").unwrap();
         assert_eq!(std::fs::read(&path).unwrap(), b"two");
         assert_eq!(std::fs::read_dir(&inner).unwrap().count(), 1, "nothing is left beside it");
+    }
+
+    #[test]
+    fn a_line_is_read_whole_or_not_at_all() {
+        let good = checked_line(&("é", 7)).unwrap();
+        assert_eq!(read_line::<(String, i32)>(&good), Some(("é".to_owned(), 7)));
+        for at in 0..good.len() {
+            assert_eq!(read_line::<(String, i32)>(&good[..at]), None);
+            let mut wrong = good.clone();
+            wrong[at] ^= 2;
+            assert_eq!(read_line::<(String, i32)>(&wrong), None, "{at}");
+        }
     }
 }

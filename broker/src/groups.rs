@@ -39,7 +39,8 @@ impl Table for GroupTable {
 }
 
 pub(crate) struct Groups {
-    file: TableFile<GroupTable>,
+    /// What is changed directly here is not checked: removals, and the copy of a master's table.
+    pub(crate) file: TableFile<GroupTable>,
     limit: usize,
 }
 
@@ -62,8 +63,7 @@ impl Groups {
         if name == TOOLS_GROUP {
             return Ok(made);
         }
-        self.put(made.clone(), false).await?;
-        Ok(self.table().groups.get(name).cloned().unwrap_or(made))
+        self.put(made, false).await
     }
 
     /// Creates or changes a group's settings.
@@ -74,54 +74,26 @@ impl Groups {
         if !(0..=SETTING_MAX).contains(&group.retry_queue_nums) {
             return Err(Refused::system("the group's retryQueueNums must be from 0 to 1024"));
         }
-        self.put(group, true).await
+        self.put(group, true).await.map(drop)
     }
 
-    async fn put(&self, group: SubscriptionGroup, replace: bool) -> Result<(), Refused> {
-        names::check_group(&group.group_name)?;
-        let name = group.group_name.clone();
-        let decide = |table: &mut GroupTable| {
-            let known = table.groups.get(&group.group_name);
-            if known.is_some_and(|known| !replace || *known == group) {
-                return Ok(None);
-            }
-            if known.is_none() && table.groups.len() >= self.limit {
-                let limit = self.limit;
+    async fn put(
+        &self,
+        group: SubscriptionGroup,
+        replace: bool,
+    ) -> Result<SubscriptionGroup, Refused> {
+        let (name, limit) = (&group.group_name, self.limit);
+        names::check_group(name)?;
+        let decide = |table: &GroupTable| match table.groups.get(name) {
+            Some(known) if !replace => Ok(Some(known.clone())),
+            None if table.groups.len() >= limit => {
                 let text =
                     format!("subscription group not made: there are {limit} groups, the limit");
-                return Err(Refused::new(response::SUBSCRIPTION_GROUP_NOT_EXIST, text));
+                Err(Refused::new(response::SUBSCRIPTION_GROUP_NOT_EXIST, text))
             }
-            table.groups.insert(group.group_name.clone(), group);
-            table.data_version.advance();
-            Ok(Some(()))
+            _ => Ok(Some(group.clone())),
         };
-        self.file.change(&name, decide, |_| ()).await.map(drop)
-    }
-
-    /// Removes a group's settings.
-    pub(crate) async fn remove(&self, name: &str) -> Result<(), Refused> {
-        let decide = |table: &mut GroupTable| {
-            table.data_version.advance();
-            Ok(table.groups.remove(name).map(drop))
-        };
-        self.file.change(name, decide, |_| ()).await.map(drop)
-    }
-
-    /// Makes the table that of a master.
-    pub(crate) async fn replace(
-        &self,
-        groups: BTreeMap<String, SubscriptionGroup>,
-    ) -> Result<(), Refused> {
-        let decide = |table: &mut GroupTable| {
-            table.data_version.advance();
-            std::mem::replace(&mut table.groups, groups) != table.groups
-        };
-        self.file.replace(decide).await
-    }
-
-    /// Writes the table in one file; see [`TableFile::finish`].
-    pub(crate) fn finish(&self) {
-        self.file.finish();
+        Ok(self.file.change(name, decide, |_| ()).await?.unwrap_or(group))
     }
 }
 
@@ -143,7 +115,7 @@ mod tests {
         assert_eq!(refused.code, response::SUBSCRIPTION_GROUP_NOT_EXIST, "there are two");
         assert!(groups.ensure(TOOLS_GROUP).await.is_ok(), "a look needs no place");
         assert_eq!(*Groups::open(path.clone(), 2).unwrap().table(), *groups.table());
-        groups.remove("h").await.unwrap();
+        groups.file.set("h", None).await.unwrap();
         groups.ensure("i").await.unwrap();
         let names: Vec<_> = groups.table().groups.keys().cloned().collect();
         assert_eq!(names, ["g", "i"]);

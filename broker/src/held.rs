@@ -4,31 +4,25 @@
 //! connections. Source: RocketMQ `PullRequestHoldService`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
+use parking_lot::Mutex;
 use signpost_remoting::message::StoredMessage;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::mutex::lock;
 use crate::store::tags::SCHEDULE_TOPIC;
 
 #[derive(Debug, Default)]
 struct Waiters {
-    queues: BTreeMap<String, BTreeMap<i32, QueueWaiters>>,
+    /// What wakes the pulls at each queue, and how many wait there.
+    queues: BTreeMap<String, BTreeMap<i32, (Arc<Notify>, usize)>>,
     connections: BTreeMap<u64, usize>,
 }
 
-/// The pulls that wait at one queue.
-#[derive(Debug, Default)]
-struct QueueWaiters {
-    arrived: Arc<Notify>,
-    count: usize,
-}
-
 /// All pulls that wait for messages.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct HeldPulls {
     waiters: Mutex<Waiters>,
     count: AtomicUsize,
@@ -53,18 +47,7 @@ pub(crate) struct HeldPull {
 
 impl HeldPulls {
     pub(crate) fn new(limit: usize, limit_per_connection: usize) -> Self {
-        Self {
-            waiters: Mutex::default(),
-            count: AtomicUsize::new(0),
-            limit,
-            limit_per_connection,
-            delayed: Notify::new(),
-            end: CancellationToken::new(),
-        }
-    }
-
-    fn waiters(&self) -> MutexGuard<'_, Waiters> {
-        lock(&self.waiters)
+        Self { limit, limit_per_connection, ..Self::default() }
     }
 
     /// Lets a pull wait; None if too many wait, in all or on this connection.
@@ -74,18 +57,17 @@ impl HeldPulls {
         topic: &str,
         queue_id: i32,
     ) -> Option<HeldPull> {
-        let mut waiters = self.waiters();
+        let mut waiters = self.waiters.lock();
         let mine = waiters.connections.get(&connection).copied().unwrap_or_default();
         if self.count() >= self.limit || mine >= self.limit_per_connection {
             return None;
         }
         *waiters.connections.entry(connection).or_default() += 1;
         let queues = waiters.queues.entry(topic.to_owned()).or_default();
-        let waiting = queues.entry(queue_id).or_default();
-        waiting.count += 1;
-        let arrived = waiting.arrived.clone();
+        let (arrived, count) = queues.entry(queue_id).or_default();
+        *count += 1;
         self.count.fetch_add(1, Ordering::Release);
-        let (held, topic) = (self.clone(), topic.to_owned());
+        let (held, topic, arrived) = (self.clone(), topic.to_owned(), arrived.clone());
         Some(HeldPull { held, connection, topic, queue_id, arrived })
     }
 
@@ -107,36 +89,24 @@ impl HeldPulls {
         if self.count() == 0 {
             return;
         }
-        let waiters = self.waiters();
+        let waiters = self.waiters.lock();
         let Some(queues) = waiters.queues.get(topic) else { return };
-        match queue_id {
-            Some(queue_id) => queues.get(&queue_id).into_iter().for_each(QueueWaiters::wake),
-            None => queues.values().for_each(QueueWaiters::wake),
-        }
-    }
-}
-
-impl QueueWaiters {
-    fn wake(&self) {
-        self.arrived.notify_waiters();
+        let meant = queue_id.map_or(i32::MIN..=i32::MAX, |only| only..=only);
+        queues.range(meant).for_each(|(_, (arrived, _))| arrived.notify_waiters());
     }
 }
 
 impl Drop for HeldPull {
     fn drop(&mut self) {
-        let mut waiters = self.held.waiters();
-        if let Some(mine) = waiters.connections.get_mut(&self.connection) {
-            *mine -= 1;
-            if *mine == 0 {
-                waiters.connections.remove(&self.connection);
-            }
+        let mut waiters = self.held.waiters.lock();
+        match waiters.connections.get_mut(&self.connection) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(waiters.connections.remove(&self.connection)),
         }
         if let Some(queues) = waiters.queues.get_mut(&self.topic) {
-            if let Some(waiting) = queues.get_mut(&self.queue_id) {
-                waiting.count -= 1;
-                if waiting.count == 0 {
-                    queues.remove(&self.queue_id);
-                }
+            match queues.get_mut(&self.queue_id) {
+                Some((_, count @ 2..)) => *count -= 1,
+                _ => drop(queues.remove(&self.queue_id)),
             }
             if queues.is_empty() {
                 waiters.queues.remove(&self.topic);
@@ -158,21 +128,14 @@ mod tests {
         assert!(held.hold(1, "U", 0).is_none(), "two for each connection");
         let other = held.hold(2, "T", 0).unwrap();
         assert!(held.hold(3, "U", 0).is_none(), "three in all");
-        let arrived = [&here, &there, &other].map(|pull| pull.arrived.clone());
-        let mut arrived = arrived.iter().map(|one| Box::pin(one.notified())).collect::<Vec<_>>();
-        arrived.iter_mut().for_each(|one| {
-            one.as_mut().enable();
-        });
+        let arrived = [&here, &there, &other].map(|pull| pull.arrived.notified());
         held.wake("U", None);
         held.wake("T", Some(0));
-        let woken: Vec<bool> = arrived
-            .iter_mut()
-            .map(|one| futures_util::FutureExt::now_or_never(one).is_some())
-            .collect();
+        let woken = arrived.map(|one| futures_util::FutureExt::now_or_never(one).is_some());
         assert_eq!(woken, [true, false, true]);
         drop((here, there, other));
         assert_eq!(held.count(), 0);
-        let waiters = held.waiters();
+        let waiters = held.waiters.lock();
         assert!(waiters.queues.is_empty() && waiters.connections.is_empty());
     }
 }

@@ -2,49 +2,43 @@
 //! and keeps one registration with the name cluster. It syncs a message to disk before it acknowledges it, unless it runs
 //! with `--flush async`.
 //!
-//! Each layer uses those below it. `replication/` and `service.rs` use each other.
+//! Each layer uses those below it. `service.rs` holds, and is used by, `replication/`, `schedule.rs` and `metrics.rs`.
 //!
 //! | files | hold |
 //! | --- | --- |
-//! | [`Broker`] (`broker.rs`), `running.rs`, `exit.rs` | start, work and end of one broker |
-//! | `requests/`, `delivery.rs`, `metrics_endpoint.rs` | answers to requests, by their codes; delivery of delayed messages; metrics over HTTP |
+//! | [`Broker`] (`broker.rs`), `running.rs` | start, work and end of one broker |
+//! | `requests/` | answers to requests, by their codes |
 //! | `replication/` | in a broker group: roles, the in-sync set, the HA port |
 //! | `service.rs` | the state of a running broker, which all of these use |
-//! | `topics.rs`, `topic_file.rs`, `topic_changes.rs`, `topic_listing.rs`, `attributes.rs`, `deletions.rs`, `groups.rs`, `offsets.rs` | the broker's tables; `table_file.rs` keeps them on disk |
+//! | `topics.rs`, `topic_changes.rs`, `attributes.rs`, `deletions.rs`, `groups.rs`, `offsets.rs` | the broker's tables; `table_file.rs` keeps them on disk |
 //! | `name_cluster.rs`, `topic_reports.rs`, `name_replicas.rs` | what the name cluster knows of this broker's topics; how it learns of changes; where its replicas are |
 //! | `clients.rs`, `locks.rs` | the members of consumer groups, and the queues that they have locked |
 //! | `panics.rs` | ends the broker when a background task has panicked |
 //! | `held.rs`, `concurrency_limit.rs` | pulls that wait for a message, and the limit on concurrent reads |
-//! | `schedule.rs` | the rules of delayed messages |
-//! | `metrics.rs`, `statistics.rs`, `times.rs`, `memory.rs`, `mutex.rs` | counters; the size of the machine's memory; locking |
-//! | `data_dir.rs`, `clock.rs`, `checked.rs`, `durable.rs` | the data directory and its lock; the time that has really passed; small files that survive a crash |
+//! | `schedule.rs` | delayed messages, and their delivery |
+//! | `metrics.rs`, `statistics.rs` | counters; metrics over HTTP |
+//! | `data_dir.rs`, `clock.rs`, `durable.rs` | the data directory and its lock; the time that has really passed; small files that survive a crash |
 //! | [`BrokerConfig`] (`config.rs`), `names.rs`, `refused.rs`, `not_served.rs` | options; legal names; errors as RocketMQ answers them; features that are missing |
 //! | [`store`] | the commit log, and what is built from it: consume queues, index; retention |
 //!
-//! A send: `requests/parse_send.rs` checks the request, `requests/send.rs` finds or creates the topic, and the store's
+//! A send: `requests/send.rs` checks the request and finds or creates the topic, and the store's
 //! writer gives the message its offsets, writes and syncs the batch, and makes it visible to readers. Then the answer goes
 //! out. A pull: `requests/pull.rs` checks the request and reads a piece of the log. If there is nothing yet, the pull waits
 //! in `held.rs` until the store reports a message.
 
 mod attributes;
 mod broker;
-mod checked;
 mod clients;
 mod clock;
 mod concurrency_limit;
 mod config;
 mod data_dir;
 mod deletions;
-mod delivery;
 mod durable;
-mod exit;
 mod groups;
 mod held;
 mod locks;
-mod memory;
 mod metrics;
-mod metrics_endpoint;
-mod mutex;
 mod name_cluster;
 mod name_replicas;
 mod names;
@@ -60,14 +54,11 @@ mod service;
 mod statistics;
 pub mod store;
 mod table_file;
-mod times;
 mod topic_changes;
-mod topic_file;
-mod topic_listing;
 mod topic_reports;
 mod topics;
 
 pub use broker::{Broker, StartError};
 pub use config::{BrokerConfig, ConfigError, FlushMode, ReplicateMode};
 pub use data_dir::{DataDirError, log_id};
-pub use exit::Exit;
+pub use running::Exit;

@@ -24,7 +24,7 @@ pub(crate) struct QueueLocks {
 
 impl QueueLocks {
     /// Gives the client the queues that no other has. Returns those that it now has.
-    pub(crate) fn lock(&mut self, batch: LockBatch, now_ms: i64) -> Vec<QueueRef> {
+    pub(crate) fn acquire(&mut self, batch: LockBatch, now_ms: i64) -> Vec<QueueRef> {
         let LockBatch { client_id, consumer_group, mq_set } = batch;
         let mut locked = Vec::new();
         for queue in mq_set {
@@ -43,7 +43,7 @@ impl QueueLocks {
     }
 
     /// Takes the client's locks on these queues back; those of others stay.
-    pub(crate) fn unlock(&mut self, batch: LockBatch) {
+    pub(crate) fn release(&mut self, batch: LockBatch) {
         for queue in batch.mq_set {
             let key = (batch.consumer_group.clone(), queue);
             if self.locks.get(&key).is_some_and(|lock| lock.client == batch.client_id) {
@@ -86,17 +86,17 @@ mod tests {
     #[test]
     fn a_queue_is_one_client_s_until_it_lets_go_or_falls_silent() {
         let mut locks = QueueLocks::default();
-        assert_eq!(locks.lock(batch("a", "g", &[0, 1]), 0), [queue(0), queue(1)]);
-        assert_eq!(locks.lock(batch("b", "g", &[0, 2]), 1), [queue(2)]);
-        assert_eq!(locks.lock(batch("b", "other", &[0]), 1), [queue(0)], "groups do not meet");
-        locks.unlock(batch("b", "g", &[1]));
-        assert_eq!(locks.lock(batch("b", "g", &[1]), 2), [], "not b's to give back");
-        locks.unlock(batch("a", "g", &[1]));
-        assert_eq!(locks.lock(batch("b", "g", &[1]), 3), [queue(1)]);
+        assert_eq!(locks.acquire(batch("a", "g", &[0, 1]), 0), [queue(0), queue(1)]);
+        assert_eq!(locks.acquire(batch("b", "g", &[0, 2]), 1), [queue(2)]);
+        assert_eq!(locks.acquire(batch("b", "other", &[0]), 1), [queue(0)], "groups do not meet");
+        locks.release(batch("b", "g", &[1]));
+        assert_eq!(locks.acquire(batch("b", "g", &[1]), 2), [], "not b's to give back");
+        locks.release(batch("a", "g", &[1]));
+        assert_eq!(locks.acquire(batch("b", "g", &[1]), 3), [queue(1)]);
         // a asks again in time, and then no more.
-        assert_eq!(locks.lock(batch("a", "g", &[0]), 50_000), [queue(0)]);
-        assert_eq!(locks.lock(batch("b", "g", &[0]), 109_999), []);
-        assert_eq!(locks.lock(batch("b", "g", &[0]), 110_000), [queue(0)]);
+        assert_eq!(locks.acquire(batch("a", "g", &[0]), 50_000), [queue(0)]);
+        assert_eq!(locks.acquire(batch("b", "g", &[0]), 109_999), []);
+        assert_eq!(locks.acquire(batch("b", "g", &[0]), 110_000), [queue(0)]);
         assert!(locks.is_ordered("g", 169_999) && !locks.is_ordered("f", 1));
         assert!(!locks.is_ordered("g", 170_000));
         locks.expire(170_000);

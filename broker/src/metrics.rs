@@ -1,28 +1,40 @@
-//! Counts what passes through the broker, for operators. `metrics_endpoint.rs` adds the gauges.
+//! Counts what passes through the broker, for operators, and serves it to Prometheus with `GET /metrics`.
 //! The names are RocketMQ 5's (`BrokerMetricsConstant`, `DefaultStoreMetricsConstant`).
 
 use std::fmt;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prometheus_client::encoding::text;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use signpost_remoting::body::stats::PassedSince;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
 
-use crate::mutex::lock;
+use crate::clock;
 use crate::names::{self, RETRY_PREFIX};
-use crate::statistics::{Counted, Statistics, Unit};
-use crate::times::Times;
+use crate::refused::Refused;
+use crate::service::Service;
+use crate::statistics::{Counted, Statistics, Times, Unit};
 
 /// Names and values that tell the series of a metric apart.
-pub(crate) type Labels<const N: usize> = [(&'static str, String); N];
+type Labels<const N: usize> = [(&'static str, String); N];
 
 /// Rates are of at least this long.
 const RATE_MS: i64 = 1_000;
+/// The content type of OpenMetrics.
+const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The last answer to [`Metrics::rates`], and the counts that it was made from.
 #[derive(Debug, Default)]
@@ -32,7 +44,6 @@ struct Rates {
     a_second: [f64; 4],
 }
 
-/// Counts what passes through the broker.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     /// Names the broker in each metric.
@@ -93,17 +104,6 @@ impl Metrics {
             labels,
             registry,
         }
-    }
-
-    /// All counters and these gauges as OpenMetrics text. `gauges` puts them into a registry of their own.
-    pub(crate) fn encode(&self, gauges: impl FnOnce(&mut Registry)) -> Result<String, fmt::Error> {
-        let mut of_now = empty_registry(&self.labels);
-        gauges(&mut of_now);
-        let mut text = String::new();
-        text::encode_registry(&mut text, &self.registry)?;
-        text::encode_registry(&mut text, &of_now)?;
-        text::encode_eof(&mut text)?;
-        Ok(text)
     }
 
     /// Messages for a topic have been stored.
@@ -191,15 +191,12 @@ impl Metrics {
     /// How often something has happened a second since the last question: messages stored, messages handed out, pulls that
     /// found messages, pulls that did not. Questions within a second get the same answer.
     pub(crate) fn rates(&self, now_ms: i64) -> [f64; 4] {
-        let mut last = lock(&self.rates);
+        let mut last = self.rates.lock();
         let elapsed_ms = now_ms - last.at_ms;
         if elapsed_ms >= RATE_MS {
-            let counts = [
-                self.broker_put.messages(),
-                self.broker_got.messages(),
-                self.broker_got.times(),
-                self.pulls_without_messages.load(Ordering::Relaxed),
-            ];
+            let (put, got) = (self.broker_put.totals(), self.broker_got.totals());
+            let missed = self.pulls_without_messages.load(Ordering::Relaxed);
+            let counts = [put.messages, got.messages, got.times, missed];
             let rate =
                 |at: usize| (counts[at] - last.counts[at]) as f64 * 1000.0 / elapsed_ms as f64;
             *last = Rates { at_ms: now_ms, a_second: [0, 1, 2, 3].map(rate), counts };
@@ -227,4 +224,91 @@ fn counter<const N: usize>(
 /// RocketMQ's name for a group's share in a topic.
 fn in_topic(topic: &str, group: &str) -> String {
     format!("{topic}@{group}")
+}
+
+/// Serves until the token is cancelled.
+pub(crate) async fn serve(listener: TcpListener, service: Arc<Service>, stop: CancellationToken) {
+    let app = Router::new().route("/metrics", get(answer)).with_state(Arc::downgrade(&service));
+    // A connection that outlives this function must not keep the broker's state.
+    drop(service);
+    let serving = axum::serve(listener, app).into_future();
+    if let Some(Err(error)) = stop.run_until_cancelled(serving).await {
+        tracing::error!(%error, "metrics are not served any more");
+    }
+}
+
+async fn answer(State(service): State<Weak<Service>>) -> Response {
+    let Some(service) = service.upgrade() else {
+        return (StatusCode::SERVICE_UNAVAILABLE, "the broker has stopped").into_response();
+    };
+    let text = service.blocking(|service| {
+        metrics_of(service).map_err(|error| Refused::system(error.to_string()))
+    });
+    match text.await {
+        Ok(text) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response(),
+        Err(refused) => (StatusCode::SERVICE_UNAVAILABLE, refused.remark).into_response(),
+    }
+}
+
+/// All metrics as text. Reads the ends of queues.
+fn metrics_of(service: &Service) -> Result<String, fmt::Error> {
+    let watermark = Family::<Labels<1>, Gauge>::default();
+    for (processor, count) in [("pull", service.reads.taken()), ("held_pull", service.held.count())]
+    {
+        watermark.get_or_create(&[("processor", processor.to_owned())]).set(count as i64);
+    }
+    let lag = Family::<Labels<2>, Gauge>::default();
+    for (topic, consumer_group, queues) in service.offsets.matching(|_, _| true) {
+        let behind = queues.iter().map(|(queue_id, offset)| {
+            (service.reader.bounds(&topic, *queue_id).max_offset - offset).max(0)
+        });
+        let behind = behind.sum();
+        lag.get_or_create(&[("topic", topic), ("consumer_group", consumer_group)]).set(behind);
+    }
+    let members = Family::<Labels<1>, Gauge>::default();
+    let producers = {
+        let clients = service.clients.lock();
+        let (producers, consumers) = clients.counts();
+        for (group, count) in consumers {
+            members.get_or_create(&[("consumer_group", group.to_owned())]).set(count as i64);
+        }
+        producers
+    };
+    let (stats, groups) = (service.reader.stats(), service.groups.table().groups.len());
+    let earliest = service.reader.earliest_store_time().ok().flatten();
+    let oldest_ms = earliest.map_or(0, |earliest| (clock::wall_ms() - earliest).max(0));
+    let permission = if service.may_store().is_ok() { 6 } else { 4 };
+
+    // The gauges are read anew each time, so they have a registry of their own.
+    let registry = &mut empty_registry(&service.metrics.labels);
+    let help = "Messages that a group has yet to consume";
+    registry.register("consumer_lag_messages", help, lag);
+    let help = "Requests inside or waiting for their turn; held pulls";
+    registry.register("processor_watermark", help, watermark);
+    registry.register("consumer_connections", "Members of a group", members);
+    service.register_replication(registry);
+    for (name, help, value) in [
+        ("producer_connections", "Producers", producers as i64),
+        ("broker_permission", "4 read, 2 write", permission),
+        ("topic_number", "Topics", service.topics.table().topics.len() as i64),
+        ("consumer_group_number", "Consumer groups", groups as i64),
+        ("storage_size", "Bytes of the commit log", (stats.log_end - stats.log_start) as i64),
+        (
+            "storage_flush_behind_bytes",
+            "Bytes of the commit log that are not synced yet",
+            stats.unsynced_bytes as i64,
+        ),
+        ("storage_message_reserve_time", "Age of the oldest message, in ms", oldest_ms),
+        (
+            "storage_unreadable_messages",
+            "Messages passed over since the start because they cannot be read",
+            stats.unreadable as i64,
+        ),
+    ] {
+        registry.register(name, help, ConstGauge::new(value));
+    }
+    let mut text = String::new();
+    text::encode_registry(&mut text, &service.metrics.registry)?;
+    text::encode(&mut text, registry)?;
+    Ok(text)
 }

@@ -9,18 +9,18 @@
 //! - a topic's readable queues on all brokers, when a consumer asks for its assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use signpost_client::types::{PENDING_TOPICS, TopicTodo, TopicTodos};
 use signpost_client::{Client, LeaseStatus, ReadMode};
 use signpost_remoting::body::QueueRef;
 use signpost_remoting::response;
-use tokio::sync::{Mutex as AsyncMutex, MutexGuard, watch};
+use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::mutex::lock;
 use crate::refused::Refused;
 use crate::topics::{Topic, perm};
 
@@ -38,9 +38,8 @@ const NOT_REGISTERED: u64 = 0;
 /// This equals no epoch, so a broker with this value has not caught up.
 const NEVER: u64 = u64::MAX;
 
-/// The changes of topics that this broker has to make. This value holds the catch-up lock, so no other task fetches the
-/// changes until it is dropped.
-pub(crate) struct PendingTopicChanges<'a> {
+/// The changes of topics that this broker has to make.
+pub(crate) struct PendingTopicChanges {
     /// The id of the name cluster.
     pub(crate) cluster: String,
     /// This is `None` if the name cluster has not answered.
@@ -49,8 +48,6 @@ pub(crate) struct PendingTopicChanges<'a> {
     pub(crate) began: Instant,
     /// The registration epoch for which the broker counts as caught up once it has made these changes.
     epoch: u64,
-    /// Held until the changes are made, so that nobody asks for them again meanwhile.
-    _asked_at: MutexGuard<'a, Option<Instant>>,
 }
 
 /// What the name cluster says of a topic.
@@ -196,23 +193,18 @@ impl NameCluster {
 
     /// Asks for the changes of topics that this broker still has to make. If the name cluster does not answer, the broker
     /// counts as caught up only if it holds no lease: a broker without contact keeps serving the topics that it knows.
-    pub(crate) async fn fetch_pending_changes<'a>(
+    /// `asked_at` is the value of `catching_up`, which must stay locked until the changes are made.
+    pub(crate) async fn fetch_pending_changes(
         &self,
-        mut asked_at: MutexGuard<'a, Option<Instant>>,
-    ) -> PendingTopicChanges<'a> {
+        asked_at: &mut Option<Instant>,
+    ) -> PendingTopicChanges {
         let began = *asked_at.insert(Instant::now());
         let epoch = self.epoch();
         let asked = self.client.kv_namespace(PENDING_TOPICS, ReadMode::Linearizable).await;
         let Ok(answer) = asked else {
             let epoch =
                 if self.holds_lease() { self.caught_up_in.load(Ordering::Acquire) } else { epoch };
-            return PendingTopicChanges {
-                cluster: String::new(),
-                by_topic: None,
-                began,
-                epoch,
-                _asked_at: asked_at,
-            };
+            return PendingTopicChanges { cluster: String::new(), by_topic: None, began, epoch };
         };
         let rows = answer.value.unwrap_or_default().values.into_iter();
         let todo = |(topic, text): (String, String)| {
@@ -226,12 +218,11 @@ impl NameCluster {
             // This answer never makes an unregistered broker count as caught up, because its registration may be under way,
             // and a topic may be deleted after this answer but before the registration arrives.
             epoch: if epoch == NOT_REGISTERED { NEVER } else { epoch },
-            _asked_at: asked_at,
         }
     }
 
     /// Records that the broker has caught up. Changes that failed are retried later.
-    pub(crate) fn caught_up(&self, changes: PendingTopicChanges<'_>) {
+    pub(crate) fn caught_up(&self, changes: PendingTopicChanges) {
         self.caught_up_in.store(changes.epoch, Ordering::Release);
     }
 
@@ -253,7 +244,7 @@ impl NameCluster {
 
     /// Returns the lock that serializes a topic's lookups, or None if too many topics are being looked up.
     fn lookup_lock(&self, topic: &str) -> Option<Arc<AsyncMutex<Option<LastLookup>>>> {
-        let mut lookups = lock(&self.lookups);
+        let mut lookups = self.lookups.lock();
         if let Some(lookup) = lookups.get(topic) {
             return Some(Arc::clone(lookup));
         }
@@ -285,12 +276,11 @@ pub(crate) struct TopicSet {
 
 impl TopicSet {
     pub(crate) fn has(&self, topic: &str) -> bool {
-        self.count.load(Ordering::Acquire) > 0
-            && self.topics.read().unwrap_or_else(PoisonError::into_inner).contains(topic)
+        self.count.load(Ordering::Acquire) > 0 && self.topics.read().contains(topic)
     }
 
     pub(crate) fn all(&self) -> Vec<String> {
-        self.topics.read().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        self.topics.read().iter().cloned().collect()
     }
 
     pub(crate) fn add(&self, topic: &str) {
@@ -304,7 +294,7 @@ impl TopicSet {
     }
 
     fn change(&self, change: impl FnOnce(&mut BTreeSet<String>) -> bool) {
-        let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics.write();
         change(&mut topics);
         self.count.store(topics.len(), Ordering::Release);
     }

@@ -31,43 +31,30 @@ impl ReplicaList {
     }
 }
 
-pub(crate) struct NameReplicas {
-    client: Client,
-    given: Vec<String>,
-    path: PathBuf,
-    /// As it is on the disk.
-    known: ReplicaList,
-}
-
-impl NameReplicas {
-    /// Tells the client of those that were known before the restart.
-    pub(crate) fn open(path: PathBuf, client: Client) -> io::Result<Self> {
-        let known: ReplicaList = table_file::read(&path, "list of the name cluster's replicas")?;
-        let given = client.replicas();
-        if known.is_of(&given) {
-            client.add_known_members(&known.replicas);
-        }
-        Ok(Self { client, given, path, known })
+/// Tells the client of the replicas that were known before the restart. The future keeps the file up to date, for ever.
+pub(crate) fn remember(path: PathBuf, client: Client) -> io::Result<impl Future<Output = ()>> {
+    let mut on_disk: ReplicaList = table_file::read(&path, "list of the name cluster's replicas")?;
+    let given = client.replicas();
+    if on_disk.is_of(&given) {
+        client.add_known_members(&on_disk.replicas);
     }
-
-    /// Keeps the file up to date, for ever.
-    pub(crate) async fn follow(mut self) {
+    Ok(async move {
         loop {
             sleep(LOOK_INTERVAL).await;
-            let now = ReplicaList { given: self.given.clone(), replicas: self.client.replicas() };
-            if now == self.known {
+            let now = ReplicaList { given: given.clone(), replicas: client.replicas() };
+            if now == on_disk {
                 continue;
             }
-            let (path, known) = (self.path.clone(), now.clone());
+            let (path, known) = (path.clone(), now.clone());
             match spawn_blocking(move || table_file::write(&path, &known)).await {
-                Ok(Ok(_)) => self.known = now,
+                Ok(Ok(_)) => on_disk = now,
                 Ok(Err(error)) => {
                     tracing::debug!(%error, "the name cluster's replicas are not written down");
                 }
                 Err(error) => tracing::error!(%error, "writing the replicas panicked"),
             }
         }
-    }
+    })
 }
 
 #[cfg(test)]
@@ -89,7 +76,7 @@ mod tests {
             (vec!["e:1"], vec!["e:1"]),
         ] {
             let client = Client::new(&given, Options::default()).unwrap();
-            NameReplicas::open(path.clone(), client.clone()).unwrap();
+            drop(remember(path.clone(), client.clone()).unwrap());
             assert_eq!(client.replicas(), known);
         }
     }

@@ -3,23 +3,23 @@
 //! The file is replaced whole: at once for those who wait for it, one write for all of them, and
 //! else every [`FLUSH_EVERY`]. Source: RocketMQ `ConsumerOffsetManager`.
 
-mod copies;
-
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use signpost_remoting::body::json;
 use signpost_remoting::response;
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::mutex::lock;
 use crate::refused::Refused;
 use crate::table_file;
+use crate::table_file::TableVersion;
 
 /// Offsets that nobody waits for are on disk after at most this. RocketMQ: 5 s.
 const FLUSH_EVERY: Duration = Duration::from_secs(5);
@@ -34,8 +34,8 @@ const SEPARATOR: char = '@';
 pub(crate) struct OffsetTable {
     /// `topic@group` → queue → offset.
     offset_table: BTreeMap<String, BTreeMap<i32, i64>>,
-    /// The same of offsets that somebody has set for the group, and of which its member at that
-    /// queue does not know of it yet. Until then its reports are ignored.
+    /// Offsets that an operator has set, and that the group's member at that queue does not know yet. Until it does,
+    /// its reports are ignored.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     resets: BTreeMap<String, BTreeMap<i32, i64>>,
 }
@@ -47,7 +47,7 @@ struct OffsetsState {
     /// How often offsets were forgotten.
     forgotten: u64,
     dirty: bool,
-    waiting: Vec<oneshot::Sender<Result<(), Arc<str>>>>,
+    waiting: Vec<oneshot::Sender<Result<(), String>>>,
 }
 
 pub(crate) struct Offsets {
@@ -72,39 +72,23 @@ impl Offsets {
         Ok(Self { path, state, has_resets, awaited: Notify::new() })
     }
 
-    fn state(&self) -> MutexGuard<'_, OffsetsState> {
-        lock(&self.state)
-    }
-
     /// The next offset that a group wants of a queue.
     pub(crate) fn get(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
-        self.state().table.offset_table.get(&key(topic, group))?.get(&queue_id).copied()
+        self.state.lock().table.offset_table.get(&key(topic, group))?.get(&queue_id).copied()
     }
 
     /// All offsets of a group, by topic.
     pub(crate) fn of_group(&self, group: &str) -> BTreeMap<String, BTreeMap<i32, i64>> {
-        self.matching(|_, known| known == group)
-            .into_iter()
-            .map(|(topic, _, queues)| (topic, queues))
-            .collect()
+        let found = self.matching(|_, known| known == group);
+        found.into_iter().map(|(topic, _, queues)| (topic, queues)).collect()
     }
 
-    /// The groups that have an offset in a topic.
-    pub(crate) fn groups_of(&self, topic: &str) -> Vec<String> {
-        let found = self.matching(|known, _| known == topic);
-        found.into_iter().map(|(_, group, _)| group).collect()
-    }
-
-    /// All offsets: topic, group, and by queue.
-    pub(crate) fn all(&self) -> Vec<(String, String, BTreeMap<i32, i64>)> {
-        self.matching(|_, _| true)
-    }
-
-    fn matching(
+    /// Topic, group and the offsets by queue, for each topic and group that is meant.
+    pub(crate) fn matching(
         &self,
         is_meant: impl Fn(&str, &str) -> bool,
     ) -> Vec<(String, String, BTreeMap<i32, i64>)> {
-        let state = self.state();
+        let state = self.state.lock();
         let split = state.table.offset_table.iter().filter_map(|(key, queues)| {
             let (topic, group) = key.split_once(SEPARATOR)?;
             is_meant(topic, group).then(|| (topic.to_owned(), group.to_owned(), queues.clone()))
@@ -137,7 +121,7 @@ impl Offsets {
     ) -> Result<(), Refused> {
         for (queue_id, offset) in offsets {
             self.set(group, topic, *queue_id, *offset)?;
-            let mut state = self.state();
+            let mut state = self.state.lock();
             let resets = state.table.resets.entry(key(topic, group)).or_default();
             resets.insert(*queue_id, *offset);
             state.dirty = true;
@@ -151,14 +135,13 @@ impl Offsets {
         if !self.has_resets.load(Ordering::Acquire) {
             return None;
         }
-        self.state().table.resets.get(&key(topic, group))?.get(&queue_id).copied()
+        self.state.lock().table.resets.get(&key(topic, group))?.get(&queue_id).copied()
     }
 
     /// The same; the caller tells the member.
     pub(crate) fn take_reset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         self.reset_of(group, topic, queue_id)?;
-        let mut state = self.state();
-        let state = &mut *state;
+        let state = &mut *self.state.lock();
         let key = key(topic, group);
         let queues = state.table.resets.get_mut(&key)?;
         let offset = queues.remove(&queue_id);
@@ -171,8 +154,7 @@ impl Offsets {
     }
 
     fn set(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> Result<(), Refused> {
-        let mut state = self.state();
-        let state = &mut *state;
+        let state = &mut *self.state.lock();
         let queues = state.table.offset_table.entry(key(topic, group)).or_default();
         match queues.get_mut(&queue_id) {
             Some(known) => {
@@ -195,20 +177,15 @@ impl Offsets {
     /// Returns when all offsets set so far are on disk.
     pub(crate) async fn flushed(&self) -> Result<(), Refused> {
         let (written, flushed) = oneshot::channel();
-        self.state().waiting.push(written);
+        self.state.lock().waiting.push(written);
         self.awaited.notify_one();
-        match flushed.await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(reason)) => Err(Refused::new(response::SERVICE_NOT_AVAILABLE, &*reason)),
-            Err(_gone) => {
-                Err(Refused::new(response::SERVICE_NOT_AVAILABLE, "the broker is stopping"))
-            }
-        }
+        let flushed = flushed.await.unwrap_or_else(|_| Err("the broker is stopping".to_owned()));
+        flushed.map_err(|reason| Refused::new(response::SERVICE_NOT_AVAILABLE, reason))
     }
 
     /// Forgets offsets of a topic, or of a group.
     pub(crate) fn forget(&self, is_meant: impl Fn(&str, &str) -> bool) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let OffsetTable { offset_table, resets } = &mut state.table;
         for table in [offset_table, resets] {
             table.retain(|key, _| {
@@ -239,30 +216,64 @@ impl Offsets {
 
     fn write(&self) {
         let (text, waiting) = {
-            let mut state = self.state();
-            let waiting = std::mem::take(&mut state.waiting);
-            if !state.dirty {
-                tell(waiting, &Ok(()));
-                return;
-            }
-            state.dirty = false;
-            (serde_json::to_vec(&state.table), waiting)
+            let mut state = self.state.lock();
+            let text = std::mem::take(&mut state.dirty).then(|| serde_json::to_vec(&state.table));
+            (text, std::mem::take(&mut state.waiting))
         };
-        let wrote = text
-            .map_err(io::Error::from)
-            .and_then(|text| crate::durable::write_file(&self.path, &text));
+        let wrote = text.map_or(Ok(()), |text| crate::durable::write_file(&self.path, &text?));
         if let Err(error) = &wrote {
             tracing::error!(%error, path = %self.path.display(), "cannot write the offsets");
-            self.state().dirty = true;
+            self.state.lock().dirty = true;
         }
-        tell(waiting, &wrote.map_err(|error| format!("offsets not stored: {error}").into()));
+        let outcome = wrote.map_err(|error| format!("offsets not stored: {error}"));
+        for one in waiting {
+            // A client whose connection has ended does not wait any more.
+            let _ = one.send(outcome.clone());
+        }
     }
-}
 
-fn tell(waiting: Vec<oneshot::Sender<Result<(), Arc<str>>>>, outcome: &Result<(), Arc<str>>) {
-    for one in waiting {
-        // Whose connection has gone does not wait any more.
-        let _ = one.send(outcome.clone());
+    /// How often offsets were forgotten.
+    pub(crate) fn forgotten(&self) -> u64 {
+        self.state.lock().forgotten
+    }
+
+    /// All offsets as JSON, for a slave.
+    pub(crate) fn to_json(&self) -> Vec<u8> {
+        /// A stock slave needs a version, and does not look at it.
+        #[derive(Serialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Versioned<'t> {
+            data_version: TableVersion,
+            #[serde(flatten)]
+            table: &'t OffsetTable,
+        }
+        json::standard(&Versioned {
+            data_version: TableVersion::default(),
+            table: &self.state.lock().table,
+        })
+    }
+
+    /// Takes over a master's table, unless offsets were forgotten since it was asked for: it may still hold them.
+    pub(crate) fn replace(&self, table: OffsetTable, forgotten: u64) {
+        let mut state = self.state.lock();
+        if state.forgotten == forgotten && state.table != table {
+            self.has_resets.store(!table.resets.is_empty(), Ordering::Release);
+            state.count = table.offset_table.values().map(BTreeMap::len).sum();
+            (state.table, state.dirty) = (table, true);
+        }
+    }
+
+    /// Lowers each offset to the end of its queue, which `next` returns for a topic and a queue.
+    pub(crate) fn limit(&self, next: impl Fn(&str, i32) -> i64) {
+        let state = &mut *self.state.lock();
+        for (key, queues) in &mut state.table.offset_table {
+            let topic = key.split_once(SEPARATOR).map_or("", |(topic, _)| topic);
+            for (queue_id, offset) in queues {
+                let end = next(topic, *queue_id);
+                state.dirty |= *offset > end;
+                *offset = end.min(*offset);
+            }
+        }
     }
 }
 

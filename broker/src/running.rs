@@ -3,6 +3,7 @@
 //! A stop: take no more messages, unregister, answer the requests that are under way, store what is queued, write the
 //! tables, exit.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,8 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use crate::exit::Exit;
-use crate::metrics_endpoint;
+use crate::metrics;
 use crate::replication::Member;
 use crate::requests::{Requests, TopicsForSlaves, membership};
 use crate::service::Service;
@@ -45,7 +45,7 @@ pub(crate) struct Listeners {
 /// Works until the broker ends. `topic_changes` are those that the name cluster must learn of. Dropping the future ends
 /// everything that it has started.
 pub(crate) async fn run(
-    listeners: Listeners,
+    mut listeners: Listeners,
     service: Arc<Service>,
     mut registration_mode: RegistrationMode,
     mut topic_changes: mpsc::UnboundedReceiver<TopicChange>,
@@ -64,8 +64,8 @@ pub(crate) async fn run(
         drain,
         ..ServerLimits::default()
     };
-    let background = Background::start(&service, listeners.metrics, listeners.stock_slaves);
-    let stop_serving = CancellationToken::new();
+    let (stop_background, stop_serving) = (CancellationToken::new(), CancellationToken::new());
+    let background = start_background(&service, &mut listeners, &stop_background);
     let _ends = [stop_serving.clone(), service.held.end.clone()].map(|end| end.drop_guard());
     let handler = Arc::new(Requests(service.clone()));
     let mut serving =
@@ -84,21 +84,16 @@ pub(crate) async fn run(
             }
         }
     };
-    let watch = async {
-        tokio::select! {
-            exit = registered => exit,
-            Ok(reason) = failure.wait_for(Option::is_some) => {
-                let reason = reason.as_deref().unwrap_or("unknown");
-                Exit::Failed(format!("the commit log failed: {reason}"))
-            }
-            () = service.panics.first() => {
-                Exit::Failed("a part of this broker has panicked; start it again".to_owned())
-            }
-            () = stop.cancelled() => Exit::Stopped { unregistered: false },
-        }
-    };
     let mut exit = tokio::select! {
-        exit = watch => exit,
+        exit = registered => exit,
+        Ok(reason) = failure.wait_for(Option::is_some) => {
+            let reason = reason.as_deref().unwrap_or("unknown");
+            Exit::Failed(format!("the commit log failed: {reason}"))
+        }
+        () = service.panics.first() => {
+            Exit::Failed("a part of this broker has panicked; start it again".to_owned())
+        }
+        () = stop.cancelled() => Exit::Stopped { unregistered: false },
         // It returns only after `stop_serving`.
         () = &mut serving => Exit::Stopped { unregistered: false },
     };
@@ -107,16 +102,11 @@ pub(crate) async fn run(
         RegistrationMode::Alone(keeper) => Some(keeper),
         RegistrationMode::InGroup(member) => member.leave(&service).await,
     };
-    match &exit {
-        Exit::Stopped { .. } => {
-            let unregistering = async {
-                match keeper {
-                    Some(keeper) => keeper.stop(drain).await,
-                    None => StopCause::Asked { unregistered: true },
-                }
-            };
+    match (&exit, keeper) {
+        (Exit::Stopped { .. }, None) => exit = Exit::Stopped { unregistered: true },
+        (Exit::Stopped { .. }, Some(keeper)) => {
             let cause = tokio::select! {
-                cause = unregistering => cause,
+                cause = keeper.stop(drain) => cause,
                 () = &mut serving => StopCause::Asked { unregistered: false },
             };
             exit = match cause {
@@ -125,72 +115,49 @@ pub(crate) async fn run(
             };
         }
         // The registration may be another process's by now, so it stays.
-        Exit::Superseded | Exit::Failed(_) => {
-            tracing::error!(reason = %exit, "broker stops");
-            drop(keeper);
-        }
+        _ => tracing::error!(reason = %exit, "broker stops"),
     }
     service.held.end.cancel();
     stop_serving.cancel();
     serving.await;
-    background.end().await;
+    stop_background.cancel();
+    background.join_all().await;
     close(service).await;
     tracing::info!(reason = %exit, "broker stopped");
     exit
 }
 
-/// The tasks besides requests. They end at once when this is dropped.
-struct Background {
-    tasks: JoinSet<()>,
-    stop: CancellationToken,
-}
-
-impl Background {
-    fn start(
-        service: &Arc<Service>,
-        metrics_listener: Option<TcpListener>,
-        stock_slaves: Option<SecuredListener<TcpListener>>,
-    ) -> Self {
-        let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
-        let panics = &service.panics;
-        tasks.spawn(panics.watch(service.offsets.clone().run(stop.clone())));
-        // In a group only the master does these.
-        if service.replication.is_none() {
-            tasks.spawn(panics.watch(service.clone().deliver_delayed(stop.clone())));
-            tasks.spawn(panics.watch(service.clone().follow_topic_changes(stop.clone())));
-        }
-        if let Some(listener) = stock_slaves {
-            let limits = ServerLimits { max_connections: 64, ..ServerLimits::default() };
-            let handler = Arc::new(TopicsForSlaves(service.clone()));
-            tasks.spawn(panics.watch(serve(listener, handler, limits, stop.clone())));
-        }
-        tasks.spawn(panics.watch(upkeep(service.clone(), stop.clone())));
-        if let Some(listener) = metrics_listener {
-            tasks.spawn(panics.watch(metrics_endpoint::serve(
-                listener,
-                service.clone(),
-                stop.clone(),
-            )));
-        }
-        Self { tasks, stop }
+/// Starts the tasks besides requests. When `stop` is cancelled, they write what must be on disk, and end.
+fn start_background(
+    service: &Arc<Service>,
+    listeners: &mut Listeners,
+    stop: &CancellationToken,
+) -> JoinSet<()> {
+    let (mut tasks, panics) = (JoinSet::new(), &service.panics);
+    tasks.spawn(panics.watch(service.offsets.clone().run(stop.clone())));
+    // In a group only the master does these.
+    if service.replication.is_none() {
+        tasks.spawn(panics.watch(service.clone().deliver_delayed(stop.clone())));
+        tasks.spawn(panics.watch(service.clone().follow_topic_changes(stop.clone())));
     }
-
-    /// Lets the tasks write what must be on disk, and ends them.
-    async fn end(self) {
-        self.stop.cancel();
-        self.tasks.join_all().await;
+    if let Some(listener) = listeners.stock_slaves.take() {
+        let limits = ServerLimits { max_connections: 64, ..ServerLimits::default() };
+        let handler = Arc::new(TopicsForSlaves(service.clone()));
+        tasks.spawn(panics.watch(serve(listener, handler, limits, stop.clone())));
     }
+    tasks.spawn(panics.watch(upkeep(service.clone(), stop.clone())));
+    if let Some(listener) = listeners.metrics.take() {
+        let serving = metrics::serve(listener, service.clone(), stop.clone());
+        tasks.spawn(panics.watch(serving));
+    }
+    tasks
 }
 
 /// Removes silent clients and old messages now and then.
 async fn upkeep(service: Arc<Service>, stop: CancellationToken) {
     let mut ticks = interval(UPKEEP_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while !stop.is_cancelled() {
-        tokio::select! {
-            _ = ticks.tick() => {}
-            () = stop.cancelled() => return,
-        }
+    while stop.run_until_cancelled(ticks.tick()).await.is_some() {
         remove_silent_clients(&service);
         service.clean().await;
         if service.replication.is_some()
@@ -206,8 +173,8 @@ async fn upkeep(service: Arc<Service>, stop: CancellationToken) {
 fn remove_silent_clients(service: &Service) {
     let now_ms = service.clock.now_ms();
     service.metrics.note();
-    service.locks().expire(now_ms);
-    let (changed, silent) = service.clients().expire(now_ms);
+    service.locks.lock().expire(now_ms);
+    let (changed, silent) = service.clients.lock().expire(now_ms);
     for connection in silent {
         tracing::info!(peer = %connection.peer(), "no heartbeat for two minutes: closing");
         connection.close();
@@ -218,15 +185,14 @@ fn remove_silent_clients(service: &Service) {
 /// Waits until everything that is queued is stored.
 async fn close(service: Arc<Service>) {
     // Tasks may still be sending to new topics, or reading.
-    let tasks = service.tasks.clone();
-    tasks.close();
-    tasks.wait().await;
+    service.tasks.close();
+    service.tasks.wait().await;
     let Some(service) = Arc::into_inner(service) else {
         return tracing::error!("the store is still in use; it closes with its last user");
     };
     let closing = move || {
         service.topics.finish();
-        service.groups.finish();
+        service.groups.file.finish();
         service.store.note_ages(service.clock.now_ms());
         if let Err(error) = service.clock.keep() {
             tracing::warn!(%error, "cannot write the clock file");
@@ -235,5 +201,42 @@ async fn close(service: Arc<Service>) {
     };
     if tokio::task::spawn_blocking(closing).await.is_err() {
         tracing::error!("closing the store panicked");
+    }
+}
+
+/// Why a broker has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Exit {
+    /// It was asked to.
+    Stopped {
+        /// Whether the name cluster acknowledged that the registration is gone; else it expires.
+        unregistered: bool,
+    },
+    /// Another process holds this broker's identity.
+    Superseded,
+    /// It cannot continue, for example because the commit log failed. A restart finds out what is stored.
+    Failed(String),
+}
+
+impl Exit {
+    /// Whether nothing went wrong.
+    pub fn is_clean(&self) -> bool {
+        matches!(self, Self::Stopped { .. })
+    }
+}
+
+impl fmt::Display for Exit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stopped { unregistered: true } => f.write_str("stopped and unregistered"),
+            Self::Stopped { unregistered: false } => {
+                f.write_str("stopped; the name cluster was not reached, the registration expires")
+            }
+            Self::Superseded => f.write_str(
+                "another process with this cluster, name and id has registered with a higher \
+                 incarnation: stopped serving; only one of them may run",
+            ),
+            Self::Failed(reason) => f.write_str(reason),
+        }
     }
 }

@@ -1,24 +1,46 @@
-//! Delayed messages: when they are due, and how they are stored until then.
+//! Delayed messages: how they wait until they are due, and are then stored again in the topic that they were sent to.
 //!
 //! They wait in a topic of the broker's own, which has a queue for each delay level. A message carries the time at which
 //! it began to wait, by the broker's own clock (`clock.rs`), so the wall clock does not matter. After a reboot, whose
 //! duration the clock lacks, it waits no longer than its delay from the start of the broker on.
-//! Source: RocketMQ `ScheduleMessageService`.
+//!
+//! The progress of each level is on disk at most a second later. So a crash loses nothing, and the messages of the last
+//! second may be delivered twice. Source: RocketMQ `ScheduleMessageService`.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_remoting::response;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::clock::{self, Clock};
-use crate::mutex::lock;
 use crate::refused::Refused;
+use crate::replication::PendingConfirmation;
+use crate::service::Service;
+use crate::store::read::{Limits, Reader};
 use crate::store::tags::SCHEDULE_TOPIC;
 use crate::table_file;
+
+const WHAT: &str = "table of delay levels' progress";
+/// Least time between two writes of the progress.
+const WRITE_EVERY: Duration = Duration::from_secs(1);
+/// A level whose delivery failed is tried again after this.
+const AGAIN_MS: i64 = 1_000;
+/// A level whose next message is not confirmed yet is looked at again after this.
+const UNCONFIRMED_MS: i64 = 20;
+/// How often the clock is read while messages wait: a timer stands still while the machine sleeps.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How long to wait while there are no delayed messages; an arrival ends it.
+const IDLE: Duration = Duration::from_secs(3600);
+/// Delivered at once, at most.
+const BATCH: Limits = Limits { messages: 256, bytes: 4 * 1024 * 1024 };
 
 /// The next offset to deliver of each level's queue, in the format of RocketMQ's `delayOffset.json`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,12 +52,12 @@ pub(crate) struct DeliveryProgress {
 /// The rules of delayed messages.
 #[derive(Debug)]
 pub(crate) struct Schedule {
-    pub(crate) path: PathBuf,
+    path: PathBuf,
     /// The delay of each level from 1 on.
-    pub(crate) levels_ms: Vec<i64>,
+    levels_ms: Vec<i64>,
     clock: Arc<Clock>,
     /// Where the log ended when the broker started.
-    log_end: i64,
+    pub(crate) log_end: i64,
     /// The wall clock at that time, in ms since 1970.
     started_ms: i64,
     /// In a group: when this broker became the master.
@@ -49,8 +71,6 @@ struct TakenOver {
     clock_ms: i64,
     wall_ms: i64,
 }
-
-const WHAT: &str = "table of delay levels' progress";
 
 impl Schedule {
     pub(crate) fn open(
@@ -72,12 +92,7 @@ impl Schedule {
     pub(crate) fn take_over(&self, log_end: u64) {
         let (clock_ms, wall_ms) = (self.clock.now_ms(), clock::wall_ms());
         let now = TakenOver { log_end: log_end.cast_signed(), clock_ms, wall_ms };
-        *lock(&self.taken_over) = Some(now);
-    }
-
-    /// Sets where the log ended when the broker started.
-    pub(crate) fn begin_at(&mut self, log_end: u64) {
-        self.log_end = log_end.cast_signed();
+        *self.taken_over.lock() = Some(now);
     }
 
     /// The delay level of a message; None if consumers are to get it at once. Refuses a property that is not a level,
@@ -108,14 +123,14 @@ impl Schedule {
     }
 
     /// When a delayed message is due, by the broker's clock.
-    pub(crate) fn due_ms(&self, level: usize, message: &StoredMessage) -> i64 {
+    fn due_ms(&self, level: usize, message: &StoredMessage) -> i64 {
         let delay_ms = self.levels_ms[level - 1];
-        let taken_over = *lock(&self.taken_over);
+        let taken_over = *self.taken_over.lock();
         if let Some(then) = taken_over.filter(|then| message.physical_offset < then.log_end) {
             let waited_ms = then.wall_ms.saturating_sub(message.store_timestamp_ms);
             return then.clock_ms + delay_ms - waited_ms.clamp(0, delay_ms);
         }
-        let opened_ms = self.clock.opened_ms();
+        let opened_ms = self.clock.opened_ms;
         let since_ms = match message.prepared_transaction_offset {
             // An earlier release stored it, and used the wall clock.
             0 => {
@@ -136,10 +151,133 @@ pub(crate) fn queue_of(level: usize) -> i32 {
 }
 
 /// A delayed message with the topic and the queue that it was sent to. Its properties still tell how it was delayed.
-pub(crate) fn undelayed(message: StoredMessage) -> Option<StoredMessage> {
+fn undelayed(message: StoredMessage) -> Option<StoredMessage> {
     let topic = message.property(properties::REAL_TOPIC)?.to_owned();
     let queue_id = message.property(properties::REAL_QUEUE_ID)?.parse().ok()?;
     Some(StoredMessage { topic, queue_id, prepared_transaction_offset: 0, ..message })
+}
+
+impl Service {
+    /// Delivers messages that are due, until the token is cancelled.
+    pub(crate) async fn deliver_delayed(self: Arc<Self>, stop: CancellationToken) {
+        let levels = self.schedule.levels_ms.len();
+        // The start has read the same file. Without it messages are delivered twice, and none is lost.
+        let mut progress = self.schedule.progress().unwrap_or_default();
+        let mut written = (progress.clone(), Instant::now());
+        // When each level has to be looked at again; None: when a message arrives.
+        let mut due: Vec<Option<i64>> = vec![None; levels];
+        while !stop.is_cancelled() {
+            for level in 1..=levels {
+                let now = self.clock.now_ms();
+                if due[level - 1].is_some_and(|due| due > now) {
+                    continue;
+                }
+                let next = progress.offset_table.entry(level).or_insert(0);
+                due[level - 1] = self.deliver(level, next).await.unwrap_or_else(|refused| {
+                    tracing::warn!(
+                        level,
+                        reason = refused.remark,
+                        "delayed messages are not delivered, trying again"
+                    );
+                    Some(now + AGAIN_MS)
+                });
+            }
+            if progress != written.0 && written.1.elapsed() >= WRITE_EVERY {
+                self.write_progress(&progress).await;
+                written = (progress.clone(), Instant::now());
+            }
+            let earliest = due.iter().flatten().min().copied();
+            let until_due =
+                earliest.map(|due| u64::try_from(due - self.clock.now_ms()).unwrap_or(0));
+            let mut wait = until_due.map_or(IDLE, |due| Duration::from_millis(due).min(LOOK_EVERY));
+            if progress != written.0 {
+                wait = wait.min(WRITE_EVERY);
+            }
+            tokio::select! {
+                () = tokio::time::sleep(wait) => {}
+                () = self.held.delayed.notified() => {}
+                () = stop.cancelled() => {}
+            }
+        }
+        self.write_progress(&progress).await;
+    }
+
+    /// Delivers the messages of a level that are due, at most a batch. Returns when the level has to be looked at
+    /// again; `None` means when a message arrives for it.
+    async fn deliver(
+        self: &Arc<Self>,
+        level: usize,
+        next: &mut i64,
+    ) -> Result<Option<i64>, Refused> {
+        if self.may_change().is_err() {
+            return Ok(Some(self.clock.now_ms() + AGAIN_MS));
+        }
+        let from = *next;
+        let read = move |reader: &Reader| {
+            let bounds = reader.bounds(SCHEDULE_TOPIC, queue_of(level));
+            let from = from.max(bounds.min_offset);
+            let read = || reader.read(SCHEDULE_TOPIC, queue_of(level), from, BATCH, &|_| true);
+            (from < bounds.max_offset).then(read).transpose()
+        };
+        // Nothing wakes this task when a message that has arrived is confirmed.
+        let stored_end = self.reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level)).max_offset;
+        let soon = Some(self.clock.now_ms() + UNCONFIRMED_MS);
+        let Some(batch) = self.reading(read).await? else {
+            let first = self.reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level)).min_offset;
+            return Ok(soon.filter(|_| from.max(first) < stored_end));
+        };
+        let (mut stored, mut reached) = (Vec::new(), batch.next_offset);
+        // At once if there are more messages.
+        let is_behind = batch.next_offset < batch.max_offset;
+        let mut next_due =
+            is_behind.then(|| self.clock.now_ms()).or(soon.filter(|_| reached < stored_end));
+        for mut record in batch.records {
+            let Ok(message) = StoredMessage::decode(&mut record) else {
+                tracing::error!(level, "a delayed message cannot be read: dropped");
+                continue;
+            };
+            let due = self.schedule.due_ms(level, &message);
+            if due > self.clock.now_ms() {
+                (next_due, reached) = (Some(due), message.queue_offset);
+                break;
+            }
+            stored.push((message.queue_offset, self.redeliver(message)));
+        }
+        for (offset, outcome) in stored {
+            if let Some(storing) = outcome? {
+                storing.without_time_limit().wait().await?;
+            }
+            *next = offset + 1;
+        }
+        // Messages that could not be read are skipped.
+        *next = reached;
+        Ok(next_due)
+    }
+
+    /// Hands a message that is due to the store; None if its topic has been deleted meanwhile.
+    fn redeliver(&self, message: StoredMessage) -> Result<Option<PendingConfirmation>, Refused> {
+        let Some(mut message) = undelayed(message) else {
+            tracing::warn!("a delayed message does not say where it was to go: dropped");
+            return Ok(None);
+        };
+        if self.topics.get(&message.topic).is_none()
+            || self.deletions.is_deleted_since(&message.topic, message.physical_offset)
+        {
+            tracing::debug!(topic = message.topic, "a delayed message's topic has gone");
+            return Ok(None);
+        }
+        message.store_host = self.store_host;
+        self.metrics.stored(&message.topic, 1, message.body.len());
+        Ok(Some(self.storing(|store| store.append(vec![message]))?))
+    }
+
+    pub(crate) async fn write_progress(&self, progress: &DeliveryProgress) {
+        let (path, progress) = (self.schedule.path.clone(), progress.clone());
+        let wrote = tokio::task::spawn_blocking(move || table_file::write(&path, &progress)).await;
+        if let Ok(Err(error)) = wrote {
+            tracing::error!(%error, "cannot write how far the delayed messages have come");
+        }
+    }
 }
 
 #[cfg(test)]
@@ -184,8 +322,8 @@ mod tests {
     fn a_message_waits_for_its_delay_whatever_the_wall_clock_says() {
         let directory = tempfile::tempdir().unwrap();
         let mut schedule = schedule(directory.path(), vec![1000]);
-        schedule.begin_at(100);
-        let opened = schedule.clock.opened_ms();
+        schedule.log_end = 100;
+        let opened = schedule.clock.opened_ms;
         let due = |since: i64, stored_ms: i64, at: i64| {
             let mut waiting = message("");
             waiting.prepared_transaction_offset = since;

@@ -2,9 +2,10 @@
 //! each kind of request.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
+use parking_lot::Mutex;
 use signpost_remoting::{Connection, response};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio_util::task::TaskTracker;
@@ -14,27 +15,27 @@ use crate::clients::Clients;
 use crate::clock::Clock;
 use crate::concurrency_limit::ConcurrencyLimit;
 use crate::config::BrokerConfig;
+use crate::data_dir::DataDir;
 use crate::deletions::Deletions;
 use crate::groups::Groups;
 use crate::held::HeldPulls;
 use crate::locks::QueueLocks;
 use crate::metrics::Metrics;
-use crate::mutex::lock;
 use crate::name_cluster::NameCluster;
 use crate::offsets::Offsets;
 use crate::panics::Panics;
 use crate::refused::Refused;
 use crate::replication::Replication;
 use crate::schedule::Schedule;
-use crate::store::Store;
 use crate::store::read::Reader;
+use crate::store::{Store, StoreError};
 use crate::topic_changes::TopicChanges;
-use crate::topic_file::TopicFile;
-use crate::topics::{Topic, TopicTable, perm, topic_of};
+use crate::topics::{Topic, TopicFile, TopicTable, perm, topic_of};
 
 /// The state of a running broker.
 pub(crate) struct Service {
     pub(crate) config: BrokerConfig,
+    pub(crate) data_dir: Arc<DataDir>,
     /// Delays, locks and leases of clients are measured by this clock, and never by the wall clock.
     pub(crate) clock: Arc<Clock>,
     pub(crate) store: Store,
@@ -71,14 +72,6 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(crate) fn clients(&self) -> MutexGuard<'_, Clients<Connection>> {
-        lock(&self.clients)
-    }
-
-    pub(crate) fn locks(&self) -> MutexGuard<'_, QueueLocks> {
-        lock(&self.locks)
-    }
-
     /// Runs work that reads files on a thread where it may block, as soon as the bound on reads allows.
     pub(crate) async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
@@ -88,6 +81,14 @@ impl Service {
         let service = self.clone();
         let worked = self.tasks.spawn_blocking(move || work(&service)).await;
         worked.unwrap_or_else(|error| Err(Refused::system(error.to_string())))
+    }
+
+    /// The same for one read of the store.
+    pub(crate) async fn reading<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl FnOnce(&Reader) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, Refused> {
+        self.blocking(|service| read(&service.reader).map_err(Refused::not_read)).await
     }
 
     /// A topic. Refuses one that does not exist, and a queue that consumers cannot read.
@@ -144,8 +145,7 @@ impl Service {
             service.clock.tick();
             service.store.clean(service.clock.now_ms())
         };
-        let cleaned = self.tasks.spawn_blocking(clean).await;
-        match cleaned {
+        match self.tasks.spawn_blocking(clean).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => tracing::error!(%error, "cannot remove old messages"),
             Err(error) => tracing::error!(%error, "removing old messages panicked"),
@@ -155,11 +155,9 @@ impl Service {
 
 /// Refuses messages for a topic that producers may not write.
 pub(crate) fn check_writable(name: &str, topic: &Topic) -> Result<(), Refused> {
-    match topic.perm & perm::WRITE {
-        0 => {
-            let text = format!("the topic[{name}] sending message is forbidden");
-            Err(Refused::new(response::NO_PERMISSION, text))
-        }
-        _ => Ok(()),
+    if topic.perm & perm::WRITE == 0 {
+        let text = format!("the topic[{name}] sending message is forbidden");
+        return Err(Refused::new(response::NO_PERMISSION, text));
     }
+    Ok(())
 }

@@ -3,12 +3,12 @@
 //! Source: RocketMQ `StatsItem`, `BrokerStatsManager`.
 
 use std::collections::{HashMap, VecDeque};
+use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use signpost_remoting::body::stats::{Passed, PassedSince};
-
-use crate::mutex::lock;
 
 /// Totals are noted this often, at most.
 const NOTE_EVERY_MS: u64 = 10_000;
@@ -18,14 +18,31 @@ const HOUR_MS: (u64, u64) = (10 * 60_000, 3_600_000);
 const DAY_MS: (u64, u64) = (3_600_000, 24 * 3_600_000);
 /// The maximum number of topics, and of groups in topics, that are counted apart.
 const KEYS_MAX: usize = 10_000;
+/// Ends of the steps, in ms, and their names; what takes longer than all has the last name.
+const STEPS: [(u64, &str); 13] = [
+    (0, "[<=0ms]"),
+    (10, "[0~10ms]"),
+    (50, "[10~50ms]"),
+    (100, "[50~100ms]"),
+    (200, "[100~200ms]"),
+    (500, "[200~500ms]"),
+    (1_000, "[500ms~1s]"),
+    (2_000, "[1~2s]"),
+    (3_000, "[2~3s]"),
+    (4_000, "[3~4s]"),
+    (5_000, "[4~5s]"),
+    (10_000, "[5~10s]"),
+    (u64::MAX, "[10s~]"),
+];
 
 /// What has passed since the start, as it was at a time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Totals {
+pub(crate) struct Totals {
     at_ms: u64,
-    messages: u64,
-    bytes: u64,
-    times: u64,
+    pub(crate) messages: u64,
+    pub(crate) bytes: u64,
+    /// Requests: several messages may pass in one.
+    pub(crate) times: u64,
 }
 
 /// The totals at a few moments of the past.
@@ -76,12 +93,7 @@ pub(crate) enum Unit {
 impl Counted {
     pub(crate) fn new(now_ms: u64) -> Self {
         let windows = [MINUTE_MS, HOUR_MS, DAY_MS].map(|window| Window::new(window, now_ms));
-        Self {
-            messages: AtomicU64::new(0),
-            bytes: AtomicU64::new(0),
-            times: AtomicU64::new(0),
-            windows: Mutex::new(windows),
-        }
+        Self { messages: 0.into(), bytes: 0.into(), times: 0.into(), windows: windows.into() }
     }
 
     /// Messages of so many bytes have passed, in one go.
@@ -91,39 +103,16 @@ impl Counted {
         self.times.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Messages since the start.
-    pub(crate) fn messages(&self) -> u64 {
-        self.messages.load(Ordering::Relaxed)
-    }
-
-    /// Bytes since the start.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed)
-    }
-
-    /// Requests since the start: several messages may pass in one.
-    pub(crate) fn times(&self) -> u64 {
-        self.times.load(Ordering::Relaxed)
-    }
-
-    fn windows(&self) -> MutexGuard<'_, [Window; 3]> {
-        lock(&self.windows)
-    }
-
-    fn totals(&self, at_ms: u64) -> Totals {
-        let load = |number: &AtomicU64| number.load(Ordering::Relaxed);
-        Totals {
-            at_ms,
-            messages: load(&self.messages),
-            bytes: load(&self.bytes),
-            times: load(&self.times),
-        }
+    pub(crate) fn totals(&self) -> Totals {
+        let [messages, bytes, times] =
+            [&self.messages, &self.bytes, &self.times].map(|count| count.load(Ordering::Relaxed));
+        Totals { at_ms: 0, messages, bytes, times }
     }
 
     /// Notes the totals. Says whether anything has passed for a day.
     pub(crate) fn note(&self, now_ms: u64) -> bool {
-        let now = self.totals(now_ms);
-        let mut windows = self.windows();
+        let now = Totals { at_ms: now_ms, ..self.totals() };
+        let mut windows = self.windows.lock();
         windows.iter_mut().for_each(|window| window.note(now));
         let [.., day] = &*windows;
         let first = day.first();
@@ -132,26 +121,20 @@ impl Counted {
 
     /// What has passed in the last minute, hour and day.
     pub(crate) fn passed(&self, unit: Unit, now_ms: u64) -> PassedSince {
-        let now = self.totals(now_ms);
+        let now = self.totals();
         let of = |totals: Totals| match unit {
             Unit::Messages => totals.messages,
             Unit::Bytes => totals.bytes,
         };
-        let [minute, hour, day] = {
-            let windows = self.windows();
-            [0, 1, 2].map(|at| {
-                let first = windows[at].first();
-                let sum = of(now).saturating_sub(of(first));
-                // Of something that has just begun, a rate says nothing yet.
-                let elapsed_ms = now_ms.saturating_sub(first.at_ms).max(NOTE_EVERY_MS);
-                let times = now.times.saturating_sub(first.times).max(1);
-                Passed {
-                    avgpt: sum as f64 / times as f64,
-                    sum,
-                    tps: sum as f64 * 1000.0 / elapsed_ms as f64,
-                }
-            })
-        };
+        let [minute, hour, day] = self.windows.lock().each_ref().map(|window| {
+            let first = window.first();
+            let sum = of(now).saturating_sub(of(first));
+            // Of something that has just begun, a rate says nothing yet.
+            let elapsed_ms = now_ms.saturating_sub(first.at_ms).max(NOTE_EVERY_MS);
+            let times = now.times.saturating_sub(first.times).max(1);
+            let tps = sum as f64 * 1000.0 / elapsed_ms as f64;
+            Passed { avgpt: sum as f64 / times as f64, sum, tps }
+        });
         PassedSince { stats_day: day, stats_hour: hour, stats_minute: minute }
     }
 }
@@ -164,7 +147,7 @@ impl Statistics {
     /// Messages of so many bytes have passed under this name, in one go.
     pub(crate) fn add(&self, name: &str, messages: usize, bytes: usize, now_ms: impl Fn() -> u64) {
         {
-            let table = self.0.read().unwrap_or_else(PoisonError::into_inner);
+            let table = self.0.read();
             if let Some(counted) = table.get(name) {
                 return counted.add(messages, bytes);
             }
@@ -172,28 +155,54 @@ impl Statistics {
                 return;
             }
         }
-        let mut table = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.0.write();
         let counted = table.entry(name.to_owned()).or_insert_with(|| Counted::new(now_ms()));
         counted.add(messages, bytes);
     }
 
     /// What has passed under this name, if it is known.
     pub(crate) fn passed(&self, name: &str, unit: Unit, now_ms: u64) -> Option<PassedSince> {
-        let table = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        table.get(name).map(|counted| counted.passed(unit, now_ms))
+        self.0.read().get(name).map(|counted| counted.passed(unit, now_ms))
     }
 
     /// To be called every ten seconds.
     pub(crate) fn note(&self, now_ms: u64) {
-        let is_idle = {
-            let table = self.0.read().unwrap_or_else(PoisonError::into_inner);
-            // All of them are to be noted.
-            table.values().filter(|counted| !counted.note(now_ms)).count() > 0
-        };
-        if is_idle {
-            let mut table = self.0.write().unwrap_or_else(PoisonError::into_inner);
-            table.retain(|_, counted| counted.note(now_ms));
+        // They are counted, because each has to be noted.
+        let idle = self.0.read().values().filter(|counted| !counted.note(now_ms)).count();
+        if idle > 0 {
+            self.0.write().retain(|_, counted| counted.note(now_ms));
         }
+    }
+}
+
+/// How long something has taken since the start: the longest time, and how many took about how long. The steps are
+/// RocketMQ's (`StoreStatsService`), which the exporter reads.
+#[derive(Debug, Default)]
+pub(crate) struct Times {
+    counts: [AtomicU64; STEPS.len()],
+    longest_ms: AtomicU64,
+}
+
+impl Times {
+    pub(crate) fn add(&self, time: Duration) {
+        let time_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let step = STEPS.partition_point(|(end_ms, _)| *end_ms < time_ms);
+        self.counts[step].fetch_add(1, Ordering::Relaxed);
+        self.longest_ms.fetch_max(time_ms, Ordering::Relaxed);
+    }
+
+    pub(crate) fn longest_ms(&self) -> u64 {
+        self.longest_ms.load(Ordering::Relaxed)
+    }
+}
+
+/// How many took how long, as RocketMQ writes it.
+impl fmt::Display for Times {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for ((_, name), count) in STEPS.iter().zip(&self.counts) {
+            write!(f, "{name}:{} ", count.load(Ordering::Relaxed))?;
+        }
+        Ok(())
     }
 }
 
@@ -239,5 +248,17 @@ mod tests {
         }
         assert!(statistics.passed("0", Unit::Messages, 1).is_some());
         assert!(statistics.passed(&KEYS_MAX.to_string(), Unit::Messages, 1).is_none());
+    }
+
+    #[test]
+    fn each_time_is_in_its_step() {
+        let times = Times::default();
+        for time_ms in [0, 1, 10, 11, 10_000, 10_001, 99_999] {
+            times.add(Duration::from_millis(time_ms));
+        }
+        let text = times.to_string();
+        assert!(text.starts_with("[<=0ms]:1 [0~10ms]:2 [10~50ms]:1 [50~100ms]:0 "), "{text}");
+        assert!(text.ends_with("[5~10s]:1 [10s~]:2 "), "{text}");
+        assert_eq!(times.longest_ms(), 99_999);
     }
 }

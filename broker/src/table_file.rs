@@ -10,17 +10,17 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
+use parking_lot::{RwLock, RwLockReadGuard};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use signpost_client::types::DataVersion;
-use signpost_remoting::body;
-use signpost_remoting::response;
+use signpost_remoting::{body, response};
 use tokio::sync::Mutex;
 
 use crate::refused::Refused;
-use crate::{checked, clock, durable};
+use crate::{clock, durable};
 
 /// Changes may always take this many bytes before the table is written whole again.
 const CHANGES_BYTES: u64 = 64 * 1024;
@@ -37,9 +37,19 @@ pub(crate) struct TableVersion {
     pub(crate) state_version: i64,
 }
 
-impl TableVersion {
-    /// The table has changed.
-    pub(crate) fn advance(&mut self) {
+/// Grows with each change of a table.
+pub(crate) trait Version: Copy + PartialOrd {
+    fn advance(&mut self);
+}
+
+impl Version for i64 {
+    fn advance(&mut self) {
+        *self += 1;
+    }
+}
+
+impl Version for TableVersion {
+    fn advance(&mut self) {
         self.counter += 1;
         self.timestamp = clock::wall_ms();
     }
@@ -63,21 +73,17 @@ impl From<TableVersion> for body::DataVersion {
 pub(crate) trait Table:
     Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static
 {
-    /// Grows with each change.
-    type Version: Copy + PartialOrd;
-    type Entry: Clone;
+    type Version: Version;
+    type Entry: Clone + PartialEq;
 
     /// The version, and the entries by name.
     fn parts(&mut self) -> (&mut Self::Version, &mut BTreeMap<String, Self::Entry>);
 
-    /// The same table with no other entry than this one; without any if it has none of that name.
-    fn only(&mut self, name: &str) -> Self {
-        let (version, entries) = self.parts();
+    /// A table of the same version that holds at most this one entry.
+    fn only(&mut self, name: &str, entry: Option<Self::Entry>) -> Self {
         let mut only = Self::default();
-        *only.parts().0 = *version;
-        only.parts()
-            .1
-            .extend(entries.get_key_value(name).map(|(name, entry)| (name.clone(), entry.clone())));
+        *only.parts().0 = *self.parts().0;
+        only.parts().1.extend(entry.map(|entry| (name.to_owned(), entry)));
         only
     }
 
@@ -142,7 +148,7 @@ impl<T: Table> TableFile<T> {
 
     /// The table as it is now, for a short look.
     pub(crate) fn look(&self) -> RwLockReadGuard<'_, Arc<T>> {
-        self.seen.read().unwrap_or_else(PoisonError::into_inner)
+        self.seen.read()
     }
 
     /// Shows the table to `look` between two changes.
@@ -150,64 +156,68 @@ impl<T: Table> TableFile<T> {
         look(&self.written.lock().await.table);
     }
 
-    /// Changes one entry by `decide`, which sees the table after all earlier changes, and returns None if nothing is to
-    /// change. `then` is called before the next change begins. Once it is decided, all this happens even if the caller
-    /// stops waiting.
-    pub(crate) async fn change<R: Send + 'static>(
+    /// Sets an entry; `None` removes it.
+    pub(crate) async fn set(&self, name: &str, entry: Option<T::Entry>) -> Result<(), Refused> {
+        self.change(name, |_| Ok(entry), |_| ()).await.map(drop)
+    }
+
+    /// Sets an entry to what `decide` returns, which sees the table after all earlier changes, and returns it. If that
+    /// changes anything, `then` is called before the next change begins. Once it is decided, all this happens even if the
+    /// caller stops waiting.
+    pub(crate) async fn change(
         &self,
         name: &str,
-        decide: impl FnOnce(&mut T) -> Result<Option<R>, Refused>,
+        decide: impl FnOnce(&T) -> Result<Option<T::Entry>, Refused>,
         then: impl FnOnce(&T) + Send + 'static,
-    ) -> Result<Option<R>, Refused> {
+    ) -> Result<Option<T::Entry>, Refused> {
         let mut written = self.written.clone().lock_owned().await;
-        let before = written.table.only(name);
-        let outcome = match decide(&mut written.table) {
-            Ok(Some(outcome)) => outcome,
-            nothing => {
-                written.table.take(name, before);
-                return nothing;
-            }
-        };
-        let (seen, name) = (self.seen.clone(), name.to_owned());
-        let made = tokio::task::spawn_blocking(move || {
-            let table = written.table.only(&name);
-            let change = Change { name, table };
-            if let Err(error) = written.write(&change) {
-                written.table.take(&change.name, before);
-                return Err(error);
-            }
-            let mut seen = seen.write().unwrap_or_else(PoisonError::into_inner);
-            Arc::make_mut(&mut seen).take(&change.name, change.table);
-            drop(seen);
+        let (entry, known) = (decide(&written.table)?, written.table.parts().1.get(name).cloned());
+        if entry == known {
+            return Ok(entry);
+        }
+        let before = written.table.only(name, known);
+        let mut table = written.table.only(name, entry.clone());
+        table.parts().0.advance();
+        let (seen, change) = (self.seen.clone(), Change { name: name.to_owned(), table });
+        let write = move || {
+            written.table.take(&change.name, change.table.clone());
+            written.write(&change).inspect_err(|_| written.table.take(&change.name, before))?;
+            Arc::make_mut(&mut seen.write()).take(&change.name, change.table);
             then(&written.table);
-            Ok(outcome)
-        });
-        let made = made.await.unwrap_or_else(|panic| Err(io::Error::other(panic.to_string())));
-        made.map(Some).map_err(|error| self.not_written(&error))
+            Ok(())
+        };
+        self.blocking(write).await.map(|()| entry)
     }
 
-    /// Replaces the table by what `decide` makes of it, unless that returns false. It must raise the version.
-    pub(crate) async fn replace(&self, decide: impl FnOnce(&mut T) -> bool) -> Result<(), Refused> {
+    /// Changes any number of entries, and writes the table whole if they are not what they were.
+    pub(crate) async fn replace(&self, change: impl FnOnce(&mut T)) -> Result<(), Refused> {
         let mut written = self.written.clone().lock_owned().await;
         let mut next = written.table.clone();
-        if !decide(&mut next) {
+        change(&mut next);
+        if next.parts().1 == written.table.parts().1 {
             return Ok(());
         }
+        next.parts().0.advance();
         let seen = self.seen.clone();
-        let made = tokio::task::spawn_blocking(move || {
+        let write = move || {
             let before = std::mem::replace(&mut written.table, next.clone());
             written.write_whole().inspect_err(|_| written.table = before)?;
-            *seen.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+            *seen.write() = Arc::new(next);
             Ok(())
-        });
-        let made = made.await.unwrap_or_else(|panic| Err(io::Error::other(panic.to_string())));
-        made.map_err(|error| self.not_written(&error))
+        };
+        self.blocking(write).await
     }
 
-    fn not_written(&self, error: &io::Error) -> Refused {
+    async fn blocking(
+        &self,
+        write: impl FnOnce() -> io::Result<()> + Send + 'static,
+    ) -> Result<(), Refused> {
+        let made = tokio::task::spawn_blocking(write).await;
+        let made = made.unwrap_or_else(|panic| Err(io::Error::other(panic.to_string())));
+        let Err(error) = made else { return Ok(()) };
         tracing::error!(%error, table = self.what, "cannot write a table");
         let text = format!("the {} cannot be written: {error}", self.what);
-        Refused::new(response::SERVICE_NOT_AVAILABLE, text)
+        Err(Refused::new(response::SERVICE_NOT_AVAILABLE, text))
     }
 
     /// Writes the table whole, if there are changes beside it, so that an earlier release finds them
@@ -229,7 +239,7 @@ impl<T: Table> Written<T> {
         let Some(mut file) = self.changes.take().filter(|_| may_grow) else {
             return self.write_whole();
         };
-        let line = checked::line(change)?;
+        let line = durable::checked_line(change)?;
         // After an error nobody knows what the file holds: the next change writes the table whole.
         if let Err(error) = file.write_all(&line).and_then(|()| file.sync_data()) {
             let _ = file.set_len(self.changes_bytes);
@@ -267,13 +277,10 @@ fn begin_changes(path: &Path) -> io::Result<File> {
 
 /// Brings a table up to date with the changes that were made since it was written.
 fn take_changes<T: Table>(table: &mut T, path: &Path) -> io::Result<()> {
-    let bytes = match std::fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        other => other?,
-    };
+    let bytes = durable::if_found(std::fs::read(path))?.unwrap_or_default();
     let mut torn = None;
     for (number, line) in (1..).zip(bytes.split_inclusive(|byte| *byte == b'\n')) {
-        match (checked::read::<Change<T>>(line), torn) {
+        match (durable::read_line::<Change<T>>(line), torn) {
             (Some(_), Some(torn)) => {
                 let what = format!(
                     "line {torn} of {} is damaged, and later changes follow it: restore the file from \
@@ -298,14 +305,11 @@ fn take_changes<T: Table>(table: &mut T, path: &Path) -> io::Result<()> {
 
 /// Reads a table; the empty one if there is no file.
 pub(crate) fn read<T: Default + DeserializeOwned>(path: &Path, what: &str) -> io::Result<T> {
-    match std::fs::read(path) {
-        Ok(text) => serde_json::from_slice(&text).map_err(|error| {
-            let what = format!("{} is not a {what}: {error}", path.display());
-            io::Error::new(io::ErrorKind::InvalidData, what)
-        }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
-        Err(error) => Err(error),
-    }
+    let Some(text) = durable::if_found(std::fs::read(path))? else { return Ok(T::default()) };
+    serde_json::from_slice(&text).map_err(|error| {
+        let what = format!("{} is not a {what}: {error}", path.display());
+        io::Error::new(io::ErrorKind::InvalidData, what)
+    })
 }
 
 /// Replaces the file, and returns how many bytes it has.

@@ -1,17 +1,25 @@
 //! The broker's topic table: which topics it has, with how many queues, and a version that grows with each change.
-//! `topic_file.rs` keeps it on disk. Source: RocketMQ `TopicConfigManager`.
+//! A change is on disk before anybody sees it, and is then reported to the name cluster.
+//! Source: RocketMQ `TopicConfigManager`.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
 
+use parking_lot::{RwLock, RwLockReadGuard};
 use serde::{Deserialize, Serialize};
+use signpost_client::TopicChange;
 use signpost_client::types::TopicConfig;
-use signpost_remoting::response;
+use signpost_remoting::body::DataVersion;
+use tokio::sync::mpsc;
 
+use crate::attributes::Attributes;
 use crate::config::BrokerConfig;
 use crate::names::{self, DEFAULT_TOPIC, RETRY_PREFIX, TRACE_TOPIC};
 use crate::refused::Refused;
 use crate::store::tags::SCHEDULE_TOPIC;
-use crate::table_file::TableVersion;
+use crate::table_file::{Table, TableFile, TableVersion, Version as _};
 
 /// The maximum number of queues that a topic may have.
 pub(crate) const QUEUES_MAX: u32 = 4096;
@@ -133,17 +141,6 @@ impl TopicTable {
         let queues = asked.clamp(1, default.write_queue_nums.max(1));
         Ok(topic_of(queues, default.perm & !perm::INHERIT))
     }
-
-    /// Creates or changes a topic, unless there would be more than `limit`.
-    pub(crate) fn put(&mut self, name: &str, topic: Topic, limit: usize) -> Result<(), Refused> {
-        if self.topics.len() >= limit && !self.topics.contains_key(name) {
-            let text = format!("topic[{name}] not made: there are {limit} topics, the limit");
-            return Err(Refused::new(response::SYSTEM_ERROR, text));
-        }
-        self.topics.insert(name.to_owned(), topic);
-        self.data_version.advance();
-        Ok(())
-    }
 }
 
 /// Whether the broker itself needs a topic of that name, so that nobody may delete or change it.
@@ -153,8 +150,163 @@ pub(crate) fn is_system(name: &str, config: &BrokerConfig) -> bool {
             .contains(&name)
 }
 
+impl Table for TopicTable {
+    type Version = TableVersion;
+    type Entry = Topic;
+
+    fn parts(&mut self) -> (&mut TableVersion, &mut BTreeMap<String, Topic>) {
+        (&mut self.data_version, &mut self.topics)
+    }
+}
+
+pub(crate) struct TopicFile {
+    file: TableFile<TopicTable>,
+    /// Locked for reading while messages are handed to the store; see [`Self::block_removal`].
+    removal_lock: RwLock<()>,
+    limit: usize,
+    changes: mpsc::UnboundedSender<TopicChange>,
+}
+
+impl TopicFile {
+    /// Reads the table, and adds the topics that every broker has. Later changes are sent to `changes`.
+    pub(crate) fn open(
+        path: PathBuf,
+        config: &BrokerConfig,
+        changes: mpsc::UnboundedSender<TopicChange>,
+    ) -> io::Result<Self> {
+        let prepare = |table: &mut TopicTable| table.add_system_topics(config);
+        let file = TableFile::open(path, "topic table", prepare)?;
+        Ok(Self { file, removal_lock: RwLock::default(), limit: config.topics_max, changes })
+    }
+
+    /// The table as it is now.
+    pub(crate) fn table(&self) -> Arc<TopicTable> {
+        self.file.get()
+    }
+
+    /// A topic as it is now.
+    pub(crate) fn get(&self, name: &str) -> Option<Topic> {
+        self.file.look().topics.get(name).cloned()
+    }
+
+    /// [`Self::remove`] waits for this guard. So if the holder finds a topic in the table, its messages reach the store
+    /// before the topic's deletion does.
+    pub(crate) fn block_removal(&self) -> RwLockReadGuard<'_, ()> {
+        self.removal_lock.read()
+    }
+
+    /// Changes a topic to what `decide` returns, which sees the table after all earlier changes; if it returns None,
+    /// nothing changes. Returns the topic as it is then.
+    pub(crate) async fn change(
+        &self,
+        name: &str,
+        decide: impl FnOnce(&TopicTable) -> Result<Option<Topic>, Refused>,
+    ) -> Result<Option<Topic>, Refused> {
+        let limit = self.limit;
+        let decide = |table: &TopicTable| match (decide(table)?, table.topics.get(name)) {
+            (Some(_), None) if table.topics.len() >= limit => {
+                let text = format!("topic[{name}] not made: there are {limit} topics, the limit");
+                Err(Refused::system(text))
+            }
+            (decided, known) => Ok(decided.or(known.cloned())),
+        };
+        self.file.change(name, decide, self.report(name)).await
+    }
+
+    /// Removes a topic. When this returns, all messages that were on their way to it are at the store.
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), Refused> {
+        self.file.change(name, |_| Ok(None), self.report(name)).await?;
+        drop(self.removal_lock.write());
+        Ok(())
+    }
+
+    /// Makes the table that of a master, with the topics that this broker needs itself. Nothing is reported.
+    pub(crate) async fn replace(
+        &self,
+        topics: BTreeMap<String, Topic>,
+        config: &BrokerConfig,
+    ) -> Result<(), Refused> {
+        let change = |table: &mut TopicTable| {
+            table.topics = topics;
+            table.add_system_topics(config);
+        };
+        self.file.replace(change).await
+    }
+
+    /// Reports a topic again, as it is now.
+    pub(crate) async fn report_again(&self, name: &str) {
+        self.file.between_changes(self.report(name)).await;
+    }
+
+    /// Writes the table in one file; see [`TableFile::finish`].
+    pub(crate) fn finish(&self) {
+        self.file.finish();
+    }
+
+    /// Reports what has become of a topic. Nobody listens only when the broker is stopping: the next start registers
+    /// all topics.
+    fn report(&self, name: &str) -> impl FnOnce(&TopicTable) + Send + 'static + use<> {
+        let (changes, name) = (self.changes.clone(), name.to_owned());
+        move |table| {
+            let topic = table.topics.get(&name).map(Into::into);
+            let data_version = Some(table.data_version.into());
+            let _ = changes.send(TopicChange { topics: [(name, topic)].into(), data_version });
+        }
+    }
+}
+
+/// All topics as a broker lists them to tools and to its slaves (21). Source: RocketMQ `TopicConfigSerializeWrapper`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct TopicListing {
+    /// A slave ignores this, because it counts its own versions.
+    #[serde(skip_deserializing)]
+    pub(crate) data_version: DataVersion,
+    pub(crate) topic_config_table: BTreeMap<String, ListedTopic>,
+}
+
+/// One topic (351), with its keys in the order in which RocketMQ writes them. Source: RocketMQ `TopicConfig`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ListedTopic {
+    /// RocketMQ 4 lists none.
+    attributes: Option<Attributes>,
+    order: bool,
+    perm: u32,
+    read_queue_nums: u32,
+    #[serde(skip_deserializing)]
+    topic_filter_type: &'static str,
+    #[serde(skip_deserializing)]
+    topic_name: String,
+    topic_sys_flag: u32,
+    write_queue_nums: u32,
+}
+
+impl ListedTopic {
+    pub(crate) fn new(name: &str, topic: &Topic, attributes: Attributes) -> Self {
+        Self {
+            attributes: Some(attributes),
+            order: topic.order,
+            perm: topic.perm,
+            read_queue_nums: topic.read_queue_nums,
+            topic_filter_type: "SINGLE_TAG",
+            topic_name: name.to_owned(),
+            topic_sys_flag: topic.topic_sys_flag,
+            write_queue_nums: topic.write_queue_nums,
+        }
+    }
+
+    pub(crate) fn into_parts(self) -> (Topic, Attributes) {
+        let Self { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order, .. } = self;
+        let topic = Topic { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order };
+        (topic, self.attributes.unwrap_or_default())
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
     use crate::config::tests::config;
 
@@ -199,12 +351,49 @@ mod tests {
         }
     }
 
-    #[test]
-    fn no_more_topics_than_the_limit() {
-        let mut table = table(&config(&[]));
-        assert_eq!(table.put("T", topic_of(1, 6), 9), Ok(()));
-        assert!(table.put("U", topic_of(1, 6), 9).is_err());
-        assert_eq!(table.put("T", topic_of(2, 6), 9), Ok(()), "a change is always possible");
-        assert_eq!(table.data_version.counter, 3);
+    fn open(path: &Path) -> (TopicFile, mpsc::UnboundedReceiver<TopicChange>) {
+        let (changes, told) = mpsc::unbounded_channel();
+        let config = BrokerConfig { topics_max: 9, ..config(&[]) };
+        (TopicFile::open(path.to_owned(), &config, changes).unwrap(), told)
+    }
+
+    #[tokio::test]
+    async fn no_more_topics_than_the_limit() {
+        let directory = tempfile::tempdir().unwrap();
+        let (file, _) = open(&directory.path().join("topics.json"));
+        let put = |name, queues| file.change(name, move |_| Ok(Some(topic_of(queues, 6))));
+        put("T", 1).await.unwrap();
+        put("U", 1).await.unwrap_err();
+        put("T", 2).await.expect("a change is always possible");
+        assert_eq!(file.table().data_version.counter, 3);
+    }
+
+    #[tokio::test]
+    async fn a_change_is_on_disk_then_seen_then_reported() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("topics.json");
+        let (file, mut told) = open(&path);
+        let topic = topic_of(3, 6);
+        let changed = file.change("T", |_| Ok(Some(topic.clone()))).await;
+        assert_eq!(changed, Ok(Some(topic.clone())));
+        assert_eq!(file.get("T"), Some(topic.clone()));
+        let change = told.recv().await.unwrap();
+        assert_eq!(change.topics["T"], Some((&topic).into()));
+        assert_eq!(change.data_version.unwrap().counter, 2);
+        let (again, mut silent) = open(&path);
+        assert_eq!(again.table(), file.table());
+        assert_eq!(again.change("T", |_| Ok(None)).await, Ok(Some(topic)));
+        assert!(silent.try_recv().is_err());
+        again.remove("T").await.unwrap();
+        assert_eq!(silent.recv().await.unwrap().topics["T"], None);
+        again.remove("T").await.unwrap();
+        assert!(silent.try_recv().is_err(), "it was gone already");
+        let (file, mut silent) = open(&path);
+        assert!(file.get("T").is_none());
+        // What cannot be written is not seen.
+        drop(directory);
+        let refused = file.change("T", |_| Ok(Some(topic_of(1, 6)))).await.unwrap_err();
+        assert!(refused.remark.contains("topic table cannot be written"), "{refused:?}");
+        assert!(file.get("T").is_none() && silent.try_recv().is_err());
     }
 }

@@ -7,13 +7,11 @@
 
 mod support;
 
-use std::time::Duration;
-
-use signpost_broker::{Broker, BrokerConfig};
+use signpost_broker::BrokerConfig;
 use signpost_testkit::memory::PeakAlloc;
 use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::random::Random;
-use support::Stage;
+use support::{Stage, try_start};
 use tokio::net::TcpListener;
 
 #[global_allocator]
@@ -58,17 +56,8 @@ fn damaged(good: &[u8], random: &mut Random) -> Vec<Vec<u8>> {
 
 /// Tries to start at a port that is taken: a start that gets there has read all its files.
 async fn read_all(config: &BrokerConfig) -> Result<(), String> {
-    loop {
-        match Broker::start(config.clone()).await {
-            Ok(_) => panic!("the port is taken"),
-            Err(error) if error.to_string().contains("in use by another broker process") => {
-                // The store of the try before is on its way out.
-                tokio::time::sleep(Duration::from_millis(1)).await;
-            }
-            Err(error) if error.to_string().starts_with("`listen`") => return Ok(()),
-            Err(error) => return Err(error.to_string()),
-        }
-    }
+    let error = try_start(config).await.err().expect("the port is taken").to_string();
+    if error.starts_with("`listen`") { Ok(()) } else { Err(error) }
 }
 
 /// Makes all the files, each with something in it.

@@ -6,13 +6,14 @@ mod support;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use signpost_broker::store::{Store, StoreOptions, read_all};
-use signpost_broker::{Broker, BrokerConfig, log_id};
+use signpost_broker::{Broker, log_id};
+use signpost_local::process::Process;
 use signpost_remoting::send::SendResponse;
 use signpost_remoting::{Client, ClientOptions};
 use signpost_testkit::needs::{Need, skipped};
@@ -21,13 +22,9 @@ use support::{config, header, know};
 use tokio::task::JoinSet;
 
 const DIR: &str = "SIGNPOST_KILLS_DIR";
+const READY: &str = "the address is written";
 const KILLS: u64 = 50;
 const SENDERS: u64 = 8;
-
-fn broker_config(dir: &Path) -> BrokerConfig {
-    // Nobody listens there; a broker serves all the same. Checkpoints come so often that kills meet them.
-    config("http://127.0.0.1:9", &dir.join("data"), &["--checkpoint-interval=20ms"])
-}
 
 /// The process that is killed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -36,44 +33,21 @@ async fn child() {
     let dir = std::env::var_os(DIR).expect("the parent says where");
     let dir = Path::new(&dir);
     know(&dir.join("data"), &["T0", "T1"]);
-    let mut broker = Broker::start(broker_config(dir)).await.expect("it starts");
-    std::fs::write(dir.join("addr.new"), broker.addr().to_string()).expect("written");
-    std::fs::rename(dir.join("addr.new"), dir.join("addr")).expect("told");
+    // Nobody listens there; a broker serves all the same. Checkpoints come so often that kills meet them.
+    let config = config("http://127.0.0.1:9", &dir.join("data"), &["--checkpoint-interval=20ms"]);
+    let mut broker = Broker::start(config).await.expect("it starts");
+    std::fs::write(dir.join("addr"), broker.addr().to_string()).expect("written");
+    println!("{READY}");
     println!("{}", broker.ended().await);
 }
 
-struct Killed(Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn spawn(dir: &Path) -> (Killed, String) {
-    let _ = std::fs::remove_file(dir.join("addr"));
-    let log = std::fs::File::create(dir.join("log")).unwrap();
-    let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--ignored", "--exact", "child", "--nocapture"])
-        .env(DIR, dir)
-        .stdin(Stdio::null())
-        .stdout(log.try_clone().unwrap())
-        .stderr(log)
-        .spawn()
-        .unwrap();
-    let mut child = Killed(child);
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        if let Ok(addr) = std::fs::read_to_string(dir.join("addr")) {
-            return (child, addr);
-        }
-        let ended = child.0.try_wait().unwrap();
-        let log = || std::fs::read_to_string(dir.join("log")).unwrap_or_default();
-        assert!(ended.is_none(), "it did not start: {}", log());
-        assert!(Instant::now() < deadline, "it did not start in a minute: {}", log());
-        std::thread::sleep(Duration::from_millis(2));
-    }
+/// Returns the process, which is killed when it is dropped, and its address.
+async fn spawn(dir: &Path, number: u64) -> (Process, String) {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--ignored", "--exact", "child", "--nocapture"]).env(DIR, dir);
+    let mut child = Process::start("broker", command, &dir.join(format!("{number}.log"))).unwrap();
+    child.until_logged(READY, Duration::from_secs(60)).await.unwrap();
+    (child, std::fs::read_to_string(dir.join("addr")).unwrap())
 }
 
 /// Body → queue and offset of what was acknowledged.
@@ -144,7 +118,7 @@ async fn fifty_kills_lose_nothing_and_leave_queues_as_a_rebuild_gives_them() {
     let data = dir.path().join("data");
     let mut acknowledged = Acknowledged::new();
     for kill in 0..KILLS {
-        let (child, addr) = spawn(dir.path());
+        let (child, addr) = spawn(dir.path(), kill).await;
         let count = Arc::new(AtomicU64::new(0));
         let mut senders = JoinSet::new();
         for n in 0..SENDERS {
@@ -159,9 +133,7 @@ async fn fifty_kills_lose_nothing_and_leave_queues_as_a_rebuild_gives_them() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         drop(child);
-        while let Some(sent) = senders.join_next().await {
-            acknowledged.extend(sent.unwrap());
-        }
+        acknowledged.extend(senders.join_all().await.into_iter().flatten());
         // Every other time the broker recovers by itself.
         if kill % 2 == 1 {
             judge(&data, &acknowledged);

@@ -91,12 +91,9 @@ fn check(image: &Path, acknowledgements: u64) -> Result<(), String> {
     let stored = read_all(image, options().log_id).map_err(text)?;
     for number in 0..acknowledgements * MESSAGES_EACH {
         let read = stored.get(number as usize).ok_or(format!("message {number} is lost"))?;
-        let whole = StoredMessage {
-            queue_offset: read.queue_offset,
-            physical_offset: read.physical_offset,
-            store_timestamp_ms: read.store_timestamp_ms,
-            ..message(number)
-        };
+        let StoredMessage { queue_offset, physical_offset, store_timestamp_ms, .. } = *read;
+        let whole =
+            StoredMessage { queue_offset, physical_offset, store_timestamp_ms, ..message(number) };
         if *read != whole {
             return Err(format!("message {number} is not whole"));
         }

@@ -1,19 +1,19 @@
 //! A member's calls to the controller, which is the name cluster: it joins its group, and sends heartbeats to every
 //! replica, whose answers bring the roles.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use signpost_client::Client;
 use signpost_client::types::{GroupRoles, Join, MemberLog, MemberProgress};
-use signpost_client::{BrokerIdentity, Client};
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinError, JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
 use super::Replication;
-use crate::data_dir::Processes;
+use crate::data_dir::DataDir;
 use crate::store::read::Reader;
 
 /// The first and the longest pause after a call that has failed.
@@ -27,7 +27,7 @@ const WARN_EVERY: Duration = Duration::from_secs(30);
 pub(super) struct ControllerLink {
     pub(super) client: Client,
     pub(super) replication: Arc<Replication>,
-    pub(super) processes: Arc<Processes>,
+    pub(super) data_dir: Arc<DataDir>,
     pub(super) reader: Reader,
     pub(super) address: String,
     /// After so long without a heartbeat this broker counts as dead.
@@ -37,15 +37,10 @@ pub(super) struct ControllerLink {
 }
 
 impl ControllerLink {
-    /// This broker under its member id, which is 0 until it has joined for the first time.
-    pub(super) fn member(&self) -> BrokerIdentity {
-        self.processes.broker()
-    }
-
     fn log(&self) -> MemberLog {
         MemberLog {
             address: self.address.clone(),
-            log_epoch: self.replication.log_epoch(),
+            log_epoch: self.replication.log_epoch.load(Ordering::Relaxed),
             max_offset: self.reader.written().cast_signed(),
             timeout_ms: u64::try_from(self.timeout.as_millis()).ok(),
         }
@@ -66,13 +61,13 @@ impl ControllerLink {
     }
 
     async fn try_to_join(&self, starting: bool) -> Result<(), String> {
-        let (member, store) = (self.member(), format!("{:016x}", self.processes.log_id()));
+        let (member, store) = (self.data_dir.broker(), format!("{:016x}", self.data_dir.log_id()));
         let joined =
             self.client.join_group(&member, &Join { log: self.log(), store, starting }).await;
         let joined = joined.map_err(|error| error.to_string())?.value;
         if joined.member != member.id {
-            let processes = self.processes.clone();
-            let kept = spawn_blocking(move || processes.become_member(joined.member)).await;
+            let data_dir = self.data_dir.clone();
+            let kept = spawn_blocking(move || data_dir.become_member(joined.member)).await;
             let kept = kept.unwrap_or_else(|panic| Err(panic.into()));
             kept.map_err(|error| format!("its member id cannot be stored: {error}"))?;
         }
@@ -85,16 +80,11 @@ impl ControllerLink {
     /// Sends heartbeats to all replicas, for ever. The broker must have joined: until then an earlier process of it may
     /// count as the master, and must not seem to live.
     pub(super) async fn send_heartbeats(self: Arc<Self>) {
-        let (mut tasks, mut by_replica) = (JoinSet::new(), BTreeMap::<String, AbortHandle>::new());
+        let (mut tasks, mut by_replica) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
         loop {
             let replicas = self.client.replicas();
-            by_replica.retain(|replica, task| {
-                let is_member = replicas.contains(replica);
-                if !is_member {
-                    task.abort();
-                }
-                is_member
-            });
+            let gone = by_replica.extract_if(|replica, _| !replicas.contains(replica));
+            gone.for_each(|(_, task)| task.abort());
             while let Some(ended) = tasks.try_join_next() {
                 // This task is watched for panics, and those that it has started are not.
                 if let Err(Ok(panic)) = ended.map_err(JoinError::try_into_panic) {
@@ -112,7 +102,7 @@ impl ControllerLink {
 
     async fn send_heartbeats_to(self: Arc<Self>, replica: Client) {
         // The call is repeated here, each time with the present end of the log.
-        let (replica, member) = (replica.with_timeout(AGAIN.1), self.member());
+        let (replica, member) = (replica.with_timeout(AGAIN.1), self.data_dir.broker());
         let mut known: Option<GroupRoles> = None;
         loop {
             let progress = MemberProgress { log: self.log(), known: known.take() };

@@ -13,8 +13,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
 use super::tables::MasterTables;
-use super::wire::{self, BLOCK_HEAD_BYTES, BlockHead, EPOCHS_HEAD_BYTES, Hello, invalid};
-use super::{Replication, SILENCE_MAX, within};
+use super::wire::{self, BLOCK_HEAD_BYTES, BlockHead, Hello, invalid};
+use super::{Replication, SILENCE_MAX, frame, within};
+use crate::clock;
 use crate::config::{FlushMode, ReplicateMode};
 use crate::service::Service;
 use crate::store::epochs::Epochs;
@@ -90,20 +91,17 @@ impl<'a> MasterLink<'a> {
         let (mut stream, _) = within((replication.dial)(address.to_owned())).await?;
         stream.write_all(&Hello { member, is_learner: false }.encode()).await?;
         stream.flush().await?;
-        let mut head = [0; EPOCHS_HEAD_BYTES];
-        within(stream.read_exact(&mut head)).await?;
-        let (bytes, master_end) = wire::decode_epochs_head(&head)?;
+        let (bytes, master_end) = wire::decode_epochs_head(&frame(&mut stream).await?)?;
         let mut list = vec![0; bytes];
         within(stream.read_exact(&mut list)).await?;
-        let (epochs, frames, log) = (wire::decode_epochs(&list)?, BytesMut::new(), BytesMut::new());
         let mut link = Self {
             service,
             replication,
             stream,
-            frames,
-            log,
+            frames: BytesMut::new(),
+            log: BytesMut::new(),
             offset: 0,
-            epochs,
+            epochs: wire::decode_epochs(&list)?,
             confirmed: 0,
             master_end,
         };
@@ -215,7 +213,7 @@ impl<'a> MasterLink<'a> {
     async fn report(&mut self) -> io::Result<()> {
         within(self.stream.write_all(&wire::encode_report(self.offset))).await?;
         within(self.stream.flush()).await?;
-        self.replication.from_master.note_report();
+        self.replication.from_master.lock().last_report_ms = clock::wall_ms();
         Ok(())
     }
 
@@ -232,16 +230,15 @@ impl<'a> MasterLink<'a> {
                 let expected = self.offset + self.log.len() as u64;
                 if head.bytes > 0 && head.offset != expected {
                     if head.offset < expected || !self.log.is_empty() {
-                        return Err(invalid(format!(
-                            "the master sends from {}, not from {expected}",
-                            head.offset
-                        )));
+                        let why =
+                            format!("the master sends from {}, not from {expected}", head.offset);
+                        return Err(invalid(why));
                     }
                     self.offset = head.offset;
                 }
                 self.log.extend_from_slice(bytes);
                 let next = self.offset + self.log.len() as u64;
-                self.replication.from_master.note_block(head.bytes, next);
+                self.replication.from_master.lock().add(head.bytes, next, clock::wall_ms());
                 self.frames.advance(BLOCK_HEAD_BYTES + head.bytes);
                 // A stock master that is elected again keeps its connections.
                 self.epochs.push(head.epoch);
@@ -254,10 +251,8 @@ impl<'a> MasterLink<'a> {
                 self.frames.reserve(READ_BYTES);
             }
             if within(self.stream.read_buf(&mut self.frames)).await? == 0 {
-                return Err(io::Error::new(
-                    io::ErrorKind::UnexpectedEof,
-                    "the master has closed the connection",
-                ));
+                let why = "the master has closed the connection";
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
             }
         }
     }

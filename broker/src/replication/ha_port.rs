@@ -4,16 +4,18 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_client::tls::{AcceptedStream, PortSecurity};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use super::mastership::Mastership;
-use super::traffic::Traffic;
+use super::reports::Traffic;
 use super::wire::{self, BLOCK_HEAD_BYTES, BlockHead, Hello, invalid};
-use super::{Replication, within};
+use super::{Replication, frame};
+use crate::clock;
 
 /// Connections at once. A group has at most 64 members.
 const CONNECTIONS_MAX: usize = 128;
@@ -60,7 +62,7 @@ async fn serve_slave(
     security: &PortSecurity,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let (address, traffic) = (stream.peer_addr()?, Arc::new(Traffic::default()));
+    let (address, traffic) = (stream.peer_addr()?, Arc::new(Mutex::default()));
     let stream = AcceptedStream::new(stream, security.keys().cloned());
     let peer = stream.peer();
     let (reads, mut writes) = tokio::io::split(stream);
@@ -79,7 +81,7 @@ async fn serve_slave(
     writes.flush().await?;
     let from = read_report(&mut reads, mastership).await?;
     tracing::info!(member, from, "a slave copies the log");
-    mastership.connections().insert(member, (address, traffic.clone()));
+    mastership.connections.lock().insert(member, (address, traffic.clone()));
     mastership
         .change(|in_sync, end, now| in_sync.connected(member, connection, is_learner, end, now));
     let hearing = async {
@@ -98,25 +100,13 @@ async fn serve_slave(
     ended
 }
 
-async fn frame<const BYTES: usize>(
-    reads: &mut (impl AsyncRead + Unpin),
-) -> io::Result<[u8; BYTES]> {
-    let mut frame = [0; BYTES];
-    within(reads.read_exact(&mut frame)).await?;
-    Ok(frame)
-}
-
 async fn read_report(
     reads: &mut (impl AsyncRead + Unpin),
     mastership: &Mastership,
 ) -> io::Result<u64> {
     let (has, end) = (wire::decode_report(&frame(reads).await?)?, mastership.reader.written());
-    match has <= end {
-        true => Ok(has),
-        false => {
-            Err(invalid(format!("a slave reports the offset {has}, and the log ends at {end}")))
-        }
-    }
+    let beyond = || invalid(format!("a slave reports the offset {has}, and the log ends at {end}"));
+    if has <= end { Ok(has) } else { Err(beyond()) }
 }
 
 /// Sends the log from this offset on, or from its first segment if that begins later. It ends only with an error.
@@ -124,7 +114,7 @@ async fn send_log(
     writes: &mut (impl AsyncWrite + Unpin),
     mastership: &Mastership,
     from: u64,
-    traffic: &Traffic,
+    traffic: &Mutex<Traffic>,
 ) -> io::Result<()> {
     let reader = &mastership.reader;
     let (mut written, mut next) = (reader.writes(), from.max(reader.log_start()));
@@ -153,6 +143,6 @@ async fn send_log(
         writes.write_all(&frame).await?;
         writes.flush().await?;
         next += bytes as u64;
-        traffic.note_block(bytes, next);
+        traffic.lock().add(bytes, next, clock::wall_ms());
     }
 }

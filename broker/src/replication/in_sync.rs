@@ -11,7 +11,7 @@ use std::time::Duration;
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(500);
 
 /// The options of a master.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Rules {
     /// Whether a message is confirmed only when the whole set has it.
     pub(super) is_sync: bool,
@@ -63,7 +63,7 @@ struct Slave {
     joins_from: Duration,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct InSync {
     master: u64,
     rules: Rules,
@@ -83,17 +83,7 @@ pub(super) struct InSync {
 impl InSync {
     /// An election makes the master the only member of the set.
     pub(super) fn new(master: u64, epoch: i32, rules: Rules) -> Self {
-        Self {
-            master,
-            rules,
-            agreed: [master].into(),
-            epoch,
-            asked: BTreeSet::new(),
-            doubtful: BTreeSet::new(),
-            trouble: None,
-            slaves: BTreeMap::new(),
-            confirmed: None,
-        }
+        Self { master, rules, agreed: [master].into(), epoch, ..Self::default() }
     }
 
     /// A slave has made its first report, in place of any earlier connection of it.

@@ -1,10 +1,11 @@
 //! One epoch in which this broker is the master: what the tasks of that time share, and the one that changes the in-sync set.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_client::types::{GroupRoles, PutInSync};
 use signpost_client::{BrokerIdentity, Client};
 use tokio::sync::{Notify, watch};
@@ -12,8 +13,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::in_sync::{InSync, NotAgreed, Rules, SlaveState, Wish};
-use super::traffic::Traffic;
-use crate::mutex::lock;
+use super::reports::Traffic;
 use crate::store::epochs::Epochs;
 use crate::store::read::Reader;
 
@@ -23,7 +23,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The last connection of each slave, by member id: where it came from, and what has passed.
-type Connections = BTreeMap<u64, (SocketAddr, Arc<Traffic>)>;
+type Connections = BTreeMap<u64, (SocketAddr, Arc<Mutex<Traffic>>)>;
 
 pub(super) struct Mastership {
     pub(super) epoch: i32,
@@ -31,8 +31,8 @@ pub(super) struct Mastership {
     pub(super) reader: Reader,
     /// Cancelled when this broker is no longer the master of this epoch.
     pub(super) ended: CancellationToken,
-    in_sync: Mutex<InSync>,
-    connections: Mutex<Connections>,
+    pub(super) in_sync: Mutex<InSync>,
+    pub(super) connections: Mutex<Connections>,
     /// A slave has come or gone.
     pub(super) news: Notify,
     began: Instant,
@@ -62,22 +62,14 @@ impl Mastership {
         this
     }
 
-    pub(super) fn in_sync(&self) -> MutexGuard<'_, InSync> {
-        lock(&self.in_sync)
-    }
-
-    pub(super) fn connections(&self) -> MutexGuard<'_, Connections> {
-        lock(&self.connections)
-    }
-
     /// The slaves that are connected.
     pub(super) fn slaves(&self) -> Vec<SlaveState> {
-        self.in_sync().slaves(self.began.elapsed())
+        self.in_sync.lock().slaves(self.began.elapsed())
     }
 
     /// Tells the in-sync set of something, with the end of the log and the time, and moves the confirm offset.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut InSync, u64, Duration) -> T) -> T {
-        let (mut in_sync, now) = (self.in_sync(), self.began.elapsed());
+        let (mut in_sync, now) = (self.in_sync.lock(), self.began.elapsed());
         let outcome = change(&mut in_sync, self.reader.written(), now);
         self.reader.confirm(|confirmed| {
             // The end is read while no sender can see the confirm offset, so nothing beyond it has been acknowledged.
@@ -91,7 +83,7 @@ impl Mastership {
 
     /// Why messages are refused, if they are.
     pub(super) fn refusal(&self) -> Option<String> {
-        self.in_sync().refusal(self.began.elapsed())
+        self.in_sync.lock().refusal(self.began.elapsed())
     }
 
     /// Keeps the in-sync set as it should be. Returns when only a new election can do that.
@@ -107,8 +99,9 @@ impl Mastership {
             loop {
                 match self.change(|in_sync, _, now| in_sync.wish(now)) {
                     Some(Wish::Election) => return,
-                    Some(Wish::Set(epoch, members)) => {
-                        let Err(failure) = self.ask(&client, me, epoch, members).await else {
+                    Some(Wish::Set(in_sync_epoch, members)) => {
+                        let set = PutInSync { master_epoch: self.epoch, in_sync_epoch, members };
+                        let Err(failure) = self.ask(&client, me, set).await else {
                             has_warned = false;
                             continue;
                         };
@@ -150,24 +143,13 @@ impl Mastership {
         &self,
         client: &Client,
         me: &BrokerIdentity,
-        in_sync_epoch: i32,
-        members: BTreeSet<u64>,
+        set: PutInSync,
     ) -> Result<(), NotAgreed> {
-        let set = PutInSync { master_epoch: self.epoch, in_sync_epoch, members };
-        let roles = match client.set_in_sync(me, &set).await {
-            Ok(answer) => answer.value,
-            Err(error) => {
-                return Err(NotAgreed {
-                    may_be_applied: !error.is_definite(),
-                    why: error.to_string(),
-                });
-            }
-        };
+        let failed = |may_be_applied, why| NotAgreed { may_be_applied, why };
+        let answer = client.set_in_sync(me, &set).await;
+        let roles = answer.map_err(|error| failed(!error.is_definite(), error.to_string()))?.value;
         if roles.master_epoch != self.epoch {
-            return Err(NotAgreed {
-                may_be_applied: true,
-                why: "another master was elected".to_owned(),
-            });
+            return Err(failed(true, "another master was elected".to_owned()));
         }
         tracing::info!(members = ?roles.in_sync, epoch = roles.in_sync_epoch, "the in-sync set has changed");
         self.learn(&roles);

@@ -25,7 +25,6 @@ use super::tables::MasterTables;
 use super::{Replication, ha_port};
 use crate::clock;
 use crate::config::ReplicateMode;
-use crate::data_dir::Processes;
 use crate::service::Service;
 use crate::topic_reports::report_topics;
 
@@ -39,22 +38,12 @@ const LAST_COPIES: Duration = Duration::from_millis(200);
 /// The log says this often why a slave does not copy.
 const WARN_EVERY: Duration = Duration::from_secs(30);
 
-/// Where a member serves, and with what it registers.
-pub(crate) struct Membership {
-    pub(crate) client: Client,
-    pub(crate) processes: Arc<Processes>,
-    /// Address, HA address and ttl.
-    pub(crate) registration: Registration,
-    pub(crate) ha_listener: TcpListener,
-    pub(crate) security: PortSecurity,
-    /// Gets the state of the registration of each role.
-    pub(crate) lease: watch::Sender<LeaseStatus>,
-}
-
 pub(crate) struct Member {
     controller: Arc<ControllerLink>,
+    /// Address, HA address and ttl.
     registration: Registration,
-    lease: watch::Sender<LeaseStatus>,
+    /// Gets the state of the registration of each role.
+    pub(crate) lease: watch::Sender<LeaseStatus>,
     keeper: Option<LeaseKeeper>,
     /// The HA port and the heartbeats.
     tasks: JoinSet<()>,
@@ -65,21 +54,19 @@ pub(crate) struct Member {
 impl Member {
     pub(crate) fn new(
         service: &Service,
-        replication: Arc<Replication>,
-        membership: Membership,
+        replication: &Arc<Replication>,
+        client: Client,
+        registration: Registration,
+        ha_listener: TcpListener,
+        security: PortSecurity,
     ) -> Self {
-        let Membership { client, processes, registration, ha_listener, security, lease } =
-            membership;
-        let mut tasks = JoinSet::new();
-        tasks.spawn(service.panics.watch(ha_port::serve(
-            ha_listener,
-            replication.clone(),
-            security,
-        )));
+        let (mut tasks, lease) = (JoinSet::new(), watch::Sender::default());
+        let serving = ha_port::serve(ha_listener, replication.clone(), security);
+        tasks.spawn(service.panics.watch(serving));
         let controller = Arc::new(ControllerLink {
             client,
-            replication,
-            processes,
+            replication: replication.clone(),
+            data_dir: service.data_dir.clone(),
             reader: service.reader.clone(),
             address: registration.address.clone(),
             timeout: service.config.lease_ttl.map_or(TIMEOUT, |ttl| ttl.min(TIMEOUT)),
@@ -98,7 +85,8 @@ impl Member {
         controller.join(true).await;
         self.tasks.spawn(service.panics.watch(controller.clone().send_heartbeats()));
         self.tasks.spawn(service.panics.watch(controller.clone().join_when_unknown()));
-        let (member, mut news) = (controller.member().id, controller.replication.roles.subscribe());
+        let (member, mut news) =
+            (service.data_dir.broker().id, controller.replication.roles.subscribe());
         loop {
             let roles = news.borrow().clone();
             let playing = async {
@@ -139,7 +127,7 @@ impl Member {
     }
 
     async fn end_role(&mut self, service: &Service) {
-        if let Some(mastership) = self.controller.replication.set_mastership(None) {
+        if let Some(mastership) = self.controller.replication.mastership.write().take() {
             mastership.ended.cancel();
         }
         service.reader.end_confirming();
@@ -158,7 +146,7 @@ impl Member {
     ) -> io::Result<()> {
         let controller = self.controller.clone();
         let (me, replication, config) =
-            (controller.member(), &controller.replication, &service.config);
+            (service.data_dir.broker(), &controller.replication, &service.config);
         let reconciled = service.reconcile_tables(replication).await;
         reconciled.map_err(|refused| io::Error::other(refused.remark))?;
         let (log, incarnation) =
@@ -170,18 +158,16 @@ impl Member {
         let rules = Rules { is_sync, min: config.min_in_sync, lag_max: config.slave_lag_max };
         let mastership =
             Arc::new(Mastership::new(me.id, roles, rules, log.epochs, service.reader.clone()));
-        replication.set_mastership(Some(mastership.clone()));
+        *replication.mastership.write() = Some(mastership.clone());
         tracing::info!(
             member = me.id,
             epoch = roles.master_epoch,
             log_end = log.end,
             "this broker is the master"
         );
-        self.duties
-            .spawn(service.panics.watch(service.clone().deliver_delayed(mastership.ended.clone())));
-        self.duties.spawn(
-            service.panics.watch(service.clone().follow_topic_changes(mastership.ended.clone())),
-        );
+        let (panics, ended) = (&service.panics, &mastership.ended);
+        self.duties.spawn(panics.watch(service.clone().deliver_delayed(ended.clone())));
+        self.duties.spawn(panics.watch(service.clone().follow_topic_changes(ended.clone())));
 
         // The registration holds all changes so far.
         while changes.try_recv().is_ok() {}
@@ -214,7 +200,7 @@ impl Member {
         changes: &mut mpsc::UnboundedReceiver<TopicChange>,
     ) -> io::Result<()> {
         let controller = self.controller.clone();
-        let (member, replication) = (controller.member().id, &*controller.replication);
+        let (member, replication) = (service.data_dir.broker().id, &*controller.replication);
         tracing::info!(
             member,
             master = roles.master,
@@ -273,16 +259,16 @@ impl Member {
 
     /// Each role registers as a process of its own, above all earlier ones.
     async fn next_incarnation(&self) -> io::Result<u64> {
-        let processes = self.controller.processes.clone();
-        spawn_blocking(move || processes.next_incarnation(clock::wall_ms().unsigned_abs())).await?
+        let data_dir = self.controller.data_dir.clone();
+        spawn_blocking(move || data_dir.next_incarnation(clock::wall_ms().unsigned_abs())).await?
     }
 
     /// The controller has checked that no other process is this member, so what one has left behind is taken over.
     fn register(&self, id: u64, registration: Registration, incarnation: u64) -> LeaseKeeper {
-        let ControllerLink { client, processes, .. } = &*self.controller;
-        let identity = BrokerIdentity { id, ..self.controller.member() };
+        let ControllerLink { client, data_dir, .. } = &*self.controller;
+        let identity = BrokerIdentity { id, ..data_dir.broker() };
         let options = LeaseOptions { incarnation, takeover: true, seed: None };
-        LeaseKeeper::start_on(processes.clone(), client.clone(), identity, registration, options)
+        LeaseKeeper::start_on(data_dir.clone(), client.clone(), identity, registration, options)
             .with_presence()
     }
 }

@@ -11,7 +11,7 @@
 //! | `copying.rs` | a slave cuts its log, and copies the master's |
 //! | `tables.rs` | topics, groups and offsets go along |
 //! | `slave_reads.rs` | consumers that are far behind are sent to a slave |
-//! | `reports.rs`, `traffic.rs` | what `mqadmin` is told of the copies |
+//! | `reports.rs` | what `mqadmin` and the metrics tell of the copies |
 //! | `wire.rs` | the frames of RocketMQ's HA protocol (pure) |
 //!
 //! The store has the epochs, the truncation and the confirm offset.
@@ -26,25 +26,26 @@ mod reports;
 mod slave_reads;
 mod storing;
 mod tables;
-mod traffic;
 mod wire;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use signpost_client::tls::{PortSecurity, ServerCheck, TlsClient};
 use signpost_client::types::GroupRoles;
 use signpost_remoting::client::Dial;
 use signpost_remoting::{Client, ClientOptions, DialTls, response};
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use self::mastership::Mastership;
-pub(crate) use self::member::{Member, Membership};
+pub(crate) use self::member::Member;
+use self::reports::Traffic;
 pub(crate) use self::storing::{PendingConfirmation, wait_for_slaves};
-use self::traffic::Traffic;
 use crate::refused::Refused;
 use crate::store::epochs::Epoch;
 
@@ -52,9 +53,16 @@ use crate::store::epochs::Epoch;
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 
 async fn within<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(SILENCE_MAX, work)
-        .await
-        .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the other side is silent"))?
+    let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "the other side is silent");
+    timeout(SILENCE_MAX, work).await.map_err(silent)?
+}
+
+async fn frame<const BYTES: usize>(
+    reads: &mut (impl AsyncRead + Unpin),
+) -> io::Result<[u8; BYTES]> {
+    let mut frame = [0; BYTES];
+    within(reads.read_exact(&mut frame)).await?;
+    Ok(frame)
 }
 
 /// What a member knows of its group.
@@ -72,7 +80,7 @@ pub(crate) struct Replication {
     topics_as_of: AtomicU64,
     truncated_bytes: AtomicU64,
     /// What this broker has copied as a slave.
-    from_master: Traffic,
+    from_master: Mutex<Traffic>,
     /// Locked while a change of the tables is handed to the store.
     sharing: Mutex<()>,
     /// Connect to the master's two ports.
@@ -80,17 +88,6 @@ pub(crate) struct Replication {
     client: Client,
     /// The name in the certificates of this group's members.
     certificate_name: String,
-}
-
-/// A member's state, for metrics and operators.
-#[derive(Default)]
-pub(crate) struct MemberStatus {
-    pub(crate) is_master: bool,
-    pub(crate) master_epoch: i32,
-    pub(crate) in_sync: usize,
-    pub(crate) truncated_bytes: u64,
-    /// Of a master: how far each connected slave has the log.
-    pub(crate) slaves: Vec<u64>,
 }
 
 impl Replication {
@@ -111,7 +108,7 @@ impl Replication {
             log_epoch: AtomicI32::new(last_epoch.map_or(-1, |epoch| epoch.number)),
             topics_as_of: AtomicU64::new(0),
             truncated_bytes: AtomicU64::new(0),
-            from_master: Traffic::default(),
+            from_master: Mutex::default(),
             sharing: Mutex::default(),
             dial: options.dial.clone(),
             client: Client::new(options),
@@ -145,19 +142,7 @@ impl Replication {
     }
 
     fn mastership(&self) -> Option<Arc<Mastership>> {
-        self.mastership.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// Returns the one before.
-    fn set_mastership(&self, next: Option<Arc<Mastership>>) -> Option<Arc<Mastership>> {
-        std::mem::replace(
-            &mut *self.mastership.write().unwrap_or_else(PoisonError::into_inner),
-            next,
-        )
-    }
-
-    fn log_epoch(&self) -> i32 {
-        self.log_epoch.load(Ordering::Relaxed)
+        self.mastership.read().clone()
     }
 
     fn note_log_epoch(&self, epoch: Option<Epoch>) {
@@ -175,20 +160,7 @@ impl Replication {
             let text = "[REJECTREQUEST]this broker is not the master of its group: ask for the route again";
             return Err(Refused::new(response::SYSTEM_BUSY, text));
         };
-        mastership
-            .refusal()
-            .map_or(Ok(()), |why| Err(Refused::new(response::SERVICE_NOT_AVAILABLE, why)))
-    }
-
-    pub(crate) fn status(&self) -> MemberStatus {
-        let (mastership, roles) = (self.mastership(), self.roles.borrow().clone());
-        let slaves = mastership.iter().flat_map(|mastership| mastership.slaves());
-        MemberStatus {
-            is_master: mastership.is_some(),
-            master_epoch: roles.master_epoch,
-            in_sync: mastership.as_ref().map_or(roles.in_sync.len(), |own| own.in_sync().size()),
-            truncated_bytes: self.truncated_bytes.load(Ordering::Relaxed),
-            slaves: slaves.map(|slave| slave.has).collect(),
-        }
+        let Some(why) = mastership.refusal() else { return Ok(()) };
+        Err(Refused::new(response::SERVICE_NOT_AVAILABLE, why))
     }
 }

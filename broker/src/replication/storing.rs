@@ -55,11 +55,8 @@ impl Service {
         let mut replication = None;
         if let Some(group) = &self.replication {
             let epoch = group.mastership().ok_or(StoreError::NotMaster)?.epoch;
-            replication = Some((
-                self.reader.confirmations(),
-                epoch,
-                self.config.slave_lag_max + CONFIRM_GRACE,
-            ));
+            let time_limit = self.config.slave_lag_max + CONFIRM_GRACE;
+            replication = Some((self.reader.confirmations(), epoch, time_limit));
         }
         Ok(PendingConfirmation { appending: append(&self.store)?, replication })
     }

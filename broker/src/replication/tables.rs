@@ -27,8 +27,7 @@ use crate::schedule::DeliveryProgress;
 use crate::service::Service;
 use crate::store::Piece;
 use crate::store::tags::SCHEDULE_TOPIC;
-use crate::topic_listing::TopicListing;
-use crate::topics::{QUEUES_MAX, Topic, perm, topic_of};
+use crate::topics::{QUEUES_MAX, Topic, TopicListing, perm, topic_of};
 
 /// The pause between two copies of the offsets. Large tables are asked for less often.
 const COPY_EVERY: Duration = Duration::from_secs(1);
@@ -80,9 +79,8 @@ impl Service {
     /// Makes the tables fit the log, before this broker serves as the master.
     pub(super) async fn reconcile_tables(&self, replication: &Replication) -> Result<(), Refused> {
         // A stock master has not told of its last topics, and a registration without them would hide their messages.
-        for (name, last_queue) in
-            self.reader.topics_since(replication.topics_as_of.load(Ordering::Relaxed))
-        {
+        let as_of = replication.topics_as_of.load(Ordering::Relaxed);
+        for (name, last_queue) in self.reader.topics_since(as_of) {
             if self.topics.get(&name).is_none()
                 && !names::is_forbidden(&name)
                 && names::check(&name).is_ok()
@@ -194,11 +192,8 @@ impl<'a> MasterTables<'a> {
     }
 
     async fn body_of(&self, code: i32) -> Result<Bytes, Refused> {
-        let asked = self.replication.client.invoke(
-            self.address,
-            RemotingCommand::request(code),
-            ASK_TIMEOUT,
-        );
+        let request = RemotingCommand::request(code);
+        let asked = self.replication.client.invoke(self.address, request, ASK_TIMEOUT);
         let answer = asked.await.map_err(|error| Refused::system(error.to_string()))?;
         if answer.code != response::SUCCESS {
             return Err(Refused::new(answer.code, answer.remark.unwrap_or_default()));
@@ -221,7 +216,7 @@ impl<'a> MasterTables<'a> {
         service.topics.replace(topics, &service.config).await?;
         self.replication.topics_as_of.store(log_end, Ordering::Relaxed);
         let groups: AllGroups = self.ask(request::GET_ALL_SUBSCRIPTIONGROUP_CONFIG).await?;
-        service.groups.replace(groups.subscription_group_table).await
+        service.groups.file.replace(|table| table.groups = groups.subscription_group_table).await
     }
 
     async fn copy_offsets(&self) -> Result<(), Refused> {
@@ -268,11 +263,10 @@ impl<'a> MasterTables<'a> {
             TableChange::Topic(name, topic, attributes) => {
                 service.attributes.set(&name, attributes).await?;
                 let Some(topic) = topic else { return service.topics.remove(&name).await };
-                let is_new = service.topics.get(&name).as_ref() != Some(&topic);
-                service.topics.change(&name, |_| Ok(is_new.then_some(topic))).await.map(drop)
+                service.topics.change(&name, |_| Ok(Some(topic))).await.map(drop)
             }
             TableChange::Group(_, Some(group)) => service.groups.set(group).await,
-            TableChange::Group(name, None) => service.groups.remove(&name).await,
+            TableChange::Group(name, None) => service.groups.file.set(&name, None).await,
         }
     }
 }

@@ -34,7 +34,7 @@ impl Service {
         let id = header.message_id.as_deref().unwrap_or_default();
         let (_, offset) = parse_offset_id(id)
             .ok_or_else(|| Refused::system(format!("msgId must be an offset id, got {id:.64}")))?;
-        let record = self.record_at(offset).await?;
+        let record = self.reading(move |reader| reader.message_at(offset)).await?;
         let record = record.ok_or_else(|| {
             Refused::new(response::QUERY_NOT_FOUND, format!("no message has the id {id}"))
         })?;
@@ -50,7 +50,7 @@ impl Service {
         request: RemotingCommand,
     ) -> Answer {
         let ConsumerClientHeader { consumer_group: group, client_id, .. } = header;
-        let connection = self.clients().members(group, Some(client_id)).remove(client_id);
+        let connection = self.clients.lock().members(group, Some(client_id)).remove(client_id);
         let connection = connection.ok_or_else(|| {
             Refused::system(format!("The Consumer <{group}> <{client_id}> not online"))
         })?;
@@ -75,7 +75,7 @@ impl Service {
     pub(super) async fn consumer_status(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = ConsumerStatusHeader::from_ext(&request.ext)?;
         let only = header.client_id.as_deref().filter(|id| !id.is_empty());
-        let members = self.clients().members(&header.group, only);
+        let members = self.clients.lock().members(&header.group, only);
         if members.is_empty() {
             let text = format!("No Any Consumer online in the consumer group: [{}]", header.group);
             return Err(Refused::system(text));

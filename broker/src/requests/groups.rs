@@ -1,27 +1,26 @@
 //! Consumer groups and who is connected: their settings (200, 201, 207, 352), members (203, 204,
-//! 328) and progress (208, 317).
+//! 328) and progress (208, 317), and setting it (222, 314).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::SubscriptionGroup;
 use signpost_remoting::body::consumers::{AllProducers, ProducerConnections};
 use signpost_remoting::body::group::all_groups;
-use signpost_remoting::body::stats::{GroupProgress, Progress, broker_consume_stats};
-use signpost_remoting::broker::{
-    BrokerConsumeStatsHeader, ConsumerGroupHeader, DeleteGroupHeader, GetGroupHeader,
-    ProducerGroupHeader,
+use signpost_remoting::body::stats::{
+    GroupProgress, Progress, broker_consume_stats, reset_offsets,
 };
-use signpost_remoting::response;
+use signpost_remoting::broker::{
+    BrokerConsumeStatsHeader, CloneOffsetsHeader, ConsumerGroupHeader, DeleteGroupHeader,
+    GetGroupHeader, ProducerGroupHeader, ResetOffsetHeader,
+};
+use signpost_remoting::{RemotingCommand, response};
 
 use crate::refused::{Answer, Refused, done};
 use crate::replication::wait_for_slaves;
 use crate::service::Service;
+use crate::store::read::{Boundary, QueueBounds};
 use crate::topics::Topic;
-
-/// How far a group is in a topic: queue → next offset.
-type QueueOffsets = BTreeMap<i32, i64>;
 
 impl Service {
     /// UPDATE_AND_CREATE_SUBSCRIPTIONGROUP (200).
@@ -55,7 +54,7 @@ impl Service {
     pub(super) async fn delete_group(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = DeleteGroupHeader::from_ext(&request.ext)?;
         self.may_change()?;
-        self.groups.remove(&header.group_name).await?;
+        self.groups.file.set(&header.group_name, None).await?;
         wait_for_slaves(self.share_group(&header.group_name)?).await?;
         if header.clean_offset {
             self.offsets.forget(|_, group| group == header.group_name);
@@ -67,7 +66,7 @@ impl Service {
     /// GET_CONSUMER_CONNECTION_LIST (203).
     pub(super) fn consumer_connections(&self, request: &RemotingCommand) -> Answer {
         let group = ConsumerGroupHeader::from_ext(&request.ext)?.consumer_group;
-        let connections = self.clients().connections(&group).ok_or_else(|| {
+        let connections = self.clients.lock().connections(&group).ok_or_else(|| {
             let text = format!("the consumer group[{group}] not online");
             Refused::new(response::CONSUMER_NOT_ONLINE, text)
         })?;
@@ -77,16 +76,14 @@ impl Service {
     /// GET_PRODUCER_CONNECTION_LIST (204).
     pub(super) fn producer_connections(&self, request: &RemotingCommand) -> Answer {
         let group = ProducerGroupHeader::from_ext(&request.ext)?.producer_group;
-        let connection_set = self
-            .clients()
-            .producers(&group)
-            .ok_or_else(|| Refused::system(format!("the producer group[{group}] not exist")))?;
+        let unknown = || Refused::system(format!("the producer group[{group}] not exist"));
+        let connection_set = self.clients.lock().producers(&group).ok_or_else(unknown)?;
         Ok(done().with_body(ProducerConnections { connection_set }.to_json()))
     }
 
     /// GET_ALL_PRODUCER_INFO (328).
     pub(super) fn all_producers(&self) -> Answer {
-        let data = self.clients().all_producers();
+        let data = self.clients.lock().all_producers();
         Ok(done().with_body(AllProducers { data }.to_json()))
     }
 
@@ -118,7 +115,7 @@ impl Service {
         let only_ordered = BrokerConsumeStatsHeader::from_ext(&request.ext)?.is_order;
         let all = self.blocking(move |service| {
             let mut all: BTreeMap<String, Vec<GroupProgress>> = BTreeMap::new();
-            for (name, group, offsets) in service.offsets.all() {
+            for (name, group, offsets) in service.offsets.matching(|_, _| true) {
                 let topic = service.topics.get(&name);
                 let Some(topic) = topic.filter(|topic| topic.order || !only_ordered) else {
                     continue;
@@ -138,7 +135,7 @@ impl Service {
         group: &str,
         name: &str,
         topic: &Topic,
-        offsets: &QueueOffsets,
+        offsets: &BTreeMap<i32, i64>,
     ) -> Result<GroupProgress, Refused> {
         let mut queues = BTreeMap::new();
         for queue_id in 0..topic.read_queue_nums.cast_signed() {
@@ -153,5 +150,77 @@ impl Service {
             queues.insert(self.queue(name, queue_id), progress);
         }
         Ok(GroupProgress { consume_tps: self.metrics.consumed_a_second(name, group), queues })
+    }
+
+    /// INVOKE_BROKER_TO_RESET_OFFSET (222): a group is to go on from another place.
+    ///
+    /// As RocketMQ 5 does it, the broker sets the offsets itself, whether or not anybody is connected,
+    /// and a consumer learns of it from its next pull (21); held pulls are answered at once. RocketMQ 4
+    /// asked the consumers to do it (220), which then stood still for ten seconds.
+    pub(super) async fn reset_offsets(self: Arc<Self>, request: RemotingCommand) -> Answer {
+        let header = ResetOffsetHeader::from_ext(&request.ext)?;
+        let (group, name) = (header.group.clone(), header.topic.clone());
+        let only = header.queue_id.and_then(|queue_id| u32::try_from(queue_id).ok());
+        let topic = self.readable(&name, only)?;
+        if !self.groups.table().groups.contains_key(&group) {
+            let text = format!("Group {group} does not exist");
+            return Err(Refused::new(response::SUBSCRIPTION_GROUP_NOT_EXIST, text));
+        }
+        let queues = only.map_or(0..topic.read_queue_nums, |only| only..only + 1);
+        let offsets = self.blocking(move |service| {
+            let offsets = queues.map(u32::cast_signed).map(|queue_id| {
+                service.reset_to(&header, queue_id).map(|offset| (queue_id, offset))
+            });
+            offsets.collect::<Result<BTreeMap<i32, i64>, Refused>>()
+        });
+        let offsets = offsets.await?;
+        self.offsets.reset(&group, &name, &offsets)?;
+        self.held.wake(&name, None);
+        self.offsets.flushed().await?;
+        tracing::info!(group, topic = name, ?offsets, "a group's offsets were reset");
+        let offsets = offsets.into_iter().map(|(id, offset)| (self.queue(&name, id), offset));
+        Ok(done().with_body(reset_offsets(&offsets.collect())))
+    }
+
+    /// CLONE_GROUP_OFFSET (314): a group is to go on from where another one is.
+    pub(super) async fn clone_offsets(self: Arc<Self>, request: RemotingCommand) -> Answer {
+        let header = CloneOffsetsHeader::from_ext(&request.ext)?;
+        let only = header.topic.filter(|topic| !topic.is_empty());
+        let mut offsets = self.offsets.of_group(&header.from_group);
+        offsets.retain(|topic, _| only.as_ref().is_none_or(|only| only == topic));
+        if offsets.is_empty() {
+            let text = format!("Group {} has no offsets to take over", header.from_group);
+            return Err(Refused::new(response::QUERY_NOT_FOUND, text));
+        }
+        self.groups.ensure(&header.to_group).await?;
+        for (topic, offsets) in offsets {
+            self.offsets.reset(&header.to_group, &topic, &offsets)?;
+            self.held.wake(&topic, None);
+        }
+        self.offsets.flushed().await?;
+        Ok(done())
+    }
+
+    /// The offset that is asked for. Reads files.
+    fn reset_to(&self, header: &ResetOffsetHeader, queue_id: i32) -> Result<i64, Refused> {
+        let ResetOffsetHeader { group, topic, timestamp_ms, is_force, .. } = header;
+        let QueueBounds { min_offset, max_offset } = self.reader.bounds(topic, queue_id);
+        let named = header.offset.filter(|offset| *offset >= 0 && header.queue_id >= Some(0));
+        if let Some(offset) = named {
+            if !(min_offset..=max_offset).contains(&offset) {
+                let range = format!("[{min_offset}-{max_offset}]");
+                let text = format!("Target offset {offset} not in consume queue range {range}");
+                return Err(Refused::system(text));
+            }
+            return Ok(offset);
+        }
+        let there = match *timestamp_ms {
+            time_ms @ 0.. => self.reader.offset_at(topic, queue_id, time_ms, Boundary::Lower),
+            _ => Ok(max_offset),
+        };
+        let there = there.map_err(Refused::not_read)?;
+        let now_at = self.offsets.get(group, topic, queue_id);
+        // Without force nothing is left out that the group has not had.
+        Ok(now_at.filter(|now_at| !is_force && *now_at < there).unwrap_or(there))
     }
 }

@@ -1,12 +1,13 @@
 //! Clients come, stay and go: heartbeats (34, 35), who is there (38), pushes when that changes
-//! (40), and the locks of ordered consumers (41, 42).
-//! Source: RocketMQ `ClientManageProcessor`, `DefaultConsumerIdsChangeListener`.
+//! (40), the locks of ordered consumers (41, 42), and which queues a consumer is to read (400).
+//! Source: RocketMQ `ClientManageProcessor`, `DefaultConsumerIdsChangeListener`, `QueryAssignmentProcessor`.
 
 use std::sync::Arc;
 
+use signpost_remoting::body::assignment::{AssignmentQuery, pulled};
 use signpost_remoting::body::consumers::{ClientConnection, ConsumerIds, LockedQueues};
 use signpost_remoting::body::heartbeat::FilterCheck;
-use signpost_remoting::body::{Heartbeat, LockBatch, Subscription};
+use signpost_remoting::body::{Heartbeat, LockBatch, QueueRef, Subscription};
 use signpost_remoting::broker::{ConsumerGroupHeader, UnregisterClientHeader};
 use signpost_remoting::{Connection, RemotingCommand, request, response};
 
@@ -54,7 +55,7 @@ impl Service {
         };
         let number = connection.id();
         let member = GroupClient { shown, seen_ms: self.clock.now_ms(), connection };
-        let changed = self.clients().heartbeat(number, &member, beat);
+        let changed = self.clients.lock().heartbeat(number, &member, beat);
         notify(changed);
         Ok(done())
     }
@@ -68,7 +69,7 @@ impl Service {
         let header = UnregisterClientHeader::from_ext(&request.ext)?;
         let (producer, consumer) =
             (header.producer_group.as_deref(), header.consumer_group.as_deref());
-        let changed = self.clients().unregister(connection.id(), producer, consumer);
+        let changed = self.clients.lock().unregister(connection.id(), producer, consumer);
         notify(changed);
         Ok(done())
     }
@@ -76,7 +77,7 @@ impl Service {
     /// GET_CONSUMER_LIST_BY_GROUP (38).
     pub(super) fn consumer_list(&self, request: &RemotingCommand) -> Answer {
         let group = ConsumerGroupHeader::from_ext(&request.ext)?.consumer_group;
-        let ids = self.clients().ids(&group);
+        let ids = self.clients.lock().ids(&group);
         if ids.is_empty() {
             return Err(Refused::system(format!("no consumer for this group, {group}")));
         }
@@ -92,14 +93,43 @@ impl Service {
             let topic = topics.topics.get(&queue.topic);
             topic.is_some_and(|topic| i64::from(queue.queue_id) < i64::from(topic.read_queue_nums))
         });
-        let locked = self.locks().lock(batch, self.clock.now_ms());
+        let locked = self.locks.lock().acquire(batch, self.clock.now_ms());
         Ok(done().with_body(LockedQueues { locked }.to_json()))
     }
 
     /// UNLOCK_BATCH_MQ (42).
     pub(super) fn unlock_queues(&self, request: &RemotingCommand) -> Answer {
-        self.locks().unlock(LockBatch::from_json(&request.body)?);
+        self.locks.lock().release(LockBatch::from_json(&request.body)?);
         Ok(done())
+    }
+
+    /// QUERY_ASSIGNMENT (400). Most consumers share the queues among themselves; those with `clientRebalance=false` ask a
+    /// broker. A refused consumer keeps what it has, and asks again.
+    pub(super) async fn assignment(self: Arc<Self>, request: RemotingCommand) -> Answer {
+        let query = AssignmentQuery::from_json(&request.body)?;
+        let AssignmentQuery { topic, consumer_group: group, client_id, .. } = &query;
+        let mut queues = self.name_cluster.read_queues(topic).await.ok_or_else(|| {
+            let text = format!("the name cluster does not tell the queues of topic[{topic}]");
+            Refused::new(response::TOPIC_NOT_EXIST, text)
+        })?;
+        queues.sort_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
+        if query.message_model == "BROADCASTING" {
+            return Ok(done().with_body(pulled(&queues)));
+        }
+        let members = self.clients.lock().ids(group);
+        let place = members.iter().position(|member| member == client_id).ok_or_else(|| {
+            Refused::system(format!("The Consumer <{group}> <{client_id}> not online"))
+        })?;
+        let share = match &*query.strategy_name {
+            "AVG" => averagely(queues, members.len(), place),
+            "AVG_BY_CIRCLE" => queues.into_iter().skip(place).step_by(members.len()).collect(),
+            other => {
+                let text =
+                    format!("unsupported strategy {other:?}: it must be AVG or AVG_BY_CIRCLE");
+                return Err(Refused::new(response::INVALID_PARAMETER, text));
+            }
+        };
+        Ok(done().with_body(pulled(&share)))
     }
 }
 
@@ -130,6 +160,34 @@ pub(crate) fn notify(changed: Vec<Changed<Connection>>) {
             if !member.try_notify(push.clone()) {
                 tracing::debug!(peer = %member.peer(), "not told of its group's change");
             }
+        }
+    }
+}
+
+/// Equal parts of neighbours; the first members have one more where it does not come out even.
+/// Source: RocketMQ `AllocateMessageQueueAveragely`.
+fn averagely(mut queues: Vec<QueueRef>, members: usize, place: usize) -> Vec<QueueRef> {
+    let (each, more) = (queues.len() / members, queues.len() % members);
+    let begin = place * each + place.min(more);
+    let end = begin + each + usize::from(place < more);
+    queues.drain(begin..end).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_queue_is_one_member_s() {
+        let queues =
+            |count| (0..count).map(|queue_id| QueueRef { queue_id, ..QueueRef::default() });
+        for (count, members, sizes) in
+            [(8, 3, vec![3, 3, 2]), (4, 4, vec![1; 4]), (2, 3, vec![1, 1, 0]), (0, 1, vec![0])]
+        {
+            let shares = (0..members).map(|at| averagely(queues(count).collect(), members, at));
+            let shares: Vec<_> = shares.collect();
+            assert_eq!(shares.iter().map(Vec::len).collect::<Vec<_>>(), sizes);
+            assert!(shares.into_iter().flatten().eq(queues(count)));
         }
     }
 }

@@ -3,23 +3,20 @@
 //!
 //! | file | requests |
 //! | --- | --- |
-//! | `parse_send.rs`, `send.rs`, `send_back.rs` | messages arrive: sends (10, 310, 320); messages that a consumer could not consume (36) |
+//! | `send.rs`, `send_back.rs` | messages arrive: sends (10, 310, 320); messages that a consumer could not consume (36) |
 //! | `pull.rs`, `query.rs` | messages are read: pulls (11, 361); by key, id and time, and offsets (12, 14, 15, 29 to 33) |
-//! | `membership.rs`, `assignment.rs` | clients of groups (34, 35, 38, 40, 46), their queues (41, 42, 400) |
+//! | `membership.rs` | clients of groups (34, 35, 38, 40, 46), their queues (41, 42, 400) |
 //! | `slaves.rs` | what slaves ask their master (43, 45, 402) |
-//! | `topics.rs`, `groups.rs`, `reset.rs`, `runtime.rs`, `ask_consumer.rs` | what operators ask and change |
+//! | `topics.rs`, `groups.rs`, `runtime.rs`, `ask_consumer.rs` | what operators ask and change |
 //! | `pending_changes.rs` | no request: the changes of topics that the broker fetches from the name cluster itself |
 //! | `../replication/reports.rs` | what operators ask about copies (907, 1007) |
 
 mod ask_consumer;
-mod assignment;
 mod groups;
 pub(crate) mod membership;
-mod parse_send;
 mod pending_changes;
 mod pull;
 mod query;
-mod reset;
 mod runtime;
 mod send;
 mod send_back;
@@ -114,7 +111,7 @@ impl Handler for Requests {
 
     fn closed(&self, connection: &Connection, reason: &CloseReason) {
         tracing::debug!(peer = %connection.peer(), %reason, "client gone");
-        let changed = self.0.clients().closed(connection.id());
+        let changed = self.0.clients.lock().closed(connection.id());
         membership::notify(changed);
     }
 }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use signpost_remoting::body::Subscription;
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::{Connection, RemotingCommand, response};
@@ -16,7 +16,7 @@ use crate::config::MASTER_ID;
 use crate::held::HeldPull;
 use crate::refused::{Answer, Refused};
 use crate::service::Service;
-use crate::store::read::{Batch, Limits, QueueBounds, Status};
+use crate::store::read::{Batch, Limits, Status};
 use crate::topics::perm;
 
 /// The maximum number of messages of one answer, whatever is asked for.
@@ -75,7 +75,6 @@ impl Service {
         Ok(answer(&pull, batch))
     }
 
-    /// Checks a request.
     async fn check_pull(&self, header: &PullHeader) -> Result<Pull, Refused> {
         let group = self.groups.ensure(&header.consumer_group).await?;
         let no_permission = |text: String| Err(Refused::new(response::NO_PERMISSION, text));
@@ -86,10 +85,8 @@ impl Service {
         let queue_id = u32::try_from(header.queue_id).unwrap_or(u32::MAX);
         let topic = self.readable(&header.topic, Some(queue_id))?;
         if topic.perm & perm::READ == 0 {
-            return no_permission(format!(
-                "the topic[{}] pulling message is forbidden",
-                header.topic
-            ));
+            let text = format!("the topic[{}] pulling message is forbidden", header.topic);
+            return no_permission(text);
         }
         let subscription = match header.has(sys_flag::SUBSCRIPTION) {
             true => subscription_in(header)?,
@@ -122,7 +119,7 @@ impl Service {
         may_broadcast: bool,
     ) -> Result<Subscription, Refused> {
         let refused = |code, text: &str| Err(Refused::new(code, text));
-        match self.clients().subscribed(&header.consumer_group, &header.topic) {
+        match self.clients.lock().subscribed(&header.consumer_group, &header.topic) {
             Err(text) => refused(response::SUBSCRIPTION_NOT_EXIST, text),
             Ok((_, true)) if !may_broadcast => {
                 refused(response::NO_PERMISSION, "the consumer group may not broadcast")
@@ -163,14 +160,11 @@ impl Service {
             let is_hidden = self.replication.is_some()
                 && batch.max_offset
                     < self.reader.stored_bounds(&pull.topic, pull.queue_id).max_offset;
-            let over = tokio::select! {
-                () = arrived => false,
-                Ok(()) = confirmations.changed(), if is_hidden => false,
-                () = tokio::time::sleep_until(deadline) => true,
-                () = self.held.end.cancelled() => true,
-            };
-            if over {
-                return Ok(batch);
+            tokio::select! {
+                () = arrived => {}
+                Ok(()) = confirmations.changed(), if is_hidden => {}
+                () = tokio::time::sleep_until(deadline) => return Ok(batch),
+                () = self.held.end.cancelled() => return Ok(batch),
             }
         }
     }
@@ -187,10 +181,8 @@ impl Service {
         };
         if let Some(next_offset) = reset.filter(|offset| *offset != pull.from) {
             (pull.is_reset, pull.next_server) = (true, MASTER_ID);
-            let QueueBounds { min_offset, max_offset } =
-                self.reader.bounds(&pull.topic, pull.queue_id);
-            let (records, status) = (Vec::new(), Status::TooSmall);
-            return Ok(Batch { records, next_offset, min_offset, max_offset, status });
+            let bounds = self.reader.bounds(&pull.topic, pull.queue_id);
+            return Ok(Batch::empty(bounds, next_offset, Status::TooSmall));
         }
         let (topic, queue_id, from) = (pull.topic.clone(), pull.queue_id, pull.from);
         let (limits, subscription) = (pull.limits, pull.subscription.clone());
@@ -255,10 +247,5 @@ fn answer(pull: &Pull, batch: Batch) -> RemotingCommand {
 
 /// Records one after the other.
 pub(super) fn joined(mut records: Vec<Bytes>) -> Bytes {
-    if records.len() == 1 {
-        return records.remove(0);
-    }
-    let mut all = BytesMut::with_capacity(records.iter().map(Bytes::len).sum());
-    records.iter().for_each(|record| all.extend_from_slice(record));
-    all.freeze()
+    if records.len() == 1 { records.remove(0) } else { records.concat().into() }
 }

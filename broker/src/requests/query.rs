@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use signpost_remoting::broker::{
     OffsetResponseHeader, QueryConsumerOffsetHeader, QueryMessageHeader,
     QueryMessageResponseHeader, QueueHeader, SearchOffsetHeader, StoreTimeResponseHeader,
@@ -27,9 +26,8 @@ const YOUNG_BYTES: u64 = 1 << 30;
 impl Service {
     /// QUERY_CONSUMER_OFFSET (14).
     pub(super) async fn query_consumer_offset(self: Arc<Self>, request: RemotingCommand) -> Answer {
-        let header = QueryConsumerOffsetHeader::from_ext(&request.ext)?;
         let QueryConsumerOffsetHeader { consumer_group, topic, queue_id, set_zero_if_not_found } =
-            header;
+            QueryConsumerOffsetHeader::from_ext(&request.ext)?;
         let queue_id = queue_id.cast_signed();
         if let Some(offset) = self.offsets.get(&consumer_group, &topic, queue_id) {
             return Ok(offset_answer(offset));
@@ -68,13 +66,8 @@ impl Service {
             return Err(Refused::system("commitOffset must not be negative"));
         }
         self.groups.ensure(&header.consumer_group).await?;
-        let queue_id = header.queue_id.cast_signed();
-        self.offsets.commit(
-            &header.consumer_group,
-            &header.topic,
-            queue_id,
-            header.commit_offset,
-        )?;
+        let (group, queue_id) = (&header.consumer_group, header.queue_id.cast_signed());
+        self.offsets.commit(group, &header.topic, queue_id, header.commit_offset)?;
         if !request.is_oneway() {
             self.offsets.flushed().await?;
         }
@@ -89,12 +82,8 @@ impl Service {
         let queue_id = queue_id.cast_signed();
         let upper = boundary.is_some_and(|name| name.eq_ignore_ascii_case("UPPER"));
         let boundary = if upper { Boundary::Upper } else { Boundary::Lower };
-        let offset = self.blocking(move |service| {
-            service
-                .reader
-                .offset_at(&topic, queue_id, timestamp_ms, boundary)
-                .map_err(Refused::not_read)
-        });
+        let offset =
+            self.reading(move |reader| reader.offset_at(&topic, queue_id, timestamp_ms, boundary));
         Ok(offset_answer(offset.await?))
     }
 
@@ -110,17 +99,15 @@ impl Service {
 
     async fn bounds(self: &Arc<Self>, request: &RemotingCommand) -> Result<QueueBounds, Refused> {
         let QueueHeader { topic, queue_id } = QueueHeader::from_ext(&request.ext)?;
-        self.blocking(move |service| Ok(service.reader.bounds(&topic, queue_id.cast_signed())))
-            .await
+        self.reading(move |reader| Ok(reader.bounds(&topic, queue_id.cast_signed()))).await
     }
 
     /// GET_EARLIEST_MSG_STORETIME (32). RocketMQ answers -1 for a queue without messages.
     pub(super) async fn earliest_store_time(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let QueueHeader { topic, queue_id } = QueueHeader::from_ext(&request.ext)?;
         let queue_id = queue_id.cast_signed();
-        let time = self.blocking(move |service| {
-            let first = service.reader.bounds(&topic, queue_id).min_offset;
-            service.reader.store_time(&topic, queue_id, first).map_err(Refused::not_read)
+        let time = self.reading(move |reader| {
+            reader.store_time(&topic, queue_id, reader.bounds(&topic, queue_id).min_offset)
         });
         let timestamp_ms = time.await?.unwrap_or(-1);
         Ok(done().with_ext(StoreTimeResponseHeader { timestamp_ms }.to_ext()))
@@ -129,38 +116,20 @@ impl Service {
     /// VIEW_MESSAGE_BY_ID (33).
     pub(super) async fn view_message(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let offset = ViewMessageHeader::from_ext(&request.ext)?.offset;
-        let record = self.record_at(offset).await?;
+        let record = self.reading(move |reader| reader.message_at(offset)).await?;
         let record = record.ok_or_else(|| {
             Refused::system(format!("can not find message by the offset, {offset}"))
         })?;
         Ok(done().with_body(record))
     }
 
-    /// The record at a physical offset, if a message begins there.
-    pub(super) async fn record_at(
-        self: &Arc<Self>,
-        physical_offset: i64,
-    ) -> Result<Option<Bytes>, Refused> {
-        self.blocking(move |service| {
-            service.reader.message_at(physical_offset).map_err(Refused::not_read)
-        })
-        .await
-    }
-
     /// QUERY_MESSAGE (12): by key.
     pub(super) async fn query_message(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = QueryMessageHeader::from_ext(&request.ext)?;
-        let QueryMessageHeader {
-            topic, key, max_num, begin_timestamp_ms, end_timestamp_ms, ..
-        } = header;
-        let max = match header.unique_key {
-            true => QUERY_MAX,
-            false => (max_num as usize).min(QUERY_MAX),
-        };
-        let found = self.blocking(move |service| {
-            let found =
-                service.reader.by_key(&topic, &key, max, begin_timestamp_ms, end_timestamp_ms);
-            found.map_err(Refused::not_read)
+        let asked = if header.unique_key { QUERY_MAX } else { header.max_num as usize };
+        let found = self.reading(move |reader| {
+            let (begin_ms, end_ms) = (header.begin_timestamp_ms, header.end_timestamp_ms);
+            reader.by_key(&header.topic, &header.key, asked.min(QUERY_MAX), begin_ms, end_ms)
         });
         let found = found.await?;
         if found.is_empty() {

@@ -2,7 +2,6 @@
 //! messages (306, 316, 329). Source: RocketMQ `AdminBrokerProcessor`, `StoreStatsService`.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use signpost_remoting::RemotingCommand;
@@ -15,6 +14,7 @@ use crate::clock;
 use crate::config::{FlushMode, ReplicateMode};
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
+use crate::statistics::Totals;
 
 impl Service {
     /// GET_BROKER_RUNTIME_INFO (28): what `mqadmin clusterList` and `brokerStatus` show.
@@ -26,8 +26,8 @@ impl Service {
         let (earliest_ms, stats, capacity) = disk.await?;
         let zero = || "0".to_owned();
         let metrics = &self.metrics;
-        let (put, got) = (metrics.broker_put.messages(), metrics.broker_got.messages());
-        let put_bytes = metrics.broker_put.bytes();
+        let Totals { messages: put, bytes: put_bytes, .. } = metrics.broker_put.totals();
+        let got = metrics.broker_got.totals().messages;
         let average = put_bytes as f64 / put.max(1) as f64;
         let [put_rate, got_rate, found_rate, missed_rate] = metrics.rates(clock::wall_ms());
         // RocketMQ shows three figures: of the last 10 s, minute and ten minutes.
@@ -100,7 +100,7 @@ impl Service {
             Some(ReplicateMode::Async) | None => "ASYNC_MASTER",
         };
         let levels: Vec<_> = config.delay_levels_ms().into_iter().map(delay).collect();
-        let table = BTreeMap::from([
+        let table = [
             ("allAckInSyncStateSet", (config.replicate == Some(ReplicateMode::Sync)).to_string()),
             ("autoCreateTopicEnable", config.auto_create_topics.to_string()),
             ("brokerClusterName", config.cluster.clone()),
@@ -123,22 +123,17 @@ impl Service {
             ("storePathRootDir", config.data_dir.display().to_string()),
             ("timerWheelEnable", false.to_string()),
             ("traceOn", true.to_string()),
-        ]);
-        let mut text = String::new();
-        for (name, value) in table {
-            // Java's properties have a backslash written twice.
-            writeln!(text, "{name}={}", value.replace('\\', "\\\\")).expect("a String takes all");
-        }
-        Ok(done().with_body(text))
+        ];
+        // Java's properties have a backslash written twice.
+        let lines = table.map(|(name, value)| format!("{name}={}\n", value.replace('\\', "\\\\")));
+        Ok(done().with_body(lines.concat()))
     }
 
     /// VIEW_BROKER_STATS_DATA (315).
     pub(super) fn statistics(&self, request: &RemotingCommand) -> Answer {
         let StatsHeader { name, key } = StatsHeader::from_ext(&request.ext)?;
-        let passed = self
-            .metrics
-            .passed(&name, &key)
-            .ok_or_else(|| Refused::system(format!("The stats <{name}> <{key}> not exist")))?;
+        let unknown = || Refused::system(format!("The stats <{name}> <{key}> not exist"));
+        let passed = self.metrics.passed(&name, &key).ok_or_else(unknown)?;
         Ok(done().with_body(passed.to_json()))
     }
 

@@ -2,21 +2,38 @@
 //!
 //! Usually the messages are handed to the store before the handler returns. A send that must wait,
 //! or goes to a retry topic, gets its own task. Either way it continues if the sender disconnects.
+//! Source: RocketMQ `SendMessageProcessor`, `AbstractSendMessageProcessor.msgCheck`.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use signpost_remoting::message::properties;
+use signpost_remoting::message::id::offset_id;
+use signpost_remoting::message::{
+    MAX_PROPERTIES_BYTES, StoredMessage, batch, properties, sys_flag,
+};
 use signpost_remoting::send::{SendHeader, SendResponse};
-use signpost_remoting::{Connection, RemotingCommand, Reply, response};
+use signpost_remoting::{Connection, RemotingCommand, Reply, request, response};
 
-use super::parse_send::{SendRequest, is_retry};
 use crate::name_cluster::{RouteAnswer, not_confirmed};
-use crate::refused::Refused;
-use crate::replication::PendingConfirmation;
+use crate::names::{self, RETRY_PREFIX};
+use crate::not_served;
+use crate::refused::{Refused, done};
 use crate::service::{Service, check_writable};
-use crate::store::StoreError;
+use crate::store::{StoreError, bare_message};
 use crate::topics::{Topic, TopicTable, perm};
+
+/// The maximum number of messages of one batch.
+const MAX_BATCH_MESSAGES: usize = 4096;
+/// The initial capacity for the properties that the broker adds.
+const OUR_PROPERTIES_BYTES: usize = 80;
+
+/// A send request that has passed all checks that do not need the topic table.
+struct SendRequest {
+    header: SendHeader,
+    /// All of them are for the topic and the queue in the header.
+    messages: Vec<StoredMessage>,
+}
 
 impl Service {
     /// SEND_MESSAGE (10, 310), SEND_BATCH_MESSAGE (320).
@@ -34,8 +51,8 @@ impl Service {
                     && !self.name_cluster.unconfirmed.has(&send.header.topic)
                     && !self.name_cluster.being_deleted.has(&send.header.topic) =>
             {
-                match self.store_send(send, &topic) {
-                    Ok(stored) => Reply::Later(Box::pin(answer(self, connection, stored))),
+                match self.store_send(connection, send, &topic) {
+                    Ok(answer) => Reply::Later(Box::pin(answer)),
                     Err(refused) => Reply::Now(refused.into()),
                 }
             }
@@ -43,10 +60,8 @@ impl Service {
                 let (service, to_close) = (self.clone(), connection.clone());
                 // This task goes on even if the sender disconnects.
                 let task = self.tasks.spawn(async move {
-                    match service.find_topic_and_store(send).await {
-                        Ok(stored) => answer(service, connection, stored).await,
-                        Err(refused) => Some(refused.into()),
-                    }
+                    let answer = service.find_topic_and_store(connection, send).await;
+                    answer.unwrap_or_else(|refused| Some(refused.into()))
                 });
                 Reply::Later(Box::pin(async move {
                     // After a panic the outcome is unknown, and a closed connection tells the sender so.
@@ -58,8 +73,12 @@ impl Service {
 
     /// Handles a send that has to wait first. It applies missed topic changes, finds or creates the
     /// topic, and, if the topic is new, waits until it is in the name cluster's routes. Then it
-    /// hands the messages to the store.
-    async fn find_topic_and_store(&self, mut send: SendRequest) -> Result<PendingSend, Refused> {
+    /// stores the messages.
+    async fn find_topic_and_store(
+        self: Arc<Self>,
+        connection: Connection,
+        mut send: SendRequest,
+    ) -> Result<Option<RemotingCommand>, Refused> {
         if self.name_cluster.may_have_missed_changes() {
             self.catch_up().await?;
         }
@@ -78,7 +97,7 @@ impl Service {
                 }
             }
         }
-        self.store_send(send, &topic)
+        Ok(self.store_send(connection, send, &topic)?.await)
     }
 
     /// Finds the topic of a send if this broker does not know it, or does not know the queue: the name cluster may have
@@ -108,9 +127,7 @@ impl Service {
                     // the write permission while this broker is drained.
                     let perm = topic.perm | (present.perm & perm::WRITE);
                     let topic = Topic { order: present.order, perm, ..topic };
-                    let is_newer =
-                        is_answer_fresh && known.as_ref() == Some(present) && topic != *present;
-                    Ok(is_newer.then_some(topic))
+                    Ok((is_answer_fresh && known.as_ref() == Some(present)).then_some(topic))
                 }
                 (_, Some(_)) => Ok(None),
                 // If `auto_create_topics` is off, the send is refused, whichever default topic the producer names.
@@ -139,12 +156,18 @@ impl Service {
         Ok(topic)
     }
 
-    /// Hands the messages to the store.
-    fn store_send(&self, send: SendRequest, topic: &Topic) -> Result<PendingSend, Refused> {
+    /// Hands the messages to the store. The future waits until they are stored, and returns the response. If the outcome is
+    /// unknown, it closes the connection and returns `None`.
+    fn store_send(
+        self: Arc<Self>,
+        connection: Connection,
+        send: SendRequest,
+        topic: &Topic,
+    ) -> Result<impl Future<Output = Option<RemotingCommand>> + use<>, Refused> {
         let SendRequest { header, mut messages } = send;
         check_writable(&header.topic, topic)?;
         // The topic may have been deleted since it was found, and then nothing may be stored in it.
-        let _removal_blocked = self.topics.block_removal();
+        let removal_blocked = self.topics.block_removal();
         if let Some(gone) = messages.first().filter(|one| self.topics.get(&one.topic).is_none()) {
             return Err(Refused::no_topic(&gone.topic));
         }
@@ -160,48 +183,136 @@ impl Service {
             }
         }
         let confirmation = self.storing(|store| store.append(messages))?;
+        drop(removal_blocked);
         let transaction_id =
             properties::get(&header.properties, properties::UNIQ_KEY).map(str::to_owned);
-        let began = Instant::now();
-        let topic = header.topic;
-        Ok(PendingSend { confirmation, queue_id, transaction_id, topic, count, bytes, began })
-    }
-}
-
-/// Messages that have been handed to the store, and what their answer needs.
-struct PendingSend {
-    confirmation: PendingConfirmation,
-    queue_id: i32,
-    transaction_id: Option<String>,
-    topic: String,
-    count: usize,
-    bytes: usize,
-    began: Instant,
-}
-
-/// Waits until the messages are stored, and returns the response. If the outcome is unknown, it closes the connection
-/// and returns `None`.
-async fn answer(
-    service: Arc<Service>,
-    connection: Connection,
-    being_stored: PendingSend,
-) -> Option<RemotingCommand> {
-    let PendingSend { confirmation, queue_id, transaction_id, topic, count, bytes, began } =
-        being_stored;
-    match confirmation.wait().await {
-        Ok(placed) => {
-            use signpost_remoting::message::id::offset_id;
-            service.metrics.stored(&topic, count, bytes);
-            service.metrics.put_times.add(began.elapsed());
-            let host = service.store_host;
-            let ids: Vec<_> =
-                placed.iter().map(|placed| offset_id(host, placed.physical_offset)).collect();
+        let (topic, began) = (header.topic, Instant::now());
+        Ok(async move {
+            let placed = match confirmation.wait().await {
+                Ok(placed) => placed,
+                Err(error) => return refuse_or_close(&connection, error),
+            };
+            self.metrics.stored(&topic, count, bytes);
+            self.metrics.put_times.add(began.elapsed());
+            let ids = placed.iter().map(|one| offset_id(self.store_host, one.physical_offset));
+            let message_id = ids.collect::<Vec<_>>().join(",");
             let queue_offset = placed.first().map_or(0, |first| first.queue_offset);
-            let message_id = ids.join(",");
             let sent = SendResponse { message_id, queue_id, queue_offset, transaction_id };
-            Some(RemotingCommand::response(response::SUCCESS).with_ext(sent.encode()))
+            Some(done().with_ext(sent.encode()))
+        })
+    }
+
+    /// Reads a send request and checks everything that does not depend on the topic table.
+    fn parse_send(
+        &self,
+        connection: &Connection,
+        request: RemotingCommand,
+    ) -> Result<SendRequest, Refused> {
+        self.may_store()?;
+        let illegal = |text: String| Refused::new(response::MESSAGE_ILLEGAL, text);
+        let header = SendHeader::decode(request.code, &request.ext)?;
+        names::check_topic(&header.topic)?;
+        if names::is_forbidden(&header.topic) {
+            let text = format!("Sending message to topic[{}] is forbidden.", header.topic);
+            return Err(Refused::new(response::NO_PERMISSION, text));
         }
-        Err(error) => refuse_or_close(&connection, error),
+        if request.body.len() as u64 > self.config.message_size_max {
+            let (size, limit) = (request.body.len(), self.config.message_size_max);
+            return Err(illegal(format!("the body has {size} bytes, the limit is {limit}")));
+        }
+        // RocketMQ decides by the header's field alone, so a batch may also come with the code of a single message.
+        let is_batch = header.batch || request.code == request::SEND_BATCH_MESSAGE;
+        let inner = match is_batch {
+            true => batch::decode(request.body, MAX_BATCH_MESSAGES)
+                .map_err(|error| illegal(format!("the batch cannot be read: {error}")))?,
+            false => vec![batch::BatchMessage {
+                flag: header.flag,
+                body: request.body,
+                properties: header.properties.clone(),
+            }],
+        };
+        if inner.is_empty() {
+            return Err(illegal("the batch is empty".to_owned()));
+        }
+        if is_batch && is_retry(&header) {
+            return Err(illegal("a batch cannot be sent to a retry topic".to_owned()));
+        }
+        let peer = connection.peer();
+        let born_host = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        let mut messages = Vec::with_capacity(inner.len());
+        for message in inner {
+            self.check_properties(&header, &message.properties, is_batch)?;
+            let text = self.stored_properties(&message.properties, is_batch);
+            if text.len() > MAX_PROPERTIES_BYTES {
+                let (bytes, limit) = (text.len(), MAX_PROPERTIES_BYTES);
+                let text = format!("the properties have {bytes} bytes, the limit is {limit}");
+                return Err(illegal(text));
+            }
+            messages.push(StoredMessage {
+                queue_id: header.queue_id,
+                flag: message.flag,
+                sys_flag: sys_flag::with_hosts(header.sys_flag, born_host, self.store_host),
+                born_timestamp_ms: header.born_timestamp_ms,
+                born_host,
+                store_host: self.store_host,
+                reconsume_times: header.reconsume_times,
+                properties: text,
+                ..bare_message(&header.topic, message.body)
+            });
+        }
+        Ok(SendRequest { header, messages })
+    }
+
+    /// Refuses messages with properties that this broker cannot serve: it would deliver them in another way than their
+    /// sender asked for.
+    fn check_properties(
+        &self,
+        header: &SendHeader,
+        text: &str,
+        is_batch: bool,
+    ) -> Result<(), Refused> {
+        let has = |name: &str| properties::get(text, name).is_some();
+        if header.sys_flag & sys_flag::TRANSACTION_MASK != 0
+            || properties::get(text, properties::TRANSACTION_PREPARED)
+                .is_some_and(|prepared| prepared.eq_ignore_ascii_case("true"))
+        {
+            // With this code producers try another broker, which may serve transactions.
+            return Err(not_served::TRANSACTIONS.refused(response::NO_PERMISSION));
+        }
+        let is_delayed = self.schedule.level(text)?.is_some();
+        // If a message has both, RocketMQ uses the level.
+        if !is_delayed && properties::TIMER.into_iter().any(has) {
+            return Err(not_served::TIMERS.refused(response::MESSAGE_ILLEGAL));
+        }
+        // This broker does not serve request-reply: a request message would be consumed, but its sender would never get
+        // the reply. A retry topic is exempt, because a consumer may send back a request that another broker has accepted.
+        if has(properties::REPLY_TO_CLIENT) && !is_retry(header) {
+            return Err(not_served::REQUEST_REPLY.refused(response::MESSAGE_ILLEGAL));
+        }
+        if is_batch && is_delayed {
+            let text = "a batch cannot hold delayed messages";
+            return Err(Refused::new(response::MESSAGE_ILLEGAL, text));
+        }
+        Ok(())
+    }
+
+    /// A message's properties together with those that the broker sets. As with RocketMQ, messages of a batch do not
+    /// get the properties for traces.
+    fn stored_properties(&self, sent: &str, is_batch: bool) -> String {
+        let ours = [
+            (properties::CLUSTER, &*self.config.cluster),
+            (properties::REGION, properties::DEFAULT_REGION),
+            (properties::TRACE, "true"),
+        ];
+        let ours = if is_batch { &ours[..1] } else { &ours[..] };
+        let is_ours =
+            |name: &str| name == properties::WAIT || ours.iter().any(|(ours, _)| *ours == name);
+        let mut text = String::with_capacity(sent.len() + OUR_PROPERTIES_BYTES);
+        let theirs = properties::iter(sent).filter(|(name, _)| !is_ours(name));
+        for (name, value) in theirs.chain(ours.iter().copied()) {
+            properties::append(&mut text, name, value);
+        }
+        text
     }
 }
 
@@ -222,4 +333,9 @@ pub(super) fn refuse_or_close(
 fn has_queue(topic: &Topic, queue_id: i32) -> bool {
     let queues = topic.write_queue_nums.max(topic.read_queue_nums);
     u32::try_from(queue_id).map_or(true, |queue_id| queue_id < queues)
+}
+
+/// Whether the message goes to the retry topic of a group.
+fn is_retry(header: &SendHeader) -> bool {
+    header.topic.starts_with(RETRY_PREFIX)
 }

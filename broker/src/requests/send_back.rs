@@ -44,7 +44,7 @@ impl Service {
         if group.retry_queue_nums <= 0 {
             return Ok(None);
         }
-        let record = self.record_at(header.offset).await?;
+        let record = self.reading(move |reader| reader.message_at(header.offset)).await?;
         let mut record = record.ok_or_else(|| {
             Refused::system(format!("look message by offset failed, {}", header.offset))
         })?;
@@ -115,7 +115,7 @@ impl Service {
         })?;
         let retries_max = retries_max.unwrap_or(settings.retry_max_times);
         if message.reconsume_times > retries_max
-            || self.locks().is_ordered(&group, self.clock.now_ms())
+            || self.locks.lock().is_ordered(&group, self.clock.now_ms())
         {
             self.to_dead_letters(&group, message).await?;
         }

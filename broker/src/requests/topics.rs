@@ -18,8 +18,7 @@ use crate::refused::{Answer, Refused, done};
 use crate::replication::wait_for_slaves;
 use crate::service::Service;
 use crate::topic_changes::{LogPosition, TopicChanges};
-use crate::topic_listing::{ListedTopic, TopicListing};
-use crate::topics::{self, QUEUES_MAX, Topic, TopicTable};
+use crate::topics::{self, ListedTopic, QUEUES_MAX, Topic, TopicListing, TopicTable};
 
 /// The name cluster calls all brokers of a topic before it lists a failed deletion as pending. This is ample time for that.
 const LISTED_WITHIN: Duration = Duration::from_secs(10);
@@ -89,8 +88,9 @@ impl Service {
     /// QUERY_TOPIC_CONSUME_BY_WHO (300).
     pub(super) fn groups_of_topic(&self, request: &RemotingCommand) -> Answer {
         let topic = TopicHeader::from_ext(&request.ext)?.topic;
-        let mut groups = self.clients().groups_of(&topic);
-        groups.extend(self.offsets.groups_of(&topic));
+        let mut groups = self.clients.lock().groups_of(&topic);
+        let with_offsets = self.offsets.matching(|known, _| known == topic);
+        groups.extend(with_offsets.into_iter().map(|(_, group, _)| group));
         let list = GroupList { group_list: groups.into_iter().collect() };
         Ok(done().with_body(list.to_json()))
     }
@@ -165,11 +165,10 @@ impl Service {
             self.name_cluster.unconfirmed.add(name);
         }
         let decide = |table: &TopicTable| {
-            let is_changed = table.topics.get(name) != Some(&topic);
-            if is_changed && position.is_none() {
+            if position.is_none() && table.topics.get(name) != Some(&topic) {
                 self.name_cluster.changed_here.add(name);
             }
-            Ok(is_changed.then_some(topic))
+            Ok(Some(topic))
         };
         let changed = self.topics.change(name, decide).await;
         if changed.is_err() && self.topics.get(name).is_none() {
@@ -250,12 +249,10 @@ impl Service {
     }
 
     pub(super) fn refuse_system_topic(&self, topic: &str) -> Result<(), Refused> {
-        match topics::is_system(topic, &self.config) {
-            true => {
-                let text = format!("The topic[{topic}] is conflict with system topic.");
-                Err(Refused::system(text))
-            }
-            false => Ok(()),
+        if topics::is_system(topic, &self.config) {
+            let text = format!("The topic[{topic}] is conflict with system topic.");
+            return Err(Refused::system(text));
         }
+        Ok(())
     }
 }

@@ -14,15 +14,6 @@ const MAGIC: u32 = 0x5350_4B31;
 const FIXED_BYTES: usize = 4 + 8 + 8 + 8 + 4;
 const CRC_BYTES: usize = 4;
 
-/// The content of a checkpoint.
-#[derive(Debug, Default)]
-pub(super) struct Checkpoint {
-    /// The queues, without entries in memory. The replay begins at `log_end`.
-    pub(super) queues: Queues,
-    /// The index file that was being filled.
-    pub(super) index: Header,
-}
-
 /// Encodes the queues as they are now. Their entries in memory are included, because they are being written to the
 /// files.
 pub(super) fn encode_queues(queues: &Queues, log_id: u64) -> Vec<u8> {
@@ -53,8 +44,9 @@ pub(super) fn with_checksum(mut bytes: Vec<u8>, index: Header) -> Vec<u8> {
     bytes
 }
 
-/// Reads a checkpoint of this log. `None` means that it is incomplete, or belongs to another log.
-pub(super) fn decode(bytes: &[u8], log_id: u64) -> Option<Checkpoint> {
+/// Reads a checkpoint of this log: the queues, without entries in memory, and the header of the index file that was being
+/// filled. `None` means that it is incomplete, or belongs to another log.
+pub(super) fn decode(bytes: &[u8], log_id: u64) -> Option<(Queues, Header)> {
     let (mut rest, mut crc) = bytes.split_at_checked(bytes.len().checked_sub(CRC_BYTES)?)?;
     if crc.get_u32() != crc32fast::hash(rest) || rest.len() < FIXED_BYTES + HEADER_BYTES {
         return None;
@@ -80,7 +72,7 @@ pub(super) fn decode(bytes: &[u8], log_id: u64) -> Option<Checkpoint> {
         }
         *queues.ensure(topic, queue_id) = queue;
     }
-    (rest.len() == HEADER_BYTES).then(|| Checkpoint { queues, index: Header::get(rest) })
+    (rest.len() == HEADER_BYTES).then(|| (queues, Header::get(rest)))
 }
 
 #[cfg(test)]
@@ -100,11 +92,11 @@ mod tests {
         queues.ensure("%RETRY%g", 0);
         let index = Header { slots: 4, count: 9, begin_physical: 300, ..Header::default() };
         let bytes = with_checksum(encode_queues(&queues, 77), index);
-        let read = decode(&bytes, 77).unwrap();
-        assert_eq!((read.queues.log_end, read.queues.log_min, read.index), (900, 100, index));
-        let queue = read.queues.queue("T", 3).unwrap();
+        let (read, header) = decode(&bytes, 77).unwrap();
+        assert_eq!((read.log_end, read.log_min, header), (900, 100, index));
+        let queue = read.queue("T", 3).unwrap();
         assert_eq!((queue.min, queue.written, queue.next(), queue.last_physical), (5, 8, 8, 800));
-        assert_eq!(read.queues.queue("%RETRY%g", 0).unwrap().next(), 0);
+        assert_eq!(read.queue("%RETRY%g", 0).unwrap().next(), 0);
         assert!(decode(&bytes, 78).is_none(), "of another log");
         for cut in 0..bytes.len() {
             assert!(decode(&bytes[..cut], 77).is_none());

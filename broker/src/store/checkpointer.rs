@@ -14,30 +14,27 @@ use super::{StoreError, io_error};
 /// After a failed task, for example on a full disk, the next checkpoint is tried within this time.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Tells the thread that waits for a task how the task ended.
-pub(super) type Done = SyncSender<Result<(), StoreError>>;
-
 /// What the checkpointer can be asked to do.
 pub(super) enum Task {
     /// Write the entries that are only in memory to files.
-    WriteOut(Option<Done>),
+    WriteOut,
     /// Write them, sync the files, and write a checkpoint. Then remove the files of deleted topics.
-    Checkpoint(Option<Done>),
+    Checkpoint,
     /// Remove the log before this offset, and what belongs to it.
-    DropBefore(u64, Done),
+    DropBefore(u64),
     /// Do this, while the writer waits.
-    Run(CheckpointerWork, Done),
+    Run(CheckpointerWork),
 }
 
 type CheckpointerWork = Box<dyn FnOnce(&mut Checkpointer) -> Result<(), StoreError> + Send>;
 
+/// A task, and where its outcome goes if a thread waits for it.
+pub(super) type Order = (Task, Option<SyncSender<Result<(), StoreError>>>);
+
 /// Asks the checkpointer for something, and waits until it is done.
-pub(super) fn ask(
-    checkpointer: &Sender<Task>,
-    task: impl FnOnce(Done) -> Task,
-) -> Result<(), StoreError> {
+pub(super) fn ask(checkpointer: &Sender<Order>, task: Task) -> Result<(), StoreError> {
     let (done, outcome) = mpsc::sync_channel(1);
-    checkpointer.send(task(done)).map_err(|_| StoreError::Closed)?;
+    checkpointer.send((task, Some(done))).map_err(|_| StoreError::Closed)?;
     outcome.recv().map_err(|_| StoreError::Closed)?
 }
 
@@ -52,23 +49,23 @@ pub(super) struct Checkpointer {
 
 impl Checkpointer {
     /// Works until all senders of tasks are dropped.
-    pub(super) fn run(mut self, tasks: &Receiver<Task>, checkpoint_every: Duration) {
+    pub(super) fn run(mut self, tasks: &Receiver<Order>, checkpoint_every: Duration) {
         // Other tasks do not put the next checkpoint off, or steady load would prevent it for ever.
         let (mut since, mut wait) = (Instant::now(), checkpoint_every);
         loop {
             let left = wait.checked_sub(since.elapsed()).ok_or(RecvTimeoutError::Timeout);
-            let task = match left.and_then(|left| tasks.recv_timeout(left)) {
-                Ok(task) => task,
-                Err(RecvTimeoutError::Timeout) => Task::Checkpoint(None),
+            let (task, done) = match left.and_then(|left| tasks.recv_timeout(left)) {
+                Ok(order) => order,
+                Err(RecvTimeoutError::Timeout) => (Task::Checkpoint, None),
                 Err(RecvTimeoutError::Disconnected) => return,
             };
-            let is_checkpoint = matches!(task, Task::Checkpoint(_));
-            let (outcome, done) = match task {
-                Task::WriteOut(done) => (self.write_out(), done),
-                Task::Checkpoint(done) => (self.checkpoint(), done),
-                Task::DropBefore(offset, done) => (self.drop_before(offset), Some(done)),
-                Task::Run(work, done) => (work(&mut self), Some(done)),
-            };
+            let is_checkpoint = matches!(task, Task::Checkpoint);
+            let outcome = self.failure.check().and_then(|()| match task {
+                Task::WriteOut => self.write_out(),
+                Task::Checkpoint => self.checkpoint(),
+                Task::DropBefore(offset) => self.drop_before(offset),
+                Task::Run(work) => work(&mut self),
+            });
             if is_checkpoint {
                 (since, wait) = (Instant::now(), checkpoint_every);
             }
@@ -85,9 +82,7 @@ impl Checkpointer {
 
     /// See [`Task::WriteOut`].
     pub(super) fn write_out(&mut self) -> Result<(), StoreError> {
-        self.failure.check()?;
-        let written = self.derived.write_out(&mut self.dirty);
-        written.map_err(|error| self.classify_error(error.into()))
+        self.derived.write_out(&mut self.dirty).map_err(|error| self.failed(error))
     }
 
     /// See [`Task::Checkpoint`].
@@ -97,48 +92,27 @@ impl Checkpointer {
             let queues = self.derived.queues();
             queues.log_end != self.reached || !queues.deleted.is_empty()
         };
-        if !is_news {
-            return Ok(());
+        if is_news {
+            let reached = self.derived.checkpoint(&mut self.dirty, Some(&self.log));
+            self.reached = reached.map_err(|error| self.failed(error))?;
         }
-        let (log, dirty) = (&self.log, &mut self.dirty);
-        let reached = self.derived.checkpoint(dirty, || log.sync().map_err(QueueFileError::Store));
-        self.reached = reached.map_err(|error| self.classify_error(error))?;
         Ok(())
     }
 
     fn drop_before(&mut self, offset: u64) -> Result<(), StoreError> {
-        self.failure.check()?;
         if offset > self.log.synced() {
             // A slave has cut its log since this was asked for.
             return Ok(());
         }
-        let (log, dirty) = (&self.log, &mut self.dirty);
-        let dropped =
-            self.derived.drop_before(offset, dirty, || log.sync().map_err(QueueFileError::Store));
-        dropped.map_err(|error| self.classify_error(error))
+        let dropped = self.derived.drop_before(offset, &mut self.dirty, &self.log);
+        dropped.map_err(|error| self.failed(error))
     }
 
-    /// Decides whether an I/O error is temporary. A full disk is temporary, because space may be freed. After any other I/O
-    /// error the content of the files is unknown, so the store fails permanently.
-    fn classify_error(&self, error: QueueFileError) -> StoreError {
-        match error {
-            QueueFileError::Store(error) => error,
-            QueueFileError::Io(error) => match io_error("write queues and index", error) {
-                full @ StoreError::Full(_) => full,
-                other => self.failure.set("update the queue files", &other),
-            },
-        }
-    }
-}
-
-/// What can stop the checkpointer's work.
-enum QueueFileError {
-    Io(io::Error),
-    Store(StoreError),
-}
-
-impl From<io::Error> for QueueFileError {
-    fn from(error: io::Error) -> Self {
-        Self::Io(error)
+    fn failed(&self, error: io::Error) -> StoreError {
+        // A failed sync of the log is an error of the store already.
+        error.downcast().unwrap_or_else(|error| {
+            let error = io_error("write queues and index", error);
+            self.failure.set_unless_full("update the queue files", error)
+        })
     }
 }

@@ -8,16 +8,9 @@ use std::io;
 use tokio::sync::watch;
 
 use super::derived::Derived;
-use super::disk::read_exact_at;
-use super::queues::{Entry, QueueBounds};
+use super::queues::{Queue, QueueBounds};
 use super::read::{Confirmed, Reader};
 use super::{StoreError, io_error};
-
-impl Entry {
-    fn is_before(&self, log_offset: u64) -> bool {
-        self.physical_offset + u64::from(self.bytes) <= log_offset
-    }
-}
 
 impl Reader {
     /// Changes the confirm offset. Nobody reads it during `change`.
@@ -65,7 +58,7 @@ impl Reader {
 
     /// Where the segment begins that holds this log offset.
     pub(crate) fn segment_start(&self, offset: u64) -> Option<u64> {
-        Some(self.0.records.holding(offset).ok()??.0)
+        Some(self.0.records.holding(offset).ok()??.start)
     }
 
     /// First and next offset of a queue, with the messages that are not confirmed.
@@ -97,11 +90,10 @@ impl Reader {
     /// Appends bytes of the log to `to`: those from `from` to `until`, as far as they are in one segment.
     pub(crate) fn raw(&self, from: u64, until: u64, to: &mut Vec<u8>) -> Result<(), StoreError> {
         let mut read = || {
-            let (start, bytes, file) =
-                self.0.records.holding(from)?.ok_or(io::ErrorKind::NotFound)?;
+            let segment = self.0.records.holding(from)?.ok_or(io::ErrorKind::NotFound)?;
             let before = to.len();
-            to.resize(before + (until.min(start + bytes) - from) as usize, 0);
-            read_exact_at(&*file, &mut to[before..], from - start)
+            to.resize(before + (until.min(segment.end()) - from) as usize, 0);
+            segment.file.read_exact_at(&mut to[before..], from - segment.start)
         };
         read().map_err(|error| io_error("read the log", error))
     }
@@ -109,11 +101,8 @@ impl Reader {
     /// The topics that have a message at this log offset or after it, each with its highest queue.
     pub(crate) fn topics_since(&self, log_offset: u64) -> Vec<(String, i32)> {
         let queues = self.0.derived.queues();
-        let used = queues.topics.iter().filter(|(_, of_topic)| {
-            of_topic
-                .values()
-                .any(|queue| queue.min < queue.next() && queue.last_physical >= log_offset)
-        });
+        let is_used = |queue: &Queue| queue.min < queue.next() && queue.last_physical >= log_offset;
+        let used = queues.topics.iter().filter(|(_, of_topic)| of_topic.values().any(is_used));
         used.filter_map(|(topic, of_topic)| Some((topic.clone(), *of_topic.last_key_value()?.0)))
             .collect()
     }
@@ -134,7 +123,9 @@ impl Derived {
             let middle = (high - step).max(low + (high - low) / 2);
             step = step.saturating_mul(2);
             match self.entry(topic, queue_id, middle)? {
-                Some(entry) if !entry.is_before(log_offset) => high = middle,
+                Some(one) if one.physical_offset + u64::from(one.bytes) > log_offset => {
+                    high = middle
+                }
                 Some(_) => low = middle + 1,
                 // It was removed meanwhile: as old, or with the end of its queue.
                 None if middle < self.queues().bounds(topic, queue_id).min_offset => {

@@ -6,16 +6,20 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::io::ErrorKind::{NotFound, UnexpectedEof};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::StoreOptions;
 use super::checkpoint::{self, CHECKPOINT_FILE};
-use super::disk::{Disk, read_exact_at, there};
+use super::disk::Disk;
 use super::files::{Dirty, OpenFiles};
+use super::flush::SyncProgress;
 use super::index::{Key, Shape};
 use super::index_files::{INDEX_DIRECTORY, Index};
 use super::queues::{ENTRY_BYTES, Entry, Queue, Queues};
-use crate::mutex::lock;
+use crate::durable::if_found;
 
 /// Where in the data directory the consume queues are. Each topic has a directory, and in it each queue has one.
 pub(super) const QUEUES_DIRECTORY: &str = "consumequeue";
@@ -23,7 +27,7 @@ pub(super) const QUEUES_DIRECTORY: &str = "consumequeue";
 /// Queues and index.
 pub(super) struct Derived {
     queues: RwLock<Queues>,
-    index: Mutex<Index>,
+    pub(super) index: Mutex<Index>,
     pub(super) files: OpenFiles,
     /// Size of a new file of a queue.
     pub(super) queue_file_bytes: u64,
@@ -35,33 +39,27 @@ struct Pass {
     /// The entries of each queue: topic, queue, offset of the first one, and the entries.
     tails: Vec<(String, i32, i64, Vec<Entry>)>,
     keys: Vec<Key>,
-    /// The checkpoint's first part, if there is to be one.
-    table: Vec<u8>,
-    log_end: u64,
-    deleted: BTreeSet<String>,
+}
+
+impl Pass {
+    fn of(queues: &Queues) -> Self {
+        let unwritten = queues.all().filter(|(.., queue)| !queue.tail.is_empty());
+        let tails = unwritten
+            .map(|(topic, id, queue)| (topic.clone(), id, queue.written, queue.tail.clone()));
+        Self { tails: tails.collect(), keys: queues.keys.clone() }
+    }
 }
 
 impl Derived {
-    /// Empty queues and index, for a replay of the log from this offset on. Existing files are removed.
-    pub(super) fn empty(
-        disk: Arc<dyn Disk>,
-        options: &StoreOptions,
-        log_min: u64,
-    ) -> io::Result<Self> {
-        let derived = Self::new(disk, options, Queues::default());
-        derived.clear(log_min)?;
-        Ok(derived)
-    }
-
-    /// Makes them empty, for a log that begins at this offset.
+    /// Makes them empty, for a log that begins at this offset. Existing files are removed.
     pub(super) fn clear(&self, log_min: u64) -> io::Result<()> {
         // The old checkpoint must not be used if this rebuild is interrupted.
         if self.files.disk.read(CHECKPOINT_FILE)?.is_some_and(|bytes| !bytes.is_empty()) {
             self.files.disk.replace(CHECKPOINT_FILE, b"")?;
         }
         *self.queues_mut() = Queues { log_min, log_end: log_min, ..Queues::default() };
-        let shape = self.index().shape();
-        *self.index() = Index::new(shape);
+        let shape = self.index.lock().shape();
+        *self.index.lock() = Index::new(shape);
         for topic in self.files.disk.directories(QUEUES_DIRECTORY)? {
             self.remove_topic(&topic)?;
         }
@@ -72,12 +70,12 @@ impl Derived {
     /// there is no checkpoint, or the files do not match it.
     pub(super) fn open(disk: Arc<dyn Disk>, options: &StoreOptions) -> io::Result<Option<Self>> {
         let Some(bytes) = disk.read(CHECKPOINT_FILE)? else { return Ok(None) };
-        let Some(read) = checkpoint::decode(&bytes, options.log_id) else {
+        let Some((queues, header)) = checkpoint::decode(&bytes, options.log_id) else {
             // An empty checkpoint means that a rebuild was interrupted.
             tracing::warn!("the checkpoint is not whole, or of another log");
             return Ok(None);
         };
-        let derived = Self::new(disk, options, read.queues);
+        let derived = Self::new(disk, options, queues);
         let known: BTreeSet<String> =
             derived.queues().topics.keys().map(|topic| directory_name(topic)).collect();
         for topic in derived.files.disk.directories(QUEUES_DIRECTORY)? {
@@ -90,16 +88,16 @@ impl Derived {
             tracing::warn!(queue = wrong, "a consume queue is not what the checkpoint says");
             return Ok(None);
         }
-        let shape = derived.index().shape();
-        let Some(index) = Index::open(&derived.files, shape, read.index)? else {
+        let shape = derived.index.lock().shape();
+        let Some(index) = Index::open(&derived.files, shape, header)? else {
             tracing::warn!("the index is not what the checkpoint says");
             return Ok(None);
         };
-        *derived.index() = index;
+        *derived.index.lock() = index;
         Ok(Some(derived))
     }
 
-    fn new(disk: Arc<dyn Disk>, options: &StoreOptions, queues: Queues) -> Self {
+    pub(super) fn new(disk: Arc<dyn Disk>, options: &StoreOptions, queues: Queues) -> Self {
         let slots = (options.index_entries / 2).max(1);
         let shape = Shape { slots, entries: options.index_entries.max(2) };
         Self {
@@ -112,61 +110,45 @@ impl Derived {
     }
 
     pub(super) fn queues(&self) -> RwLockReadGuard<'_, Queues> {
-        self.queues.read().unwrap_or_else(PoisonError::into_inner)
+        self.queues.read()
     }
 
     pub(super) fn queues_mut(&self) -> RwLockWriteGuard<'_, Queues> {
-        self.queues.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn index(&self) -> MutexGuard<'_, Index> {
-        lock(&self.index)
+        self.queues.write()
     }
 
     /// Writes the entries that are only in memory to files, to free the memory. It does not sync them.
     pub(super) fn write_out(&self, dirty: &mut Dirty) -> io::Result<()> {
-        let pass = self.begin_pass(|_| Vec::new());
+        let pass = Pass::of(&self.queues());
         self.write_pass(&pass, dirty)
     }
 
     /// Writes the entries that are only in memory, syncs the files, and then writes the checkpoint. Returns the log offset
-    /// that the checkpoint covers. `log_is_synced` must sync the log at least up to there.
-    pub(super) fn checkpoint<E: From<io::Error>>(
+    /// that the checkpoint covers. It first syncs the `log`, which is `None` if that is synced already.
+    pub(super) fn checkpoint(
         &self,
         dirty: &mut Dirty,
-        log_is_synced: impl FnOnce() -> Result<(), E>,
-    ) -> Result<u64, E> {
-        let pass = self.begin_pass(|queues| checkpoint::encode_queues(queues, self.log_id));
-        log_is_synced()?;
+        log: Option<&SyncProgress>,
+    ) -> io::Result<u64> {
+        let queues = self.queues();
+        let (pass, table) = (Pass::of(&queues), checkpoint::encode_queues(&queues, self.log_id));
+        let (log_end, deleted) = (queues.log_end, queues.deleted.clone());
+        drop(queues);
+        log.map_or(Ok(()), SyncProgress::sync).map_err(io::Error::other)?;
         // The index then holds the keys of this pass and no later ones, because no other thread writes.
         self.write_pass(&pass, dirty)?;
         dirty.sync(&self.files)?;
-        let header = self.index().header();
-        self.files.disk.replace(CHECKPOINT_FILE, &checkpoint::with_checksum(pass.table, header))?;
-        for topic in &pass.deleted {
+        let header = self.index.lock().header();
+        self.files.disk.replace(CHECKPOINT_FILE, &checkpoint::with_checksum(table, header))?;
+        for topic in &deleted {
             self.remove_topic(&directory_name(topic))?;
             self.queues_mut().deleted.remove(topic);
         }
-        Ok(pass.log_end)
-    }
-
-    fn begin_pass(&self, table: impl FnOnce(&Queues) -> Vec<u8>) -> Pass {
-        let queues = self.queues();
-        let mut tails = Vec::new();
-        for (topic, queue_id, queue) in queues.all().filter(|(.., queue)| !queue.tail.is_empty()) {
-            tails.push((topic.clone(), queue_id, queue.written, queue.tail.clone()));
-        }
-        Pass {
-            tails,
-            keys: queues.keys.clone(),
-            table: table(&queues),
-            log_end: queues.log_end,
-            deleted: queues.deleted.clone(),
-        }
+        Ok(log_end)
     }
 
     fn write_pass(&self, pass: &Pass, dirty: &mut Dirty) -> io::Result<()> {
-        let (keys, outcome) = self.index().add(&self.files, &pass.keys, dirty);
+        let (keys, outcome) = self.index.lock().add(&self.files, &pass.keys, dirty);
         {
             // Keys that are in the index must not be added again if the rest fails.
             let mut queues = self.queues_mut();
@@ -212,7 +194,7 @@ impl Derived {
         while !rest.is_empty() {
             let inside = position % self.queue_file_bytes;
             let start = position - inside;
-            let file = match there(self.files.get(&directory, start))? {
+            let file = match if_found(self.files.get(&directory, start))? {
                 Some(file) => file,
                 None => self.files.create(&directory, start, self.queue_file_bytes)?,
             };
@@ -263,7 +245,7 @@ impl Derived {
         let file =
             self.files.get(&queue_directory(topic, queue_id), from * ENTRY_BYTES - inside)?;
         let mut bytes = vec![0; count * ENTRY_BYTES as usize];
-        read_exact_at(&*file, &mut bytes, inside)?;
+        file.read_exact_at(&mut bytes, inside)?;
         Ok(bytes.chunks_exact(ENTRY_BYTES as usize).map(Entry::get).collect())
     }
 
@@ -280,18 +262,15 @@ impl Derived {
     /// The first queue whose files do not match the checkpoint.
     fn first_wrong_queue(&self) -> io::Result<Option<String>> {
         let queues = self.queues();
-        let log = queues.log_min..queues.log_end;
         for (topic, queue_id, queue) in queues.all().filter(|(.., queue)| queue.min < queue.written)
         {
             let Queue { min, written, last_physical, .. } = *queue;
             let is_right = |offset: i64| match self.written_entries(topic, queue_id, offset, 1) {
-                Err(error) => match error.kind() {
-                    io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => Ok(false),
-                    _ => Err(error),
-                },
+                Err(error) if [NotFound, UnexpectedEof].contains(&error.kind()) => Ok(false),
+                Err(error) => Err(error),
                 Ok(entries) => Ok(entries.iter().all(|entry| {
                     let is_last = offset + 1 == written;
-                    log.contains(&entry.physical_offset)
+                    queues.log().contains(&entry.physical_offset)
                         && (!is_last || entry.physical_offset == last_physical)
                 })),
             };

@@ -3,7 +3,7 @@
 //! All names are relative to the data directory. Most files are numbered: their name is the offset at which they begin,
 //! in 20 digits, as with RocketMQ.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{DirEntry, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 use rustix::io::Errno;
 
-use crate::durable;
+use crate::durable::{self, if_found};
 
 /// When a new file takes its room on the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,16 +31,10 @@ pub(super) trait Disk: Send + Sync + 'static {
     /// Names of the directories in a directory; none if there is no such directory.
     fn directories(&self, directory: &str) -> io::Result<Vec<String>>;
     /// Opens an existing numbered file.
-    fn open(&self, directory: &str, start: u64) -> io::Result<Arc<dyn DiskFile>>;
+    fn open(&self, directory: &str, start: u64) -> io::Result<Handle>;
     /// Creates a numbered file of this many zeros, with the directories that it needs. It still exists after a crash.
     /// It replaces a file whose creation was interrupted.
-    fn create(
-        &self,
-        directory: &str,
-        start: u64,
-        bytes: u64,
-        space: Space,
-    ) -> io::Result<Arc<dyn DiskFile>>;
+    fn create(&self, directory: &str, start: u64, bytes: u64, space: Space) -> io::Result<Handle>;
     /// Removes a numbered file, if it exists. It does not come back after a crash.
     fn remove(&self, directory: &str, start: u64) -> io::Result<()>;
     /// Removes an empty directory, if it exists.
@@ -54,6 +48,9 @@ pub(super) trait Disk: Send + Sync + 'static {
     fn used_ratio(&self) -> io::Result<f64>;
 }
 
+/// An open file, which threads share.
+pub(super) type Handle = Arc<dyn DiskFile>;
+
 /// One numbered file.
 pub(super) trait DiskFile: Send + Sync + 'static {
     /// Reads up to the whole buffer; 0 at the end of the file.
@@ -65,39 +62,29 @@ pub(super) trait DiskFile: Send + Sync + 'static {
     fn clear(&self, position: u64, bytes: u64) -> io::Result<()>;
     /// Drops the file from the page cache, so that further reads see what is on the disk. After a failed sync the cache
     /// may hold data that never reached the disk. Data that was written and not synced yet may stay in the cache.
-    fn forget_cache(&self) -> io::Result<()> {
-        Ok(())
-    }
-}
+    fn forget_cache(&self) -> io::Result<()>;
 
-/// Reads the whole buffer, or fails at the end of the file.
-pub(super) fn read_exact_at(
-    file: &dyn DiskFile,
-    buffer: &mut [u8],
-    position: u64,
-) -> io::Result<()> {
-    match read_up_to(file, buffer, position)? {
-        filled if filled == buffer.len() => Ok(()),
-        _ => Err(io::ErrorKind::UnexpectedEof.into()),
-    }
-}
-
-/// Fills the buffer, or reads up to the end of the file. Returns how many bytes were read.
-pub(super) fn read_up_to(
-    file: &dyn DiskFile,
-    buffer: &mut [u8],
-    position: u64,
-) -> io::Result<usize> {
-    let mut filled = 0;
-    while filled < buffer.len() {
-        match file.read_at(&mut buffer[filled..], position + filled as u64) {
-            Ok(0) => break,
-            Ok(read) => filled += read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
+    /// Reads the whole buffer, or fails at the end of the file.
+    fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
+        match self.read_up_to(buffer, position)? {
+            filled if filled == buffer.len() => Ok(()),
+            _ => Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
-    Ok(filled)
+
+    /// Fills the buffer, or reads up to the end of the file. Returns how many bytes were read.
+    fn read_up_to(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        let mut filled = 0;
+        while filled < buffer.len() {
+            match self.read_at(&mut buffer[filled..], position + filled as u64) {
+                Ok(0) => break,
+                Ok(read) => filled += read,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(filled)
+    }
 }
 
 /// Name of the file that begins at this offset.
@@ -121,6 +108,11 @@ impl FileDisk {
         Ok(Self { root: root.to_owned(), _lock: lock })
     }
 
+    /// There are none if there is no such directory.
+    fn entries(&self, directory: &str) -> io::Result<Vec<DirEntry>> {
+        if_found(std::fs::read_dir(self.root.join(directory)))?.into_iter().flatten().collect()
+    }
+
     fn path(&self, directory: &str, start: u64) -> PathBuf {
         self.root.join(directory).join(segment_name(start))
     }
@@ -128,12 +120,8 @@ impl FileDisk {
 
 impl Disk for FileDisk {
     fn list(&self, directory: &str) -> io::Result<Vec<(u64, u64)>> {
-        let Some(entries) = there(std::fs::read_dir(self.root.join(directory)))? else {
-            return Ok(Vec::new());
-        };
         let mut files = Vec::new();
-        for entry in entries {
-            let entry = entry?;
+        for entry in self.entries(directory)? {
             let name = entry.file_name();
             let start = name.to_str().filter(|name| name.len() == 20);
             if let Some(start) = start.and_then(|name| name.parse().ok()) {
@@ -145,12 +133,8 @@ impl Disk for FileDisk {
     }
 
     fn directories(&self, directory: &str) -> io::Result<Vec<String>> {
-        let Some(entries) = there(std::fs::read_dir(self.root.join(directory)))? else {
-            return Ok(Vec::new());
-        };
         let mut names = Vec::new();
-        for entry in entries {
-            let entry = entry?;
+        for entry in self.entries(directory)? {
             if entry.file_type()?.is_dir() {
                 names.extend(entry.file_name().into_string().ok());
             }
@@ -159,18 +143,12 @@ impl Disk for FileDisk {
         Ok(names)
     }
 
-    fn open(&self, directory: &str, start: u64) -> io::Result<Arc<dyn DiskFile>> {
+    fn open(&self, directory: &str, start: u64) -> io::Result<Handle> {
         let file = OpenOptions::new().read(true).write(true).open(self.path(directory, start))?;
         Ok(Arc::new(file))
     }
 
-    fn create(
-        &self,
-        directory: &str,
-        start: u64,
-        bytes: u64,
-        space: Space,
-    ) -> io::Result<Arc<dyn DiskFile>> {
+    fn create(&self, directory: &str, start: u64, bytes: u64, space: Space) -> io::Result<Handle> {
         let path = self.path(directory, start);
         let directory = self.root.join(directory);
         durable::create_directory(&directory)?;
@@ -180,18 +158,15 @@ impl Disk for FileDisk {
             Space::Reserved => reserve(&file, bytes),
             Space::Sparse => file.set_len(bytes),
         };
-        if let Err(error) = made {
-            // What was taken for it would be missing elsewhere.
-            let _ = std::fs::remove_file(&path);
-            return Err(error);
-        }
+        // After a failure the room that was taken for it would be missing elsewhere.
+        made.inspect_err(|_| drop(std::fs::remove_file(&path)))?;
         file.sync_all()?;
         durable::sync_directory(&directory)?;
         Ok(Arc::new(file))
     }
 
     fn remove(&self, directory: &str, start: u64) -> io::Result<()> {
-        match there(std::fs::remove_file(self.path(directory, start)))? {
+        match if_found(std::fs::remove_file(self.path(directory, start)))? {
             Some(()) => durable::sync_directory(&self.root.join(directory)),
             None => Ok(()),
         }
@@ -199,14 +174,14 @@ impl Disk for FileDisk {
 
     fn remove_directory(&self, directory: &str) -> io::Result<()> {
         let path = self.root.join(directory);
-        match (there(std::fs::remove_dir(&path))?, path.parent()) {
+        match (if_found(std::fs::remove_dir(&path))?, path.parent()) {
             (Some(()), Some(above)) => durable::sync_directory(above),
             _ => Ok(()),
         }
     }
 
     fn read(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
-        there(std::fs::read(self.root.join(name)))
+        if_found(std::fs::read(self.root.join(name)))
     }
 
     fn replace(&self, name: &str, content: &[u8]) -> io::Result<()> {
@@ -223,14 +198,6 @@ impl Disk for FileDisk {
 fn used_share(blocks: u64, free: u64, available: u64) -> f64 {
     let used = blocks.saturating_sub(free) as f64;
     used / (used + available as f64).max(1.0)
-}
-
-/// Turns the error that there is no such file into `None`.
-pub(super) fn there<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
-    match outcome {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        other => other.map(Some),
-    }
 }
 
 /// Lengthens a file to that many bytes and takes their room.

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use super::disk::{Disk, DiskFile, Space, there};
-use crate::mutex::lock;
+use parking_lot::Mutex;
+
+use super::disk::{Disk, Handle, Space};
+use crate::durable::if_found;
 
 /// Files that are open at once.
 const OPEN_MAX: usize = 256;
@@ -16,13 +18,10 @@ pub(super) struct OpenFiles {
     open: Mutex<Open>,
 }
 
-/// An open file, and the number of its last use.
-type Used = (Arc<dyn DiskFile>, u64);
-
 #[derive(Default)]
 struct Open {
-    /// By directory and start.
-    files: HashMap<String, BTreeMap<u64, Used>>,
+    /// Each file and the number of its last use, by directory and start.
+    files: HashMap<String, BTreeMap<u64, (Handle, u64)>>,
     count: usize,
     /// How often a file has been asked for.
     uses: u64,
@@ -33,13 +32,9 @@ impl OpenFiles {
         Self { disk, open: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Open> {
-        lock(&self.open)
-    }
-
     /// A numbered file, which must be there.
-    pub(super) fn get(&self, directory: &str, start: u64) -> io::Result<Arc<dyn DiskFile>> {
-        let mut open = self.lock();
+    pub(super) fn get(&self, directory: &str, start: u64) -> io::Result<Handle> {
+        let mut open = self.open.lock();
         open.uses += 1;
         let this_use = open.uses;
         let known = open.files.get_mut(directory).and_then(|files| files.get_mut(&start));
@@ -54,21 +49,16 @@ impl OpenFiles {
     }
 
     /// Makes a numbered file.
-    pub(super) fn create(
-        &self,
-        directory: &str,
-        start: u64,
-        bytes: u64,
-    ) -> io::Result<Arc<dyn DiskFile>> {
+    pub(super) fn create(&self, directory: &str, start: u64, bytes: u64) -> io::Result<Handle> {
         let file = self.disk.create(directory, start, bytes, Space::Sparse)?;
-        self.lock().put(directory, start, file.clone());
+        self.open.lock().put(directory, start, file.clone());
         Ok(file)
     }
 
     /// Removes a numbered file. A thread that is reading it goes on reading.
     pub(super) fn remove(&self, directory: &str, start: u64) -> io::Result<()> {
         let removed = self.disk.remove(directory, start);
-        self.lock().close(directory, start);
+        self.open.lock().close(directory, start);
         removed
     }
 
@@ -82,18 +72,17 @@ impl OpenFiles {
 
     #[cfg(test)]
     pub(super) fn open_count(&self) -> usize {
-        self.lock().count
+        self.open.lock().count
     }
 }
 
 impl Open {
-    fn put(&mut self, directory: &str, start: u64, file: Arc<dyn DiskFile>) {
+    fn put(&mut self, directory: &str, start: u64, file: Handle) {
         if self.count >= OPEN_MAX {
             self.close_oldest();
         }
-        let this_use = self.uses;
         let files = self.files.entry(directory.to_owned()).or_default();
-        self.count += usize::from(files.insert(start, (file, this_use)).is_none());
+        self.count += usize::from(files.insert(start, (file, self.uses)).is_none());
     }
 
     fn close_oldest(&mut self) {
@@ -127,7 +116,7 @@ impl Dirty {
     pub(super) fn sync(&mut self, files: &OpenFiles) -> io::Result<()> {
         while let Some((directory, start)) = self.0.first() {
             // The file is missing if its topic has been deleted since.
-            there(files.get(directory, *start).and_then(|file| file.sync()))?;
+            if_found(files.get(directory, *start).and_then(|file| file.sync()))?;
             self.0.pop_first();
         }
         Ok(())

@@ -5,12 +5,11 @@ use std::io;
 use bytes::{Bytes, BytesMut};
 use signpost_remoting::message::{StoredMessage, properties};
 
-use super::disk::there;
-use super::index;
 use super::queues::Entry;
 use super::read::{Boundary, QueueBounds, Reader};
 use super::records::is_damage;
-use super::{StoreError, io_error};
+use super::{StoreError, index, io_error};
+use crate::durable::if_found;
 
 /// Messages that one search by key looks at, at most.
 const SEARCH_MESSAGES: usize = 10_000;
@@ -26,16 +25,14 @@ impl Reader {
     /// The message at a physical offset, if a queue has it. Bytes inside a message may look like a record, so only an
     /// entry of a queue proves that there is one.
     fn present(&self, physical_offset: u64) -> io::Result<Option<StoredMessage>> {
-        let found = self.0.records.find(physical_offset);
-        let found = found.or_else(|error| match error.kind() {
-            // Removed meanwhile.
-            io::ErrorKind::NotFound => Ok(None),
-            _ if is_damage(&error) => Ok(None),
-            _ => Err(error),
-        });
+        // Its segment may have been removed meanwhile.
+        let found = match if_found(self.0.records.find(physical_offset)) {
+            Err(error) if is_damage(&error) => None,
+            other => other?.flatten(),
+        };
         let is_confirmed =
             |one: &StoredMessage| self.is_confirmed(physical_offset, one.encoded_bytes());
-        let Some(message) = found?.filter(is_confirmed) else { return Ok(None) };
+        let Some(message) = found.filter(is_confirmed) else { return Ok(None) };
         let entry = self.entry(&message.topic, message.queue_id, message.queue_offset)?;
         let is_there = entry.is_some_and(|entry| entry.physical_offset == physical_offset);
         Ok(is_there.then_some(message))
@@ -43,7 +40,13 @@ impl Reader {
 
     fn entry(&self, topic: &str, queue_id: i32, offset: i64) -> io::Result<Option<Entry>> {
         // Its file may have been removed meanwhile.
-        there(self.0.derived.entry(topic, queue_id, offset)).map(Option::flatten)
+        if_found(self.0.derived.entry(topic, queue_id, offset)).map(Option::flatten)
+    }
+
+    /// The log offset of a queue's message. `None` means that there is no such message, or its entry cannot be read.
+    /// Reads files.
+    pub(crate) fn position(&self, topic: &str, queue_id: i32, queue_offset: i64) -> Option<u64> {
+        Some(self.0.derived.entry(topic, queue_id, queue_offset).ok()??.physical_offset)
     }
 
     /// Records of a topic with this key (one of KEYS, or UNIQ_KEY), stored from `begin_ms` to
@@ -88,9 +91,7 @@ impl Reader {
             let keys = queues.keys.iter().filter(|key| key.hash == hash);
             keys.map(|key| key.physical_offset).collect()
         };
-        let index = derived.index();
-        index.find(&derived.files, hash, time, SEARCH_MESSAGES, &mut all)?;
-        drop(index);
+        derived.index.lock().find(&derived.files, hash, time, SEARCH_MESSAGES, &mut all)?;
         all.sort_unstable_by(|a, b| b.cmp(a));
         all.dedup();
         all.truncate(SEARCH_MESSAGES);
@@ -137,7 +138,7 @@ impl Reader {
         offset: i64,
     ) -> Result<Option<i64>, StoreError> {
         let time = || match self.entry(topic, queue_id, offset)? {
-            Some(entry) => there(self.0.records.store_time(entry.physical_offset)),
+            Some(entry) => if_found(self.0.records.store_time(entry.physical_offset)),
             None => Ok(None),
         };
         time().map_err(|error| io_error("read a message's time", error))
@@ -145,8 +146,7 @@ impl Reader {
 
     /// When the first message of the log was stored, in ms since 1970.
     pub(crate) fn earliest_store_time(&self) -> Result<Option<i64>, StoreError> {
-        let first = self.0.derived.queues().log_min;
-        there(self.0.records.store_time(first))
+        if_found(self.0.records.store_time(self.log_start()))
             .map_err(|error| io_error("read a message's time", error))
     }
 }

@@ -1,14 +1,14 @@
 //! Notes how far the log is synced, and whether the store has failed for good.
 
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::StoreError;
-use super::disk::DiskFile;
-use crate::mutex::lock;
+use super::disk::Handle;
 
 /// When an append is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub enum Flush {
 
 /// The reason why the store has failed for good, if it has.
 #[derive(Debug, Clone, Default)]
-pub(super) struct FatalError(Arc<watch::Sender<Option<Arc<str>>>>);
+pub(super) struct FatalError(watch::Sender<Option<Arc<str>>>);
 
 impl FatalError {
     pub(super) fn watch(&self) -> watch::Receiver<Option<Arc<str>>> {
@@ -44,6 +44,12 @@ impl FatalError {
         self.0.send_replace(Some(reason.clone()));
         StoreError::Failed(reason)
     }
+
+    /// The same, unless the disk is full, because space may be freed. After any other error the content of the files is
+    /// unknown.
+    pub(super) fn set_unless_full(&self, what: &str, error: StoreError) -> StoreError {
+        if matches!(error, StoreError::Full(_)) { error } else { self.set(what, &error) }
+    }
 }
 
 /// How far the log has been written, and how far it has been synced.
@@ -53,41 +59,37 @@ pub(super) struct SyncProgress {
 }
 
 struct SyncProgressState {
-    file: Arc<dyn DiskFile>,
+    file: Handle,
     written: u64,
     synced: u64,
 }
 
 impl SyncProgress {
     /// A log that is synced up to this offset, which is in this file.
-    pub(super) fn new(file: Arc<dyn DiskFile>, synced: u64, failure: FatalError) -> Self {
+    pub(super) fn new(file: Handle, synced: u64, failure: FatalError) -> Self {
         Self { state: Mutex::new(SyncProgressState { file, written: synced, synced }), failure }
     }
 
-    fn state(&self) -> MutexGuard<'_, SyncProgressState> {
-        lock(&self.state)
-    }
-
     /// The log continues in another file. Everything before it is synced.
-    pub(super) fn continue_in(&self, file: Arc<dyn DiskFile>, start: u64) {
-        *self.state() = SyncProgressState { file, written: start, synced: start };
+    pub(super) fn continue_in(&self, file: Handle, start: u64) {
+        *self.state.lock() = SyncProgressState { file, written: start, synced: start };
     }
 
     /// The log has been written up to an offset.
     pub(super) fn wrote(&self, end: u64) {
-        self.state().written = end;
+        self.state.lock().written = end;
     }
 
     /// The offset up to which the log is synced.
     pub(super) fn synced(&self) -> u64 {
-        self.state().synced
+        self.state.lock().synced
     }
 
     /// Syncs everything that has been written. If that fails, nobody knows what is on the disk, so the store fails for
     /// good.
     pub(super) fn sync(&self) -> Result<(), StoreError> {
         let (file, written) = {
-            let state = self.state();
+            let state = self.state.lock();
             if state.synced == state.written {
                 return Ok(());
             }
@@ -95,7 +97,7 @@ impl SyncProgress {
         };
         // After a failed sync the system may have dropped the data, and a second sync would report success.
         file.sync().map_err(|error| self.failure.set("sync the log", &error))?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.synced = state.synced.max(written);
         Ok(())
     }

@@ -17,7 +17,7 @@ const KEYS_MAX: usize = 1024;
 
 pub(super) const HEADER_BYTES: usize = 40;
 const SLOT_BYTES: usize = 4;
-const ENTRY_BYTES: usize = 20;
+pub(super) const ENTRY_BYTES: usize = 20;
 
 /// A key of a message, on its way into the index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,7 +78,6 @@ impl Shape {
     }
 }
 
-/// The header of a file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) begin_ms: i64,
@@ -118,7 +117,6 @@ impl Header {
     }
 }
 
-/// An entry of the index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct IndexEntry {
     pub(super) hash: i32,
@@ -130,7 +128,9 @@ pub(super) struct IndexEntry {
 }
 
 impl IndexEntry {
-    pub(super) const BYTES: usize = ENTRY_BYTES;
+    pub(super) fn all(bytes: &[u8]) -> impl Iterator<Item = Self> {
+        bytes.chunks_exact(ENTRY_BYTES).map(Self::get)
+    }
 
     pub(super) fn get(mut src: &[u8]) -> Self {
         Self {
@@ -146,7 +146,7 @@ impl IndexEntry {
 #[derive(Debug)]
 pub(super) struct Image {
     pub(super) shape: Shape,
-    header: Header,
+    pub(super) header: Header,
     bytes: Vec<u8>,
 }
 
@@ -155,10 +155,6 @@ impl Image {
         let header = Header { slots: shape.slots, count: 1, ..Header::default() };
         let bytes = vec![0; usize::try_from(shape.entry_position(1)).unwrap_or(usize::MAX)];
         Self { shape, header, bytes }
-    }
-
-    pub(super) fn header(&self) -> Header {
-        self.header
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -200,8 +196,7 @@ impl Image {
     /// cannot have been written so.
     pub(super) fn restore(shape: Shape, header: Header, entries: &[u8]) -> Option<Self> {
         let mut image = Self::new(shape);
-        for bytes in entries.chunks_exact(ENTRY_BYTES) {
-            let IndexEntry { hash, physical_offset, seconds, .. } = IndexEntry::get(bytes);
+        for IndexEntry { hash, physical_offset, seconds, .. } in IndexEntry::all(entries) {
             if hash < 0 {
                 return None;
             }
@@ -269,11 +264,11 @@ mod tests {
         assert_eq!(position, shape.entry_position(1));
         let mut wrong = entries.to_vec();
         let entries = entries.to_vec();
-        let again = Image::restore(shape, image.header(), &entries).unwrap();
+        let again = Image::restore(shape, image.header, &entries).unwrap();
         assert_eq!(again.bytes[HEADER_BYTES..], image.bytes[HEADER_BYTES..]);
         wrong[19] ^= 1;
-        assert!(Image::restore(shape, image.header(), &wrong).is_none(), "a wrong chain");
-        assert!(Image::restore(shape, image.header(), &entries[20..]).is_none(), "one is missing");
+        assert!(Image::restore(shape, image.header, &wrong).is_none(), "a wrong chain");
+        assert!(Image::restore(shape, image.header, &entries[20..]).is_none(), "one is missing");
     }
 
     #[test]

@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::io::ErrorKind::{NotFound, UnexpectedEof};
 
-use super::disk::{read_exact_at, read_up_to, there};
 use super::files::{Dirty, OpenFiles};
-use super::index::{HEADER_BYTES, Header, Image, IndexEntry, Key, Shape};
+use super::index::{ENTRY_BYTES, HEADER_BYTES, Header, Image, IndexEntry, Key, Shape};
 
 /// Where in the data directory the index is.
 pub(super) const INDEX_DIRECTORY: &str = "index";
 /// Entries of one slot that a search looks at in one file, at most: a chain cannot run in circles.
 const CHAIN_MAX: usize = 100_000;
 
-/// The index.
 pub(super) struct Index {
     image: Image,
     /// Entries of the image from this number on are not in its file yet; 0: nor is there a file.
@@ -48,7 +47,7 @@ impl Index {
             }
             let mut head = [0; HEADER_BYTES];
             let file = files.get(INDEX_DIRECTORY, start)?;
-            let read = read_up_to(&*file, &mut head, 0)?;
+            let read = file.read_up_to(&mut head, 0)?;
             let full = Header::get(&head);
             let is_full = full.count == shape.entries && full.begin_physical == start;
             if read < head.len() || !is_full || full.slots != shape.slots {
@@ -56,14 +55,10 @@ impl Index {
             }
             index.full.insert(start, full);
         }
-        let bytes = (header.count - 1) as usize * IndexEntry::BYTES;
-        let mut entries = vec![0; bytes];
-        let Some(file) = there(files.get(INDEX_DIRECTORY, header.begin_physical))? else {
-            return Ok(None);
+        let entries = match index.read_entries(files, header.begin_physical, &header) {
+            Err(error) if [NotFound, UnexpectedEof].contains(&error.kind()) => return Ok(None),
+            other => other?,
         };
-        if read_up_to(&*file, &mut entries, shape.entry_position(1))? < bytes {
-            return Ok(None);
-        }
         let Some(image) = Image::restore(shape, header, &entries) else { return Ok(None) };
         Ok(Some(Self { image, written: header.count, ..index }))
     }
@@ -75,7 +70,7 @@ impl Index {
 
     /// What the file that is being filled says of itself.
     pub(super) fn header(&self) -> Header {
-        self.image.header()
+        self.image.header
     }
 
     /// Adds keys and writes them. Returns how many were added, and the error that stopped it.
@@ -85,24 +80,22 @@ impl Index {
         keys: &[Key],
         dirty: &mut Dirty,
     ) -> (usize, io::Result<()>) {
-        let mut added = 0;
-        while let Some(key) = keys.get(added) {
+        for (added, key) in keys.iter().enumerate() {
             if self.image.is_full() {
                 if let Err(error) = self.write(files, dirty) {
                     return (added, Err(error));
                 }
-                let header = self.image.header();
+                let header = self.image.header;
                 self.full.insert(header.begin_physical, header);
                 (self.image, self.written) = (Image::new(self.image.shape), 0);
             }
             self.image.add(*key);
-            added += 1;
         }
-        (added, self.write(files, dirty))
+        (keys.len(), self.write(files, dirty))
     }
 
     fn write(&mut self, files: &OpenFiles, dirty: &mut Dirty) -> io::Result<()> {
-        let Header { begin_physical, count, .. } = self.image.header();
+        let Header { begin_physical, count, .. } = self.image.header;
         if self.image.is_empty() || self.written == count {
             return Ok(());
         }
@@ -139,14 +132,14 @@ impl Index {
             }
             let file = files.get(INDEX_DIRECTORY, *start)?;
             let mut number = [0; 4];
-            read_exact_at(&*file, &mut number, shape.slot_position(shape.slot_of(hash)))?;
+            file.read_exact_at(&mut number, shape.slot_position(shape.slot_of(hash)))?;
             let mut number = u32::from_be_bytes(number);
             for _ in 0..CHAIN_MAX {
                 if !(1..shape.entries).contains(&number) {
                     break;
                 }
-                let mut entry = [0; IndexEntry::BYTES];
-                read_exact_at(&*file, &mut entry, shape.entry_position(number))?;
+                let mut entry = [0; ENTRY_BYTES];
+                file.read_exact_at(&mut entry, shape.entry_position(number))?;
                 let entry = IndexEntry::get(&entry);
                 if entry.hash == hash && header.may_lie(&entry, begin_ms, end_ms) {
                     to.push(entry.physical_offset);
@@ -185,13 +178,11 @@ impl Index {
             };
             (header, entries) = (full, self.read_entries(files, start, &full)?);
         }
-        let offsets = entries
-            .chunks_exact(IndexEntry::BYTES)
-            .map(|bytes| IndexEntry::get(bytes).physical_offset);
+        let offsets = IndexEntry::all(&entries).map(|entry| entry.physical_offset);
         let kept: Vec<u64> = offsets.take_while(|offset| *offset < end).collect();
         header.count = kept.len() as u32 + 1;
         header.end_physical = kept.last().copied().unwrap_or(header.begin_physical);
-        let image = Image::restore(shape, header, &entries[..kept.len() * IndexEntry::BYTES]);
+        let image = Image::restore(shape, header, &entries[..kept.len() * ENTRY_BYTES]);
         (self.image, self.written) = (image.ok_or(io::ErrorKind::InvalidData)?, header.count);
         Ok(())
     }
@@ -209,24 +200,18 @@ impl Index {
     /// Hash and physical offset of every entry.
     pub(super) fn entries(&self, files: &OpenFiles) -> io::Result<Vec<(i32, u64)>> {
         let mut all = Vec::new();
-        let mut take = |bytes: &[u8]| {
-            all.extend(bytes.chunks_exact(IndexEntry::BYTES).map(|bytes| {
-                let entry = IndexEntry::get(bytes);
-                (entry.hash, entry.physical_offset)
-            }));
-        };
         for (start, header) in &self.full {
-            take(&self.read_entries(files, *start, header)?);
+            all.extend(self.read_entries(files, *start, header)?);
         }
-        take(self.image.entries_from(1).1);
-        Ok(all)
+        all.extend(self.image.entries_from(1).1);
+        Ok(IndexEntry::all(&all).map(|entry| (entry.hash, entry.physical_offset)).collect())
     }
 
-    /// The bytes of all entries of a full file.
+    /// The bytes of all entries of a file.
     fn read_entries(&self, files: &OpenFiles, start: u64, header: &Header) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; (header.count - 1) as usize * IndexEntry::BYTES];
+        let mut bytes = vec![0; (header.count - 1) as usize * ENTRY_BYTES];
         let file = files.get(INDEX_DIRECTORY, start)?;
-        read_exact_at(&*file, &mut bytes, self.shape().entry_position(1))?;
+        file.read_exact_at(&mut bytes, self.shape().entry_position(1))?;
         Ok(bytes)
     }
 }

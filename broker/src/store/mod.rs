@@ -5,20 +5,19 @@
 //! | --- | --- |
 //! | this one, `append.rs` | [`Store`]: the handle; hands appends to the writer and waits for them |
 //! | `error.rs` | [`StoreError`]: what went wrong, and whether the messages may be stored anyway |
-//! | `open.rs`, `options.rs` | what a start does, in order; how a store behaves |
+//! | `open.rs` | what a start does, in order; how a store behaves |
 //! | `writer.rs` | the one thread that writes the log: one write and one sync for all appends that wait (group commit) |
-//! | `mark.rs`, `own.rs` | the commit mark at the end of each batch; other records that the store writes for itself: deletions, queues' ends |
+//! | `own.rs` | the commit mark at the end of each batch; other records that the store writes for itself: deletions, queues' ends |
 //! | `segment.rs`, `recovery.rs` | segment files, and whether a record fits into one; the replay of the log, and where it ends |
 //! | [`flush`] | how far the log is synced; asynchronous flush |
 //! | [`queues`] | queues and keys in memory, as the messages of the log define them (pure) |
 //! | `derived.rs`, `checkpointer.rs` | the files of queues and index; the thread that writes them |
 //! | `index.rs`, `index_files.rs` | one file of the index (pure); all of them |
 //! | `checkpoint.rs` | up to which log offset queues and index are durable (pure) |
-//! | [`retention`], `clean.rs`, `aging.rs` | which segments are removed, and when; what is removed with them |
+//! | [`retention`] | which segments are removed, and when; what is removed with them |
 //! | [`read`], `find.rs`, `records.rs`, [`tags`] | reads by queue, offset, key and time; filters by tag |
 //! | `replica.rs`, `truncate.rs`, `replica_file.rs` | in a broker group: a master begins an epoch, a slave copies and cuts its log; what the disk keeps of that |
 //! | `epochs.rs`, `piece.rs`, `confirmed.rs` | where two logs diverge (pure); a master's bytes as records (pure); how far consumers may read |
-//! | `positions.rs` | log offsets and epochs, for comparing the members of a group |
 //! | `disk.rs`, `files.rs` | the interface to the file system; which files are open, and which are not synced yet |
 //!
 //! An append is acknowledged in three steps. Its batch is written with a commit mark, and synced (with asynchronous
@@ -31,11 +30,9 @@
 //! the checkpoint, and replays the log from there. Without a valid checkpoint it replays the whole log. What the files hold
 //! beyond the checkpoint is ignored.
 
-mod aging;
 mod append;
 mod checkpoint;
 mod checkpointer;
-mod clean;
 mod confirmed;
 mod derived;
 mod disk;
@@ -46,12 +43,9 @@ mod find;
 pub mod flush;
 mod index;
 mod index_files;
-mod mark;
 mod open;
-mod options;
 mod own;
 mod piece;
-mod positions;
 pub(crate) mod queues;
 pub mod read;
 mod records;
@@ -67,16 +61,17 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
+use parking_lot::Mutex;
 use signpost_remoting::message::StoredMessage;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use append::{AppendRequest, PendingMessages};
-use checkpointer::Task;
+use checkpointer::{Order, Task};
 use error::io_error;
 use flush::FatalError;
 use read::Reader;
@@ -85,10 +80,8 @@ use writer::WriterCommand;
 
 pub use append::{AppendFuture, MessageOffsets};
 pub use error::StoreError;
-pub(crate) use mark::COMMIT_MARK_TOPIC;
-pub use open::{Recovery, read_all};
-pub use options::StoreOptions;
-pub(crate) use own::{DELETION_TOPIC, QUEUE_ENDS_TOPIC, bare_message};
+pub use open::{Recovery, StoreOptions, read_all};
+pub(crate) use own::{COMMIT_MARK_TOPIC, DELETION_TOPIC, QUEUE_ENDS_TOPIC, bare_message};
 pub(crate) use piece::Piece;
 pub(crate) use read::Confirmed;
 pub(crate) use replica::LogState;
@@ -109,7 +102,7 @@ pub struct Store {
     options: StoreOptions,
     failure: FatalError,
     reader: Reader,
-    checkpointer: Sender<Task>,
+    checkpointer: Sender<Order>,
     writer_thread: JoinHandle<()>,
     checkpointer_thread: JoinHandle<()>,
     /// The thread that syncs the log with asynchronous flush. It ends when this channel's sender is dropped.
@@ -156,9 +149,8 @@ impl Store {
 
     fn hand_over(&self, pending: PendingMessages) -> Result<AppendFuture, StoreError> {
         let (reply, stored) = oneshot::channel();
-        self.appends
-            .send(WriterCommand::Append(AppendRequest { pending, reply }))
-            .map_err(|_| StoreError::Closed)?;
+        let append = WriterCommand::Append(AppendRequest { pending, reply });
+        self.appends.send(append).map_err(|_| StoreError::Closed)?;
         Ok(AppendFuture(stored))
     }
 
@@ -176,7 +168,7 @@ impl Store {
     /// Makes queues and index durable, so that a start need not replay the present log. This blocks the thread for file
     /// operations.
     pub fn checkpoint(&self) -> Result<(), StoreError> {
-        checkpointer::ask(&self.checkpointer, |done| Task::Checkpoint(Some(done)))
+        checkpointer::ask(&self.checkpointer, Task::Checkpoint)
     }
 
     /// Set once the store has failed for good.
@@ -199,7 +191,7 @@ impl Store {
             drop(end);
             join(flusher);
         }
-        if let Err(error) = checkpointer::ask(&checkpointer, |done| Task::Checkpoint(Some(done))) {
+        if let Err(error) = checkpointer::ask(&checkpointer, Task::Checkpoint) {
             tracing::warn!(%error, "no last checkpoint: the next start replays more");
         }
         drop(checkpointer);

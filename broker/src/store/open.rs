@@ -2,12 +2,15 @@
 //! that was never acknowledged, and starts the threads.
 
 use std::fs::File;
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex, mpsc as std_mpsc};
+use std::sync::{Arc, mpsc as std_mpsc};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_remoting::message::StoredMessage;
 use tokio::sync::mpsc;
 
@@ -18,14 +21,43 @@ use super::disk::{Disk, FileDisk};
 use super::files::Dirty;
 use super::flush::{FatalError, Flush, SyncProgress};
 use super::own::{self, Kind};
+use super::queues::Queues;
 use super::read::Reader;
 use super::recovery::{Part, Refusal, first_offset, replay};
 use super::replica_file::ReplicaFile;
-use super::retention::{AGES_FILE, Ages};
+use super::retention::{AGES_FILE, Ages, Retention};
 use super::segment::{self, create, cut_log, prepare};
 use super::writer::{OpenBatch, Writer, WriterRole};
-use super::{LOG_DIRECTORY, OnMessage, Store, StoreError, StoreOptions, io_error};
-use crate::checked;
+use super::{LOG_DIRECTORY, OnMessage, Store, StoreError, io_error};
+use crate::durable;
+
+/// How a store behaves. The values of a broker, and their defaults, are in `config.rs`.
+#[derive(Debug, Clone, Copy)]
+pub struct StoreOptions {
+    /// Size of a new segment file. RocketMQ: 1 GiB.
+    pub segment_bytes: u64,
+    /// How many bytes all appends may have that are not answered yet. Further ones are refused.
+    pub max_pending_bytes: usize,
+    /// A number that no other log has. It distinguishes this log's commit marks from bytes that only look like one.
+    pub log_id: u64,
+    /// When an append is acknowledged.
+    pub flush: Flush,
+    /// The time between two checkpoints. A start replays about as many messages as came in this time.
+    pub checkpoint_every: Duration,
+    /// When so many queue entries and keys are only in memory, the checkpointer writes them to files in the background.
+    pub write_out_at: usize,
+    /// When there are so many of them, appends wait for the checkpointer.
+    pub unwritten_max: usize,
+    /// The entries of a consume queue file. A data directory must always be opened with the same number. RocketMQ:
+    /// 300,000.
+    pub queue_file_entries: u32,
+    /// The entries of an index file. This number must not change, either. The file that is being filled is in memory.
+    pub index_entries: u32,
+    /// How long messages stay.
+    pub retention: Retention,
+    /// The wall clock, in ms since 1970. It is used only for the store timestamps of messages, which clients see.
+    pub wall_ms: fn() -> i64,
+}
 
 /// What a start found.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -67,10 +99,7 @@ impl Store {
         }
         read_last_segment_anew(&*disk)?;
         let (derived, rebuilt) = derived(&disk, &options)?;
-        let (log_min, from) = {
-            let queues = derived.queues();
-            (queues.log_min, queues.log_end)
-        };
+        let Range { start: log_min, end: from } = derived.queues().log();
         if rebuilt
             && segment::list(&*disk)?.last().is_some_and(|(start, bytes)| log_min < start + bytes)
         {
@@ -102,16 +131,12 @@ impl Store {
         if let Some(left) = left.as_ref().filter(|_| left != replica) {
             left.write(&*disk)?;
         }
-        let recovery = Recovery {
-            messages: derived.queues().messages(),
-            end_offset: end,
-            replayed_from: from,
-            rebuilt,
-        };
+        let messages = derived.queues().messages();
+        let recovery = Recovery { messages, end_offset: end, replayed_from: from, rebuilt };
         let mut reached = from;
         if rebuilt && end > log_min {
             // With this checkpoint the next start need not repeat a long rebuild.
-            match derived.checkpoint::<std::io::Error>(&mut dirty, || Ok(())) {
+            match derived.checkpoint(&mut dirty, None) {
                 Ok(end) => reached = end,
                 Err(error) => {
                     tracing::warn!(%error, "no checkpoint: the next start rebuilds again");
@@ -190,7 +215,9 @@ fn derived(disk: &Arc<dyn Disk>, options: &StoreOptions) -> Result<(Derived, boo
         // stay: whoever has moved the checkpoint away can put it back then.
         replay(&**disk, options.log_id, Part { log_min, from: log_min }, &mut |_, _| Ok(()))?;
     }
-    Ok((Derived::empty(disk.clone(), options, log_min).map_err(failed)?, true))
+    let derived = Derived::new(disk.clone(), options, Queues::default());
+    derived.clear(log_min).map_err(failed)?;
+    Ok((derived, true))
 }
 
 /// Adds a batch of a replay, which ends at this log offset. `is_replica`: other masters may have written it.
@@ -214,7 +241,7 @@ pub(super) fn take_in(
     };
     let failed = |error| Refusal::Failed(io_error("write queues and index", error));
     if has_deleted {
-        derived.checkpoint(dirty, || Ok(())).map_err(failed)?;
+        derived.checkpoint(dirty, None).map_err(failed)?;
     } else if unwritten >= options.write_out_at.min(options.unwritten_max) {
         derived.write_out(dirty).map_err(failed)?;
     }
@@ -227,13 +254,11 @@ pub(super) fn take_in(
 /// durable. After a failed sync the page cache may still hold what the disk lacks. That was never acknowledged, and
 /// must not be replayed.
 fn read_last_segment_anew(disk: &dyn Disk) -> Result<(), StoreError> {
-    let synced = || match disk.list(LOG_DIRECTORY)?.last() {
-        Some((start, _)) => {
-            let file = disk.open(LOG_DIRECTORY, *start)?;
-            file.sync()?;
-            file.forget_cache()
-        }
-        None => Ok(()),
+    let synced = || {
+        let Some((start, _)) = disk.list(LOG_DIRECTORY)?.pop() else { return Ok(()) };
+        let file = disk.open(LOG_DIRECTORY, start)?;
+        file.sync()?;
+        file.forget_cache()
     };
     synced().map_err(|error| io_error("sync the last segment", error))
 }
@@ -243,7 +268,7 @@ fn read_ages(disk: &dyn Disk) -> Result<Ages, StoreError> {
     let bytes =
         disk.read(AGES_FILE).map_err(|error| io_error("read the age of segments", error))?;
     let Some(bytes) = bytes else { return Ok(Ages::default()) };
-    Ok(checked::read(&bytes).unwrap_or_else(|| {
+    Ok(durable::read_line(&bytes).unwrap_or_else(|| {
         tracing::warn!("the file `ages` is damaged: the age of all segments counts from now on");
         Ages::default()
     }))
@@ -261,10 +286,8 @@ fn spawn(
             failure.set("go on", &why);
         }
     };
-    std::thread::Builder::new()
-        .name(name.to_owned())
-        .spawn(work)
-        .map_err(|error| io_error("start a thread", error))
+    let thread = std::thread::Builder::new().name(name.to_owned());
+    thread.spawn(work).map_err(|error| io_error("start a thread", error))
 }
 
 /// Reads the log of a data directory that nobody has open, without changing it: all messages that
@@ -278,7 +301,7 @@ pub fn read_all(directory: &Path, log_id: u64) -> Result<Vec<StoredMessage>, Sto
 pub(super) fn read_all_on(disk: &dyn Disk, log_id: u64) -> Result<Vec<StoredMessage>, StoreError> {
     let checkpoint = disk.read(CHECKPOINT_FILE).map_err(|e| io_error("read the checkpoint", e))?;
     let log_min = match checkpoint.and_then(|bytes| checkpoint::decode(&bytes, log_id)) {
-        Some(checkpoint) => checkpoint.queues.log_min,
+        Some((queues, _)) => queues.log_min,
         None => first_offset(disk)?,
     };
     let mut all: Vec<StoredMessage> = Vec::new();

@@ -1,17 +1,20 @@
-//! Records that the store writes for itself, beside the commit mark: deletions of topics, and the ends of queues. They are
-//! messages of topics that nobody may send to. With them queues can be rebuilt from the log alone.
+//! Records that the store writes for itself: commit marks, deletions of topics, and the ends of queues. They are
+//! messages of topics that nobody may send to. So the log contains only RocketMQ's records, and queues can be rebuilt
+//! from the log alone.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use signpost_remoting::message::StoredMessage;
+use signpost_remoting::message::{FIXED_BYTES, StoredMessage};
 
-/// Topic of deletions.
 pub(crate) const DELETION_TOPIC: &str = "SYS_TOPIC_DELETION";
-/// Topic of queues' ends.
 pub(crate) const QUEUE_ENDS_TOPIC: &str = "SYS_QUEUE_ENDS";
 /// Topic of the changes of a master's tables. No client can have used it, because its name is not legal.
 pub(super) const TABLE_CHANGE_TOPIC: &str = "SYS_TABLE.CHANGE";
+pub(crate) const COMMIT_MARK_TOPIC: &str = "SYS_COMMIT_MARK";
+const MARK_BODY_BYTES: usize = 28;
+/// Size of a commit mark's record.
+pub(super) const MARK_BYTES: usize = FIXED_BYTES + MARK_BODY_BYTES + COMMIT_MARK_TOPIC.len();
 
 /// The size at which a record of ends is complete. It may exceed this by one entry.
 const ENDS_BYTES: usize = 64 * 1024;
@@ -102,6 +105,53 @@ pub(crate) fn bare_message(topic: &str, body: Bytes) -> StoredMessage {
         body,
         topic: topic.to_owned(),
         properties: String::new(),
+    }
+}
+
+/// The commit mark: a record after each batch, with the start of the batch and a checksum of its bytes. It shows whether a
+/// batch was written completely before a power cut. The checksum of a message cannot show that, because it covers only the
+/// body, not the topic and the properties.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Mark {
+    /// Log offset of the batch's first record.
+    pub(super) batch_start: u64,
+    /// CRC-32 of all bytes from there to the mark.
+    pub(super) crc: u32,
+    /// The log was synced up to this offset when the mark was written. So a broken record before it is damage, not an
+    /// interrupted write.
+    pub(super) synced: u64,
+}
+
+impl Mark {
+    /// Appends the mark's record, which will be written at this log offset.
+    pub(super) fn put(self, dst: &mut BytesMut, offset: u64, log_id: u64, now_ms: i64) {
+        let mut body = BytesMut::with_capacity(MARK_BODY_BYTES);
+        body.put_u64(self.batch_start);
+        body.put_u32(self.crc);
+        body.put_u64(log_id);
+        body.put_u64(self.synced);
+        let record = StoredMessage {
+            physical_offset: offset.cast_signed(),
+            born_timestamp_ms: now_ms,
+            store_timestamp_ms: now_ms,
+            ..bare_message(COMMIT_MARK_TOPIC, body.freeze())
+        };
+        record.encode_into(dst).expect("a mark's topic and properties are short");
+    }
+
+    /// Reads a record as a mark. `None` means that it is no mark, belongs to another log, or is not at the offset that
+    /// it names.
+    pub(super) fn of(record: &StoredMessage, offset: u64, log_id: u64) -> Option<Self> {
+        let is_mark = record.topic == COMMIT_MARK_TOPIC
+            && record.body.len() == MARK_BODY_BYTES
+            && record.properties.is_empty()
+            && record.physical_offset == offset.cast_signed();
+        if !is_mark {
+            return None;
+        }
+        let mut body = &record.body[..];
+        let (batch_start, crc, id) = (body.get_u64(), body.get_u32(), body.get_u64());
+        (id == log_id).then(|| Self { batch_start, crc, synced: body.get_u64() })
     }
 }
 

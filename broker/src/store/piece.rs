@@ -3,8 +3,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 use signpost_remoting::message::{FIXED_BYTES, StoredMessage};
 
-use super::mark::COMMIT_MARK_TOPIC;
-use super::own::{self, Kind};
+use super::own::{self, COMMIT_MARK_TOPIC, Kind};
 use super::segment::{BLANK_BYTES, BLANK_MAGIC, MAX_BATCH_BYTES};
 use super::{DELETION_TOPIC, MAX_APPEND_BYTES};
 

@@ -2,6 +2,7 @@
 //! There is no I/O here; [`super::derived`] writes them to files.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::{Buf, BufMut};
 use signpost_remoting::message::{StoredMessage, properties};
@@ -45,7 +46,6 @@ impl Entry {
     }
 }
 
-/// One queue.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     /// First offset that can be read.
@@ -127,22 +127,23 @@ impl Queues {
         queues.entry(queue_id).or_default()
     }
 
+    /// The log offsets from the first segment to the end of the last batch.
+    pub(super) fn log(&self) -> Range<u64> {
+        self.log_min..self.log_end
+    }
+
     /// Messages that can be read.
     pub(super) fn messages(&self) -> u64 {
-        let queues = self.topics.values().flat_map(BTreeMap::values);
-        queues.map(|queue| (queue.next() - queue.min).cast_unsigned()).sum()
+        self.all().map(|(.., queue)| (queue.next() - queue.min).cast_unsigned()).sum()
     }
 
     /// Applies the next record of the log. It fails if a message's queue offset is not the next offset of its queue, which
     /// means that this store did not write the log. Only an empty queue may skip forward.
     pub(super) fn add(&mut self, message: &StoredMessage) -> Result<(), String> {
         match own::kind(message) {
-            Kind::Message => self.add_message(message),
-            Kind::TableChange => Ok(()),
-            Kind::Deletion(topic) => {
-                self.delete(topic);
-                Ok(())
-            }
+            Kind::Message => self.add_message(message)?,
+            Kind::TableChange => {}
+            Kind::Deletion(topic) => self.delete(topic),
             Kind::Ends(ends) => {
                 for QueueEnd { topic, queue_id, next } in ends {
                     let queue = self.ensure(&topic, queue_id);
@@ -151,9 +152,9 @@ impl Queues {
                         queue.begin_at(next);
                     }
                 }
-                Ok(())
             }
         }
+        Ok(())
     }
 
     /// Whether [`Self::add`] would refuse this message.
@@ -188,19 +189,17 @@ impl Queues {
     }
 
     fn add_message(&mut self, message: &StoredMessage) -> Result<(), String> {
-        let queue = self.ensure(&message.topic, message.queue_id);
-        if queue.next() != message.queue_offset {
-            if queue.min != queue.next() || message.queue_offset < queue.next() {
+        let StoredMessage { ref topic, queue_id, queue_offset: offset, .. } = *message;
+        let queue = self.ensure(topic, queue_id);
+        let next = queue.next();
+        if next != offset {
+            if queue.min != next || offset < next {
                 return Err(format!(
-                    "queue {} of {} goes from offset {} to {}",
-                    message.queue_id,
-                    message.topic,
-                    queue.next(),
-                    message.queue_offset
+                    "queue {queue_id} of {topic} goes from offset {next} to {offset}"
                 ));
             }
             // The log no longer holds the queue's first messages.
-            queue.begin_at(message.queue_offset);
+            queue.begin_at(offset);
         }
         let names = [properties::TAGS, properties::DELAY, properties::UNIQ_KEY, properties::KEYS];
         let [tag, level, unique, keys] = properties::get_each(&message.properties, names);
@@ -259,10 +258,12 @@ impl NextOffsets {
         first
     }
 
-    /// Releases the offset that [`take`](Self::take) returned last, because the message was not stored.
-    pub(super) fn give_back(&mut self, topic: &str, queue_id: i32, offset: i64) {
-        if let Some(next) = self.next.get_mut(topic).and_then(|queues| queues.get_mut(&queue_id)) {
-            *next = offset;
+    /// Releases the offsets that [`take`](Self::take) returned last, because these messages were not stored.
+    pub(super) fn give_back(&mut self, messages: &[StoredMessage]) {
+        for StoredMessage { topic, queue_id, queue_offset, .. } in messages.iter().rev() {
+            if let Some(next) = self.next.get_mut(topic).and_then(|of| of.get_mut(queue_id)) {
+                *next = *queue_offset;
+            }
         }
     }
 

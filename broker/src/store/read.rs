@@ -65,6 +65,13 @@ pub struct Batch {
     pub status: Status,
 }
 
+impl Batch {
+    pub(crate) fn empty(bounds: QueueBounds, next_offset: i64, status: Status) -> Self {
+        let QueueBounds { min_offset, max_offset } = bounds;
+        Self { records: Vec::new(), next_offset, min_offset, max_offset, status }
+    }
+}
+
 /// Which of the messages around a time is meant. Source: RocketMQ 5 `BoundaryType`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Boundary {
@@ -170,13 +177,7 @@ impl Reader {
         bounds: QueueBounds,
     ) -> io::Result<(Batch, Vec<Wanted>)> {
         let QueueBounds { min_offset, max_offset } = bounds;
-        let batch = |next_offset, status| Batch {
-            records: Vec::new(),
-            next_offset,
-            min_offset,
-            max_offset,
-            status,
-        };
+        let batch = |next_offset, status| Batch::empty(bounds, next_offset, status);
         if from < min_offset {
             return Ok((batch(min_offset, Status::TooSmall), Vec::new()));
         }
@@ -239,12 +240,6 @@ impl Reader {
         }
     }
 
-    /// Entries and keys that are in memory only.
-    #[cfg(test)]
-    pub(super) fn unwritten(&self) -> usize {
-        self.0.derived.queues().unwritten
-    }
-
     /// Everything that is built from the log, for comparing it with a rebuild.
     pub fn contents(&self) -> Result<Contents, StoreError> {
         self.read_contents().map_err(|error| io_error("read queues and index", error))
@@ -252,13 +247,10 @@ impl Reader {
 
     fn read_contents(&self) -> io::Result<Contents> {
         let derived = &self.0.derived;
-        let (all, log_min): (Vec<_>, _) = {
-            let queues = derived.queues();
-            let all = queues.all().map(|(topic, id, queue)| ((topic.clone(), id), queue.bounds()));
-            (all.collect(), queues.log_min)
-        };
+        let all = derived.queues().names_where(|_| true);
         let mut contents = Contents::default();
-        for ((topic, queue_id), bounds) in all {
+        for (topic, queue_id) in all {
+            let bounds = self.stored_bounds(&topic, queue_id);
             let (mut bytes, mut next) = (BytesMut::new(), bounds.min_offset);
             while next < bounds.max_offset {
                 let entries = derived.entries(&topic, queue_id, next, SCAN_PIECE)?;
@@ -270,12 +262,9 @@ impl Reader {
             }
             contents.queues.insert((topic, queue_id), (bounds, bytes.to_vec()));
         }
-        let unwritten: Vec<_> = {
-            let queues = derived.queues();
-            queues.keys.iter().map(|key| (key.hash, key.physical_offset)).collect()
-        };
-        contents.index = derived.index().entries(&derived.files)?;
-        contents.index.extend(unwritten);
+        let (log_min, unwritten) = (self.log_start(), derived.queues().keys.clone());
+        contents.index = derived.index.lock().entries(&derived.files)?;
+        contents.index.extend(unwritten.iter().map(|key| (key.hash, key.physical_offset)));
         contents.index.retain(|(_, physical_offset)| *physical_offset >= log_min);
         Ok(contents)
     }

@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use parking_lot::Mutex;
 use rustix::io::Errno;
 use signpost_remoting::message::{FIXED_BYTES, StoredMessage, body_crc, sys_flag};
 
 use super::derived::Derived;
-use super::disk::{DiskFile, read_exact_at, read_up_to};
 use super::queues::Entry;
+use super::segment::Segment;
 use super::{LOG_DIRECTORY, MAX_APPEND_BYTES};
-use crate::mutex::lock;
 
 /// Records that are no further apart than this are read together.
 const GAP_BYTES: u64 = 4096;
@@ -39,9 +39,6 @@ pub(super) struct Records {
     segments: Mutex<BTreeMap<u64, u64>>,
 }
 
-/// A segment: where it begins, its size, the file.
-pub(super) type Holding = (u64, u64, Arc<dyn DiskFile>);
-
 /// The message that an entry says lies there.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wanted {
@@ -62,17 +59,16 @@ impl Records {
         let mut rest = wanted;
         while let Some(first) = rest.first() {
             let start = first.entry.physical_offset;
-            let Some(holding) = self.segment(start)? else {
+            let Some(segment) = self.segment(start)? else {
                 // Its entry points to where the log has nothing.
                 unreadable.push(*first);
                 rest = &rest[1..];
                 continue;
             };
-            let (segment, bytes, _) = holding;
             let mut end = end_of(first);
             let more = rest[1..].iter().take_while(|next| {
                 let from = next.entry.physical_offset;
-                let is_near = from >= end && from - end <= GAP_BYTES && from < segment + bytes;
+                let is_near = from >= end && from - end <= GAP_BYTES && from < segment.end();
                 let fits = is_near && end_of(next) - start <= SPAN_BYTES;
                 end = if fits { end_of(next) } else { end };
                 fits
@@ -82,13 +78,15 @@ impl Records {
                 Some(record) => records.push(record),
                 None => unreadable.push(*one),
             };
-            match read_span(&holding, span) {
+            match read_span(&segment, span) {
                 Ok(found) => span.iter().zip(found).for_each(|(one, record)| take(one, record)),
-                Err(error) if !is_damage(&error) || !answers(&holding) => return Err(error),
+                Err(error) if !is_damage(&error) || !is_readable_elsewhere(&segment) => {
+                    return Err(error);
+                }
                 // Some of them may be whole.
                 Err(_) => {
                     for one in span {
-                        match read_span(&holding, std::slice::from_ref(one)) {
+                        match read_span(&segment, std::slice::from_ref(one)) {
                             Ok(found) => found.into_iter().for_each(|record| take(one, record)),
                             Err(error) if is_damage(&error) => take(one, None),
                             Err(error) => return Err(error),
@@ -103,9 +101,11 @@ impl Records {
 
     /// The message that claims to begin there; none where there is nothing like one.
     pub(super) fn find(&self, physical_offset: u64) -> io::Result<Option<StoredMessage>> {
-        let Some((start, _, file)) = self.segment(physical_offset)? else { return Ok(None) };
+        let Some(Segment { start, file, .. }) = self.segment(physical_offset)? else {
+            return Ok(None);
+        };
         let mut size = [0; 4];
-        if read_up_to(&*file, &mut size, physical_offset - start)? < size.len() {
+        if file.read_up_to(&mut size, physical_offset - start)? < size.len() {
             return Ok(None);
         }
         let bytes = u32::from_be_bytes(size) as usize;
@@ -113,7 +113,7 @@ impl Records {
             return Ok(None);
         }
         let mut record = vec![0; bytes];
-        if read_up_to(&*file, &mut record, physical_offset - start)? < bytes {
+        if file.read_up_to(&mut record, physical_offset - start)? < bytes {
             return Ok(None);
         }
         let message = StoredMessage::decode(&mut Bytes::from(record)).ok();
@@ -122,59 +122,49 @@ impl Records {
 
     /// When the record that begins there was stored, in ms since 1970.
     pub(super) fn store_time(&self, physical_offset: u64) -> io::Result<i64> {
-        let (start, _, file) = self.segment(physical_offset)?.ok_or(io::ErrorKind::NotFound)?;
+        let Segment { start, file, .. } =
+            self.segment(physical_offset)?.ok_or(io::ErrorKind::NotFound)?;
         let mut head = [0; HEAD_BYTES];
-        read_exact_at(&*file, &mut head, physical_offset - start)?;
+        file.read_exact_at(&mut head, physical_offset - start)?;
         let is_v6 = (&head[SYS_FLAG_AT..]).get_i32() & sys_flag::BORN_HOST_V6 != 0;
         let at = STORE_TIME_AT + if is_v6 { IPV6_EXTRA_BYTES } else { 0 };
         Ok((&head[at..]).get_i64())
     }
 
     /// The segment that an offset lies in.
-    fn segment(&self, offset: u64) -> io::Result<Option<Holding>> {
-        let (log_min, log_end) = {
-            let queues = self.derived.queues();
-            (queues.log_min, queues.log_end)
-        };
-        if !(log_min..log_end).contains(&offset) {
-            return Ok(None);
-        }
-        self.holding(offset)
+    fn segment(&self, offset: u64) -> io::Result<Option<Segment>> {
+        let log = self.derived.queues().log();
+        if log.contains(&offset) { self.holding(offset) } else { Ok(None) }
     }
 
     /// Segments have been removed, or have other sizes.
     pub(super) fn forget_sizes(&self) {
-        lock(&self.segments).clear();
+        self.segments.lock().clear();
     }
 
     /// The segment that an offset lies in, also if queues and index have not reached it.
-    pub(super) fn holding(&self, offset: u64) -> io::Result<Option<Holding>> {
+    pub(super) fn holding(&self, offset: u64) -> io::Result<Option<Segment>> {
         let holding = |segments: &BTreeMap<u64, u64>| {
             let (start, bytes) = segments.range(..=offset).next_back()?;
             (offset - start < *bytes).then_some((*start, *bytes))
         };
-        let mut segments = lock(&self.segments);
-        let found = match holding(&segments) {
-            None => {
-                // The writer has begun a further one since.
-                *segments = self.derived.files.disk.list(LOG_DIRECTORY)?.into_iter().collect();
-                holding(&segments)
-            }
-            found => found,
-        };
-        let Some((start, bytes)) = found else { return Ok(None) };
-        Ok(Some((start, bytes, self.derived.files.get(LOG_DIRECTORY, start)?)))
+        let mut segments = self.segments.lock();
+        if holding(&segments).is_none() {
+            // The writer has begun a further one since.
+            *segments = self.derived.files.disk.list(LOG_DIRECTORY)?.into_iter().collect();
+        }
+        let Some((start, bytes)) = holding(&segments) else { return Ok(None) };
+        Ok(Some(Segment { start, bytes, file: self.derived.files.get(LOG_DIRECTORY, start)? }))
     }
 }
 
 /// Reads what lies together, from the first to the last; none for what is not as it was stored.
-fn read_span(holding: &Holding, span: &[Wanted]) -> io::Result<Vec<Option<Bytes>>> {
-    let (segment, _, file) = holding;
+fn read_span(segment: &Segment, span: &[Wanted]) -> io::Result<Vec<Option<Bytes>>> {
     let start = span.first().map_or(0, |first| first.entry.physical_offset);
     let end = span.last().map_or(start, end_of);
     let limit = SPAN_BYTES.max(MAX_APPEND_BYTES as u64);
     let mut read = vec![0; usize::try_from((end - start).min(limit)).unwrap_or_default()];
-    read_exact_at(&**file, &mut read, start - segment)?;
+    segment.file.read_exact_at(&mut read, start - segment.start)?;
     let read = Bytes::from(read);
     let records = span.iter().map(|one| {
         let at = usize::try_from(one.entry.physical_offset - start).unwrap_or_default();
@@ -194,7 +184,7 @@ pub(super) fn is_damage(error: &io::Error) -> bool {
 
 /// Whether the disk can be read at another place of the segment. If it cannot, the whole disk has failed, perhaps only
 /// for a while, and not just this message.
-fn answers((_, bytes, file): &Holding) -> bool {
+fn is_readable_elsewhere(Segment { bytes, file, .. }: &Segment) -> bool {
     let can_read = |position| file.read_at(&mut [0], position).is_ok();
     file.forget_cache().is_ok() && (can_read(0) || can_read(bytes.saturating_sub(1)))
 }
@@ -244,7 +234,7 @@ pub(super) struct Unreadable(Mutex<BTreeSet<(u64, i64)>>);
 impl Unreadable {
     /// Logs each of them once, however many groups skip it.
     pub(super) fn add(&self, topic: &str, unreadable: &[Wanted]) {
-        let mut known = lock(&self.0);
+        let mut known = self.0.lock();
         for Wanted { entry, queue_id, queue_offset } in unreadable {
             if known.len() < UNREADABLE_MAX && known.insert((entry.physical_offset, *queue_offset))
             {
@@ -262,7 +252,7 @@ impl Unreadable {
     }
 
     pub(super) fn count(&self) -> u64 {
-        lock(&self.0).len() as u64
+        self.0.lock().len() as u64
     }
 }
 

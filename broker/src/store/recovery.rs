@@ -12,8 +12,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use crc32fast::Hasher;
 use signpost_remoting::message::{FIXED_BYTES, MAGIC_V1, MAGIC_V2, StoredMessage};
 
-use super::disk::{Disk, read_up_to, segment_name};
-use super::mark::{COMMIT_MARK_TOPIC, MARK_BYTES, Mark};
+use super::disk::{Disk, segment_name};
+use super::own::{COMMIT_MARK_TOPIC, MARK_BYTES, Mark};
 use super::replica_file::{ReplicaFile, may_be_torn};
 use super::segment::{self, BLANK_BYTES, BLANK_MAGIC, MAX_BATCH_BYTES, Segment};
 use super::{LOG_DIRECTORY, StoreError, io_error};
@@ -88,22 +88,24 @@ pub(super) fn replay(
         let file =
             disk.open(LOG_DIRECTORY, start).map_err(|error| io_error("open a segment", error))?;
         let segment = Segment { start, bytes, file };
-        let mut scan = Scan::new(&segment, log_id, part.from.clamp(start, segment.end()));
-        // A segment is synced before the next one is made.
-        scan.trusted_to = trusted_to.map(|offset| if next.is_some() { u64::MAX } else { offset });
+        let from = part.from.clamp(start, segment.end());
+        let mut scan = Scan {
+            window: SegmentWindow { segment: &segment, bytes: Bytes::new(), offset: 0 },
+            log_id,
+            offset: from,
+            batch_start: from,
+            crc: Hasher::new(),
+            pending: Vec::new(),
+            // A segment is synced before the next one is made.
+            trusted_to: trusted_to.map(|offset| if next.is_some() { u64::MAX } else { offset }),
+        };
         let stopped = scan.run(on_batch)?;
         replayed.end = scan.batch_start;
         if let Some(reason) = stopped {
-            let offset = scan.batch_start;
             if next.is_some() {
-                return Err(damaged(start, offset, reason));
+                return Err(damaged(start, scan.batch_start, reason));
             }
-            let tail = Tail::look(&segment, offset, log_id)?;
-            if let Some(at) = tail.later_mark {
-                let reason = format!("{reason}; the commit mark at {at} says that it was whole");
-                return Err(damaged(start, offset, reason));
-            }
-            replayed.torn = tail.not_blank;
+            replayed.torn = scan.is_torn(&reason)?;
             replayed.cut_messages = scan.pending.len() as u64;
         }
         replayed.last = Some(segment);
@@ -124,7 +126,6 @@ fn damaged(start: u64, offset: u64, reason: String) -> StoreError {
 /// One segment being read from its beginning.
 struct Scan<'a> {
     window: SegmentWindow<'a>,
-    segment_end: u64,
     log_id: u64,
     offset: u64,
     /// The start of the batch that is being read. All batches before it are valid.
@@ -148,23 +149,10 @@ enum Found {
     Nothing(String),
 }
 
-impl<'a> Scan<'a> {
-    fn new(segment: &'a Segment, log_id: u64, from: u64) -> Self {
-        Self {
-            window: SegmentWindow { segment, bytes: Bytes::new(), offset: 0 },
-            segment_end: segment.end(),
-            log_id,
-            offset: from,
-            batch_start: from,
-            crc: Hasher::new(),
-            pending: Vec::new(),
-            trusted_to: None,
-        }
-    }
-
+impl Scan<'_> {
     /// Reads up to the end of the segment. Returns a reason if the valid batches end before.
     fn run(&mut self, on_batch: OnBatch<'_>) -> Result<Option<String>, StoreError> {
-        if self.offset == self.segment_end {
+        if self.offset == self.window.segment.end() {
             return Ok(None);
         }
         loop {
@@ -182,7 +170,7 @@ impl<'a> Scan<'a> {
                     self.crc = Hasher::new();
                 }
                 Found::Blank => {
-                    self.batch_start = self.segment_end;
+                    self.batch_start = self.window.segment.end();
                     return Ok(None);
                 }
                 Found::Nothing(reason) => return Ok(Some(reason)),
@@ -191,7 +179,7 @@ impl<'a> Scan<'a> {
     }
 
     fn next(&mut self) -> Result<Found, StoreError> {
-        let rest = self.segment_end - self.offset;
+        let rest = self.window.segment.end() - self.offset;
         let mut head = self.window.read(self.offset, BLANK_BYTES)?;
         if head.len() < BLANK_BYTES {
             return Ok(Found::Nothing("the segment has no end".to_owned()));
@@ -242,25 +230,16 @@ impl<'a> Scan<'a> {
         self.offset += bytes as u64;
         Ok(found)
     }
-}
 
-/// What the last segment contains after the end of the log.
-struct Tail {
-    /// Whether it is anything but zeros.
-    not_blank: bool,
-    /// The offset of a commit mark which proves that the log was synced beyond its end.
-    later_mark: Option<u64>,
-}
-
-impl Tail {
-    /// Searches as long as there is anything but zeros, and then as far as a batch could reach.
-    fn look(segment: &Segment, end: u64, log_id: u64) -> Result<Self, StoreError> {
-        let mut window = SegmentWindow { segment, bytes: Bytes::new(), offset: 0 };
+    /// Whether anything but zeros follows the end of the log, which ends for this reason. It searches as long as there is,
+    /// and then as far as a batch could reach. It fails if a commit mark proves that the log was synced beyond its end.
+    fn is_torn(&mut self, reason: &str) -> Result<bool, StoreError> {
+        let (segment, end) = (self.window.segment, self.batch_start);
         let (mut offset, mut not_blank) = (end, false);
         let reach = |from: u64| segment.end().min(from + 2 * MAX_BATCH_BYTES as u64);
         let mut stop = reach(end);
         while offset < stop {
-            let bytes = window.read(offset, READ_BYTES)?;
+            let bytes = self.window.read(offset, READ_BYTES)?;
             if bytes.is_empty() {
                 break;
             }
@@ -270,19 +249,21 @@ impl Tail {
             }
             for at in mark_starts(if blank { &[] } else { &bytes }) {
                 let found = offset + at as u64;
-                let mut record = window.read(found, MARK_BYTES)?;
+                let mut record = self.window.read(found, MARK_BYTES)?;
                 let proves = StoredMessage::decode(&mut record)
                     .ok()
-                    .and_then(|record| Mark::of(&record, found, log_id))
+                    .and_then(|record| Mark::of(&record, found, self.log_id))
                     .is_some_and(|mark| mark.synced > end);
                 if proves {
-                    return Ok(Self { not_blank, later_mark: Some(found) });
+                    let reason =
+                        format!("{reason}; the commit mark at {found} says that it was whole");
+                    return Err(damaged(segment.start, end, reason));
                 }
             }
             // The next piece overlaps with this one, because a mark may begin just before the boundary.
             offset += (bytes.len().saturating_sub(BLANK_BYTES - 1)).max(1) as u64;
         }
-        Ok(Self { not_blank, later_mark: None })
+        Ok(not_blank)
     }
 }
 
@@ -306,21 +287,14 @@ impl SegmentWindow<'_> {
     /// The bytes at a log offset; fewer where the file ends.
     fn read(&mut self, offset: u64, bytes: usize) -> Result<Bytes, StoreError> {
         let inside = offset.checked_sub(self.offset).map_or(usize::MAX, |at| at as usize);
-        if inside.saturating_add(bytes) > self.bytes.len() {
-            self.fill(offset, bytes.max(READ_BYTES))?;
-            return Ok(self.bytes.slice(..bytes.min(self.bytes.len())));
+        if inside.saturating_add(bytes) <= self.bytes.len() {
+            return Ok(self.bytes.slice(inside..inside + bytes));
         }
-        Ok(self.bytes.slice(inside..inside + bytes))
-    }
-
-    fn fill(&mut self, offset: u64, bytes: usize) -> Result<(), StoreError> {
         let rest = self.segment.end().saturating_sub(offset);
-        let mut piece = BytesMut::zeroed(bytes.min(usize::try_from(rest).unwrap_or(bytes)));
-        let position = offset - self.segment.start;
-        let filled = read_up_to(&*self.segment.file, &mut piece, position)
-            .map_err(|error| io_error("read a segment", error))?;
-        piece.truncate(filled);
+        let mut piece = BytesMut::zeroed(rest.min(bytes.max(READ_BYTES) as u64) as usize);
+        let filled = self.segment.file.read_up_to(&mut piece, offset - self.segment.start);
+        piece.truncate(filled.map_err(|error| io_error("read a segment", error))?);
         (self.bytes, self.offset) = (piece.freeze(), offset);
-        Ok(())
+        Ok(self.bytes.slice(..bytes.min(self.bytes.len())))
     }
 }

@@ -28,24 +28,21 @@ pub(crate) struct LogState {
 }
 
 impl Store {
-    pub(super) fn in_writer<T, W>(
+    pub(super) async fn in_writer<T: Send + 'static>(
         &self,
-        work: W,
-    ) -> impl Future<Output = Result<T, StoreError>> + Send + use<T, W>
-    where
-        T: Send + 'static,
-        W: FnOnce(&mut Writer) -> Result<T, StoreError> + Send + 'static,
-    {
+        work: impl FnOnce(&mut Writer) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
         let (done, outcome) = oneshot::channel();
         let work = move |writer: &mut Writer| {
             let _ = done.send(writer.failure.check().and_then(|()| work(writer)));
         };
-        let sent =
-            self.appends.send(WriterCommand::Run(Box::new(work))).map_err(|_| StoreError::Closed);
-        async {
-            sent?;
-            outcome.await.map_err(|_| writer_has_gone())?
-        }
+        self.appends.send(WriterCommand::Run(Box::new(work))).map_err(|_| StoreError::Closed)?;
+        outcome.await.map_err(|_| writer_has_gone())?
+    }
+
+    /// The epochs and the bounds of the log, as of one moment.
+    pub(crate) async fn log_state(&self) -> Result<LogState, StoreError> {
+        self.in_writer(|writer| Ok(writer.log_state())).await
     }
 
     /// Refuses all further appends, until [`Self::begin_epoch`].
@@ -220,7 +217,7 @@ impl Writer {
                 // The checkpointer must not be writing the queue's old entries when it begins anew.
                 queues.log_end = message.physical_offset.cast_unsigned();
                 drop(queues);
-                checkpointer::ask(&self.checkpointer, |done| Task::WriteOut(Some(done)))?;
+                checkpointer::ask(&self.checkpointer, Task::WriteOut)?;
                 queues = self.derived.queues_mut();
                 queues.begin_anew(message);
             }
@@ -237,7 +234,7 @@ impl Writer {
         }
         if is_much {
             // If the checkpointer's thread has ended, the next copy fails.
-            let _ = self.checkpointer.send(Task::WriteOut(None));
+            let _ = self.checkpointer.send((Task::WriteOut, None));
         }
         Ok(())
     }

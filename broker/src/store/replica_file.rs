@@ -10,7 +10,7 @@ use signpost_remoting::message::StoredMessage;
 use super::disk::Disk;
 use super::epochs::Epochs;
 use super::{StoreError, io_error};
-use crate::checked;
+use crate::durable;
 
 /// Name of the file in the data directory.
 const REPLICA_FILE: &str = "replica";
@@ -36,14 +36,15 @@ impl ReplicaFile {
         let what = "read the file `replica`";
         let bytes = disk.read(REPLICA_FILE).map_err(|error| io_error(what, error))?;
         let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok(None) };
-        checked::read(&bytes).map(Some).ok_or_else(|| {
+        durable::read_line(&bytes).map(Some).ok_or_else(|| {
             let why = "it is damaged; move the data directory away, and the broker copies its master's log";
             io_error(what, std::io::Error::new(std::io::ErrorKind::InvalidData, why))
         })
     }
 
     pub(super) fn write(&self, disk: &dyn Disk) -> Result<(), StoreError> {
-        let written = checked::line(self).and_then(|line| disk.replace(REPLICA_FILE, &line));
+        let written =
+            durable::checked_line(self).and_then(|line| disk.replace(REPLICA_FILE, &line));
         written.map_err(|error| io_error("write the file `replica`", error))
     }
 

@@ -3,12 +3,25 @@
 //! of the day, and does not depend on the wall clock.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use parking_lot::MutexGuard;
 use serde::{Deserialize, Serialize};
 
+use super::append::writer_has_gone;
+use super::checkpointer::{self, Task};
+use super::derived::{Derived, queue_directory};
+use super::error::io_error;
+use super::files::Dirty;
+use super::flush::SyncProgress;
+use super::queues::ENTRY_BYTES;
+use super::{LOG_DIRECTORY, Store, StoreError, own};
+use crate::durable;
+
 /// The most segments that are removed in one pass because the disk is full. Source: RocketMQ `deleteFilesBatchMax`.
-pub(super) const FORCED_MAX: usize = 10;
+const FORCED_MAX: usize = 10;
 
 /// When messages are removed, and when new ones are refused.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -58,6 +71,163 @@ impl Ages {
     pub(super) fn expired(&self, full: &[u64], before_ms: i64) -> usize {
         let is_old = |end: &&u64| self.full_ms.get(end).is_some_and(|then| *then < before_ms);
         full.iter().take_while(is_old).count()
+    }
+}
+
+impl Store {
+    /// Removes the segments that are older than the retention, and checks whether the disk has room for messages. It
+    /// should be called about every ten seconds. `now_ms` is the time of a clock that only counts how much time has
+    /// passed, also between two processes. The age of a segment begins with the call that first finds it full. This
+    /// blocks the thread for file operations.
+    pub(crate) fn clean(&self, now_ms: i64) -> Result<Cleaned, StoreError> {
+        let Retention { age, clean_above, refuse_above } = self.options.retention;
+        let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+        let mut cleaned = Cleaned::default();
+        let mut old = self.full_segments()?;
+        // A slave that is in sync may still need what is not confirmed.
+        let confirmed = self.reader.confirmations().borrow().offset;
+        old.retain(|end| *end <= confirmed);
+        // These segments should have been removed already, but the process ended before.
+        let log_start = self.reader.log_start();
+        let left = old.iter().take_while(|end| **end <= log_start).count();
+        let before_ms = now_ms.saturating_sub(age_ms);
+        cleaned.expired = left + self.note(&old, now_ms).expired(&old[left..], before_ms);
+        if let Some(last) = old[..cleaned.expired].last() {
+            self.drop_before(*last)?;
+        }
+        let mut used = self.reader.stats().disk_used_ratio;
+        for segment in old[cleaned.expired..].iter().take(FORCED_MAX) {
+            if used <= clean_above {
+                break;
+            }
+            self.drop_before(*segment)?;
+            cleaned.forced += 1;
+            used = self.reader.stats().disk_used_ratio;
+        }
+        cleaned.refusing = used > refuse_above;
+        let percent = if cleaned.refusing { (used * 100.0).round().max(1.0) } else { 0.0 };
+        let before = self.used_percent.swap(percent as u32, Ordering::Relaxed) > 0;
+        if cleaned.refusing && !before {
+            tracing::error!(used, refuse_above, "the disk is full: messages are refused");
+        } else if before && !cleaned.refusing {
+            tracing::info!(used, "the disk has room again: messages are taken");
+        }
+        if cleaned.expired + cleaned.forced > 0 {
+            let Cleaned { expired, forced, .. } = cleaned;
+            tracing::info!(expired, forced, used, "removed the oldest segments");
+        }
+        Ok(cleaned)
+    }
+
+    /// Notes which segments are full, so that their age begins now at the latest; see [`Self::clean`]. This blocks the
+    /// thread for file operations.
+    pub(crate) fn note_ages(&self, now_ms: i64) {
+        match self.full_segments() {
+            Ok(full) => drop(self.note(&full, now_ms)),
+            Err(error) => tracing::warn!(%error, "the age of segments is not noted"),
+        }
+    }
+
+    fn note(&self, full: &[u64], now_ms: i64) -> MutexGuard<'_, Ages> {
+        let mut ages = self.ages.lock();
+        if ages.note(full, now_ms) {
+            let disk = &self.reader.0.derived.files.disk;
+            let kept =
+                durable::checked_line(&*ages).and_then(|line| disk.replace(AGES_FILE, &line));
+            if let Err(error) = kept {
+                tracing::warn!(%error, "the age of segments is not written down");
+            }
+        }
+        ages
+    }
+
+    /// The log offsets at the ends of all segments that are no longer written.
+    fn full_segments(&self) -> Result<Vec<u64>, StoreError> {
+        let segments = self.reader.0.derived.files.disk.list(LOG_DIRECTORY);
+        let segments = segments.map_err(|error| io_error("list segments", error))?;
+        let mut ends: Vec<u64> = segments.iter().map(|(start, bytes)| start + bytes).collect();
+        ends.pop();
+        Ok(ends)
+    }
+
+    /// Removes the segments before a log offset, at which a segment must begin.
+    fn drop_before(&self, log_offset: u64) -> Result<(), StoreError> {
+        // The log has to keep the next offsets of queues whose messages are all removed.
+        let ends = self.reader.0.derived.queues().ends_before(log_offset);
+        for record in own::ends(&ends) {
+            let stored = self.append_own(record)?.0;
+            match stored.blocking_recv().map_err(|_| writer_has_gone())? {
+                // A slave gets these records from its master.
+                Ok(_) | Err(StoreError::NotMaster) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        checkpointer::ask(&self.checkpointer, Task::DropBefore(log_offset))
+    }
+}
+
+impl Derived {
+    /// Makes the log begin at a new offset, and each queue at its first message from there on. When a checkpoint has
+    /// noted that, it removes the files before: segments, queue files and index files.
+    pub(super) fn drop_before(
+        &self,
+        log_offset: u64,
+        dirty: &mut Dirty,
+        log: &SyncProgress,
+    ) -> io::Result<()> {
+        let moved = self.move_minima(log_offset)?;
+        self.checkpoint(dirty, Some(log))?;
+        for (start, bytes) in self.files.disk.list(LOG_DIRECTORY)? {
+            if start + bytes <= log_offset {
+                self.files.remove(LOG_DIRECTORY, start)?;
+            }
+        }
+        for (topic, queue_id, min, next) in moved {
+            let directory = queue_directory(&topic, queue_id);
+            // The file that is being written always stays.
+            let keep = min.min(next - 1).max(0).cast_unsigned() * ENTRY_BYTES;
+            for (start, _) in self.files.disk.list(&directory)? {
+                if start + self.queue_file_bytes <= keep {
+                    self.files.remove(&directory, start)?;
+                }
+            }
+        }
+        self.index.lock().drop_before(&self.files, log_offset)
+    }
+
+    fn move_minima(&self, log_offset: u64) -> io::Result<Vec<(String, i32, i64, i64)>> {
+        let all = self.queues().names_where(|_| true);
+        let mut moved = Vec::new();
+        for (topic, queue_id) in all {
+            let bounds = self.queues().bounds(&topic, queue_id);
+            let (mut low, mut high) = (bounds.min_offset, bounds.max_offset);
+            while low < high {
+                // The first entry is checked first, because usually it is new enough.
+                let middle = if low == bounds.min_offset { low } else { low + (high - low) / 2 };
+                let Some(entry) = self.entry(&topic, queue_id, middle)? else {
+                    // The topic has been deleted meanwhile.
+                    low = bounds.min_offset;
+                    break;
+                };
+                match entry.physical_offset < log_offset {
+                    true => low = middle + 1,
+                    false => high = middle,
+                }
+            }
+            if low == bounds.min_offset {
+                continue;
+            }
+            let mut queues = self.queues_mut();
+            let queue = queues.queue_mut(&topic, queue_id);
+            // A new topic of the same name must not be changed.
+            if let Some(queue) = queue.filter(|queue| queue.next() >= bounds.max_offset) {
+                queue.min = low;
+                moved.push((topic, queue_id, low, queue.next()));
+            }
+        }
+        let mut queues = self.queues_mut();
+        queues.log_min = queues.log_min.max(log_offset);
+        Ok(moved)
     }
 }
 

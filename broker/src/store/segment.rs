@@ -2,12 +2,11 @@
 //! (RocketMQ `CommitLog`, `MappedFile`).
 
 use std::io;
-use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 
-use super::disk::{Disk, DiskFile, Space};
-use super::mark::MARK_BYTES;
+use super::disk::{Disk, Handle, Space};
+use super::own::MARK_BYTES;
 use super::{LOG_DIRECTORY, MAX_APPEND_BYTES, StoreError, io_error};
 
 /// Magic number of the blank that fills a segment: its size, this, and whatever follows.
@@ -25,7 +24,7 @@ pub(super) struct Segment {
     pub(super) start: u64,
     /// Its size in bytes.
     pub(super) bytes: u64,
-    pub(super) file: Arc<dyn DiskFile>,
+    pub(super) file: Handle,
 }
 
 impl Segment {

@@ -53,21 +53,18 @@ impl Writer {
             return Err(StoreError::Diverged(format!("no record begins at {end}")));
         }
         // A full disk shows here, while nothing has been changed.
-        checkpointer::ask(&self.checkpointer, |done| Task::Checkpoint(Some(done)))?;
+        checkpointer::ask(&self.checkpointer, Task::Checkpoint)?;
         self.reader.confirm(|confirmed| confirmed.offset = confirmed.offset.min(end));
         let cut = self.cut(end, has_deletion);
         cut.map_err(|error| self.failure.set("cut the log", &error))
     }
 
     fn cut(&mut self, end: u64, has_deletion: bool) -> Result<(), StoreError> {
-        let options = self.options;
+        let (options, failed) = (self.options, |error| io_error("cut the queues", error));
         self.in_checkpointer(move |checkpointer| match has_deletion {
             // The queues of that topic are gone, and only the log can bring them back.
             true => checkpointer.rebuild_up_to(end, &options),
-            false => checkpointer
-                .derived
-                .truncate(end)
-                .map_err(|error| io_error("cut the queues", error)),
+            false => checkpointer.derived.truncate(end).map_err(failed),
         })?;
         self.change_replica(|file| file.cut_at = Some(end))?;
         let files = &self.derived.files;
@@ -82,14 +79,12 @@ impl Writer {
         self.reader.confirm(|confirmed| confirmed.offset = 0);
         self.change_replica(|file| (file.trusted_to, file.confirmed) = (0, 0))?;
         let emptied = self.in_checkpointer(move |checkpointer| {
+            let derived = &checkpointer.derived;
             let emptied = || {
-                checkpointer.derived.clear(offset)?;
+                derived.clear(offset)?;
                 // The last one goes first, so that what is left after a crash is a log.
-                let segments = checkpointer.derived.files.disk.list(LOG_DIRECTORY)?;
-                let mut last_first = segments.iter().rev();
-                last_first.try_for_each(|(start, _)| {
-                    checkpointer.derived.files.remove(LOG_DIRECTORY, *start)
-                })
+                let mut last_first = derived.files.disk.list(LOG_DIRECTORY)?.into_iter().rev();
+                last_first.try_for_each(|(start, _)| derived.files.remove(LOG_DIRECTORY, start))
             };
             emptied().map_err(|error| io_error("remove the log", error))
         });
@@ -111,10 +106,10 @@ impl Writer {
             checkpointer.reached = u64::MAX;
             checkpointer.checkpoint()?;
             let removed =
-                checkpointer.derived.index().remove_later_files(&checkpointer.derived.files);
+                checkpointer.derived.index.lock().remove_later_files(&checkpointer.derived.files);
             removed.map_err(|error| io_error("remove files of the index", error))
         };
-        checkpointer::ask(&self.checkpointer, |done| Task::Run(Box::new(work), done))
+        checkpointer::ask(&self.checkpointer, Task::Run(Box::new(work)))
     }
 
     fn go_on_at(&mut self, end: u64, segment: Option<Segment>) -> Result<(), StoreError> {
@@ -162,7 +157,7 @@ impl Derived {
             let last_physical = last.map_or(0, |entry| entry.physical_offset);
             self.queues_mut().end_at(&topic, queue_id, next, last_physical);
         }
-        self.index().truncate(&self.files, end)?;
+        self.index.lock().truncate(&self.files, end)?;
         self.queues_mut().log_end = end;
         Ok(())
     }

@@ -6,16 +6,14 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
 use bytes::BytesMut;
-use signpost_remoting::message::StoredMessage;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::append::AppendRequest;
-use super::checkpointer::{self, Task};
+use super::checkpointer::{self, Order, Task};
 use super::derived::Derived;
 use super::disk::Disk;
 use super::flush::{FatalError, Flush, SyncProgress};
-use super::mark::Mark;
-use super::own::{self, Kind};
+use super::own::{self, Kind, Mark};
 use super::queues::NextOffsets;
 use super::read::Reader;
 use super::replica_file::{ReplicaFile, may_be_torn};
@@ -51,7 +49,7 @@ pub(super) struct Writer {
     pub(super) end: u64,
     pub(super) log: Arc<SyncProgress>,
     pub(super) derived: Arc<Derived>,
-    pub(super) checkpointer: Sender<Task>,
+    pub(super) checkpointer: Sender<Order>,
     pub(super) on_message: Vec<OnMessage>,
     pub(super) failure: FatalError,
     pub(super) batch: OpenBatch,
@@ -153,7 +151,7 @@ impl Writer {
             ends_batch |= own::kind(message) != Kind::Message;
             if let Err(error) = message.encode_into(&mut self.batch.buffer) {
                 self.batch.buffer.truncate(start);
-                give_back(&mut self.batch.next_offsets, &messages[..=at]);
+                self.batch.next_offsets.give_back(&messages[..=at]);
                 return refuse(append, error.into());
             }
         }
@@ -172,10 +170,8 @@ impl Writer {
             return Ok(());
         }
         let is_too_much = |writer: &mut Self| {
-            let (unwritten, has_deleted) = {
-                let queues = writer.derived.queues();
-                (queues.unwritten, !queues.deleted.is_empty())
-            };
+            let queues = writer.derived.queues();
+            let (unwritten, has_deleted) = (queues.unwritten, !queues.deleted.is_empty());
             // Only the writer increases `unwritten` or adds deleted topics, so the computed room cannot shrink
             // unnoticed.
             let room = writer.options.unwritten_max.saturating_sub(unwritten);
@@ -194,14 +190,12 @@ impl Writer {
             false => return Ok(()),
         };
         self.batch.write_out_requested = false;
-        checkpointer::ask(&self.checkpointer, |done| task(Some(done))).map_err(
-            |error| match error {
-                StoreError::Closed => {
-                    self.failure.set("write queues and index", &"their thread has ended")
-                }
-                other => other,
-            },
-        )
+        checkpointer::ask(&self.checkpointer, task).map_err(|error| match error {
+            StoreError::Closed => {
+                self.failure.set("write queues and index", &"their thread has ended")
+            }
+            other => other,
+        })
     }
 
     /// Fills the rest of this segment with a padding record (a "blank"), and begins the next segment.
@@ -253,7 +247,7 @@ impl Writer {
             }
             Err(error) => {
                 for append in appends.into_iter().rev() {
-                    give_back(&mut self.batch.next_offsets, &append.pending.messages);
+                    self.batch.next_offsets.give_back(&append.pending.messages);
                     refuse(append, error.clone());
                 }
             }
@@ -301,13 +295,8 @@ impl Writer {
             let file = &self.segment.file;
             let cut = file.clear(position, self.segment.bytes);
             let cut = cut.and_then(|()| if self.replica.is_some() { file.sync() } else { Ok(()) });
-            return match cut {
-                Ok(()) => Err(match io_error("write", error) {
-                    full @ StoreError::Full(_) => full,
-                    other => self.failure.set("write", &other),
-                }),
-                Err(error) => Err(self.failure.set("cut a failed write", &error)),
-            };
+            cut.map_err(|error| self.failure.set("cut a failed write", &error))?;
+            return Err(self.failure.set_unless_full("write", io_error("write", error)));
         }
         self.log.wrote(self.end + bytes.len() as u64);
         self.reader.0.written.send_replace(self.end + bytes.len() as u64);
@@ -316,41 +305,31 @@ impl Writer {
 
     /// Makes the messages of a batch readable, calls the `OnMessage` callbacks, and answers the senders.
     fn acknowledge(&mut self, appends: Vec<AppendRequest>) {
-        let mut unwritten = 0;
         let messages = || appends.iter().flat_map(|append| &append.pending.messages);
-        {
-            let mut queues = self.derived.queues_mut();
-            for message in messages() {
-                if let Err(reason) = queues.add(message) {
-                    self.failure.set("add a message to its queue", &reason);
-                }
-                if let Kind::Deletion(topic) = own::kind(message) {
-                    self.batch.next_offsets.forget(topic);
-                }
-                unwritten = queues.unwritten;
+        let mut queues = self.derived.queues_mut();
+        for message in messages() {
+            if let Err(reason) = queues.add(message) {
+                self.failure.set("add a message to its queue", &reason);
             }
-            queues.log_end = self.end;
+            if let Kind::Deletion(topic) = own::kind(message) {
+                self.batch.next_offsets.forget(topic);
+            }
         }
+        queues.log_end = self.end;
+        let is_much = queues.unwritten >= self.options.write_out_at;
+        drop(queues);
         for message in messages() {
             self.on_message.iter_mut().for_each(|callback| callback(message));
         }
-        let is_much = unwritten >= self.options.write_out_at;
         if is_much && !self.batch.write_out_requested {
             // If the checkpointer's thread has ended, the next append fails.
-            let _ = self.checkpointer.send(Task::WriteOut(None));
+            let _ = self.checkpointer.send((Task::WriteOut, None));
         }
         self.batch.write_out_requested = is_much;
         for AppendRequest { pending, reply } in appends {
             // The sender's connection may have closed. Its messages stay stored.
             let _ = reply.send(Ok(pending));
         }
-    }
-}
-
-/// Releases the queue offsets of messages that were not stored, in reverse order.
-fn give_back(next_offsets: &mut NextOffsets, messages: &[StoredMessage]) {
-    for message in messages.iter().rev() {
-        next_offsets.give_back(&message.topic, message.queue_id, message.queue_offset);
     }
 }
 

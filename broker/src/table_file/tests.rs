@@ -19,18 +19,6 @@ fn open(path: &Path) -> io::Result<TableFile<Numbers>> {
     TableFile::open(path.to_owned(), "table of numbers", |_| false)
 }
 
-async fn set(file: &TableFile<Numbers>, name: &str, number: Option<u64>) -> Result<(), Refused> {
-    let decide = |table: &mut Numbers| {
-        table.version += 1;
-        match number {
-            Some(number) => table.of.insert(name.to_owned(), number),
-            None => table.of.remove(name),
-        };
-        Ok(Some(()))
-    };
-    file.change(name, decide, |_| ()).await.map(drop)
-}
-
 #[tokio::test]
 async fn a_change_writes_as_much_to_a_large_table_as_to_a_small_one() {
     let directory = tempfile::tempdir().unwrap();
@@ -40,10 +28,10 @@ async fn a_change_writes_as_much_to_a_large_table_as_to_a_small_one() {
         let of = (0..entries).map(|number| (format!("{number:05}"), number)).collect();
         write(&path, &Numbers { version: 7, of }).unwrap();
         let file = open(&path).unwrap();
-        set(&file, "first", Some(1)).await.unwrap();
+        file.set("first", Some(1)).await.unwrap();
         let whole = std::fs::read(&path).unwrap();
         for number in 0..100 {
-            set(&file, "more", Some(number)).await.unwrap();
+            file.set("more", Some(number)).await.unwrap();
         }
         assert_eq!(std::fs::read(&path).unwrap(), whole, "it is not written again");
         written.push(std::fs::metadata(changes_of(&path)).unwrap().len());
@@ -60,9 +48,9 @@ async fn changes_stay_whenever_the_process_ends() {
     let file = open(&path).unwrap();
     let mut most = 0;
     // So many that the table is written whole now and then.
-    for number in 0..3000_u64 {
+    for number in 1..=3000_u64 {
         let name = format!("{}", number % 50);
-        set(&file, &name, (number % 7 > 0).then_some(number)).await.unwrap();
+        file.set(&name, (number % 7 > 0).then_some(number)).await.unwrap();
         most = most.max(std::fs::metadata(changes_of(&path)).unwrap().len());
         if number % 100 == 0 {
             assert_eq!(open(&path).unwrap().get(), file.get(), "after {number}");
@@ -82,7 +70,7 @@ async fn a_torn_last_change_is_ignored_and_a_damaged_one_is_told() {
     let path = directory.path().join("numbers.json");
     let file = open(&path).unwrap();
     for number in 0..4 {
-        set(&file, "a", Some(number)).await.unwrap();
+        file.set("a", Some(number)).await.unwrap();
     }
     let good = std::fs::read(changes_of(&path)).unwrap();
     let last = good.len() - good.len() / 3;
@@ -110,23 +98,19 @@ async fn what_was_not_decided_or_not_written_changes_nothing() {
     let path = directory.path().join("inner/numbers.json");
     std::fs::create_dir(path.parent().unwrap()).unwrap();
     let file = open(&path).unwrap();
-    set(&file, "a", Some(1)).await.unwrap();
+    file.set("a", Some(1)).await.unwrap();
     let before = file.get();
-    let decide = |table: &mut Numbers| {
-        table.version = 9;
-        table.of.remove("a");
-        Ok(None::<()>)
-    };
-    file.change("a", decide, |_| ()).await.unwrap();
+    file.set("a", Some(1)).await.unwrap();
+    file.change("a", |_| Err(Refused::system("no")), |_| ()).await.unwrap_err();
     assert_eq!(file.get(), before);
     std::fs::remove_dir_all(path.parent().unwrap()).unwrap();
     // Into a file that has gone; then there is no place for a new one.
-    set(&file, "b", Some(1)).await.unwrap();
+    file.set("b", Some(1)).await.unwrap();
     file.written.lock().await.changes = None;
-    set(&file, "c", Some(1)).await.unwrap_err();
+    file.set("c", Some(1)).await.unwrap_err();
     assert_eq!(file.get().of.keys().collect::<Vec<_>>(), ["a", "b"]);
     std::fs::create_dir(path.parent().unwrap()).unwrap();
-    set(&file, "d", Some(1)).await.unwrap();
+    file.set("d", Some(1)).await.unwrap();
     assert_eq!(open(&path).unwrap().get(), file.get());
     assert_eq!(file.get().of.len(), 3);
 }

@@ -1,10 +1,9 @@
 //! What operators and `mqadmin` ask of a broker, and its metrics.
 
-use signpost_remoting::{RemotingCommand, response};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use signpost_local::http;
+use signpost_remoting::response;
 
-use crate::support::{Asked, Stage, topic_fields as topic};
+use crate::support::{Asked, SOON, Stage, topic_fields as topic};
 
 #[tokio::test]
 async fn topics_are_made_changed_shown_and_deleted_and_the_name_cluster_knows() {
@@ -85,7 +84,7 @@ async fn queues_groups_and_progress_are_shown_as_mqadmin_reads_them() {
     assert_eq!(offline.remark.as_deref(), Some("the consumer group[other] not online"));
     assert_eq!(consumer.call(204, &[("producerGroup", "p")]).await.code, 1);
     let beat = r#"{"clientID":"p1","producerDataSet":[{"groupName":"p"}]}"#;
-    assert_eq!(producer.ask(RemotingCommand::request(34).with_body(beat)).await.code, 0);
+    assert_eq!(producer.post(34, beat).await.code, 0);
     let producers = consumer.show(204, &[("producerGroup", "p")]).await;
     assert!(producers.contains(r#""clientId":"p1""#), "{producers}");
     let who = consumer.show(300, &[("topic", "T")]).await;
@@ -133,13 +132,8 @@ async fn metrics_have_rocketmq_s_names() {
     let consumer = stage.consumer(&["T"]).await;
     assert_eq!(consumer.pull("T", 0, 0).await.messages.len(), 2);
     assert_eq!(consumer.commit("T", "0", "1").await, 0);
-    let mut stream = TcpStream::connect(stage.broker.metrics_addr().unwrap()).await.unwrap();
-    stream
-        .write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-        .await
-        .unwrap();
-    let mut said = String::new();
-    stream.read_to_string(&mut said).await.unwrap();
+    let answer = http::get(stage.broker.metrics_addr().unwrap(), "/metrics", SOON).await.unwrap();
+    let said = answer.text();
     let labels = r#"cluster="DefaultCluster",node_type="broker",node_id="broker-a""#;
     for line in [
         format!(r#"rocketmq_messages_in_total{{{labels},topic="T",is_system="false"}} 2"#),
@@ -155,6 +149,6 @@ async fn metrics_have_rocketmq_s_names() {
     ] {
         assert!(said.contains(&line), "{line}\nin\n{said}");
     }
-    assert!(said.contains("rocketmq_storage_size{") && said.starts_with("HTTP/1.1 200"), "{said}");
+    assert!(said.contains("rocketmq_storage_size{") && answer.status == 200, "{said}");
     assert!(stage.broker.shutdown().await.is_clean());
 }

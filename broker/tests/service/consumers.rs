@@ -5,12 +5,11 @@ use std::time::Duration;
 use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::consumers::ConsumerIds;
 
-use crate::support::{Consumer, Stage, text};
+use crate::support::{Asked, Peer, Stage, soon, text};
 
-async fn ids(consumer: &Consumer) -> Vec<String> {
-    let answer = consumer.call(38, &[("consumerGroup", &consumer.group)]).await;
-    assert_eq!(answer.code, 0, "{answer:?}");
-    ConsumerIds::from_json(&answer.body).unwrap().consumer_id_list
+async fn ids(consumer: &Peer) -> Vec<String> {
+    let answer = consumer.show(38, &[("consumerGroup", &consumer.group)]).await;
+    ConsumerIds::from_json(answer.as_bytes()).unwrap().consumer_id_list
 }
 
 #[tokio::test]
@@ -45,9 +44,8 @@ async fn members_are_told_when_others_come_leave_and_break_off() {
     one.until_pushed(6).await;
     assert_eq!(ids(&one).await, ["c1"]);
     // The group's retry topic has been made, and the name cluster knows it.
-    let retry = |asked: &crate::support::Asked| {
-        asked.patches.iter().any(|patch| patch.topics.contains_key("%RETRY%g"))
-    };
+    let retry =
+        |asked: &Asked| asked.patches.iter().any(|patch| patch.topics.contains_key("%RETRY%g"));
     stage.names.until("retry topic", retry).await;
 }
 
@@ -79,12 +77,7 @@ async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
     let connection = signpost_remoting::Client::new(Default::default());
     let address = stage.broker.addr().to_string();
     connection.notify(&address, oneway, Duration::from_secs(5)).await.unwrap();
-    let arrived = async {
-        while consumer.progress("T", "1").await != "3" {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(10), arrived).await.unwrap();
+    soon("it has arrived", async || consumer.progress("T", "1").await == "3").await;
     let stage = stage.restart(&[]).await;
     assert_eq!(stage.client("c").progress("T", "1").await, "3");
 }

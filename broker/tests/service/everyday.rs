@@ -1,8 +1,8 @@
 //! What stock clients and their operators do every day, besides sending and pulling.
 
-use signpost_remoting::{RemotingCommand, response};
+use signpost_remoting::response;
 
-use crate::support::{Names, Stage, text, topic_fields};
+use crate::support::{Stage, text, topic_fields};
 
 #[tokio::test]
 async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
@@ -107,7 +107,7 @@ async fn dashboards_see_what_passes_who_is_there_and_what_the_broker_was_told() 
     assert!(all.contains(r#""consumeStatsList":[{"g":[{"consumeTps":"#), "{all}");
     assert!(all.contains(r#""totalDiff":1,"#), "{all}");
     let beat = r#"{"clientID":"p1","producerDataSet":[{"groupName":"p"}]}"#;
-    assert_eq!(producer.ask(RemotingCommand::request(34).with_body(beat)).await.code, 0);
+    assert_eq!(producer.post(34, beat).await.code, 0);
     let producers = consumer.show(328, &[]).await;
     assert!(producers.starts_with(r#"{"data":{"p":[{"clientId":"p1","#), "{producers}");
     let told = consumer.show(26, &[]).await;
@@ -133,10 +133,9 @@ async fn dashboards_see_what_passes_who_is_there_and_what_the_broker_was_told() 
 
 #[tokio::test]
 async fn the_broker_shares_queues_out_for_consumers_that_ask_it() {
-    let names = Names::start().await;
+    let stage = Stage::start(&[]).await;
     let route = r#"{"queueDatas":[{"brokerName":"b2","perm":6,"readQueueNums":2,"writeQueueNums":2},{"brokerName":"broker-a","perm":6,"readQueueNums":3,"writeQueueNums":3}]}"#;
-    names.set_route("T", route);
-    let stage = Stage::start_with(names, &[]).await;
+    stage.names.set_route("T", route);
     let consumers = ["c1", "c2"].map(|id| stage.client(id));
     for consumer in &consumers {
         consumer.subscribe(&[("T", "*")]).await;

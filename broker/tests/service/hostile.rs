@@ -6,7 +6,7 @@ use signpost_remoting::{Client, ClientOptions};
 use signpost_testkit::nonsense::request;
 use signpost_testkit::random::Random;
 
-use crate::support::{Consumer, Stage};
+use crate::support::{Peer, Stage};
 
 const CODES: [i32; 31] = [
     10, 310, 320, 11, 12, 14, 15, 17, 28, 29, 30, 31, 32, 33, 34, 35, 36, 38, 41, 42, 46, 200, 201,
@@ -39,7 +39,7 @@ async fn nonsense_is_answered_and_harms_nobody() {
     let mut random = Random::of_environment();
     let stage = Stage::start(&[]).await;
     stage.producer().store("Good", 0, &["before"]).await;
-    let consumer = Consumer::new(&stage.broker, "good", "c");
+    let consumer = Peer::new(&stage.broker, "good", "c");
     consumer.subscribe(&[("Good", "*")]).await;
     let peer = Client::new(ClientOptions::default());
     let address = stage.broker.addr().to_string();
@@ -55,7 +55,7 @@ async fn nonsense_is_answered_and_harms_nobody() {
     assert_eq!(consumer.pull("Good", 0, 0).await.bodies(), ["before"]);
     drop(peer);
     let stage = stage.restart(&[]).await;
-    let consumer = Consumer::new(&stage.broker, "good", "c");
+    let consumer = Peer::new(&stage.broker, "good", "c");
     consumer.subscribe(&[("Good", "*")]).await;
     assert_eq!(consumer.pull("Good", 0, 0).await.bodies(), ["before"]);
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::{join_all, select};
 use signpost_broker::BrokerConfig;
 use signpost_remoting::response;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use crate::support::{Consumer, Names, Stage, config, start};
+use crate::support::{Names, Peer, Stage, config, start};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -55,9 +55,8 @@ async fn a_pull_too_many_is_told_to_come_back_soon() {
     // Whichever of the two comes first is held, and the other is refused.
     let one = std::pin::pin!(consumer.pull_held("T", 0, 1, 20_000));
     let other = std::pin::pin!(consumer.pull_held("T", 0, 1, 20_000));
-    let (refused, held) = match timeout(PATIENCE, select(one, other)).await.expect("one too many") {
-        Either::Left((refused, held)) | Either::Right((refused, held)) => (refused, held),
-    };
+    let (refused, held) =
+        timeout(PATIENCE, select(one, other)).await.expect("one too many").into_inner();
     assert_eq!(refused.code, response::FLOW_CONTROL, "{refused:?}");
     let (pulled, sent) = tokio::join!(held, producer.send("T", 0, "second"));
     assert_eq!((sent.code, pulled.bodies()), (0, vec!["second"]));
@@ -96,6 +95,6 @@ async fn connections_are_bounded_and_silent_ones_are_closed() {
     let ended = timeout(PATIENCE, second.read(&mut byte)).await.expect("it is closed");
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     // This request waits for no disk, so it is answered within the short idle time.
-    let answer = Consumer::new(&broker, "g", "c").call(28, &[]).await;
+    let answer = Peer::new(&broker, "g", "c").call(28, &[]).await;
     assert_eq!(answer.code, 0, "there is a place again");
 }

@@ -7,7 +7,7 @@ use signpost_client::types::TopicConfig;
 use signpost_remoting::response;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::support::{Names, Producer, Stage, config, know, start};
+use crate::support::{Names, Peer, Stage, config, know, start};
 
 #[tokio::test]
 async fn it_registers_once_renews_patches_and_unregisters() {
@@ -89,12 +89,9 @@ async fn it_registers_again_when_its_lease_has_expired() {
 async fn without_any_name_replica_it_serves_what_it_knows_and_registers_when_one_comes() {
     let directory = tempfile::tempdir().unwrap();
     know(directory.path(), &["Known"]);
-    let address = {
-        let reserved = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        reserved.local_addr().unwrap().to_string()
-    };
+    let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
     let broker = start(&config(&format!("http://{address}"), directory.path(), &[])).await;
-    let producer = Producer::new(&broker);
+    let producer = Peer::new(&broker, "g", "p");
     producer.store("Known", 0, &["x"]).await;
     let refused = producer.send("Fresh", 0, "x").await;
     assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
@@ -105,13 +102,7 @@ async fn without_any_name_replica_it_serves_what_it_knows_and_registers_when_one
         }
     };
     tokio::time::timeout(Duration::from_secs(20), taken).await.unwrap();
-    names
-        .until("registered", |asked| {
-            let topics = asked.registrations.iter().flat_map(|one| one.topics.keys().cloned());
-            let patched = asked.patches.iter().flat_map(|one| one.topics.keys().cloned());
-            topics.chain(patched).any(|topic| topic == "Fresh")
-        })
-        .await;
+    names.until("registered", |asked| asked.registered.1.contains_key("Fresh")).await;
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_testkit::requests::send;
 
-use crate::support::{Consumer, Stage, header, text};
+use crate::support::{Peer, Stage, header, text};
 
 /// Short delays: those of the levels 1 and 2, then those of the first two retries.
 const SHORT: &str = "--delay-levels=100ms,400ms,20ms,20ms";
@@ -50,7 +50,7 @@ async fn delayed_messages_survive_a_crash_and_a_stop() {
     assert_eq!(consumer.pull("T", 2, 0).await.max, 4);
 }
 
-async fn send_back(consumer: &Consumer, message: &StoredMessage, more: &[(&str, &str)]) {
+async fn send_back(consumer: &Peer, message: &StoredMessage, more: &[(&str, &str)]) {
     let offset = message.physical_offset.to_string();
     let fields = [
         ("offset", &*offset),

@@ -10,7 +10,7 @@ use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{HeaderKind, RemotingCommand, response};
 use signpost_testkit::requests::send;
 
-use crate::support::{Names, Stage, command, header};
+use crate::support::{Stage, command, header};
 
 #[tokio::test]
 async fn a_batch_may_come_with_the_code_of_a_single_message() {
@@ -89,10 +89,9 @@ async fn a_one_way_send_is_stored_though_its_sender_hangs_up_at_once() {
 
 #[tokio::test]
 async fn refusals() {
-    let names = Names::start().await;
+    let stage = Stage::start(&[]).await;
     let read_only = r#"{"queueDatas":[{"brokerName":"broker-a","perm":4,"readQueueNums":4,"writeQueueNums":4}]}"#;
-    names.set_route("ReadOnly", read_only);
-    let stage = Stage::start_with(names, &[]).await;
+    stage.names.set_route("ReadOnly", read_only);
     let producer = stage.producer();
     let with = |key, value: &str| {
         let mut header = header("T", 0);

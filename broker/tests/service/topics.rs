@@ -11,6 +11,9 @@ use signpost_testkit::wait::until;
 
 use crate::support::{Asked, Names, Stage, header, topic_fields};
 
+/// The pending changes of a name cluster that has deleted the topic `T` at index 5.
+const DELETE_T: &str = r#"{"values":{"T":"{\"broker-a\":{\"delete\":5,\"away\":true}}"}}"#;
+
 /// The fields of a change that stands at this index of the name cluster's log.
 fn at<'a>(index: &'a str, fields: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
     [fields, &[("signpostIndex", index), ("signpostCluster", "c")]].concat()
@@ -181,8 +184,7 @@ async fn a_new_topic_that_the_name_cluster_has_missed_is_reported_again() {
 #[tokio::test]
 async fn a_topic_that_was_deleted_while_the_broker_was_away_takes_no_message() {
     let names = Names::start().await;
-    let pending = r#"{"values":{"T":"{\"broker-a\":{\"delete\":5,\"away\":true}}"}}"#;
-    names.set_route("SIGNPOST_PENDING_TOPICS", pending);
+    names.set_route("SIGNPOST_PENDING_TOPICS", DELETE_T);
     let stage = Stage::start_knowing(names, &["T", "U"], &["--auto-create-topics=false"]).await;
     let producer = stage.producer();
     assert_eq!(producer.send("T", 0, "would be deleted").await.code, response::TOPIC_NOT_EXIST);
@@ -195,8 +197,7 @@ async fn a_topic_that_was_deleted_while_the_broker_was_away_takes_no_message() {
 #[tokio::test]
 async fn a_registered_broker_takes_no_message_before_it_knows_which_topics_were_deleted() {
     let names = Names::start().await;
-    let pending = r#"{"values":{"T":"{\"broker-a\":{\"delete\":5,\"away\":true}}"}}"#;
-    names.set_route("SIGNPOST_PENDING_TOPICS", pending);
+    names.set_route("SIGNPOST_PENDING_TOPICS", DELETE_T);
     names.asked().fails_key_reads = true;
     names.asked().lease_ttl_ms = Some(60_000);
     let stage = Stage::start_knowing(names, &["T", "U"], &["--auto-create-topics=false"]).await;
@@ -216,8 +217,7 @@ async fn failing_to_delete() -> (Stage, PathBuf) {
     // The table of deletions is written under this name first. That is the last step of a deletion.
     let obstacle = stage.config.data_dir.join("deletedTopics.json.new");
     std::fs::create_dir(&obstacle).unwrap();
-    let pending = r#"{"values":{"T":"{\"broker-a\":{\"delete\":5,\"away\":true}}"}}"#;
-    stage.names.set_route("SIGNPOST_PENDING_TOPICS", pending);
+    stage.names.set_route("SIGNPOST_PENDING_TOPICS", DELETE_T);
     let is_gone = |asked: &Asked| !asked.registered.1.contains_key("T");
     stage.names.until("the deletion has begun", is_gone).await;
     let refused = stage.producer().send("T", 0, "would be deleted").await;

@@ -1,4 +1,4 @@
-//! A producer and a consumer that speak RocketMQ's protocol word by word.
+//! A client that speaks RocketMQ's protocol word by word.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,6 +13,8 @@ use signpost_remoting::{
     Client, ClientOptions, Connection, ExtFields, Handler, RemotingCommand, Reply, response,
 };
 use signpost_testkit::requests::{send, send_header};
+
+use super::soon;
 
 /// The header of a message with a flag and with the properties that a stock producer sets.
 pub fn header(topic: &str, queue_id: i32) -> SendHeader {
@@ -47,44 +49,6 @@ pub fn command(code: i32, header: &SendHeader, body: impl Into<bytes::Bytes>) ->
     RemotingCommand::request(code).with_ext(header.encode(code)).with_body(body)
 }
 
-/// Sends to a broker and answers what it answered.
-pub struct Producer {
-    client: Client,
-    address: String,
-}
-
-impl Producer {
-    pub fn new(broker: &Broker) -> Self {
-        let client = Client::new(ClientOptions::default());
-        Self { client, address: broker.addr().to_string() }
-    }
-
-    pub async fn ask(&self, command: RemotingCommand) -> RemotingCommand {
-        self.client.invoke(&self.address, command, Duration::from_secs(10)).await.unwrap()
-    }
-
-    pub async fn send(&self, topic: &str, queue_id: i32, body: &str) -> RemotingCommand {
-        self.ask(send(&header(topic, queue_id), body.to_owned())).await
-    }
-
-    /// Sends messages that the broker must acknowledge.
-    pub async fn store(&self, topic: &str, queue_id: i32, bodies: &[&str]) {
-        for body in bodies {
-            let answer = self.send(topic, queue_id, body).await;
-            assert_eq!(answer.code, 0, "{answer:?}");
-        }
-    }
-
-    /// Sends a message that consumers get after the delay of a level.
-    pub async fn store_delayed(&self, topic: &str, queue_id: i32, level: &str, body: &str) {
-        let mut header = header(topic, queue_id);
-        properties::append(&mut header.properties, properties::DELAY, level);
-        let answer = self.ask(send(&header, body.to_owned())).await;
-        assert_eq!(answer.code, 0, "{answer:?}");
-        assert_eq!(SendResponse::decode(&answer.ext).unwrap().queue_id, queue_id);
-    }
-}
-
 /// The pushes that a consumer was sent: the groups that have changed. What tools ask it through the
 /// broker it answers with what it was asked.
 #[derive(Default)]
@@ -108,8 +72,8 @@ impl Handler for Pushes {
     }
 }
 
-/// A member of a consumer group, on a connection of its own.
-pub struct Consumer {
+/// A producer, a member of a consumer group or an operator's tool, on a connection of its own.
+pub struct Peer {
     client: Client,
     address: String,
     pub id: String,
@@ -117,7 +81,7 @@ pub struct Consumer {
     pub pushes: Arc<Pushes>,
 }
 
-impl Consumer {
+impl Peer {
     pub fn new(broker: &Broker, group: &str, id: &str) -> Self {
         let pushes = Arc::new(Pushes::default());
         let handler: Arc<dyn Handler> = pushes.clone();
@@ -127,7 +91,30 @@ impl Consumer {
     }
 
     pub async fn ask(&self, command: RemotingCommand) -> RemotingCommand {
-        self.client.invoke(&self.address, command, Duration::from_secs(30)).await.unwrap()
+        // Sends must be answered sooner than the rest, of which pulls may be held.
+        let seconds = if [10, 310, 320].contains(&command.code) { 10 } else { 30 };
+        self.client.invoke(&self.address, command, Duration::from_secs(seconds)).await.unwrap()
+    }
+
+    pub async fn send(&self, topic: &str, queue_id: i32, body: &str) -> RemotingCommand {
+        self.ask(send(&header(topic, queue_id), body.to_owned())).await
+    }
+
+    /// Sends messages that the broker must acknowledge.
+    pub async fn store(&self, topic: &str, queue_id: i32, bodies: &[&str]) {
+        for body in bodies {
+            let answer = self.send(topic, queue_id, body).await;
+            assert_eq!(answer.code, 0, "{answer:?}");
+        }
+    }
+
+    /// Sends a message that consumers get after the delay of a level.
+    pub async fn store_delayed(&self, topic: &str, queue_id: i32, level: &str, body: &str) {
+        let mut header = header(topic, queue_id);
+        properties::append(&mut header.properties, properties::DELAY, level);
+        let answer = self.ask(send(&header, body.to_owned())).await;
+        assert_eq!(answer.code, 0, "{answer:?}");
+        assert_eq!(SendResponse::decode(&answer.ext).unwrap().queue_id, queue_id);
     }
 
     /// Asks with these fields, named as on the wire.
@@ -148,13 +135,8 @@ impl Consumer {
 
     /// Reports how far the group is in a queue, and returns the answer's code.
     pub async fn commit(&self, topic: &str, queue_id: &str, offset: &str) -> i32 {
-        let fields = [
-            ("consumerGroup", &*self.group),
-            ("topic", topic),
-            ("queueId", queue_id),
-            ("commitOffset", offset),
-        ];
-        self.call(15, &fields).await.code
+        let queue = [("consumerGroup", &*self.group), ("topic", topic), ("queueId", queue_id)];
+        self.call(15, &[&queue[..], &[("commitOffset", offset)]].concat()).await.code
     }
 
     /// How far the group is in a queue.
@@ -221,13 +203,9 @@ impl Consumer {
 
     /// Pulls, and waits for messages.
     pub async fn pull_held(&self, topic: &str, queue_id: i32, from: i64, hold_ms: i64) -> Pulled {
-        let header = self.pull_header(topic, queue_id, from);
-        self.pull_as(&PullHeader {
-            sys_flag: sys_flag::SUSPEND,
-            suspend_timeout_ms: hold_ms,
-            ..header
-        })
-        .await
+        let mut header = self.pull_header(topic, queue_id, from);
+        (header.sys_flag, header.suspend_timeout_ms) = (sys_flag::SUSPEND, hold_ms);
+        self.pull_as(&header).await
     }
 
     pub async fn pull_as(&self, header: &PullHeader) -> Pulled {
@@ -263,14 +241,8 @@ impl Consumer {
 
     /// Waits until it has been pushed so often.
     pub async fn until_pushed(&self, times: usize) {
-        for _ in 0..1000 {
-            if self.pushes.0.lock().unwrap().len() >= times {
-                assert!(self.pushes.0.lock().unwrap().iter().all(|group| *group == self.group));
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        panic!("ten seconds, and not pushed {times} times");
+        soon(&format!("pushed {times} times"), async || self.pushed() >= times).await;
+        assert!(self.pushes.0.lock().unwrap().iter().all(|group| *group == self.group));
     }
 
     pub fn pushed(&self) -> usize {

@@ -8,12 +8,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
-use signpost_broker::{Broker, BrokerConfig, log_id, store};
+use signpost_broker::{Broker, BrokerConfig, DataDirError, StartError, log_id, store};
 use signpost_remoting::message::StoredMessage;
+use signpost_testkit::wait::until_within;
 use tempfile::TempDir;
 
-pub use clients::{Consumer, Producer, command, header, text, topic_fields};
+pub use clients::{Peer, command, header, text, topic_fields};
 pub use names::{Asked, Names};
+
+pub const SOON: Duration = Duration::from_secs(10);
 
 /// A broker, its directory, and the name service that it registers with.
 pub struct Stage {
@@ -26,11 +29,7 @@ pub struct Stage {
 impl Stage {
     /// Starts a broker with these options, besides those of [`config`].
     pub async fn start(options: &[&str]) -> Self {
-        Self::start_with(Names::start().await, options).await
-    }
-
-    pub async fn start_with(names: Names, options: &[&str]) -> Self {
-        Self::start_on(names, tempfile::tempdir().unwrap(), options).await
+        Self::start_on(Names::start().await, tempfile::tempdir().unwrap(), options).await
     }
 
     /// Starts a broker that knows these topics; see [`know`].
@@ -46,17 +45,17 @@ impl Stage {
         Self { names, config, broker, directory }
     }
 
-    pub fn producer(&self) -> Producer {
-        Producer::new(&self.broker)
+    pub fn producer(&self) -> Peer {
+        self.client("p")
     }
 
     /// A client of the group `g` that has sent no heartbeat yet. It also serves as an operator's tool.
-    pub fn client(&self, id: &str) -> Consumer {
-        Consumer::new(&self.broker, "g", id)
+    pub fn client(&self, id: &str) -> Peer {
+        Peer::new(&self.broker, "g", id)
     }
 
     /// A member of the group `g` that subscribes to these topics.
-    pub async fn consumer(&self, topics: &[&str]) -> Consumer {
+    pub async fn consumer(&self, topics: &[&str]) -> Peer {
         let consumer = self.client("c");
         let all: Vec<_> = topics.iter().map(|topic| (*topic, "*")).collect();
         consumer.subscribe(&all).await;
@@ -65,10 +64,8 @@ impl Stage {
 
     /// Ends the broker as a crash would, and starts the next one.
     pub async fn crash(self) -> Self {
-        let Self { names, config, broker, directory } = self;
-        drop(broker);
-        let broker = start(&config).await;
-        Self { names, config, broker, directory }
+        drop(self.broker);
+        Self { broker: start(&self.config).await, ..self }
     }
 
     /// Stops the broker in order, and starts one with these options on its directory.
@@ -109,9 +106,7 @@ pub fn config(names: &str, data_dir: &Path, options: &[&str]) -> BrokerConfig {
     ];
     let command = BrokerConfig::command().args_override_self(true);
     let read = command.get_matches_from([&usual, options].concat());
-    let mut config = BrokerConfig::from_arg_matches(&read).unwrap();
-    config.drain = Duration::from_secs(2);
-    config
+    BrokerConfig { drain: Duration::from_secs(2), ..BrokerConfig::from_arg_matches(&read).unwrap() }
 }
 
 /// Lets a broker that has no name cluster know these topics, each of four queues, as if it had run before.
@@ -128,15 +123,21 @@ pub fn know(data_dir: &Path, topics: &[&str]) {
 }
 
 /// Starts a broker on a directory that a former one, just dropped, may not have left yet.
-pub async fn start(config: &BrokerConfig) -> Broker {
-    for _ in 0..1000 {
+pub async fn try_start(config: &BrokerConfig) -> Result<Broker, StartError> {
+    let start = || async {
         match Broker::start(config.clone()).await {
-            Ok(broker) => return broker,
-            Err(error) if error.to_string().contains("in use") => {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-            Err(error) => panic!("{error}"),
+            Err(StartError::DataDir(DataDirError::InUse(path))) => Err(path),
+            other => Ok(other),
         }
-    }
-    panic!("the directory stays in use");
+    };
+    until_within(SOON, "the directory is free", start).await
+}
+
+pub async fn start(config: &BrokerConfig) -> Broker {
+    try_start(config).await.unwrap()
+}
+
+/// Asks until a condition holds.
+pub async fn soon(what: &str, holds: impl AsyncFn() -> bool) {
+    until_within(SOON, what, || async { holds().await.then_some(()).ok_or("not yet") }).await;
 }

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use axum::body::{Body, Bytes};
+use axum::body::Bytes;
 use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use signpost_client::types::headers::encode_name;
 use signpost_client::types::{Patch, Registration, TopicConfig};
 use signpost_testkit::wait::until_true;
 use tokio::net::TcpListener;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 /// What was asked of the name service.
 #[derive(Default)]
@@ -59,13 +60,7 @@ impl Asked {
 pub struct Names {
     pub url: String,
     asked: Arc<Mutex<Asked>>,
-    task: JoinHandle<()>,
-}
-
-impl Drop for Names {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
+    _task: AbortOnDropHandle<()>,
 }
 
 impl Names {
@@ -79,7 +74,7 @@ impl Names {
         let asked = Arc::new(Mutex::new(Asked::default()));
         let app = axum::Router::new().fallback(answer).with_state(asked.clone());
         let task = tokio::spawn(async move { axum::serve(listener, app).await.unwrap() });
-        Self { url, asked, task }
+        Self { url, asked, _task: AbortOnDropHandle::new(task) }
     }
 
     pub fn asked(&self) -> MutexGuard<'_, Asked> {
@@ -109,10 +104,11 @@ async fn answer(State(asked): State<Arc<Mutex<Asked>>>, request: Request) -> Res
     let epoch = 7 + asked.registrations.len();
     let ttl = asked.lease_ttl_ms.unwrap_or(400);
     asked.key_reads += usize::from(head.uri.path().starts_with("/v1/kv/"));
+    let problem = |status: u16, reason| {
+        (status, format!(r#"{{"title":"no","status":{status},"reason":"{reason}"}}"#))
+    };
     let (status, text) = match (head.method.as_str(), head.uri.path()) {
-        ("PUT" | "PATCH", _) if asked.is_read_only => {
-            (504, r#"{"title":"no quorum","status":504,"reason":"unavailable"}"#.to_owned())
-        }
+        ("PUT" | "PATCH", _) if asked.is_read_only => problem(504, "unavailable"),
         ("PUT", path) => {
             let registration: Registration = serde_json::from_slice(&body).unwrap();
             let highest = asked.highest_incarnation;
@@ -131,12 +127,7 @@ async fn answer(State(asked): State<Arc<Mutex<Asked>>>, request: Request) -> Res
         // As a replica of the first release answers.
         ("POST", path) if path.ends_with("/presence") => (404, "{}".to_owned()),
         ("POST", _) => match asked.refuse_heartbeats {
-            Some((status, reason)) => (
-                status,
-                format!(
-                    r#"{{"title":"no","status":{status},"detail":"no","code":1,"reason":"{reason}"}}"#
-                ),
-            ),
+            Some((status, reason)) => problem(status, reason),
             None => {
                 asked.heartbeats += 1;
                 (200, format!(r#"{{"epoch":{},"leaseTtlMs":{ttl}}}"#, epoch - 1))
@@ -162,17 +153,13 @@ async fn answer(State(asked): State<Arc<Mutex<Asked>>>, request: Request) -> Res
         }
         (_, path) if asked.fails_key_reads && path.starts_with("/v1/kv/") => {
             asked.failed_key_reads += usize::from(!asked.registrations.is_empty());
-            (503, r#"{"title":"no quorum","status":503,"reason":"unavailable"}"#.to_owned())
+            problem(503, "unavailable")
         }
         (_, path) => match asked.route(path.rsplit('/').next().unwrap()) {
             Some(route) => (200, route),
             None => (404, r#"{"title":"no such topic","status":404,"code":17}"#.to_owned()),
         },
     };
-    Response::builder()
-        .status(status)
-        .header("Signpost-Index", "40")
-        .header("content-type", "application/json")
-        .body(Body::from(text))
-        .unwrap()
+    let headers = [("Signpost-Index", "40"), ("content-type", "application/json")];
+    (StatusCode::from_u16(status).unwrap(), headers, text).into_response()
 }

@@ -196,18 +196,10 @@ async fn a_slave_whose_master_has_removed_what_comes_next_begins_anew() {
     slave.close();
     master.begin_epoch(2).await.unwrap();
     send(&master, 5..42).await;
-    let clean = || {
-        std::thread::scope(|threads| {
-            threads
-                .spawn(|| [0, 1 << 40].map(|now_ms| master.clean(now_ms).unwrap().expired)[1])
-                .join()
-                .unwrap()
-        })
-    };
     master.reader().confirm(|confirmed| confirmed.offset = 4000);
-    assert_eq!(clean(), 0, "a slave that is in sync still needs it");
+    assert_eq!(clean_later(&master).expired, 0, "a slave that is in sync still needs it");
     master.reader().confirm(|confirmed| confirmed.offset = u64::MAX);
-    assert!(clean() >= 2);
+    assert!(clean_later(&master).expired >= 2);
     send(&master, 42..50).await;
     MasterLog::of(&master).await.survives_power_cuts(&copy).await;
 }
@@ -235,8 +227,7 @@ async fn damage_in_the_log_of_a_slave_is_not_cut_off() {
     let (slave, _) = open(&disk, SLAVE);
     MasterLog::of(&master).await.copy_to(&slave, &mut 0).await.unwrap();
     slave.close();
-    let segment = disk.open("commitlog", 0).unwrap();
-    segment.write_all_at(b"?", placed[3].physical_offset.unsigned_abs() + 100).unwrap();
+    overwrite(&disk, 0, placed[3].physical_offset.unsigned_abs() + 100, b"?");
     let bare = log_alone(&disk);
     refused_as_damaged(&bare, SLAVE);
     bare.wipe("commitlog");

@@ -1,7 +1,7 @@
 //! Asynchronous flush: acknowledged before it is synced, synced soon, and a power cut takes an end
 //! of the log and nothing else.
 
-use std::time::Instant;
+use signpost_testkit::wait::until_within;
 
 use super::*;
 
@@ -19,11 +19,8 @@ async fn appends_do_not_wait_for_a_sync_which_comes_soon() {
     send(&store, 0..200).await;
     let syncs = disk.state().syncs - before;
     assert!(syncs < 100, "{syncs} syncs for 200 appends");
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while store.reader().stats().unsynced_bytes > 0 {
-        assert!(Instant::now() < deadline, "not synced in ten seconds");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    let synced = || async { (store.reader().stats().unsynced_bytes == 0).then_some(()).ok_or(()) };
+    until_within(Duration::from_secs(10), "synced", synced).await;
     let cut = disk.copy();
     cut.power_cut(|| false);
     assert_eq!(kept(&cut).len(), 200);
@@ -70,8 +67,7 @@ async fn what_was_synced_and_is_broken_is_damage() {
     send(&store, 6..9).await;
     let disk = disk.copy();
     disk.wipe("checkpoint");
-    let file = disk.open("commitlog", 0).unwrap();
-    file.write_all_at(&[1], at.unsigned_abs() + 20).unwrap();
+    overwrite(&disk, 0, at.unsigned_abs() + 20, &[1]);
     refused_as_damaged(&disk, NEVER);
 }
 

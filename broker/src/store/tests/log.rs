@@ -1,19 +1,14 @@
 //! The log, and what it does when the disk does not go along.
 
-use super::super::disk::read_exact_at;
-use super::super::mark::{MARK_BYTES, Mark};
+use super::super::own::{MARK_BYTES, Mark};
 use super::*;
 
 /// Bytes of a segment of the log.
 fn read(disk: &SimDisk, start: u64, position: u64, bytes: usize) -> Vec<u8> {
     let mut content = vec![0; bytes];
     let file = disk.open("commitlog", start).unwrap();
-    read_exact_at(&*file, &mut content, position).unwrap();
+    file.read_exact_at(&mut content, position).unwrap();
     content
-}
-
-fn overwrite(disk: &SimDisk, start: u64, position: u64, bytes: &[u8]) {
-    disk.open("commitlog", start).unwrap().write_all_at(bytes, position).unwrap();
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ use super::disk::{Disk as _, Space};
 use super::flush::Flush;
 use super::open::read_all_on;
 use super::read::{Batch, Contents, Limits, Reader, Status};
-use super::retention::Retention;
+use super::retention::{Cleaned, Retention};
 use super::{MessageOffsets, Recovery, Store, StoreError, StoreOptions, bare_message};
 
 const OPTIONS: StoreOptions = StoreOptions {
@@ -38,6 +38,7 @@ const OPTIONS: StoreOptions = StoreOptions {
     wall_ms: crate::clock::wall_ms,
 };
 
+const HOUR_MS: i64 = 3_600_000;
 const ALL: Limits = Limits { messages: 1000, bytes: 1 << 20 };
 
 /// A message whose whole content follows from its number.
@@ -83,6 +84,22 @@ async fn filled(options: StoreOptions, messages: u32) -> (SimDisk, Store) {
     (disk, store)
 }
 
+/// Cleans on another thread, because that blocks, which a runtime's thread must not.
+fn clean(store: &Store, now_ms: i64) -> Cleaned {
+    std::thread::scope(|threads| threads.spawn(|| store.clean(now_ms).unwrap()).join().unwrap())
+}
+
+/// Notes that what is full now is so since hour 0, and cleans when that is two hours ago.
+fn clean_later(store: &Store) -> Cleaned {
+    clean(store, 0);
+    clean(store, 2 * HOUR_MS)
+}
+
+/// Overwrites bytes of a segment of the log.
+fn overwrite(disk: &SimDisk, start: u64, position: u64, bytes: &[u8]) {
+    disk.open("commitlog", start).unwrap().write_all_at(bytes, position).unwrap();
+}
+
 /// Asserts that a start refuses the log, and returns what it says.
 fn refused_as_damaged(disk: &SimDisk, options: StoreOptions) -> String {
     let opened = Store::open_on(Arc::new(disk.clone()), options, Vec::new());
@@ -125,12 +142,7 @@ fn coin(mut state: u64) -> impl FnMut() -> bool {
 
 /// Whether a message that was read is one that was sent, whole.
 fn is_whole(read: &StoredMessage) -> bool {
+    let StoredMessage { queue_offset, physical_offset, store_timestamp_ms, .. } = *read;
     let sent = message(read.flag.cast_unsigned());
-    let placed = StoredMessage {
-        queue_offset: read.queue_offset,
-        physical_offset: read.physical_offset,
-        store_timestamp_ms: read.store_timestamp_ms,
-        ..sent
-    };
-    *read == placed
+    *read == StoredMessage { queue_offset, physical_offset, store_timestamp_ms, ..sent }
 }

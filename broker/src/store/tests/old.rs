@@ -1,30 +1,12 @@
 //! Retention: old segments go, with what the queues and the index have of them; a full disk.
 
 use super::super::read::QueueBounds;
-use super::super::retention::Cleaned;
 use super::*;
 
 const SMALL: StoreOptions = StoreOptions { queue_file_entries: 4, index_entries: 16, ..OPTIONS };
 
 fn open(disk: &SimDisk) -> Store {
     super::open(disk, SMALL).0
-}
-
-/// Cleans in a place where that may block.
-async fn clean(store: Store, now_ms: i64) -> (Store, Cleaned) {
-    let cleaned = tokio::task::spawn_blocking(move || {
-        let cleaned = store.clean(now_ms).unwrap();
-        (store, cleaned)
-    });
-    cleaned.await.unwrap()
-}
-
-const HOUR_MS: i64 = 3_600_000;
-
-/// Notes that what is full now is so since hour 0, and cleans when that is two hours ago.
-async fn clean_later(store: Store) -> (Store, Cleaned) {
-    let (store, _) = clean(store, 0).await;
-    clean(store, 2 * HOUR_MS).await
 }
 
 #[tokio::test]
@@ -36,8 +18,11 @@ async fn old_segments_go_with_their_queue_and_index_files() {
         assert_eq!(store.clean(now_ms).unwrap(), Cleaned::default(), "none is an hour old");
     }
     let before = ["commitlog", "consumequeue", "index"].map(|name| disk.files(name).len());
-    let (store, cleaned) = clean(store, HOUR_MS + 6).await;
-    assert_eq!(cleaned.expired, before[0] - 1, "all but the one that is written");
+    assert_eq!(
+        clean(&store, HOUR_MS + 6).expired,
+        before[0] - 1,
+        "all but the one that is written"
+    );
     let after = ["commitlog", "consumequeue", "index"].map(|name| disk.files(name).len());
     assert_eq!(after[0], 1);
     assert!(after[1] < before[1] / 2 && after[2] < before[2] / 2, "{before:?} {after:?}");
@@ -74,18 +59,15 @@ async fn old_segments_go_with_their_queue_and_index_files() {
 async fn the_age_of_a_segment_goes_on_after_a_restart_and_never_jumps() {
     let (disk, store) = filled(SMALL, 100).await;
     let full = disk.files("commitlog").len() - 1;
-    let (store, _) = clean(store, 7 * HOUR_MS).await;
+    clean(&store, 7 * HOUR_MS);
     store.close();
     let later = disk.copy();
-    let (_store, cleaned) = clean(open(&later), 8 * HOUR_MS + 1).await;
-    assert_eq!(cleaned.expired, full);
+    assert_eq!(clean(&open(&later), 8 * HOUR_MS + 1).expired, full);
     // The time is counted anew: nothing is older than the count.
-    let (store, cleaned) = clean(open(&disk), 1).await;
-    assert_eq!(cleaned.expired, 0);
-    let (store, cleaned) = clean(store, HOUR_MS).await;
-    assert_eq!(cleaned.expired, 0);
-    let (_store, cleaned) = clean(store, HOUR_MS + 2).await;
-    assert_eq!(cleaned.expired, full);
+    let store = open(&disk);
+    assert_eq!(clean(&store, 1).expired, 0);
+    assert_eq!(clean(&store, HOUR_MS).expired, 0);
+    assert_eq!(clean(&store, HOUR_MS + 2).expired, full);
 }
 
 #[tokio::test]
@@ -94,7 +76,7 @@ async fn a_queue_whose_messages_have_all_gone_goes_on_where_it_was() {
     send(&store, [0; 5]).await;
     let only_the_other_topic = (1..200).step_by(2);
     send(&store, only_the_other_topic.clone()).await;
-    let (store, _) = clean_later(store).await;
+    clean_later(&store);
     let check = |store: &Store| {
         let bounds = store.reader().bounds("Topic0", 0);
         assert_eq!((bounds.min_offset, bounds.max_offset), (5, 5));
@@ -104,7 +86,7 @@ async fn a_queue_whose_messages_have_all_gone_goes_on_where_it_was() {
     check(&store);
     // Twice, so that the record of its end would have gone itself.
     send(&store, only_the_other_topic).await;
-    let (store, _) = clean_later(store).await;
+    clean_later(&store);
     check(&store);
     store.close();
     for disk in [log_alone(&disk), disk] {
@@ -119,7 +101,7 @@ async fn a_queue_whose_messages_have_all_gone_goes_on_where_it_was() {
 async fn a_segment_that_a_crash_left_behind_goes_with_the_next() {
     let (disk, store) = filled(SMALL, 60).await;
     let before = disk.copy();
-    let (store, _) = clean_later(store).await;
+    clean_later(&store);
     store.close();
     let left = before.files("commitlog")[0].1;
     let mut content = vec![0; SMALL.segment_bytes as usize];
@@ -128,8 +110,7 @@ async fn a_segment_that_a_crash_left_behind_goes_with_the_next() {
     again.write_all_at(&content, 0).unwrap();
     let store = open(&disk);
     assert_eq!(disk.files("commitlog")[0].1, left, "it is there again");
-    let (_store, cleaned) = clean(store, 0).await;
-    assert_eq!(cleaned.expired, 1);
+    assert_eq!(clean(&store, 0).expired, 1);
     assert!(disk.files("commitlog")[0].1 > left);
 }
 
@@ -139,19 +120,18 @@ async fn a_filling_disk_takes_the_oldest_segments_and_then_refuses() {
     let segments = disk.files("commitlog").len();
     assert!(segments > 11);
     disk.state().used_ratio = 0.86;
-    let (store, cleaned) = clean(store, 0).await;
+    let cleaned = clean(&store, 0);
     assert_eq!((cleaned.expired, cleaned.forced, cleaned.refusing), (0, 10, false));
     send(&store, 200..201).await;
 
     disk.state().used_ratio = 0.95;
-    let (store, cleaned) = clean(store, 0).await;
-    assert!(cleaned.refusing);
+    assert!(clean(&store, 0).refusing);
     let error = store.append(vec![message(1)]).map(drop).unwrap_err();
     assert!(matches!(error, StoreError::DiskUsed { .. }) && error.is_definite(), "{error}");
     assert!(error.to_string().contains("95% of the broker's disk"), "{error}");
 
     disk.state().used_ratio = 0.5;
-    let (store, cleaned) = clean(store, 0).await;
+    let cleaned = clean(&store, 0);
     assert_eq!((cleaned.forced, cleaned.refusing), (0, false));
     send(&store, 201..202).await;
 }
@@ -169,6 +149,6 @@ async fn a_reader_meets_old_messages_going() {
             }
         }
     });
-    let (_store, _) = clean_later(store).await;
+    clean_later(&store);
     reading.await.unwrap();
 }
