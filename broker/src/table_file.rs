@@ -132,12 +132,12 @@ impl<T: Table> TableFile<T> {
         prepare: impl FnOnce(&mut T) -> bool,
     ) -> io::Result<Self> {
         let mut table: T = read(&path, what)?;
-        take_changes(&mut table, &changes_of(&path))?;
+        let changes_bytes = take_changes(&mut table, &changes_of(&path))?;
         if prepare(&mut table) {
             write(&path, &table)?;
         }
         let seen = Arc::new(RwLock::new(Arc::new(table.clone())));
-        let written = Written { table, path, changes: None, changes_bytes: 0, whole_bytes: 0 };
+        let written = Written { table, path, changes: None, changes_bytes, whole_bytes: 0 };
         Ok(Self { what, seen, written: Arc::new(Mutex::new(written)) })
     }
 
@@ -275,8 +275,8 @@ fn begin_changes(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Brings a table up to date with the changes that were made since it was written.
-fn take_changes<T: Table>(table: &mut T, path: &Path) -> io::Result<()> {
+/// Brings a table up to date with the changes that were made since it was written. Returns their size in bytes.
+fn take_changes<T: Table>(table: &mut T, path: &Path) -> io::Result<u64> {
     let bytes = durable::if_found(std::fs::read(path))?.unwrap_or_default();
     let mut torn = None;
     for (number, line) in (1..).zip(bytes.split_inclusive(|byte| *byte == b'\n')) {
@@ -300,7 +300,7 @@ fn take_changes<T: Table>(table: &mut T, path: &Path) -> io::Result<()> {
     if torn.is_some() {
         tracing::warn!(path = %path.display(), "ignored a torn change, which nobody was told of");
     }
-    Ok(())
+    Ok(bytes.len() as u64)
 }
 
 /// Reads a table; the empty one if there is no file.

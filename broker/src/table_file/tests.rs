@@ -114,3 +114,15 @@ async fn what_was_not_decided_or_not_written_changes_nothing() {
     assert_eq!(open(&path).unwrap().get(), file.get());
     assert_eq!(file.get().of.len(), 3);
 }
+
+#[tokio::test]
+async fn a_stop_writes_the_changes_that_a_crashed_process_has_left() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("numbers.json");
+    let crashed = open(&path).unwrap();
+    crashed.set("a", Some(1)).await.unwrap();
+    crashed.set("b", Some(2)).await.unwrap();
+    let next = open(&path).unwrap();
+    tokio::task::spawn_blocking(move || next.finish()).await.unwrap();
+    assert_eq!(read::<Numbers>(&path, "").unwrap(), *crashed.get());
+}
