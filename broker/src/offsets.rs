@@ -162,6 +162,9 @@ impl Offsets {
                 *known = offset;
             }
             None if state.count >= OFFSETS_MAX => {
+                if queues.is_empty() {
+                    state.table.offset_table.remove(&key(topic, group));
+                }
                 let text = format!("the offset is not taken: there are {OFFSETS_MAX}, the limit");
                 return Err(Refused::system(text));
             }
@@ -317,5 +320,13 @@ mod tests {
         offsets.flushed().await.unwrap();
         task.abort();
         assert_eq!(Offsets::open(inner.join("offsets.json")).unwrap().get("g", "T", 0), Some(5));
+    }
+
+    #[test]
+    fn an_offset_beyond_the_limit_leaves_nothing_in_the_table() {
+        let offsets = Offsets::open(tempfile::tempdir().unwrap().path().join("none")).unwrap();
+        (0..OFFSETS_MAX as i32).for_each(|queue_id| offsets.commit("g", "T", queue_id, 1).unwrap());
+        offsets.commit("h", "T", 0, 1).unwrap_err();
+        assert_eq!(offsets.of_group("h"), BTreeMap::new());
     }
 }
