@@ -38,6 +38,7 @@ mod durable;
 mod groups;
 mod held;
 mod locks;
+mod memory;
 mod metrics;
 mod name_cluster;
 mod name_replicas;

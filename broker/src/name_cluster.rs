@@ -18,7 +18,7 @@ use signpost_client::types::{PENDING_TOPICS, TopicTodo, TopicTodos};
 use signpost_client::{Client, LeaseStatus, ReadMode};
 use signpost_remoting::body::QueueRef;
 use signpost_remoting::response;
-use tokio::sync::{Mutex as AsyncMutex, watch};
+use tokio::sync::{Mutex as AsyncMutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::refused::Refused;
@@ -38,8 +38,9 @@ const NOT_REGISTERED: u64 = 0;
 /// This equals no epoch, so a broker with this value has not caught up.
 const NEVER: u64 = u64::MAX;
 
-/// The changes of topics that this broker has to make.
-pub(crate) struct PendingTopicChanges {
+/// The changes of topics that this broker has to make. This value holds the catch-up lock, so no other task fetches the
+/// changes until it is dropped.
+pub(crate) struct PendingTopicChanges<'a> {
     /// The id of the name cluster.
     pub(crate) cluster: String,
     /// This is `None` if the name cluster has not answered.
@@ -48,6 +49,8 @@ pub(crate) struct PendingTopicChanges {
     pub(crate) began: Instant,
     /// The registration epoch for which the broker counts as caught up once it has made these changes.
     epoch: u64,
+    /// Held until the changes are made, so that nobody asks for them again meanwhile.
+    _asked_at: MutexGuard<'a, Option<Instant>>,
 }
 
 /// What the name cluster says of a topic.
@@ -193,18 +196,23 @@ impl NameCluster {
 
     /// Asks for the changes of topics that this broker still has to make. If the name cluster does not answer, the broker
     /// counts as caught up only if it holds no lease: a broker without contact keeps serving the topics that it knows.
-    /// `asked_at` is the value of `catching_up`, which must stay locked until the changes are made.
-    pub(crate) async fn fetch_pending_changes(
+    pub(crate) async fn fetch_pending_changes<'a>(
         &self,
-        asked_at: &mut Option<Instant>,
-    ) -> PendingTopicChanges {
+        mut asked_at: MutexGuard<'a, Option<Instant>>,
+    ) -> PendingTopicChanges<'a> {
         let began = *asked_at.insert(Instant::now());
         let epoch = self.epoch();
         let asked = self.client.kv_namespace(PENDING_TOPICS, ReadMode::Linearizable).await;
         let Ok(answer) = asked else {
             let epoch =
                 if self.holds_lease() { self.caught_up_in.load(Ordering::Acquire) } else { epoch };
-            return PendingTopicChanges { cluster: String::new(), by_topic: None, began, epoch };
+            return PendingTopicChanges {
+                cluster: String::new(),
+                by_topic: None,
+                began,
+                epoch,
+                _asked_at: asked_at,
+            };
         };
         let rows = answer.value.unwrap_or_default().values.into_iter();
         let todo = |(topic, text): (String, String)| {
@@ -218,11 +226,12 @@ impl NameCluster {
             // This answer never makes an unregistered broker count as caught up, because its registration may be under way,
             // and a topic may be deleted after this answer but before the registration arrives.
             epoch: if epoch == NOT_REGISTERED { NEVER } else { epoch },
+            _asked_at: asked_at,
         }
     }
 
     /// Records that the broker has caught up. Changes that failed are retried later.
-    pub(crate) fn caught_up(&self, changes: PendingTopicChanges) {
+    pub(crate) fn caught_up(&self, changes: PendingTopicChanges<'_>) {
         self.caught_up_in.store(changes.epoch, Ordering::Release);
     }
 

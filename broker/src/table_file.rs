@@ -161,9 +161,9 @@ impl<T: Table> TableFile<T> {
         self.change(name, |_| Ok(entry), |_| ()).await.map(drop)
     }
 
-    /// Sets an entry to what `decide` returns, which sees the table after all earlier changes, and returns it. If that
-    /// changes anything, `then` is called before the next change begins. Once it is decided, all this happens even if the
-    /// caller stops waiting.
+    /// Sets an entry to what `decide` returns, and returns that; `None` removes the entry. `decide` sees the table after all
+    /// earlier changes. If anything changes, `then` is called before the next change begins. Once it is decided, all this
+    /// happens even if the caller stops waiting.
     pub(crate) async fn change(
         &self,
         name: &str,

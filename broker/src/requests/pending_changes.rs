@@ -38,10 +38,11 @@ impl Service {
                 }
             }
             let asking = async {
-                let mut asked_at = self.name_cluster.catching_up.lock().await;
-                (self.name_cluster.fetch_pending_changes(&mut asked_at).await, asked_at)
+                self.name_cluster
+                    .fetch_pending_changes(self.name_cluster.catching_up.lock().await)
+                    .await
             };
-            let Some((pending, _locked)) = stop.run_until_cancelled(asking).await else { return };
+            let Some(pending) = stop.run_until_cancelled(asking).await else { return };
             self.make_all_changes(pending).await;
         }
     }
@@ -55,13 +56,13 @@ impl Service {
         // If the broker gets a new epoch during the first attempt, it must ask once more.
         for _ in 0..2 {
             let came = Instant::now();
-            let mut last_begun = self.name_cluster.catching_up.lock().await;
+            let last_begun = self.name_cluster.catching_up.lock().await;
             // All sends that wait share the next request.
             if self.name_cluster.may_have_missed_changes()
                 && last_begun.is_none_or(|begun| begun < came)
             {
-                let pending = self.name_cluster.fetch_pending_changes(&mut last_begun).await;
-                self.make_all_changes(pending).await;
+                self.make_all_changes(self.name_cluster.fetch_pending_changes(last_begun).await)
+                    .await;
             }
             if !(self.name_cluster.may_have_missed_changes() && self.name_cluster.holds_lease()) {
                 return Ok(());
@@ -71,7 +72,7 @@ impl Service {
         Err(Refused::new(response::SERVICE_NOT_AVAILABLE, text))
     }
 
-    async fn make_all_changes(&self, mut pending: PendingTopicChanges) {
+    async fn make_all_changes(&self, mut pending: PendingTopicChanges<'_>) {
         self.abandon_unlisted_deletions(&pending).await;
         for (topic, todo) in pending.by_topic.take().unwrap_or_default() {
             if let Err(refused) = self.make_changes(&pending.cluster, &topic, todo).await {
@@ -84,7 +85,7 @@ impl Service {
 
     /// Lets a topic take messages again if the name cluster no longer wants its failed deletion. In a group, another member
     /// may have deleted the topic.
-    async fn abandon_unlisted_deletions(&self, pending: &PendingTopicChanges) {
+    async fn abandon_unlisted_deletions(&self, pending: &PendingTopicChanges<'_>) {
         let Some(listed) = &pending.by_topic else { return };
         let is_listed = |topic: &str| listed.get(topic).is_some_and(|todo| todo.delete.is_some());
         // The lock may be held for long, while a change waits for the slaves.

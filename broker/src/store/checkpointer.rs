@@ -29,10 +29,10 @@ pub(super) enum Task {
 type CheckpointerWork = Box<dyn FnOnce(&mut Checkpointer) -> Result<(), StoreError> + Send>;
 
 /// A task, and where its outcome goes if a thread waits for it.
-pub(super) type Order = (Task, Option<SyncSender<Result<(), StoreError>>>);
+pub(super) type TaskRequest = (Task, Option<SyncSender<Result<(), StoreError>>>);
 
 /// Asks the checkpointer for something, and waits until it is done.
-pub(super) fn ask(checkpointer: &Sender<Order>, task: Task) -> Result<(), StoreError> {
+pub(super) fn ask(checkpointer: &Sender<TaskRequest>, task: Task) -> Result<(), StoreError> {
     let (done, outcome) = mpsc::sync_channel(1);
     checkpointer.send((task, Some(done))).map_err(|_| StoreError::Closed)?;
     outcome.recv().map_err(|_| StoreError::Closed)?
@@ -49,7 +49,7 @@ pub(super) struct Checkpointer {
 
 impl Checkpointer {
     /// Works until all senders of tasks are dropped.
-    pub(super) fn run(mut self, tasks: &Receiver<Order>, checkpoint_every: Duration) {
+    pub(super) fn run(mut self, tasks: &Receiver<TaskRequest>, checkpoint_every: Duration) {
         // Other tasks do not put the next checkpoint off, or steady load would prevent it for ever.
         let (mut since, mut wait) = (Instant::now(), checkpoint_every);
         loop {

@@ -31,10 +31,16 @@ pub(super) trait Disk: Send + Sync + 'static {
     /// Names of the directories in a directory; none if there is no such directory.
     fn directories(&self, directory: &str) -> io::Result<Vec<String>>;
     /// Opens an existing numbered file.
-    fn open(&self, directory: &str, start: u64) -> io::Result<Handle>;
+    fn open(&self, directory: &str, start: u64) -> io::Result<FileHandle>;
     /// Creates a numbered file of this many zeros, with the directories that it needs. It still exists after a crash.
     /// It replaces a file whose creation was interrupted.
-    fn create(&self, directory: &str, start: u64, bytes: u64, space: Space) -> io::Result<Handle>;
+    fn create(
+        &self,
+        directory: &str,
+        start: u64,
+        bytes: u64,
+        space: Space,
+    ) -> io::Result<FileHandle>;
     /// Removes a numbered file, if it exists. It does not come back after a crash.
     fn remove(&self, directory: &str, start: u64) -> io::Result<()>;
     /// Removes an empty directory, if it exists.
@@ -49,7 +55,7 @@ pub(super) trait Disk: Send + Sync + 'static {
 }
 
 /// An open file, which threads share.
-pub(super) type Handle = Arc<dyn DiskFile>;
+pub(super) type FileHandle = Arc<dyn DiskFile>;
 
 /// One numbered file.
 pub(super) trait DiskFile: Send + Sync + 'static {
@@ -143,12 +149,18 @@ impl Disk for FileDisk {
         Ok(names)
     }
 
-    fn open(&self, directory: &str, start: u64) -> io::Result<Handle> {
+    fn open(&self, directory: &str, start: u64) -> io::Result<FileHandle> {
         let file = OpenOptions::new().read(true).write(true).open(self.path(directory, start))?;
         Ok(Arc::new(file))
     }
 
-    fn create(&self, directory: &str, start: u64, bytes: u64, space: Space) -> io::Result<Handle> {
+    fn create(
+        &self,
+        directory: &str,
+        start: u64,
+        bytes: u64,
+        space: Space,
+    ) -> io::Result<FileHandle> {
         let path = self.path(directory, start);
         let directory = self.root.join(directory);
         durable::create_directory(&directory)?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::disk::{Disk, Handle, Space};
+use super::disk::{Disk, FileHandle, Space};
 use crate::durable::if_found;
 
 /// Files that are open at once.
@@ -21,7 +21,7 @@ pub(super) struct OpenFiles {
 #[derive(Default)]
 struct Open {
     /// Each file and the number of its last use, by directory and start.
-    files: HashMap<String, BTreeMap<u64, (Handle, u64)>>,
+    files: HashMap<String, BTreeMap<u64, (FileHandle, u64)>>,
     count: usize,
     /// How often a file has been asked for.
     uses: u64,
@@ -33,7 +33,7 @@ impl OpenFiles {
     }
 
     /// A numbered file, which must be there.
-    pub(super) fn get(&self, directory: &str, start: u64) -> io::Result<Handle> {
+    pub(super) fn get(&self, directory: &str, start: u64) -> io::Result<FileHandle> {
         let mut open = self.open.lock();
         open.uses += 1;
         let this_use = open.uses;
@@ -49,7 +49,7 @@ impl OpenFiles {
     }
 
     /// Makes a numbered file.
-    pub(super) fn create(&self, directory: &str, start: u64, bytes: u64) -> io::Result<Handle> {
+    pub(super) fn create(&self, directory: &str, start: u64, bytes: u64) -> io::Result<FileHandle> {
         let file = self.disk.create(directory, start, bytes, Space::Sparse)?;
         self.open.lock().put(directory, start, file.clone());
         Ok(file)
@@ -77,7 +77,7 @@ impl OpenFiles {
 }
 
 impl Open {
-    fn put(&mut self, directory: &str, start: u64, file: Handle) {
+    fn put(&mut self, directory: &str, start: u64, file: FileHandle) {
         if self.count >= OPEN_MAX {
             self.close_oldest();
         }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::StoreError;
-use super::disk::Handle;
+use super::disk::FileHandle;
 
 /// When an append is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,19 +59,19 @@ pub(super) struct SyncProgress {
 }
 
 struct SyncProgressState {
-    file: Handle,
+    file: FileHandle,
     written: u64,
     synced: u64,
 }
 
 impl SyncProgress {
     /// A log that is synced up to this offset, which is in this file.
-    pub(super) fn new(file: Handle, synced: u64, failure: FatalError) -> Self {
+    pub(super) fn new(file: FileHandle, synced: u64, failure: FatalError) -> Self {
         Self { state: Mutex::new(SyncProgressState { file, written: synced, synced }), failure }
     }
 
     /// The log continues in another file. Everything before it is synced.
-    pub(super) fn continue_in(&self, file: Handle, start: u64) {
+    pub(super) fn continue_in(&self, file: FileHandle, start: u64) {
         *self.state.lock() = SyncProgressState { file, written: start, synced: start };
     }
 

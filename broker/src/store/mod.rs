@@ -71,7 +71,7 @@ use signpost_remoting::message::StoredMessage;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use append::{AppendRequest, PendingMessages};
-use checkpointer::{Order, Task};
+use checkpointer::{Task, TaskRequest};
 use error::io_error;
 use flush::FatalError;
 use read::Reader;
@@ -102,7 +102,7 @@ pub struct Store {
     options: StoreOptions,
     failure: FatalError,
     reader: Reader,
-    checkpointer: Sender<Order>,
+    checkpointer: Sender<TaskRequest>,
     writer_thread: JoinHandle<()>,
     checkpointer_thread: JoinHandle<()>,
     /// The thread that syncs the log with asynchronous flush. It ends when this channel's sender is dropped.

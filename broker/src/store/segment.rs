@@ -5,7 +5,7 @@ use std::io;
 
 use bytes::{BufMut, BytesMut};
 
-use super::disk::{Disk, Handle, Space};
+use super::disk::{Disk, FileHandle, Space};
 use super::own::MARK_BYTES;
 use super::{LOG_DIRECTORY, MAX_APPEND_BYTES, StoreError, io_error};
 
@@ -24,7 +24,7 @@ pub(super) struct Segment {
     pub(super) start: u64,
     /// Its size in bytes.
     pub(super) bytes: u64,
-    pub(super) file: Handle,
+    pub(super) file: FileHandle,
 }
 
 impl Segment {

@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::append::AppendRequest;
-use super::checkpointer::{self, Order, Task};
+use super::checkpointer::{self, Task, TaskRequest};
 use super::derived::Derived;
 use super::disk::Disk;
 use super::flush::{FatalError, Flush, SyncProgress};
@@ -49,7 +49,7 @@ pub(super) struct Writer {
     pub(super) end: u64,
     pub(super) log: Arc<SyncProgress>,
     pub(super) derived: Arc<Derived>,
-    pub(super) checkpointer: Sender<Order>,
+    pub(super) checkpointer: Sender<TaskRequest>,
     pub(super) on_message: Vec<OnMessage>,
     pub(super) failure: FatalError,
     pub(super) batch: OpenBatch,

@@ -86,6 +86,9 @@ impl FakeLog {
 
 impl Log for FakeLog {
     fn propose(&self, command: RouteCommand, deadline: Instant) -> ProposeFuture<'_> {
+        if self.held() >= self.proposals_max {
+            return Box::pin(async { Err(ProposeError::Overloaded) });
+        }
         let proposed = self.propose_until_known(command);
         let late = |_| Err(ProposeError::Unknown);
         Box::pin(async move { timeout_at(deadline, proposed).await.unwrap_or_else(late) })

@@ -90,6 +90,8 @@ pub struct FakeLog {
     state: Mutex<State>,
     status: watch::Sender<Status>,
     changed: Notify,
+    /// With so many held proposals, further ones with a deadline are refused, as by the real log.
+    proposals_max: usize,
 }
 
 impl FakeLog {
@@ -124,6 +126,7 @@ impl FakeLog {
             }),
             status: watch::Sender::new(status),
             changed: Notify::new(),
+            proposals_max: config.limits.proposals_in_flight,
         });
         // The first entry of an initialized cluster is its membership.
         log.append_blank();

@@ -216,7 +216,11 @@ impl Disk for SledDisk {
 
     fn sync(&self) -> DiskFuture<()> {
         let rows = Arc::clone(&self.rows);
-        Box::pin(async { spawn_blocking(move || SledDiskRows::write_out(&rows)?.sync()).await? })
+        Box::pin(async {
+            spawn_blocking(move || SledDiskRows::write_out(&rows)?.sync())
+                .await
+                .map_err(io::Error::other)?
+        })
     }
 
     fn is_behind(&self) -> bool {
@@ -234,7 +238,9 @@ impl Disk for SledDisk {
 
     fn sync_mark(&self) -> DiskFuture<()> {
         let file = self.mark.file();
-        Box::pin(async { spawn_blocking(move || file.sync_data()).await? })
+        Box::pin(async {
+            spawn_blocking(move || file.sync_data()).await.map_err(io::Error::other)?
+        })
     }
 
     fn size_bytes(&self) -> u64 {

@@ -5,7 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use super::super::disk::{Disk, DiskFile, Handle, Space};
+use super::super::disk::{Disk, DiskFile, FileHandle, Space};
 
 /// What a power cut keeps or loses as a whole.
 const SECTOR_BYTES: usize = 64;
@@ -102,7 +102,7 @@ impl SimDisk {
         (state.operations_left, state.room_bytes, state.sync_fails) = (None, None, false);
     }
 
-    fn file(&self, directory: &str, inode: usize) -> Handle {
+    fn file(&self, directory: &str, inode: usize) -> FileHandle {
         Arc::new(SimFile { disk: self.clone(), inode, directory: directory.to_owned() })
     }
 }
@@ -155,12 +155,18 @@ impl Disk for SimDisk {
         Ok(names.into_iter().map(str::to_owned).collect())
     }
 
-    fn open(&self, directory: &str, start: u64) -> io::Result<Handle> {
+    fn open(&self, directory: &str, start: u64) -> io::Result<FileHandle> {
         let inode = self.state().names.get(&name(directory, start)).copied();
         Ok(self.file(directory, inode.ok_or(io::ErrorKind::NotFound)?))
     }
 
-    fn create(&self, directory: &str, start: u64, bytes: u64, space: Space) -> io::Result<Handle> {
+    fn create(
+        &self,
+        directory: &str,
+        start: u64,
+        bytes: u64,
+        space: Space,
+    ) -> io::Result<FileHandle> {
         let mut state = self.state();
         if space == Space::Reserved && state.room_bytes.is_some() {
             return Err(io::ErrorKind::StorageFull.into());
