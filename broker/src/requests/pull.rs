@@ -59,7 +59,8 @@ impl Service {
         let mut pull = self.check_pull(&header).await?;
         let mut batch = self.read(&mut pull).await?;
         let commits = header.has(sys_flag::COMMIT_OFFSET) && header.has(sys_flag::SUSPEND);
-        if commits && !pull.is_reset {
+        // A negative offset means that the consumer knows none. It must not replace the group's progress.
+        if commits && !pull.is_reset && header.commit_offset >= 0 {
             self.offsets.commit(&pull.group, &pull.topic, pull.queue_id, header.commit_offset)?;
         }
         if let Some(hold) = pull.hold.filter(|_| batch.status == Status::NoneYet) {
