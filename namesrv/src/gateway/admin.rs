@@ -12,15 +12,15 @@ use signpost_remoting::namesrv::{
     AddWritePermResponseHeader, DeleteTopicHeader, RegisterTopicHeader,
     WipeWritePermResponseHeader, WritePermHeader,
 };
-use signpost_remoting::{Connection, RemotingCommand, Reply, request as code, response};
+use signpost_remoting::{RemotingCommand, Reply, request as code, response};
 
+use super::handlers::Admitted;
 use super::writing::until_led;
 use super::{Handled, Shared, check_length, done};
 use crate::answers::TopicChange;
 use crate::errors::{Missing, ServiceError};
 use crate::reads::{Consistency, ReadOptions};
 use crate::routes::command::QueueConfig;
-use crate::service::caller::AdmittedCaller;
 use crate::topics::is_listed_by_embedded;
 
 /// The longest topic name in bytes, as in the HTTP API.
@@ -32,10 +32,8 @@ const QUEUES_MAX: u32 = 65_535;
 /// broker has, also if they had this permission already: tools send the request to every replica, and expect the same
 /// answer from each.
 pub(super) fn set_write_permission(
-    shared: &Arc<Shared>,
-    caller: AdmittedCaller,
-    request: RemotingCommand,
-) -> Reply {
+    Admitted { shared, caller, request, .. }: Admitted<'_>,
+) -> Handled {
     let writable = request.code == code::ADD_WRITE_PERM_OF_BROKER;
     shared.write(move |shared, deadline| async move {
         let topics = match WritePermHeader::from_ext(&request.ext) {
@@ -51,7 +49,7 @@ pub(super) fn set_write_permission(
                     Err(_) => written.changed as usize,
                 }
             }
-            // No broker has no name.
+            // The request names no broker.
             Err(_) => 0,
         };
         let topics = i32::try_from(topics).unwrap_or(i32::MAX);
@@ -67,23 +65,15 @@ pub(super) fn set_write_permission(
 ///
 /// The sender has deleted the topic on the brokers that it knew. An embedded broker that still has it is
 /// told here: it registers only once, so its route would not come back by itself.
-pub(super) fn delete_topic(
-    shared: &Arc<Shared>,
-    caller: AdmittedCaller,
-    request: RemotingCommand,
-) -> Reply {
+pub(super) fn delete_topic(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Handled {
     shared.write(move |shared, deadline| async move {
-        let Ok(DeleteTopicHeader { topic, cluster_name }) =
-            DeleteTopicHeader::from_ext(&request.ext)
-        else {
-            return Ok(done());
-        };
+        let Ok(header) = DeleteTopicHeader::from_ext(&request.ext) else { return Ok(done()) };
+        let DeleteTopicHeader { topic, cluster_name } = header;
         let cluster = cluster_name.filter(|cluster| !cluster.is_empty());
         let (consistency, min_index) = (Consistency::Linearizable, None);
+        let read = ReadOptions { consistency, min_index, deadline };
         let delete = || async {
-            let service = &shared.service;
-            let reading =
-                service.reads().read(&ReadOptions { consistency, min_index, deadline }).await?;
+            let reading = shared.service.reads().read(&read).await?;
             if is_listed_by_embedded(&reading.view.tables, &topic, cluster.as_deref()) {
                 match caller.change_topic(topic.clone(), TopicChange::Delete, deadline).await {
                     // Brokers keep system topics.
@@ -99,13 +89,8 @@ pub(super) fn delete_topic(
 }
 
 /// Handles REGISTER_TOPIC_IN_NAMESRV (217). It creates a topic on registered brokers.
-pub(super) fn put_topic(
-    shared: &Arc<Shared>,
-    _: &Connection,
-    caller: AdmittedCaller,
-    request: RemotingCommand,
-) -> Handled {
-    Ok(shared.write(move |_, deadline| async move {
+pub(super) fn put_topic(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Handled {
+    shared.write(move |_, deadline| async move {
         let RegisterTopicHeader { topic } = RegisterTopicHeader::from_ext(&request.ext)?;
         check_length("topic", &topic, TOPIC_BYTES_MAX)?;
         let brokers = queues_of(&request.body)?;
@@ -118,7 +103,7 @@ pub(super) fn put_topic(
             Ok(_) | Err(ServiceError::NotFound(Missing::Broker(_))) => Ok(done()),
             Err(error) => Err(error),
         }
-    }))
+    })
 }
 
 /// The queues that a topic is to have, by broker.
@@ -128,11 +113,8 @@ pub(super) fn queues_of(body: &[u8]) -> Result<BTreeMap<String, QueueConfig>, Se
     }
     let route = TopicRouteData::from_json(body)
         .map_err(|error| ServiceError::invalid("body", format!("a route: {error}")))?;
-    route
-        .queue_datas
-        .into_iter()
-        .map(|queue| Ok((queue.broker_name.clone(), config_of(&queue)?)))
-        .collect()
+    let of_broker = |queue: &QueueData| Ok((queue.broker_name.clone(), config_of(queue)?));
+    route.queue_datas.iter().map(of_broker).collect()
 }
 
 fn config_of(queue: &QueueData) -> Result<QueueConfig, ServiceError> {
@@ -150,15 +132,15 @@ fn config_of(queue: &QueueData) -> Result<QueueConfig, ServiceError> {
 }
 
 /// Refuses UPDATE_NAMESRV_CONFIG (318): whoever may set any property can take the name server over (CVE-2023-37582).
-pub(super) fn update_config() -> RemotingCommand {
+pub(super) fn update_config(_: Admitted<'_>) -> Handled {
     let remark = "the settings of a name server cannot be changed over the wire: change the \
                   options of each replica and restart one after the other";
-    RemotingCommand::error(response::NO_PERMISSION, remark)
+    Ok(Reply::Now(RemotingCommand::error(response::NO_PERMISSION, remark)))
 }
 
 /// Handles GET_NAMESRV_CONFIG (319). It returns the settings that have the same meaning in RocketMQ, under its names.
 /// Paths and everything about the machine are left out.
-pub(super) fn config(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
+pub(super) fn config(shared: &Arc<Shared>, _: RemotingCommand) -> Handled {
     let (service, remoting) = (shared.service.config(), &shared.config);
     let port = remoting.advertise.as_deref().and_then(|address| address.rsplit_once(':'));
     let properties = BTreeMap::from([
@@ -174,5 +156,5 @@ pub(super) fn config(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
         ("supportActingMaster", remoting.support_acting_master.to_string()),
     ]);
     let lines = properties.iter().map(|(name, value)| format!("{name}={value}\n"));
-    Reply::Now(done().with_body(lines.collect::<String>()))
+    Ok(Reply::Now(done().with_body(lines.collect::<String>())))
 }

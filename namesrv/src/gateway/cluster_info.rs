@@ -4,10 +4,11 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::{BrokerData, ClusterInfo, STANDARD_JSON_VERSION, json};
-use signpost_remoting::{RemotingCommand, Reply};
 
-use super::{Shared, done};
+use super::reading::Needed::NoTopic;
+use super::{Handled, Shared, done};
 use crate::mutex::lock;
 use crate::routes::{BrokerRow, KnownBrokers, Name, RouteTables};
 
@@ -22,30 +23,30 @@ struct CachedAnswers {
 }
 
 /// Answers 106, for every version with integer keys without quotes, as stock name servers do.
-pub(super) fn answer(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
-    let is_former = request.version < STANDARD_JSON_VERSION;
-    shared.read_without_topics(move |shared, view| {
-        done().with_body(shared.cluster_info.answer(&view.tables, is_former))
+pub(super) fn answer(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
+    let is_legacy = request.version < STANDARD_JSON_VERSION;
+    shared.read(NoTopic, move |shared, view| {
+        done().with_body(shared.cluster_info.answer(&view.tables, is_legacy))
     })
 }
 
 impl ClusterInfoCache {
     /// Requests that arrive while an answer is written wait for it, which is faster than writing it again.
-    fn answer(&self, tables: &RouteTables, is_former: bool) -> Bytes {
+    fn answer(&self, tables: &RouteTables, is_legacy: bool) -> Bytes {
         let mut written = lock(&self.0);
         let of_now = written.take().filter(|written| tables.has_only(&written.of));
         let written = written.insert(of_now.unwrap_or_else(|| CachedAnswers {
             of: tables.known_brokers(),
             answers: [None, None],
         }));
-        let answer = &mut written.answers[usize::from(is_former)];
-        answer.get_or_insert_with(|| write(tables, is_former).into()).clone()
+        let answer = &mut written.answers[usize::from(is_legacy)];
+        answer.get_or_insert_with(|| write(tables, is_legacy).into()).clone()
     }
 }
 
-fn write(tables: &RouteTables, is_former: bool) -> Vec<u8> {
+fn write(tables: &RouteTables, is_legacy: bool) -> Vec<u8> {
     let broker =
-        |(name, row): (&Name, &Arc<BrokerRow>)| (name.to_string(), group(name, row, is_former));
+        |(name, row): (&Name, &Arc<BrokerRow>)| (name.to_string(), group(name, row, is_legacy));
     let info = ClusterInfo {
         broker_addr_table: tables.brokers().map(broker).collect(),
         cluster_addr_table: tables
@@ -56,7 +57,7 @@ fn write(tables: &RouteTables, is_former: bool) -> Vec<u8> {
     json::legacy(&info)
 }
 
-fn group(name: &Name, row: &BrokerRow, is_former: bool) -> BrokerData {
+fn group(name: &Name, row: &BrokerRow, is_legacy: bool) -> BrokerData {
     let addresses = row.addresses.iter();
     BrokerData {
         broker_addrs: addresses
@@ -65,7 +66,7 @@ fn group(name: &Name, row: &BrokerRow, is_former: bool) -> BrokerData {
         broker_name: name.to_string(),
         cluster: row.cluster.to_string(),
         enable_acting_master: Some(row.enable_acting_master)
-            .filter(|may_act| *may_act || !is_former),
+            .filter(|may_act| *may_act || !is_legacy),
         zone_name: row.zone.as_ref().map(ToString::to_string),
     }
 }
@@ -75,7 +76,7 @@ mod tests {
     use signpost_raft::machine::Machine as _;
 
     use super::*;
-    use crate::fake_log::registration;
+    use crate::fake_log::{put_kv, registration};
     use crate::machine::RouteMachine;
     use crate::routes::command::RouteCommand;
 
@@ -91,14 +92,13 @@ mod tests {
             machine.publish(index);
         };
         // The same memory means that the answer was not written again.
-        let ask = |is_former| cache.answer(&published.load().tables, is_former).as_ptr();
+        let ask = |is_legacy| cache.answer(&published.load().tables, is_legacy).as_ptr();
         let empty = ask(false);
         assert_eq!(ask(false), empty);
         apply(RouteCommand::Register(registration("a", 1, &["T"])));
         let (one, former) = (ask(false), ask(true));
         assert_ne!(one, former);
-        let (namespace, key, value) = ("N".to_owned(), "K".to_owned(), "V".to_owned());
-        apply(RouteCommand::PutKv { namespace, key, value, if_index: None });
+        apply(put_kv("N", "K", "V"));
         assert_eq!((ask(false), ask(true)), (one, former), "no broker has changed");
         apply(RouteCommand::Register(registration("b", 1, &["T"])));
         let text = cache.answer(&published.load().tables, false);

@@ -3,41 +3,39 @@
 //!
 //! Source: RocketMQ 5.3.3 `ControllerRequestProcessor`, `ReplicasInfoManager`, `ReplicasManager`.
 
-mod heartbeat;
-
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::str::FromStr;
+use std::sync::{Arc, LazyLock};
 
+use bytes::Bytes;
 use signpost_remoting::controller::{
     AlterInSyncSetHeader, ApplyBrokerIdHeader, CleanBrokersHeader, ControllerInfoHeader,
     ElectMasterHeader, ElectionBody, GroupMembers, GroupReport, GroupReports, HeaderError,
     InSyncSet, MasterHeader, MemberReport, RegisterToControllerHeader, response as code,
 };
-use signpost_remoting::{Connection, ExtFields, RemotingCommand, Reply, response};
+use signpost_remoting::namesrv::BrokerHeartbeatHeader;
+use signpost_remoting::signature::access_key_of;
+use signpost_remoting::{Connection, ExtFields, Prepared, Ready, RemotingCommand, Reply, response};
 
-use self::heartbeat::{first_beat, member_key};
-pub(super) use self::heartbeat::{heartbeat, is_meant, ready_heartbeat};
+use super::handlers::Admitted;
 use super::registration::{check_address, key_of};
+use super::senders::host_of;
 use super::writing::until_led;
-use super::{Shared, done, failed};
+use super::{Handled, Shared, done, failed};
+use crate::access::{AccessMode, Need};
 use crate::answers::Written;
-use crate::controller::{GroupCall, GroupState, in_sync_body, master_header};
+use crate::controller::{
+    Beat, GroupCall, GroupState, Permission, Progress, RepeatedBeat, in_sync_body, master_header,
+};
 use crate::errors::ServiceError;
 use crate::reads::{Consistency, ReadOptions};
 use crate::routes::command::{BrokerKey, BrokerName, ClusterName};
-use crate::routes::group::{Group, GroupRefusal};
+use crate::routes::group::{Group, GroupRefusal, MEMBER_ID_MAX};
 use crate::service::caller::AdmittedCaller;
 use crate::service::request::Answer;
 
-/// The result of a request that may be wrong in itself.
-pub(super) type Checked = Result<Reply, ServiceError>;
-
 /// Handles CONTROLLER_ALTER_SYNC_STATE_SET (1001).
-pub(super) fn alter_in_sync_set(
-    shared: &Arc<Shared>,
-    caller: AdmittedCaller,
-    request: &RemotingCommand,
-) -> Checked {
+pub(super) fn set_in_sync(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Handled {
     let AlterInSyncSetHeader { broker_name, master_id: master, master_epoch } =
         AlterInSyncSetHeader::from_ext(&request.ext)?;
     let InSyncSet { members, epoch: in_sync_epoch } = serde_json::from_slice(&request.body)
@@ -51,18 +49,14 @@ pub(super) fn alter_in_sync_set(
         GroupRefusal::NotAlive(_) => code::BROKER_NOT_ALIVE,
         _ => code::ALTER_SYNC_STATE_SET_FAILED,
     };
-    Ok(ask_leader(shared, caller, (None, broker_name), call, code_of, |state: GroupState| {
+    ask_leader(shared, caller, (None, broker_name), call, code_of, |state: GroupState| {
         let ext = ExtFields::new().with("newSyncStateSetEpoch", state.group.in_sync_epoch);
         done().with_ext(ext).with_body(in_sync_body(&state.group))
-    }))
+    })
 }
 
 /// Handles CONTROLLER_ELECT_MASTER (1002).
-pub(super) fn elect_master(
-    shared: &Arc<Shared>,
-    caller: AdmittedCaller,
-    request: &RemotingCommand,
-) -> Checked {
+pub(super) fn elect_master(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Handled {
     let header = ElectMasterHeader::from_ext(&request.ext)?;
     let id = header.broker_id.and_then(|id| u64::try_from(id).ok());
     let call = match header.is_designated {
@@ -76,7 +70,7 @@ pub(super) fn elect_master(
         _ => code::ELECT_MASTER_FAILED,
     };
     let group = (Some(header.cluster_name), header.broker_name);
-    Ok(ask_leader(shared, caller, group, call, code_of, |state: GroupState| {
+    ask_leader(shared, caller, group, call, code_of, |state: GroupState| {
         let GroupState { name: broker_name, group, is_elected, .. } = state;
         let broker_addrs =
             group.members.iter().map(|(id, member)| (*id, member.address.clone())).collect();
@@ -91,44 +85,33 @@ pub(super) fn elect_master(
             false => RemotingCommand::error(code::MASTER_STILL_EXIST, "the master stays as it is"),
         };
         answer.with_ext(master_header(&group).to_ext()).with_body(json(&body))
-    }))
+    })
 }
 
 /// Handles CONTROLLER_REGISTER_BROKER (1003). It counts as a heartbeat, because the first real one may arrive after the
 /// broker has asked for a master.
-pub(super) fn register(
-    shared: &Arc<Shared>,
-    connection: &Connection,
-    caller: AdmittedCaller,
-    request: &RemotingCommand,
-) -> Checked {
+pub(super) fn register(Admitted { shared, connection, caller, request }: Admitted<'_>) -> Handled {
     let header = RegisterToControllerHeader::from_ext(&request.ext)?;
     let key = member_key(&header.cluster_name, &header.broker_name, header.broker_id)?;
     let beat = first_beat(shared, connection, &key, header.broker_address)?;
     let call = GroupCall::Register { id: key.id, address: beat.address.clone() };
     shared.service.controller.hear(connection.id(), &key.name, beat);
     let group = (Some(key.cluster), key.name);
-    Ok(ask_leader(
-        shared,
-        caller,
-        group,
-        call,
-        |_| code::BROKER_ID_INVALID,
-        |state: GroupState| {
-            let ext = match state.why_no_master() {
-                None => master_header(&state.group).to_ext(),
-                Some(_) => ExtFields::new(),
-            };
-            let ext = ext.with("clusterName", &state.group.cluster).with("brokerName", &state.name);
-            done().with_ext(ext).with_body(in_sync_body(&state.group))
-        },
-    ))
+    let code_of = |_: &GroupRefusal| code::BROKER_ID_INVALID;
+    ask_leader(shared, caller, group, call, code_of, |state: GroupState| {
+        let ext = match state.why_no_master() {
+            None => master_header(&state.group).to_ext(),
+            Some(_) => ExtFields::new(),
+        };
+        let ext = ext.with("clusterName", &state.group.cluster).with("brokerName", &state.name);
+        done().with_ext(ext).with_body(in_sync_body(&state.group))
+    })
 }
 
 /// Handles CONTROLLER_GET_REPLICA_INFO (1004).
-pub(super) fn replica_info(shared: &Arc<Shared>, request: &RemotingCommand) -> Checked {
+pub(super) fn replica_info(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
     let name = request.ext.get("brokerName").ok_or(HeaderError::Missing("brokerName"))?.to_owned();
-    Ok(read_group(shared, name.clone(), move |group| match group {
+    read_group(shared, name.clone(), move |group| match group {
         Some(group) => {
             let header = MasterHeader { in_sync_epoch: None, ..master_header(group) };
             done().with_ext(header.to_ext()).with_body(in_sync_body(group))
@@ -137,11 +120,11 @@ pub(super) fn replica_info(shared: &Arc<Shared>, request: &RemotingCommand) -> C
             let error = ServiceError::Group { name, why: GroupRefusal::UnknownGroup };
             RemotingCommand::error(code::BROKER_METADATA_NOT_EXIST, error.remark())
         }
-    }))
+    })
 }
 
 /// Handles CONTROLLER_GET_METADATA_INFO (1005).
-pub(super) fn controller_info(shared: &Shared) -> Reply {
+pub(super) fn controller_info(shared: &Arc<Shared>, _: RemotingCommand) -> Handled {
     let status = shared.service.status();
     let reachable = || status.members.iter().filter(|member| !member.remoting.is_empty());
     let leader = reachable().find(|member| Some(member.id) == status.leader && !status.removed);
@@ -152,21 +135,21 @@ pub(super) fn controller_info(shared: &Shared) -> Reply {
         is_leader: Some(status.leader == Some(status.node_id)),
         peers: reachable().map(|member| format!("{}:{};", member.id, member.remoting)).collect(),
     };
-    Reply::Now(done().with_ext(header.to_ext()))
+    Ok(Reply::Now(done().with_ext(header.to_ext())))
 }
 
 /// Handles CONTROLLER_GET_SYNC_STATE_DATA (1006).
-pub(super) fn in_sync_data(shared: &Arc<Shared>, request: &RemotingCommand) -> Checked {
+pub(super) fn in_sync_data(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
     let names: BTreeSet<BrokerName> = serde_json::from_slice(&request.body).map_err(|error| {
         ServiceError::invalid("body", format!("a list of broker names: {error}"))
     })?;
-    Ok(shared.write(|shared, deadline| async move {
+    shared.write(|shared, deadline| async move {
         let states =
             until_led(deadline, || shared.service.group_states(Some(names.clone()), deadline));
         let reports =
             states.await?.into_iter().map(|state| (state.name.clone(), report_of(&state)));
         Ok(done().with_body(json(&GroupReports { replicas_info_table: reports.collect() })))
-    }))
+    })
 }
 
 fn report_of(GroupState { name, group, evidence, .. }: &GroupState) -> GroupReport {
@@ -189,24 +172,20 @@ fn report_of(GroupState { name, group, evidence, .. }: &GroupState) -> GroupRepo
 }
 
 /// Handles UPDATE_CONTROLLER_CONFIG (1009).
-pub(super) fn update_config() -> Reply {
+pub(super) fn update_config(_: Admitted<'_>) -> Handled {
     let remark = "Signpost's controller has no settings that can be changed; `signpost groups` manages the groups";
-    Reply::Now(RemotingCommand::error(response::NO_PERMISSION, remark))
+    Ok(Reply::Now(RemotingCommand::error(response::NO_PERMISSION, remark)))
 }
 
 /// Handles GET_CONTROLLER_CONFIG (1010). It returns how this controller behaves, in the words of RocketMQ's settings.
-pub(super) fn config() -> Reply {
+pub(super) fn config(_: &Arc<Shared>, _: RemotingCommand) -> Handled {
     let lines =
         "controllerType=Signpost\nenableElectUncleanMaster=false\nnotifyBrokerRoleChanged=true\n";
-    Reply::Now(done().with_body(lines))
+    Ok(Reply::Now(done().with_body(lines)))
 }
 
 /// Handles CLEAN_BROKER_DATA (1011).
-pub(super) fn clean(
-    shared: &Arc<Shared>,
-    caller: AdmittedCaller,
-    request: &RemotingCommand,
-) -> Checked {
+pub(super) fn clean(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Handled {
     let header = CleanBrokersHeader::from_ext(&request.ext)?;
     let ids = header.broker_ids.filter(|ids| !ids.trim().is_empty());
     let ids =
@@ -217,25 +196,21 @@ pub(super) fn clean(
     })?;
     let call = GroupCall::Clean { ids, force: header.even_if_alive };
     let code_of = |_: &GroupRefusal| code::INVALID_CLEAN_BROKER_METADATA;
-    Ok(ask_leader(shared, caller, (None, header.broker_name), call, code_of, |_: Written| done()))
+    ask_leader(shared, caller, (None, header.broker_name), call, code_of, |_: Written| done())
 }
 
 /// Handles CONTROLLER_GET_NEXT_BROKER_ID (1012).
-pub(super) fn next_id(shared: &Arc<Shared>, request: &RemotingCommand) -> Checked {
+pub(super) fn next_id(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
     let field = |name| request.ext.get(name).ok_or(HeaderError::Missing(name));
     let BrokerKey { cluster, name, .. } = key_of(field("clusterName")?, field("brokerName")?, 0)?;
-    Ok(read_group(shared, name.clone(), move |group| {
+    read_group(shared, name.clone(), move |group| {
         let ext = ExtFields::new().with("clusterName", cluster).with("brokerName", name);
         done().with_ext(ext.with("nextBrokerId", group.map_or(1, |group| group.next_id)))
-    }))
+    })
 }
 
 /// Handles CONTROLLER_APPLY_BROKER_ID (1013).
-pub(super) fn apply_id(
-    shared: &Arc<Shared>,
-    caller: AdmittedCaller,
-    request: &RemotingCommand,
-) -> Checked {
+pub(super) fn apply_id(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Handled {
     let header = ApplyBrokerIdHeader::from_ext(&request.ext)?;
     let BrokerKey { cluster, name, id } =
         member_key(&header.cluster_name, &header.broker_name, header.broker_id)?;
@@ -243,14 +218,8 @@ pub(super) fn apply_id(
     let answer =
         done().with_ext(ExtFields::new().with("clusterName", &cluster).with("brokerName", &name));
     let call = GroupCall::ClaimId { id, check_code: header.check_code };
-    Ok(ask_leader(
-        shared,
-        caller,
-        (Some(cluster), name),
-        call,
-        |_| code::BROKER_ID_INVALID,
-        |_: Written| answer,
-    ))
+    let code_of = |_: &GroupRefusal| code::BROKER_ID_INVALID;
+    ask_leader(shared, caller, (Some(cluster), name), call, code_of, |_: Written| answer)
 }
 
 /// Has the leader make a call. `code_of` gives the response code of a refusal, which depends on the request.
@@ -261,19 +230,16 @@ fn ask_leader<T: TryFrom<Answer, Error = Answer> + Send>(
     call: GroupCall,
     code_of: fn(&GroupRefusal) -> i32,
     answer: impl FnOnce(T) -> RemotingCommand + Send + 'static,
-) -> Reply {
+) -> Handled {
     shared.write(move |_, deadline| async move {
-        let called =
-            until_led(deadline, || caller.call_group(group.clone(), call.clone(), deadline)).await;
-        Ok(called.map_or_else(
-            |error| match &error {
-                ServiceError::Group { why, .. } => {
-                    RemotingCommand::error(code_of(why), error.remark())
-                }
-                _ => unanswered(&error),
-            },
-            answer,
-        ))
+        let attempt = || caller.call_group(group.clone(), call.clone(), deadline);
+        Ok(match until_led(deadline, attempt).await {
+            Ok(outcome) => answer(outcome),
+            Err(ref error @ ServiceError::Group { ref why, .. }) => {
+                RemotingCommand::error(code_of(why), error.remark())
+            }
+            Err(error) => unanswered(&error),
+        })
     })
 }
 
@@ -282,17 +248,17 @@ fn read_group(
     shared: &Arc<Shared>,
     name: BrokerName,
     answer: impl FnOnce(Option<&Group>) -> RemotingCommand + Send + 'static,
-) -> Reply {
+) -> Handled {
     let service = Arc::clone(&shared.service);
     let deadline = tokio::time::Instant::now() + shared.config.write_patience / 2;
-    Reply::later(async move {
+    Ok(Reply::later(async move {
         let read =
             ReadOptions { consistency: Consistency::Linearizable, min_index: None, deadline };
         match service.reads().read(&read).await {
             Ok(reading) => answer(reading.view.tables.group(&name).map(|group| &**group)),
             Err(error) => unanswered(&error),
         }
-    })
+    }))
 }
 
 fn unanswered(error: &ServiceError) -> RemotingCommand {
@@ -304,4 +270,94 @@ fn unanswered(error: &ServiceError) -> RemotingCommand {
 
 fn json(body: &impl serde::Serialize) -> Vec<u8> {
     serde_json::to_vec(body).expect("made of names, numbers and switches")
+}
+
+static DONE: LazyLock<Prepared> =
+    LazyLock::new(|| Prepared::new(&done()).expect("it has no fields"));
+
+/// Whether a heartbeat is meant for the controller. One for the name server does not say where the log ends.
+pub(super) fn is_meant(heartbeat: &RemotingCommand) -> bool {
+    heartbeat.ext.contains("maxOffset")
+}
+
+/// Checks a heartbeat, and notes it. Each broker sends one to every replica each second.
+pub(super) fn heartbeat(Admitted { shared, connection, request, .. }: Admitted<'_>) -> Handled {
+    let header = BrokerHeartbeatHeader::from_ext(&request.ext)?;
+    let id = header.broker_id.ok_or(HeaderError::Missing("brokerId"))?;
+    let key = member_key(&header.cluster_name, &header.broker_name, id)?;
+    let mut beat = first_beat(shared, connection, &key, header.broker_addr)?;
+    if let Some(said) = repeated(&request.ext) {
+        (beat.timeout, beat.progress, beat.priority) =
+            (said.timeout, Some(said.progress), said.priority);
+    }
+    shared.service.controller.hear(connection.id(), &key.name, beat);
+    Ok(Reply::Now(done()))
+}
+
+/// Notes a heartbeat on the fast path, if [`heartbeat`] has lately accepted one of the same broker on this connection.
+/// `None` means that [`heartbeat`] must handle it. It is judged anew if it is signed, or if the tables have changed: a
+/// credential may have been removed.
+pub(super) fn ready_heartbeat(
+    shared: &Shared,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> Option<Ready<'static>> {
+    if !is_meant(request) || !request.body.is_empty() {
+        return None;
+    }
+    let beat = repeated(&request.ext)?;
+    let hear =
+        |permission| shared.service.controller.hear_again(connection.id(), &beat, permission);
+    let view = shared.service.reads().view_unchecked();
+    let is_noted = if view.tables.access().mode() == AccessMode::Open {
+        hear(Permission::Judged(None))
+    } else {
+        // A signature proves nothing about the next request.
+        let unsigned_at = access_key_of(request).is_none().then_some(view.applied);
+        let need = || Need::group(Some(beat.cluster), beat.name);
+        unsigned_at.is_some_and(|index| hear(Permission::AsBefore(index)))
+            || (shared.is_allowed(connection, request, &need())
+                && hear(Permission::Judged(unsigned_at)))
+    };
+    is_noted.then(|| Ready { answer: &DONE, body: Bytes::new() })
+}
+
+/// What a heartbeat says. `None` means that it does not name its broker.
+fn repeated(ext: &ExtFields) -> Option<RepeatedBeat<'_>> {
+    fn number<N: FromStr>(ext: &ExtFields, name: &str) -> Option<N> {
+        ext.get(name)?.parse().ok()
+    }
+    Some(RepeatedBeat {
+        cluster: ext.get("clusterName")?,
+        name: ext.get("brokerName")?,
+        id: number(ext, "brokerId")?,
+        address: ext.get("brokerAddr")?,
+        timeout: Beat::timeout_of(number(ext, "heartbeatTimeoutMills")),
+        progress: Progress {
+            epoch: number(ext, "epoch").unwrap_or(-1),
+            max_offset: number(ext, "maxOffset").unwrap_or(0),
+        },
+        priority: number(ext, "electionPriority").unwrap_or(i32::MAX),
+    })
+}
+
+/// What is known of a broker that has sent any request.
+fn first_beat(
+    shared: &Shared,
+    connection: &Connection,
+    key: &BrokerKey,
+    address: String,
+) -> Result<Beat, ServiceError> {
+    check_address("brokerAddr", &address)?;
+    let is_callable = shared.service.may_call_member(key, &address, Some(host_of(connection)));
+    let (cluster, id, timeout) = (key.cluster.clone(), key.id, Beat::TIMEOUT);
+    Ok(Beat { cluster, id, address, timeout, progress: None, priority: i32::MAX, is_callable })
+}
+
+fn member_key(cluster: &str, name: &str, id: u64) -> Result<BrokerKey, ServiceError> {
+    if !(1..=MEMBER_ID_MAX).contains(&id) {
+        let expected = format!("a controller id from 1 to {MEMBER_ID_MAX}");
+        return Err(ServiceError::invalid("brokerId", expected));
+    }
+    key_of(cluster, name, id)
 }

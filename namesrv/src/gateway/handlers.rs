@@ -2,33 +2,52 @@
 
 use std::sync::Arc;
 
+use signpost_remoting::namesrv::HeaderError;
 use signpost_remoting::{Connection, RemotingCommand, Reply, request as code};
 
-use super::claims::{self, ClaimedBrokers};
+use self::BrokersNamed::{InElection, InHeader, InRoute, WithoutCluster};
+use self::RequestHandler::{Admin, Broker, Reader};
+use super::registration::renewals;
 use super::{
-    Handled, Shared, admin, cluster_info, controller, failed, kv, lists, registration, routes,
-    versions,
+    Handled, Shared, admin, cluster_info, controller, is_true, kv, lists, registration, routes,
 };
 use crate::access::Need;
 use crate::errors::ServiceError;
+use crate::routes::command::BrokerKey;
 use crate::service::caller::AdmittedCaller;
+
+/// A request whose sender may make it.
+pub(super) struct Admitted<'r> {
+    pub(super) shared: &'r Arc<Shared>,
+    pub(super) connection: &'r Connection,
+    pub(super) caller: AdmittedCaller,
+    pub(super) request: RemotingCommand,
+}
 
 /// Who may send the requests with one code, and the function that answers them.
 pub(super) enum RequestHandler {
     /// Whoever may read.
-    Reader(fn(&Arc<Shared>, RemotingCommand) -> Reply),
-    /// Whoever may speak for the brokers that the first function finds in the request.
-    Broker(
-        fn(&RemotingCommand) -> Result<ClaimedBrokers, ServiceError>,
-        fn(&Arc<Shared>, &Connection, AdmittedCaller, RemotingCommand) -> Handled,
-    ),
+    Reader(fn(&Arc<Shared>, RemotingCommand) -> Handled),
+    /// Whoever may speak for all brokers that the request names.
+    Broker(BrokersNamed, fn(Admitted<'_>) -> Handled),
     /// Administrators.
-    Admin(fn(&Arc<Shared>, AdmittedCaller, RemotingCommand) -> Reply),
+    Admin(fn(Admitted<'_>) -> Handled),
+}
+
+/// Where a request names the brokers that it speaks for.
+pub(super) enum BrokersNamed {
+    /// The header has the cluster and the name.
+    InHeader,
+    /// The header has the name alone.
+    WithoutCluster,
+    /// Like `InHeader`. A broker may ask for a master, but only an administrator may choose one.
+    InElection,
+    /// The body is a route with queues on these brokers.
+    InRoute,
 }
 
 /// Who may send requests with this code, and what answers them. `None` means that a name server does not serve it.
 pub(super) fn handler_of(code: i32) -> Option<RequestHandler> {
-    use RequestHandler::{Admin, Broker, Reader};
     Some(match code {
         code::GET_ROUTEINFO_BY_TOPIC => Reader(routes::route),
         code::GET_BROKER_CLUSTER_INFO => Reader(cluster_info::answer),
@@ -43,128 +62,92 @@ pub(super) fn handler_of(code: i32) -> Option<RequestHandler> {
         code::GET_KVLIST_BY_NAMESPACE => Reader(kv::namespace),
         code::GET_NAMESRV_CONFIG => Reader(admin::config),
 
-        code::REGISTER_BROKER => Broker(claims::in_header, registration::register),
-        code::UNREGISTER_BROKER => Broker(claims::in_header, registration::unregister),
-        code::BROKER_HEARTBEAT => Broker(claims::in_header, heartbeat),
-        code::QUERY_DATA_VERSION => Broker(claims::in_header, versions::query),
-        code::REGISTER_TOPIC_IN_NAMESRV => Broker(claims::in_route, admin::put_topic),
+        code::REGISTER_BROKER => Broker(InHeader, registration::register),
+        code::UNREGISTER_BROKER => Broker(InHeader, registration::unregister),
+        code::BROKER_HEARTBEAT => Broker(InHeader, heartbeat),
+        code::QUERY_DATA_VERSION => Broker(InHeader, renewals::query_version),
+        code::REGISTER_TOPIC_IN_NAMESRV => Broker(InRoute, admin::put_topic),
 
         code::PUT_KV_CONFIG => Admin(kv::put),
         code::DELETE_KV_CONFIG => Admin(kv::delete),
         code::WIPE_WRITE_PERM_OF_BROKER => Admin(admin::set_write_permission),
         code::ADD_WRITE_PERM_OF_BROKER => Admin(admin::set_write_permission),
         code::DELETE_TOPIC_IN_NAMESRV => Admin(admin::delete_topic),
-        code::UPDATE_NAMESRV_CONFIG => Admin(|_, _, _| Reply::Now(admin::update_config())),
-        _ => return controller_handler_of(code),
-    })
-}
+        code::UPDATE_NAMESRV_CONFIG => Admin(admin::update_config),
 
-/// The same for the requests to a controller.
-fn controller_handler_of(code: i32) -> Option<RequestHandler> {
-    use RequestHandler::{Admin, Broker, Reader};
-    Some(match code {
-        code::CONTROLLER_GET_REPLICA_INFO => {
-            Reader(|shared, request| or_failed(controller::replica_info(shared, &request)))
-        }
-        code::CONTROLLER_GET_METADATA_INFO => {
-            Reader(|shared, _| controller::controller_info(shared))
-        }
-        code::CONTROLLER_GET_SYNC_STATE_DATA => {
-            Reader(|shared, request| or_failed(controller::in_sync_data(shared, &request)))
-        }
-        code::CONTROLLER_GET_NEXT_BROKER_ID => {
-            Reader(|shared, request| or_failed(controller::next_id(shared, &request)))
-        }
-        code::GET_CONTROLLER_CONFIG => Reader(|_, _| controller::config()),
-
-        code::CONTROLLER_ALTER_SYNC_STATE_SET => {
-            Broker(claims::by_name, |shared, _, caller, request| {
-                controller::alter_in_sync_set(shared, caller, &request)
-            })
-        }
-        code::CONTROLLER_ELECT_MASTER => {
-            Broker(claims::in_election, |shared, _, caller, request| {
-                controller::elect_master(shared, caller, &request)
-            })
-        }
-        code::CONTROLLER_REGISTER_BROKER => {
-            Broker(claims::in_header, |shared, connection, caller, request| {
-                controller::register(shared, connection, caller, &request)
-            })
-        }
-        code::CONTROLLER_APPLY_BROKER_ID => {
-            Broker(claims::in_header, |shared, _, caller, request| {
-                controller::apply_id(shared, caller, &request)
-            })
-        }
-
-        code::CLEAN_BROKER_DATA => {
-            Admin(|shared, caller, request| or_failed(controller::clean(shared, caller, &request)))
-        }
-        code::UPDATE_CONTROLLER_CONFIG => Admin(|_, _, _| controller::update_config()),
+        code::CONTROLLER_GET_REPLICA_INFO => Reader(controller::replica_info),
+        code::CONTROLLER_GET_METADATA_INFO => Reader(controller::controller_info),
+        code::CONTROLLER_GET_SYNC_STATE_DATA => Reader(controller::in_sync_data),
+        code::CONTROLLER_GET_NEXT_BROKER_ID => Reader(controller::next_id),
+        code::GET_CONTROLLER_CONFIG => Reader(controller::config),
+        code::CONTROLLER_ALTER_SYNC_STATE_SET => Broker(WithoutCluster, controller::set_in_sync),
+        code::CONTROLLER_ELECT_MASTER => Broker(InElection, controller::elect_master),
+        code::CONTROLLER_REGISTER_BROKER => Broker(InHeader, controller::register),
+        code::CONTROLLER_APPLY_BROKER_ID => Broker(InHeader, controller::apply_id),
+        code::CLEAN_BROKER_DATA => Admin(controller::clean),
+        code::UPDATE_CONTROLLER_CONFIG => Admin(controller::update_config),
         _ => return None,
     })
 }
 
 /// Handles BROKER_HEARTBEAT (904), for the controller or for the name server.
-fn heartbeat(
+fn heartbeat(admitted: Admitted<'_>) -> Handled {
+    match controller::is_meant(&admitted.request) {
+        true => controller::heartbeat(admitted),
+        false => renewals::heartbeat(admitted),
+    }
+}
+
+/// Answers a request if its sender may make it.
+pub(super) fn answer(
     shared: &Arc<Shared>,
     connection: &Connection,
-    caller: AdmittedCaller,
     request: RemotingCommand,
 ) -> Handled {
-    match controller::is_meant(&request) {
-        true => controller::heartbeat(shared, connection, &request),
-        false => registration::heartbeat(shared, connection, caller, &request),
+    let Some(handler) = handler_of(request.code) else {
+        return Ok(Reply::Now(RemotingCommand::not_supported(request.code)));
+    };
+    // Registrations have a limit of their own.
+    if request.code != code::REGISTER_BROKER && request.body.len() > shared.body_bytes_max {
+        let (what, limit) = ("bytes of body".into(), shared.body_bytes_max as u64);
+        return Err(ServiceError::TooLarge { what, limit });
     }
-}
-
-fn or_failed(checked: Handled) -> Reply {
-    checked.unwrap_or_else(|error| Reply::Now(failed(&error)))
-}
-
-impl RequestHandler {
-    /// Answers a request if its sender may make it.
-    pub(super) fn answer(
-        self,
-        shared: &Arc<Shared>,
-        connection: &Connection,
-        request: RemotingCommand,
-    ) -> Handled {
-        match self {
-            Self::Reader(answer) => {
-                shared.check_reader(connection, &request)?;
-                Ok(answer(shared, request))
-            }
-            Self::Broker(claimed, answer) => {
-                let caller = shared.admit(connection, &request, &claimed(&request)?.need())?;
-                // Only brokers that want to stay registered send these. Their connections are not closed for others.
-                if matches!(
-                    request.code,
-                    code::REGISTER_BROKER | code::BROKER_HEARTBEAT | code::QUERY_DATA_VERSION
-                ) {
-                    connection.keep();
-                }
-                answer(shared, connection, caller, request)
-            }
-            Self::Admin(answer) => {
-                let caller = shared.admit(connection, &request, &Need::Admin)?;
-                Ok(answer(shared, caller, request))
-            }
+    let field = |name| request.ext.get(name).map(str::to_owned).ok_or(HeaderError::Missing(name));
+    let admit = |need: Need<'_>| shared.admit(connection, &request, &need);
+    let (caller, answer) = match handler {
+        Reader(answer) => {
+            shared.check_reader(connection, &request)?;
+            return answer(shared, request);
         }
-    }
-}
-
-/// The answer to a request that is not handled.
-pub(super) fn refused(code: i32, error: &ServiceError) -> RemotingCommand {
-    match error {
+        Admin(answer) => (admit(Need::Admin), answer),
+        Broker(InElection, answer) if is_true(&request.ext, "designateElect") => {
+            (admit(Need::Admin), answer)
+        }
+        Broker(InHeader | InElection, answer) => {
+            let (name, cluster) = (field("brokerName")?, field("clusterName")?);
+            // Whoever may speak for a master may speak for its slaves, too.
+            (admit(Need::broker(&BrokerKey { cluster, name, id: 0 })), answer)
+        }
+        Broker(WithoutCluster, answer) => (admit(Need::names(&[field("brokerName")?])), answer),
+        Broker(InRoute, answer) => {
+            let names: Vec<_> = admin::queues_of(&request.body)?.into_keys().collect();
+            (admit(Need::names(&names)), answer)
+        }
+    };
+    let caller = match caller {
         // A broker takes any error for "unchanged", and stops registering. So it is told to register, and that answer
         // tells it why it may not.
-        ServiceError::Denied { .. } | ServiceError::Unavailable(_)
-            if code == code::QUERY_DATA_VERSION =>
+        Err(ServiceError::Denied { .. } | ServiceError::Unavailable(_))
+            if request.code == code::QUERY_DATA_VERSION =>
         {
-            versions::changed()
+            return Ok(Reply::Now(renewals::version_answer(true)));
         }
-        _ => failed(error),
+        caller => caller?,
+    };
+    // Only brokers that want to stay registered send these. Their connections are not closed for others.
+    if let code::REGISTER_BROKER | code::BROKER_HEARTBEAT | code::QUERY_DATA_VERSION = request.code
+    {
+        connection.keep();
     }
+    answer(Admitted { shared, connection, caller, request })
 }

@@ -8,13 +8,14 @@ use signpost_remoting::body::KvTable;
 use signpost_remoting::namesrv::{
     DeleteKvConfigHeader, GetKvConfigResponseHeader, PutKvConfigHeader,
 };
-use signpost_remoting::{RemotingCommand, Reply, response};
+use signpost_remoting::{RemotingCommand, response};
 
+use super::handlers::Admitted;
+use super::reading::Needed::NoTopic;
 use super::writing::until_led;
-use super::{Shared, check_length, done, failed};
+use super::{Handled, Shared, check_length, done, failed};
 use crate::errors::{Missing, ServiceError};
 use crate::routes::RouteTables;
-use crate::service::caller::AdmittedCaller;
 
 /// The longest namespace and key in bytes, as in the HTTP API.
 const NAME_BYTES_MAX: usize = 255;
@@ -22,7 +23,7 @@ const NAME_BYTES_MAX: usize = 255;
 const VALUE_BYTES_MAX: usize = 64 * 1024;
 
 /// Handles PUT_KV_CONFIG (100).
-pub(super) fn put(shared: &Arc<Shared>, caller: AdmittedCaller, request: RemotingCommand) -> Reply {
+pub(super) fn put(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Handled {
     shared.write(move |_, deadline| async move {
         let Ok(PutKvConfigHeader { namespace, key, value }) =
             PutKvConfigHeader::from_ext(&request.ext)
@@ -41,17 +42,11 @@ pub(super) fn put(shared: &Arc<Shared>, caller: AdmittedCaller, request: Remotin
 }
 
 /// Handles DELETE_KV_CONFIG (102).
-pub(super) fn delete(
-    shared: &Arc<Shared>,
-    caller: AdmittedCaller,
-    request: RemotingCommand,
-) -> Reply {
+pub(super) fn delete(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Handled {
     shared.write(move |_, deadline| async move {
-        let Ok(DeleteKvConfigHeader { namespace, key }) =
-            DeleteKvConfigHeader::from_ext(&request.ext)
-        else {
-            return Ok(done()); // Without a name there is nothing to delete.
-        };
+        // Without a name there is nothing to delete.
+        let Ok(header) = DeleteKvConfigHeader::from_ext(&request.ext) else { return Ok(done()) };
+        let DeleteKvConfigHeader { namespace, key } = header;
         check_names(&namespace, &key)?;
         let delete = || caller.delete_kv(namespace.clone(), key.clone(), None, deadline);
         until_led(deadline, delete).await?;
@@ -60,8 +55,8 @@ pub(super) fn delete(
 }
 
 /// Handles GET_KV_CONFIG (101).
-pub(super) fn get(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
-    shared.read_without_topics(move |_, view| {
+pub(super) fn get(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
+    shared.read(NoTopic, move |_, view| {
         let field = |name: &str| request.ext.get(name).unwrap_or("null");
         let (namespace, key) = (field("namespace"), field("key"));
         match view.tables.kv(namespace, key) {
@@ -78,8 +73,8 @@ pub(super) fn get(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
 }
 
 /// Handles GET_KVLIST_BY_NAMESPACE (219).
-pub(super) fn namespace(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
-    shared.read_without_topics(move |_, view| {
+pub(super) fn namespace(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
+    shared.read(NoTopic, move |_, view| {
         let namespace = request.ext.get("namespace").unwrap_or("null");
         match table(&view.tables, namespace) {
             Some(body) => done().with_body(body),

@@ -110,10 +110,8 @@ pub async fn serve_on<L: Listener>(
 async fn has_data(service: &NameService, shutdown: &CancellationToken) -> bool {
     let mut status = service.log.watch();
     let decided = status.wait_for(|status| status.initialized || status.removed || status.stopped);
-    tokio::select! {
-        () = shutdown.cancelled() => false,
-        decided = decided => decided.is_ok_and(|status| status.initialized && !status.removed),
-    }
+    let decided = shutdown.run_until_cancelled(decided).await;
+    matches!(decided, Some(Ok(status)) if status.initialized && !status.removed)
 }
 
 /// The limits of the server. The largest frames are registrations.

@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::{BrokerMemberGroup, MemberGroupAnswer, TopicList, json};
-use signpost_remoting::{RemotingCommand, Reply};
 
-use super::{Shared, done};
+use super::reading::Needed::AllTopics;
+use super::{Handled, Shared, done};
 use crate::routes::{Name, Slot};
 
 /// Bit 0 of `topicSysFlag`: the topic belongs to a unit.
@@ -26,8 +27,8 @@ fn answer(list: &TopicList) -> RemotingCommand {
 
 /// Handles GET_BROKER_MEMBER_GROUP (901). It returns the brokers with this name. The answer repeats the cluster of the
 /// request without a check.
-pub(super) fn member_group(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
-    shared.read(move |_, view| {
+pub(super) fn member_group(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
+    shared.read(AllTopics, move |_, view| {
         let field = |name: &str| request.ext.get(name).unwrap_or_default().to_owned();
         let (cluster, broker_name) = (field("clusterName"), field("brokerName"));
         let addresses = view.tables.broker(&broker_name).into_iter().flat_map(|row| &row.addresses);
@@ -39,13 +40,15 @@ pub(super) fn member_group(shared: &Arc<Shared>, request: RemotingCommand) -> Re
 }
 
 /// Handles GET_ALL_TOPIC_LIST_FROM_NAMESERVER (206). It returns every topic.
-pub(super) fn all_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
-    shared.read(|_, view| answer(&topic_list(view.tables.topics().map(|(topic, _)| topic))))
+pub(super) fn all_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Handled {
+    shared.read(AllTopics, |_, view| {
+        answer(&topic_list(view.tables.topics().map(|(topic, _)| topic)))
+    })
 }
 
 /// Handles GET_TOPICS_BY_CLUSTER (224). It returns topics with queues on a broker of this cluster.
-pub(super) fn topics_of_cluster(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
-    shared.read(move |_, view| {
+pub(super) fn topics_of_cluster(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
+    shared.read(AllTopics, move |_, view| {
         let wanted = request.ext.get("cluster").unwrap_or_default();
         let names = view.tables.clusters().filter(|(cluster, _)| ***cluster == *wanted);
         let names = names.flat_map(|(_, names)| names);
@@ -56,8 +59,8 @@ pub(super) fn topics_of_cluster(shared: &Arc<Shared>, request: RemotingCommand) 
 
 /// Handles GET_SYSTEM_TOPIC_LIST_FROM_NS (304). It returns the names of clusters and brokers, which are also topics,
 /// and the address of any broker, which knows the other system topics.
-pub(super) fn system_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
-    shared.read(|_, view| {
+pub(super) fn system_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Handled {
+    shared.read(AllTopics, |_, view| {
         let mut names = BTreeSet::new();
         for (cluster, brokers) in view.tables.clusters() {
             names.insert(cluster);
@@ -70,24 +73,24 @@ pub(super) fn system_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
 }
 
 /// Handles GET_UNIT_TOPIC_LIST (311). It returns topics of a unit.
-pub(super) fn unit_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
+pub(super) fn unit_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Handled {
     topics_with(shared, |flag| flag & UNIT != 0)
 }
 
 /// Handles GET_HAS_UNIT_SUB_TOPIC_LIST (312). It returns topics that are subscribed to in a unit.
-pub(super) fn unit_subscription_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
+pub(super) fn unit_subscription_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Handled {
     topics_with(shared, |flag| flag & UNIT_SUBSCRIPTION != 0)
 }
 
 /// Handles GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST (313). It returns topics that are subscribed to in a unit, but do not
 /// belong to a unit themselves.
-pub(super) fn unit_subscription_only_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Reply {
+pub(super) fn unit_subscription_only_topics(shared: &Arc<Shared>, _: RemotingCommand) -> Handled {
     topics_with(shared, |flag| flag & (UNIT | UNIT_SUBSCRIPTION) == UNIT_SUBSCRIPTION)
 }
 
 /// As in RocketMQ, the flag of one broker decides for the topic. Here it is always the first broker's.
-fn topics_with(shared: &Arc<Shared>, is_wanted: fn(u32) -> bool) -> Reply {
-    shared.read(move |_, view| {
+fn topics_with(shared: &Arc<Shared>, is_wanted: fn(u32) -> bool) -> Handled {
+    shared.read(AllTopics, move |_, view| {
         let wanted = view.tables.topics().filter(|(_, row)| {
             row.queues.first().is_some_and(|(_, queue)| is_wanted(queue.queues.sys_flag))
         });

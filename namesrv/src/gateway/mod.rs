@@ -5,7 +5,6 @@
 //! | this file | `Gateway`: takes requests, and counts the answers |
 //! | `handlers` | which function answers which request code, and **who may send it** |
 //! | `senders` | who has sent a request, and whether that is allowed |
-//! | `claims` | the brokers that a request speaks for |
 //! | [`listener`] | when the replica accepts connections |
 //! | `reading`, `writing` | how fresh reads are, and how long changes are tried |
 //! | `routes` | 105 |
@@ -13,17 +12,15 @@
 //! | `lists` | 206, 224, 304, 311 to 313, 901 |
 //! | `kv` | 100, 101, 102, 219 |
 //! | `admin` | 205, 216, 217, 318, 319, 327 |
-//! | `versions` | 322 |
 //! | `controller` | 1001 to 1013, and 904 of brokers in controller mode |
 //! | `notices` | 905, which is sent to brokers |
-//! | `registration` | 103, 104, 904, and the ends of brokers' connections |
+//! | `registration` | 103, 104, 322, 904, and the ends of brokers' connections |
 //! | `stock_broker` | for tests: the requests that a stock broker sends |
 //!
 //! One table in [`crate::errors`] turns errors into response codes. Requests that need no wait are answered on
 //! the connection's own task.
 
 mod admin;
-mod claims;
 mod cluster_info;
 mod controller;
 mod handlers;
@@ -37,7 +34,6 @@ mod routes;
 mod senders;
 #[cfg(test)]
 mod stock_broker;
-mod versions;
 mod writing;
 
 use std::net::SocketAddr;
@@ -53,7 +49,6 @@ use signpost_remoting::{
 use tokio::time::Instant;
 
 use self::cluster_info::ClusterInfoCache;
-use self::handlers::{handler_of, refused};
 use self::registration::Registrations;
 use crate::config::RemotingConfig;
 use crate::errors::ServiceError;
@@ -86,21 +81,17 @@ struct Shared {
 impl Gateway {
     fn new(service: Arc<NameService>) -> Self {
         let config = service.config().remoting.clone();
-        let body_bytes_max = service.config().limits.body_bytes;
         let registrations = Registrations::start(&service);
         if config.notify_min_id_changed {
             notices::spawn(&service);
         }
-        let last_no_frame = Mutex::default();
-        let found_locally =
-            Prepared::new(&reading::local(done())).expect("short and of small numbers");
         Self(Arc::new(Shared {
+            body_bytes_max: service.config().limits.body_bytes,
             service,
             config,
             registrations,
-            body_bytes_max,
-            last_no_frame,
-            found_locally,
+            last_no_frame: Mutex::default(),
+            found_locally: Prepared::new(&reading::local(done())).expect("it is short"),
             cluster_info: ClusterInfoCache::default(),
         }))
     }
@@ -131,21 +122,6 @@ impl Gateway {
                 "cut a connection to --remoting-addr ({advice})"
             );
         }
-    }
-
-    fn answer(&self, connection: &Connection, request: RemotingCommand) -> Reply {
-        let shared = &self.0;
-        let code = request.code;
-        let Some(handler) = handler_of(code) else {
-            return Reply::Now(RemotingCommand::not_supported(code));
-        };
-        // Registrations have a limit of their own.
-        if code != code::REGISTER_BROKER && request.body.len() > shared.body_bytes_max {
-            let (what, limit) = ("bytes of body", shared.body_bytes_max as u64);
-            return Reply::Now(failed(&ServiceError::TooLarge { what: what.into(), limit }));
-        }
-        let answer = handler.answer(shared, connection, request);
-        answer.unwrap_or_else(|error| Reply::Now(refused(code, &error)))
     }
 }
 
@@ -196,7 +172,8 @@ impl Handler for Gateway {
     fn request(&self, connection: &Connection, request: RemotingCommand) -> Reply {
         trace(connection, &request);
         let (tally, from, code) = (&self.0.service.tally, connection.id(), request.code);
-        match self.answer(connection, request) {
+        let handled = handlers::answer(&self.0, connection, request);
+        match handled.unwrap_or_else(|error| Reply::Now(failed(&error))) {
             Reply::Now(answer) => {
                 tally.answered(from, code, Some(answer.code));
                 Reply::Now(answer)

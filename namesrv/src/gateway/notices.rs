@@ -14,12 +14,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use signpost_remoting::namesrv::NotifyMinBrokerIdChangeHeader;
 use signpost_remoting::{Client, ClientOptions, RemotingCommand, request};
-use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
 use crate::log::Role;
 use crate::routes::command::BrokerKey;
-use crate::routes::{BrokerRow, Name, RegistrationChange, RouteTables};
+use crate::routes::{BrokerRow, Name, RouteTables};
 use crate::service::NameService;
 
 /// How long it may take to send a notice (RocketMQ: 300 ms).
@@ -27,81 +26,56 @@ const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Sends notices until the service stops.
 pub(super) fn spawn(service: &Arc<NameService>) {
-    let changes = service.registration_changes();
-    let mut watch = Watch {
-        service: Arc::clone(service),
-        client: Client::new(service.liveness.over_tls(ClientOptions::default())),
-        groups: groups_of(&service.reads().view_unchecked().tables),
-    };
-    service.spawn(async move { watch.run(changes).await });
-}
-
-struct Watch {
-    service: Arc<NameService>,
-    client: Client,
-    /// The brokers of each group before the next change.
-    groups: BTreeMap<Name, Arc<BrokerRow>>,
-}
-
-impl Watch {
-    async fn run(&mut self, mut changes: Receiver<RegistrationChange>) {
+    let mut changes = service.registration_changes();
+    let client = Client::new(service.liveness.over_tls(ClientOptions::default()));
+    let view = service.reads().view_unchecked();
+    // The brokers of each group before the next change.
+    let mut groups: BTreeMap<Name, Arc<BrokerRow>> =
+        view.tables.brokers().map(|(name, row)| (name.clone(), Arc::clone(row))).collect();
+    let watched = Arc::clone(service);
+    service.spawn(async move {
         loop {
             let change = changes.recv().await;
-            let view = self.service.reads().view_unchecked();
+            let view = watched.reads().view_unchecked();
             let names: BTreeSet<Name> = match change {
                 Ok(change) => [change.key.name.as_str().into()].into(),
                 // Some changes were missed, so any group may have changed.
                 Err(RecvError::Lagged(_)) => {
                     let now = view.tables.brokers().map(|(name, _)| name);
-                    self.groups.keys().chain(now).cloned().collect()
+                    groups.keys().chain(now).cloned().collect()
                 }
                 Err(RecvError::Closed) => return,
             };
             for name in names {
-                self.look_at(&name, &view.tables);
+                let before = groups.remove(&name);
+                let Some(now) = view.tables.broker(&name) else { continue };
+                if let Some(before) = before
+                    && watched.log.watch().borrow().role == Role::Leader
+                    && let Some(notice) = notice_of(&name, &before, now, &view.tables)
+                {
+                    watched.tasks.spawn(send(client.clone(), notice));
+                }
+                groups.insert(name, Arc::clone(now));
             }
         }
-    }
+    });
+}
 
-    fn look_at(&mut self, name: &Name, tables: &RouteTables) {
-        let now = tables.broker(name).cloned();
-        let before = match &now {
-            Some(now) => self.groups.insert(name.clone(), Arc::clone(now)),
-            None => self.groups.remove(name),
-        };
-        let (Some(before), Some(now)) = (before, now) else { return };
-        if self.service.log.watch().borrow().role != Role::Leader {
-            return;
+async fn send(client: Client, Notice { header, recipients }: Notice) {
+    let command =
+        RemotingCommand::request(request::NOTIFY_MIN_BROKER_ID_CHANGE).with_ext(header.to_ext());
+    let tell = async |address: &Name| {
+        if let Err(error) = client.notify(address, command.clone(), TIMEOUT).await {
+            tracing::debug!(broker = %address, %error, "a notice did not arrive");
         }
-        if let Some(notice) = notice_of(name, &before, &now, tables) {
-            self.send(notice);
-        }
-    }
-
-    fn send(&self, Notice { header, recipients }: Notice) {
-        let client = self.client.clone();
-        self.service.tasks.spawn(async move {
-            let command = RemotingCommand::request(request::NOTIFY_MIN_BROKER_ID_CHANGE)
-                .with_ext(header.to_ext());
-            let tell = async |address: &Name| {
-                if let Err(error) = client.notify(address, command.clone(), TIMEOUT).await {
-                    tracing::debug!(broker = %address, %error, "a notice did not arrive");
-                }
-            };
-            join_all(recipients.iter().map(tell)).await;
-        });
-    }
+    };
+    join_all(recipients.iter().map(tell)).await;
 }
 
 /// A notice and the brokers that get it.
-#[derive(Debug, PartialEq, Eq)]
 struct Notice {
     header: NotifyMinBrokerIdChangeHeader,
     recipients: Vec<Name>,
-}
-
-fn groups_of(tables: &RouteTables) -> BTreeMap<Name, Arc<BrokerRow>> {
-    tables.brokers().map(|(name, row)| (name.clone(), Arc::clone(row))).collect()
 }
 
 /// The notice about this change of a group, if there must be one.

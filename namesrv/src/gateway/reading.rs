@@ -6,7 +6,7 @@ use std::sync::Arc;
 use signpost_remoting::{RemotingCommand, Reply};
 use tokio::time::Instant;
 
-use super::{Shared, failed};
+use super::{Handled, Shared, failed};
 use crate::config::RemotingReads;
 use crate::errors::{ServiceError, Unavailable};
 use crate::machine::View;
@@ -28,30 +28,14 @@ impl Shared {
     /// Answers from the tables: at once if that needs no wait, without a task or a timer.
     pub(super) fn read(
         self: &Arc<Self>,
-        look: impl FnOnce(&Self, &View) -> RemotingCommand + Send + 'static,
-    ) -> Reply {
-        self.read_for(Needed::AllTopics, look)
-    }
-
-    /// The same for a request that reads no topic.
-    pub(super) fn read_without_topics(
-        self: &Arc<Self>,
-        look: impl FnOnce(&Self, &View) -> RemotingCommand + Send + 'static,
-    ) -> Reply {
-        self.read_for(Needed::NoTopic, look)
-    }
-
-    /// The same for a request that reads these topics.
-    pub(super) fn read_for(
-        self: &Arc<Self>,
         needed: Needed,
         look: impl FnOnce(&Self, &View) -> RemotingCommand + Send + 'static,
-    ) -> Reply {
+    ) -> Handled {
         if self.answers_locally() {
-            return Reply::Now(self.look_locally(look));
+            return Ok(Reply::Now(self.look_locally(look)));
         }
         let shared = Arc::clone(self);
-        Reply::later(async move {
+        Ok(Reply::later(async move {
             let deadline = Instant::now() + shared.config.read_patience;
             let read =
                 ReadOptions { consistency: Consistency::Linearizable, min_index: None, deadline };
@@ -68,7 +52,7 @@ impl Shared {
                 Err(error) if shared.falls_back_on(&error) => shared.look_locally(look),
                 Err(error) => failed(&error),
             }
-        })
+        }))
     }
 
     /// Whether a read will be local, as far as that is known without asking other replicas.

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use signpost_remoting::body::{STANDARD_JSON_VERSION, json};
-use signpost_remoting::{Ready, RemotingCommand, Reply};
+use signpost_remoting::{Ready, RemotingCommand};
 
 use super::reading::Needed;
 use super::senders::may_everybody_read;
-use super::{Shared, done, failed, is_true};
+use super::{Handled, Shared, done, failed, is_true};
 use crate::errors::{Missing, ServiceError};
 use crate::machine::View;
 use crate::reads::RouteForm;
@@ -35,21 +35,16 @@ pub(super) fn ready<'s>(shared: &'s Shared, request: &RemotingCommand) -> Option
 }
 
 /// Answers 105.
-pub(super) fn route(shared: &Arc<Shared>, request: RemotingCommand) -> Reply {
+pub(super) fn route(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
     let topic = topic_of(&request).to_owned();
-    shared.read_for(Needed::Topic(topic), move |shared, view| answer(shared, &request, view))
-}
-
-fn answer(shared: &Shared, request: &RemotingCommand, view: &View) -> RemotingCommand {
-    match found(shared, request, view) {
-        Some(body) => done().with_body(body),
-        None => {
-            let topic = topic_of(request);
-            let modified = view.tables.absent_modified(topic);
-            let missing = Missing::Topic { topic: topic.to_owned(), modified };
-            failed(&ServiceError::NotFound(missing))
+    shared.read(Needed::Topic(topic), move |shared, view| {
+        if let Some(body) = found(shared, &request, view) {
+            return done().with_body(body);
         }
-    }
+        let topic = topic_of(&request).to_owned();
+        let modified = view.tables.absent_modified(&topic);
+        failed(&ServiceError::NotFound(Missing::Topic { topic, modified }))
+    })
 }
 
 fn topic_of(request: &RemotingCommand) -> &str {
@@ -62,22 +57,16 @@ fn topic_of(request: &RemotingCommand) -> &str {
 fn found(shared: &Shared, request: &RemotingCommand, view: &View) -> Option<Bytes> {
     let topic = topic_of(request);
     let acting_master = shared.config.support_acting_master;
-    match zone_of(request) {
-        Some(zone) => {
-            view.tables.route(topic, shared.service.reads().with_order_conf()).map(|mut route| {
-                if acting_master {
-                    show_acting_masters(topic, &mut route);
-                }
-                keep_zone(&mut route, zone);
-                json::legacy(&route).into()
-            })
-        }
-        None => {
-            let legacy = !reads_standard_json(request);
-            let form = RouteForm { legacy, acting_master };
-            shared.service.reads().route_in(view, topic, form)
-        }
+    let Some(zone) = zone_of(request) else {
+        let form = RouteForm { legacy: !reads_standard_json(request), acting_master };
+        return shared.service.reads().route_in(view, topic, form);
+    };
+    let mut route = view.tables.route(topic, shared.service.reads().with_order_conf())?;
+    if acting_master {
+        show_acting_masters(topic, &mut route);
     }
+    keep_zone(&mut route, zone);
+    Some(json::legacy(&route).into())
 }
 
 /// Whether the client reads standard JSON: since 4.9.4 all do, and before that those that say so.
@@ -93,13 +82,12 @@ fn zone_of(request: &RemotingCommand) -> Option<&str> {
 /// Keeps the brokers of this zone, and groups that have lost their master.
 fn keep_zone(route: &mut RouteView, zone: &str) {
     let RouteView { broker_datas, filter_server_table, queue_datas, .. } = route;
-    let (kept, dropped): (Vec<_>, Vec<_>) = broker_datas.drain(..).partition(|broker| {
+    let of_other_zones = broker_datas.extract_if(.., |broker| {
         let is_of_zone =
             broker.zone_name.as_deref().is_some_and(|of| of.eq_ignore_ascii_case(zone));
-        is_of_zone || !broker.broker_addrs.contains_key(&0)
+        !is_of_zone && broker.broker_addrs.contains_key(&0)
     });
-    *broker_datas = kept;
-    for broker in dropped {
+    for broker in of_other_zones {
         queue_datas.retain(|queue| queue.broker_name != broker.broker_name);
         for address in broker.broker_addrs.values() {
             filter_server_table.remove(address);

@@ -87,12 +87,8 @@ impl Shared {
         need: &Need<'_>,
     ) -> bool {
         let sender = self.sender_of(connection, request, need);
-        self.service
-            .reads()
-            .view_unchecked()
-            .tables
-            .judge(&sender.identity, sender.need(need))
-            .is_ok()
+        let view = self.service.reads().view_unchecked();
+        view.tables.judge(&sender.identity, sender.need(need)).is_ok()
     }
 
     fn sender_of(
@@ -159,7 +155,7 @@ impl Shared {
 }
 
 /// The client's host, also behind a load balancer that is trusted to name it.
-fn host_of(connection: &Connection) -> IpAddr {
+pub(super) fn host_of(connection: &Connection) -> IpAddr {
     connection.origin().ip().to_canonical()
 }
 

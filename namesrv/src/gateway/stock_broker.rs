@@ -72,12 +72,9 @@ impl Stock {
     }
 
     pub(super) fn unregistration(&self) -> RemotingCommand {
-        let header = BrokerIdentityHeader {
-            broker_name: self.header.broker_name.clone(),
-            broker_addr: self.header.broker_addr.clone(),
-            cluster_name: self.header.cluster_name.clone(),
-            broker_id: self.header.broker_id,
-        };
+        let RegisterBrokerHeader { broker_name, broker_addr, cluster_name, broker_id, .. } =
+            self.header.clone();
+        let header = BrokerIdentityHeader { broker_name, broker_addr, cluster_name, broker_id };
         RemotingCommand::request(request::UNREGISTER_BROKER).with_ext(header.to_ext())
     }
 

@@ -8,7 +8,7 @@ use signpost_remoting::{RemotingCommand, Reply};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use super::{Shared, failed};
+use super::{Handled, Shared, failed};
 use crate::errors::ServiceError;
 
 /// The pause before the next attempt.
@@ -17,7 +17,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 impl Shared {
     /// Runs a change on a task of its own, so that it is finished even if the sender hangs up, as tools do
     /// after a one-way request.
-    pub(super) fn write<F>(self: &Arc<Self>, begin: impl FnOnce(Arc<Self>, Instant) -> F) -> Reply
+    pub(super) fn write<F>(self: &Arc<Self>, begin: impl FnOnce(Arc<Self>, Instant) -> F) -> Handled
     where
         F: Future<Output = Result<RemotingCommand, ServiceError>> + Send + 'static,
     {
@@ -30,35 +30,29 @@ impl Shared {
 pub(super) fn answer_of(
     task: JoinHandle<Result<RemotingCommand, ServiceError>>,
     if_cut: &'static str,
-) -> Reply {
-    Reply::later(async move {
+) -> Handled {
+    Ok(Reply::later(async move {
         let result = task.await.unwrap_or_else(|_| Err(ServiceError::unknown(if_cut)));
         result.unwrap_or_else(|error| failed(&error))
-    })
+    }))
 }
 
 /// Tries again while there is no leader, because stock tools do not. A change that may have been applied is
 /// not repeated.
-pub(super) async fn until_led<T, F>(
+pub(super) async fn until_led<T, F: Future<Output = Result<T, ServiceError>>>(
     deadline: Instant,
     attempt: impl Fn() -> F,
-) -> Result<T, ServiceError>
-where
-    F: Future<Output = Result<T, ServiceError>>,
-{
+) -> Result<T, ServiceError> {
     retry(deadline, ServiceError::lacks_leader, attempt).await
 }
 
 /// Tries until an attempt succeeds, fails with an error that is not temporary, or has no time for another
 /// one. Returns the result of the last attempt.
-pub(super) async fn retry<T, E, F>(
+pub(super) async fn retry<T, E, F: Future<Output = Result<T, E>>>(
     deadline: Instant,
     is_temporary: impl Fn(&E) -> bool,
     attempt: impl Fn() -> F,
-) -> Result<T, E>
-where
-    F: Future<Output = Result<T, E>>,
-{
+) -> Result<T, E> {
     loop {
         match attempt().await {
             Err(error) if is_temporary(&error) && Instant::now() + RETRY_INTERVAL < deadline => {

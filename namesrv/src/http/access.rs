@@ -16,12 +16,26 @@ use crate::answers::{
 /// `GET /v1/access`: the mode and all credentials, without their secrets.
 pub(super) async fn status(request: CallerRequest) -> HttpResult {
     let caller = request.sender.clone();
-    request.read(|tables| access_status(caller.list_access(tables))).await
+    let (view, headers) = request.view().await?;
+    let AccessList { mode, anonymous_reads, brokers_key: broker_key, credentials, problems } =
+        caller.list_access(&view.tables);
+    let mode = match mode {
+        AccessMode::Open => types::AccessMode::Open,
+        AccessMode::Observe => types::AccessMode::Observe,
+        AccessMode::Enforced => types::AccessMode::Enforced,
+    };
+    let credentials = credentials.into_iter().map(credential_entry).collect();
+    Ok(headers.json(types::AccessStatus {
+        mode,
+        anonymous_reads,
+        broker_key,
+        credentials,
+        problems,
+    }))
 }
 
 /// `PUT /v1/access/mode`: what happens to calls that are not allowed.
 pub(super) async fn set_mode(mut request: CallerRequest) -> HttpResult {
-    request.query(&[])?;
     let (types::PutAccessMode { mode, anonymous_reads, force }, due) =
         request.secret_json().await?;
     let mode = match mode {
@@ -37,7 +51,6 @@ pub(super) async fn set_mode(mut request: CallerRequest) -> HttpResult {
 /// `PUT /v1/access/credentials/{name}`: creates a credential without proofs, or changes what one allows.
 pub(super) async fn put_credential(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
-    request.query(&[])?;
     let (types::PutCredential { role, brokers }, due) = request.secret_json().await?;
     let role = match role {
         types::AccessRole::Reader => AccessRole::Reader,
@@ -51,7 +64,6 @@ pub(super) async fn put_credential(mut request: CallerRequest<String>) -> HttpRe
 /// `DELETE /v1/access/credentials/{name}`: removes it with all its proofs. Succeeds also when there is none.
 pub(super) async fn remove_credential(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
-    request.query(&[])?;
     let due = request.no_body().await?;
     let written = request.sender.remove_credential(request.path, due).await?;
     Ok(request.api.written(written.index))
@@ -60,7 +72,6 @@ pub(super) async fn remove_credential(mut request: CallerRequest<String>) -> Htt
 /// `POST /v1/access/credentials/{name}/proofs`: adds a proof. Earlier ones stay valid.
 pub(super) async fn add_proof(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
-    request.query(&[])?;
     let (proof, due) = request.secret_json::<types::NewProof>().await?;
     let proof = match proof {
         types::NewProof::TokenSha256(digits) => NewProof::TokenSha256(digits),
@@ -79,7 +90,6 @@ pub(super) async fn add_proof(mut request: CallerRequest<String>) -> HttpResult 
 pub(super) async fn remove_proof(mut request: CallerRequest<(String, String)>) -> HttpResult {
     names::registered("name", &request.path.0)?;
     names::registered("label", &request.path.1)?;
-    request.query(&[])?;
     let due = request.no_body().await?;
     let (name, label) = request.path;
     let written = request.sender.remove_proof(name, label, due).await?;
@@ -88,14 +98,13 @@ pub(super) async fn remove_proof(mut request: CallerRequest<(String, String)>) -
 
 /// `GET /v1/access/refusals`: the calls of the last day that members have refused, or would refuse.
 pub(super) async fn refusals(request: CallerRequest) -> HttpResult {
-    request.query(&[])?;
+    request.no_query()?;
     let refused = request.sender.refused_calls(false, request.deadline.at).await?;
     Ok(request.api.status_answer(refusals_of(refused)))
 }
 
 /// `DELETE /v1/access/refusals`: the same, and the members forget these calls.
 pub(super) async fn forget_refusals(mut request: CallerRequest) -> HttpResult {
-    request.query(&[])?;
     let due = request.no_body().await?;
     let refused = request.sender.refused_calls(true, due).await?;
     Ok(request.api.status_answer(refusals_of(refused)))
@@ -103,7 +112,6 @@ pub(super) async fn forget_refusals(mut request: CallerRequest) -> HttpResult {
 
 /// `PUT /v1/access/broker-key`: the key with which replicas sign their calls to brokers.
 pub(super) async fn set_broker_key(mut request: CallerRequest) -> HttpResult {
-    request.query(&[])?;
     let (key, due) = request.secret_json().await?;
     let written = request.sender.set_brokers_key(Some(signing_key(&key)), due).await?;
     Ok(request.api.written(written.index))
@@ -111,7 +119,6 @@ pub(super) async fn set_broker_key(mut request: CallerRequest) -> HttpResult {
 
 /// `DELETE /v1/access/broker-key`: replicas no longer sign their calls to brokers.
 pub(super) async fn remove_broker_key(mut request: CallerRequest) -> HttpResult {
-    request.query(&[])?;
     let due = request.no_body().await?;
     let written = request.sender.set_brokers_key(None, due).await?;
     Ok(request.api.written(written.index))
@@ -120,17 +127,6 @@ pub(super) async fn remove_broker_key(mut request: CallerRequest) -> HttpResult 
 /// AccessKey and secret, which must not be encoded any more.
 fn signing_key(key: &types::SigningKey) -> (String, Secret) {
     (key.access_key.clone(), Secret::from(key.secret_key.reveal()))
-}
-
-fn access_status(list: AccessList) -> types::AccessStatus {
-    let AccessList { mode, anonymous_reads, brokers_key: broker_key, credentials, problems } = list;
-    let mode = match mode {
-        AccessMode::Open => types::AccessMode::Open,
-        AccessMode::Observe => types::AccessMode::Observe,
-        AccessMode::Enforced => types::AccessMode::Enforced,
-    };
-    let credentials = credentials.into_iter().map(credential_entry).collect();
-    types::AccessStatus { mode, anonymous_reads, broker_key, credentials, problems }
 }
 
 fn credential_entry(listed: ListedCredential) -> types::CredentialEntry {

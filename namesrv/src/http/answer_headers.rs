@@ -151,15 +151,6 @@ mod tests {
 
     use super::*;
 
-    /// The headers of an answer, as text.
-    fn text_of(headers: &HeaderMap) -> Vec<String> {
-        let text = |value: &HeaderValue| value.to_str().expect("ASCII").to_owned();
-        let lines = headers.iter().map(|(name, value)| format!("{name}: {}", text(value)));
-        let mut lines: Vec<String> = lines.collect();
-        lines.sort();
-        lines
-    }
-
     #[test]
     fn headers_follow_whatever_changes() {
         let at = |seed: u64| AnswerHeaders {
@@ -183,7 +174,7 @@ mod tests {
             let (answer, mut fresh) = (at(seed), LastHeaders::default());
             last.update(&answer);
             fresh.update(&answer);
-            assert_eq!(text_of(&last.headers), text_of(&fresh.headers), "{answer:?}");
+            assert_eq!(last.headers, fresh.headers, "{answer:?}");
             let problem = answer.added_to([(header::CONTENT_TYPE, "text/plain")]);
             let problem = problem.headers();
             assert_eq!(problem[header::CONTENT_TYPE], "text/plain");

@@ -12,8 +12,8 @@ use signpost_raft::blocking::{LARGE_BYTES, run_blocking_if};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::excerpt::Excerpt;
-use super::problem::HttpError;
+use super::problem::{Excerpt, HttpError, HttpResult};
+use super::request::header_text;
 use crate::errors::ServiceError;
 
 /// Bodies up to this size are limited only by the number of connections.
@@ -35,15 +35,18 @@ impl BodyBudget {
     }
 }
 
-/// The limits of a body.
-pub(super) struct BodyRules<'a> {
+/// A body that has not been read yet, and its limits.
+pub(super) struct LimitedBody<'a> {
+    pub(super) headers: &'a HeaderMap,
+    pub(super) body: Body,
     pub(super) bytes_max: usize,
     /// When it must have arrived.
     pub(super) deadline: Instant,
     pub(super) budget: &'a BodyBudget,
-    /// A refusal must repeat nothing of it.
-    pub(super) is_secret: bool,
 }
+
+/// Says what is wrong with a body: [`explain`], or [`locate`] if it may hold a secret.
+type Describe = fn(&[u8], &serde_json::Error) -> ServiceError;
 
 /// A body's share of the budget. It is given back when this is dropped.
 #[derive(Default)]
@@ -56,7 +59,7 @@ impl BudgetShare {
 
     /// Takes enough for a body of which so many bytes have arrived. Bytes that were only announced take nothing from
     /// other bodies.
-    fn grow(&mut self, budget: &BodyBudget, bytes: usize) -> Result<(), HttpError> {
+    fn grow(&mut self, budget: &BodyBudget, bytes: usize) -> HttpResult<()> {
         if bytes <= SMALL_BYTES_MAX {
             return Ok(());
         }
@@ -77,32 +80,58 @@ impl BudgetShare {
     }
 }
 
-/// Reads a JSON object. The share must be kept for as long as the object is.
-pub(super) async fn json<T: DeserializeOwned>(
-    headers: &HeaderMap,
-    body: Body,
-    rules: BodyRules<'_>,
-) -> Result<(T, BudgetShare), HttpError> {
-    if !is_json(headers) {
-        return Err(HttpError::MediaType);
+impl LimitedBody<'_> {
+    /// Reads a JSON object. The share must be kept for as long as the object is.
+    pub(super) async fn json<T: DeserializeOwned>(
+        self,
+        describe: Describe,
+    ) -> HttpResult<(T, BudgetShare)> {
+        let content_type = header_text(self.headers, header::CONTENT_TYPE).unwrap_or_default();
+        let media_type = content_type.split(';').next().unwrap_or_default();
+        if !media_type.trim().eq_ignore_ascii_case("application/json") {
+            return Err(HttpError::MediaType);
+        }
+        let (bytes, share) = self.read().await?;
+        let value = run_blocking_if(bytes.len() >= LARGE_BYTES, || parse(&bytes, describe))?;
+        Ok((value, share))
     }
-    let (bytes, share) = read(headers, body, &rules).await?;
-    let value = run_blocking_if(bytes.len() >= LARGE_BYTES, || parse(&bytes, rules.is_secret))?;
-    Ok((value, share))
-}
 
-/// Reads the body of a call that takes none. It may be an empty JSON object.
-pub(super) async fn nothing(
-    headers: &HeaderMap,
-    body: Body,
-    rules: BodyRules<'_>,
-) -> Result<(), HttpError> {
-    let (bytes, _) = read(headers, body, &rules).await?;
-    let text = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&bytes).trim_ascii();
-    if text.is_empty() || text == b"{}" {
-        return Ok(());
+    /// Reads the body of a call that takes none. It may be an empty JSON object.
+    pub(super) async fn nothing(self) -> HttpResult<()> {
+        let (bytes, _) = self.read().await?;
+        let text = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&bytes).trim_ascii();
+        if text.is_empty() || text == b"{}" {
+            return Ok(());
+        }
+        Err(ServiceError::invalid("body", "left out: this call takes none").into())
     }
-    Err(ServiceError::invalid("body", "left out: this call takes none").into())
+
+    /// Reads a body as it is.
+    pub(super) async fn read(mut self) -> HttpResult<(Bytes, BudgetShare)> {
+        let too_large = || {
+            let (what, limit) = ("the body, in bytes,".to_owned(), self.bytes_max as u64);
+            HttpError::from(ServiceError::TooLarge { what, limit })
+        };
+        let declared = header_text(self.headers, header::CONTENT_LENGTH);
+        let declared = declared.and_then(|text| text.parse::<u64>().ok());
+        if declared.is_some_and(|declared| declared > self.bytes_max as u64) {
+            return Err(too_large());
+        }
+        let collect = async {
+            let (mut bytes, mut share) = (BytesMut::new(), BudgetShare::default());
+            while let Some(frame) = self.body.frame().await {
+                let frame = frame.map_err(|_| HttpError::CutBody)?;
+                let Ok(data) = frame.into_data() else { continue };
+                if bytes.len() + data.len() > self.bytes_max {
+                    return Err(too_large());
+                }
+                share.grow(self.budget, bytes.len() + data.len())?;
+                bytes.extend_from_slice(&data);
+            }
+            Ok((bytes.freeze(), share))
+        };
+        tokio::time::timeout_at(self.deadline, collect).await.unwrap_or(Err(HttpError::SlowBody))
+    }
 }
 
 /// Reads the body of a request that is refused, and keeps nothing of it. If the connection was closed while its peer
@@ -117,96 +146,45 @@ pub(super) async fn ignore(headers: &HeaderMap, mut body: Body, deadline: Instan
     let _ = tokio::time::timeout_at(deadline, reading).await;
 }
 
-fn is_json(headers: &HeaderMap) -> bool {
-    headers
-        .get(header::CONTENT_TYPE)
-        .and_then(|value| value.to_str().ok())
-        .and_then(|value| value.split(';').next())
-        .is_some_and(|essence| essence.trim().eq_ignore_ascii_case("application/json"))
-}
-
-/// Reads a body as it is.
-pub(super) async fn read(
-    headers: &HeaderMap,
-    mut body: Body,
-    rules: &BodyRules<'_>,
-) -> Result<(Bytes, BudgetShare), HttpError> {
-    let too_large = || {
-        let (what, limit) = ("the body, in bytes,".to_owned(), rules.bytes_max as u64);
-        HttpError::from(ServiceError::TooLarge { what, limit })
-    };
-    let declared = headers
-        .get(header::CONTENT_LENGTH)
-        .and_then(|value| value.to_str().ok())
-        .and_then(|value| value.parse::<u64>().ok());
-    if declared.is_some_and(|declared| declared > rules.bytes_max as u64) {
-        return Err(too_large());
-    }
-    let collect = async {
-        let (mut bytes, mut share) = (BytesMut::new(), BudgetShare::default());
-        while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|_| HttpError::CutBody)?;
-            let Ok(data) = frame.into_data() else { continue };
-            if bytes.len() + data.len() > rules.bytes_max {
-                return Err(too_large());
-            }
-            share.grow(rules.budget, bytes.len() + data.len())?;
-            bytes.extend_from_slice(&data);
-        }
-        Ok((bytes.freeze(), share))
-    };
-    tokio::time::timeout_at(rules.deadline, collect).await.unwrap_or(Err(HttpError::SlowBody))
-}
-
 /// How long a body of at most this size may take: five seconds, and one more for each 64 KiB.
 pub(super) fn timeout(bytes_max: usize) -> Duration {
     Duration::from_secs(5 + bytes_max.div_ceil(64 * 1024).min(60) as u64)
 }
 
-fn parse<T: DeserializeOwned>(bytes: &[u8], is_secret: bool) -> Result<T, HttpError> {
+fn parse<T: DeserializeOwned>(bytes: &[u8], describe: Describe) -> HttpResult<T> {
     let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
-    // serde would also accept an array that holds the fields in their order.
+    // A byte-order mark, or the zero byte that goes with the first character.
+    let is_utf_16 =
+        matches!(bytes, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [b'{', 0, ..] | [0, b'{', ..]);
     let expected = match bytes.trim_ascii_start().first() {
-        // A byte-order mark, or the zero byte that goes with the first character.
-        _ if matches!(
-            bytes,
-            [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [b'{', 0, ..] | [0, b'{', ..]
-        ) =>
-        {
-            Some("JSON in UTF-8; this is UTF-16")
+        _ if is_utf_16 => "JSON in UTF-8; this is UTF-16",
+        // Following the path to each field costs as much as parsing. So this is done only for a refusal.
+        Some(b'{') => {
+            return Ok(serde_json::from_slice(bytes).map_err(|why| describe(bytes, &why))?);
         }
-        Some(b'{') => None,
-        Some(_) => Some("a JSON object"),
-        None => Some("a JSON object; the body is empty"),
+        // serde would also accept an array that holds the fields in their order.
+        Some(_) => "a JSON object",
+        None => "a JSON object; the body is empty",
     };
-    if let Some(expected) = expected {
-        return Err(ServiceError::invalid("body", expected).into());
-    }
-    // Following the path to each field costs as much as parsing. So this is done only for a refusal.
-    serde_json::from_slice(bytes).map_err(|error| match is_secret {
-        true => locate(&error).into(),
-        false => explain::<T>(bytes, &error).into(),
-    })
+    Err(ServiceError::invalid("body", expected).into())
 }
 
 /// Where a body that may hold a secret is wrong. serde's messages, and the names of unknown fields, would repeat parts
 /// of the body.
-fn locate(error: &serde_json::Error) -> ServiceError {
-    match absent_or_doubled(&error.to_string()) {
-        // This name is one that serde has expected.
-        Some(name) => ServiceError::invalid(name, "given once"),
-        None => {
-            let (line, column) = (error.line(), error.column());
-            let expected = format!(
-                "the fields of this call; line {line} is wrong at or before column {column}"
-            );
-            ServiceError::invalid("body", expected)
-        }
+pub(super) fn locate(_: &[u8], error: &serde_json::Error) -> ServiceError {
+    // This name is one that serde has expected.
+    if let Some(name) = absent_or_doubled(&error.to_string()) {
+        return ServiceError::invalid(name, "given once");
     }
+    let place = format!("line {} is wrong at or before column {}", error.line(), error.column());
+    ServiceError::invalid("body", format!("the fields of this call; {place}"))
 }
 
 /// Which field was wrong, and what serde expected there.
-fn explain<T: DeserializeOwned>(bytes: &[u8], error: &serde_json::Error) -> ServiceError {
+pub(super) fn explain<T: DeserializeOwned>(
+    bytes: &[u8],
+    error: &serde_json::Error,
+) -> ServiceError {
     let mut json = serde_json::Deserializer::from_slice(bytes);
     let Err(traced) = serde_path_to_error::deserialize::<_, T>(&mut json) else {
         // The object is right, and something follows it.
@@ -242,38 +220,26 @@ mod tests {
 
     use super::*;
 
-    fn json_headers(length: Option<u64>) -> HeaderMap {
-        let mut headers = HeaderMap::new();
-        headers.insert(header::CONTENT_TYPE, "application/json".parse().expect("a value"));
-        if let Some(length) = length {
-            headers.insert(header::CONTENT_LENGTH, length.into());
-        }
-        headers
-    }
-
     const MIB: usize = 1024 * 1024;
 
-    fn rules(budget: &BodyBudget, seconds: u64) -> BodyRules<'_> {
-        let deadline = Instant::now() + Duration::from_secs(seconds);
-        BodyRules { bytes_max: 2 * MIB, deadline, budget, is_secret: false }
+    /// The share of a body that was read, or the status of its refusal.
+    type Uploaded = Result<BudgetShare, u16>;
+
+    async fn read(budget: &BodyBudget, declared: Option<u64>, body: Body) -> Uploaded {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::CONTENT_TYPE, "application/json".parse().expect("a value"));
+        headers.extend(declared.map(|length| (header::CONTENT_LENGTH, length.into())));
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let body = LimitedBody { headers: &headers, body, bytes_max: 2 * MIB, deadline, budget };
+        Ok(body.json::<PutKv>(locate).await.map_err(|error| error.problem().status)?.1)
     }
 
     /// A body that announces or does not announce its size, and sends so much of it.
-    async fn upload(
-        budget: &BodyBudget,
-        declared: Option<u64>,
-        sent: usize,
-    ) -> Result<BudgetShare, u16> {
+    async fn upload(budget: &BodyBudget, declared: Option<u64>, sent: usize) -> Uploaded {
         let filled = format!(r#"{{"value":"{}"}}"#, "v".repeat(sent.saturating_sub(12)));
-        let chunks: Vec<_> =
-            filled.as_bytes().chunks(16 * 1024).map(Bytes::copy_from_slice).collect();
-        let body = Body::from_stream(futures_util::stream::iter(
-            chunks.into_iter().map(Ok::<_, std::io::Error>),
-        ));
-        match json::<PutKv>(&json_headers(declared), body, rules(budget, 5)).await {
-            Ok((_, share)) => Ok(share),
-            Err(error) => Err(error.problem().status),
-        }
+        let chunks = filled.as_bytes().chunks(16 * 1024).map(Bytes::copy_from_slice);
+        let chunks: Vec<std::io::Result<_>> = chunks.map(Ok).collect();
+        read(budget, declared, Body::from_stream(futures_util::stream::iter(chunks))).await
     }
 
     #[tokio::test]
@@ -297,7 +263,7 @@ mod tests {
                 Ok::<_, std::io::Error>(Bytes::from_static(std::slice::from_ref(byte)))
             });
             let body = Body::from_stream(bytes.chain(futures_util::stream::pending()));
-            json::<PutKv>(&json_headers(Some(2 * MIB as u64)), body, rules(&budget, 60)).await.err()
+            read(&budget, Some(2 * MIB as u64), body).await.err()
         };
         let honest = async {
             tokio::time::sleep(Duration::from_secs(30)).await;
@@ -305,6 +271,6 @@ mod tests {
         };
         let (first, second, honest) = tokio::join!(slow(), slow(), honest);
         assert!(honest, "it was shut out by bodies of one byte");
-        assert!(matches!((first, second), (Some(HttpError::SlowBody), Some(HttpError::SlowBody))));
+        assert_eq!((first, second), (Some(408), Some(408)));
     }
 }

@@ -6,17 +6,16 @@ use std::collections::BTreeMap;
 use signpost_api as types;
 use signpost_raft::blocking::poll_blocking_if;
 
-use super::excerpt::Excerpt;
 use super::names::{self, EXACT_MAX};
-use super::problem::HttpResult;
+use super::problem::{Excerpt, HttpResult};
 use super::request::{ApiRequest, BrokerPath, CallerRequest, broker_key};
 use crate::answers::Registered;
 use crate::config::{Limits, NodeConfig};
 use crate::errors::ServiceError;
+use crate::routes::Registration;
 use crate::routes::command::{
     BrokerKey, Claim, DataVersion, Patch, Protocol, QueueConfig, Register, Unregister,
 };
-use crate::routes::{Registration, RouteTables};
 use crate::service::Heartbeat;
 use crate::service::forwarding::milliseconds;
 
@@ -51,7 +50,6 @@ pub(super) async fn register(mut request: CallerRequest<BrokerPath>) -> HttpResu
 /// `PATCH /v1/brokers/{cluster}/{name}/{id}/topics`: adds and changes topics; null deletes one.
 pub(super) async fn patch(mut request: CallerRequest<BrokerPath>) -> HttpResult {
     let key = broker_key(&request.path)?;
-    request.query(&[])?;
     let (body, share, due) = request.large_json().await?;
     let (api, caller) = (&request.api, &request.sender);
     let patching = async { caller.patch(patch_of(key, body, &api.config.limits)?, due).await };
@@ -63,7 +61,6 @@ pub(super) async fn patch(mut request: CallerRequest<BrokerPath>) -> HttpResult 
 /// `POST /v1/brokers/{cluster}/{name}/{id}/heartbeat`: renews the lease.
 pub(super) async fn heartbeat(mut request: CallerRequest<BrokerPath>) -> HttpResult {
     let key = broker_key(&request.path)?;
-    request.query(&[])?;
     let (types::Heartbeat { incarnation, epoch }, due) = request.json().await?;
     names::within("incarnation", incarnation.unwrap_or(1), 1, EXACT_MAX)?;
     names::within("epoch", epoch, 1, EXACT_MAX)?;
@@ -77,13 +74,14 @@ pub(super) async fn heartbeat(mut request: CallerRequest<BrokerPath>) -> HttpRes
 /// `POST /v1/brokers/{cluster}/{name}/{id}/presence`: stays open for `wait`, as a sign that the broker's process lives.
 pub(super) async fn presence(mut request: CallerRequest<BrokerPath>) -> HttpResult {
     let key = broker_key(&request.path)?;
+    let (api, deadline) = (request.api.clone(), request.deadline);
     let until = match request.query(&["wait"])?.text("wait") {
-        Some(wait) => request.api.wait_until(wait, &request.deadline)?,
-        None => request.deadline.begun,
+        Some(wait) => api.wait_until(wait, &deadline)?,
+        None => deadline.begun,
     };
     let (types::Presence { epoch }, _) = request.json().await?;
     names::within("epoch", epoch, 1, EXACT_MAX)?;
-    let (api, host) = (&request.api, request.connection.host());
+    let host = request.connection.host();
     let reachable = api.service.hold_presence((&key, epoch), host, until).await?;
     Ok(api.status_answer(types::PresenceHeld { reachable }))
 }
@@ -110,7 +108,6 @@ pub(super) async fn write_permission(mut request: CallerRequest<(String, String)
     let (cluster, name) = request.path.clone();
     names::registered("cluster", &cluster)?;
     names::registered("name", &name)?;
-    request.query(&[])?;
     let (types::WritePermission { writable }, due) = request.json().await?;
     let caller = &request.sender;
     let written = caller.set_write_permission(Some(cluster), name, writable, due).await?;
@@ -121,10 +118,9 @@ pub(super) async fn write_permission(mut request: CallerRequest<(String, String)
 
 /// `GET /v1/brokers`: live registrations.
 pub(super) async fn list(request: ApiRequest) -> HttpResult {
-    let list = |tables: &RouteTables| types::BrokerList {
-        brokers: tables.registrations().map(|live| entry(live)).collect(),
-    };
-    request.read(list).await
+    let (view, headers) = request.view().await?;
+    let brokers = view.tables.registrations().map(|live| entry(live)).collect();
+    Ok(headers.json(types::BrokerList { brokers }))
 }
 
 /// `GET /v1/clusters`: broker names by RocketMQ cluster.

@@ -1,13 +1,18 @@
-//! `/v1/cluster` and `/v1/alarms`: status, membership, leadership, snapshots, upgrades and alarms.
+//! `/v1/cluster`, `/v1/alarms` and `/v1/backup`: status, membership, leadership, snapshots, upgrades, alarms and backups.
 
+use std::convert::Infallible;
+
+use axum::body::Body;
+use axum::http::header;
+use futures_util::{StreamExt as _, stream};
 use serde_json::json;
-use signpost_api as types;
+use signpost_api::{self as types, headers};
 
-use super::names::{self, EXACT_MAX};
+use super::names::{self, EXACT_MAX, number};
 use super::problem::HttpResult;
-use super::query::number;
 use super::request::{ApiRequest, CallerRequest};
 use crate::answers::{Alarm, UpgradeFinished};
+use crate::backup::{Backup, Origin, Source};
 use crate::log::{Member, MemberRole, Status};
 use crate::machine::View;
 use crate::reads::Consistency;
@@ -15,7 +20,7 @@ use crate::service::overview::role_name;
 
 /// `GET /v1/cluster`: this replica's own view.
 pub(super) async fn status(request: ApiRequest) -> HttpResult {
-    request.query(&[])?;
+    request.no_query()?;
     let service = &request.api.service;
     let view = service.reads().view_unchecked();
     let headers = request.api.headers(view.applied, Consistency::Local);
@@ -54,7 +59,6 @@ fn member(member: Member) -> types::Member {
 
 /// `POST /v1/cluster/members`: adds a learner.
 pub(super) async fn add(mut request: CallerRequest) -> HttpResult {
-    request.query(&[])?;
     let (types::AddMember { id, peer }, due) = request.json().await?;
     names::within("id", id, 1, EXACT_MAX)?;
     names::address("peer", &peer)?;
@@ -65,7 +69,6 @@ pub(super) async fn add(mut request: CallerRequest) -> HttpResult {
 /// `POST /v1/cluster/members/{id}/promote`: makes a learner a voter.
 pub(super) async fn promote(mut request: CallerRequest<String>) -> HttpResult {
     let id = number("id", &request.path)?;
-    request.query(&[])?;
     let due = request.no_body().await?;
     let written = request.sender.promote_member(id, due).await?;
     Ok(request.api.written(written.index))
@@ -74,7 +77,6 @@ pub(super) async fn promote(mut request: CallerRequest<String>) -> HttpResult {
 /// `DELETE /v1/cluster/members/{id}`: removes a replica for ever.
 pub(super) async fn remove(mut request: CallerRequest<String>) -> HttpResult {
     let id = number("id", &request.path)?;
-    request.query(&[])?;
     let due = request.no_body().await?;
     let written = request.sender.remove_member(id, due).await?;
     Ok(request.api.written(written.index))
@@ -82,7 +84,6 @@ pub(super) async fn remove(mut request: CallerRequest<String>) -> HttpResult {
 
 /// `POST /v1/cluster/transfer`: transfers the leadership.
 pub(super) async fn transfer(mut request: CallerRequest) -> HttpResult {
-    request.query(&[])?;
     let (types::TransferLeader { leader }, due) = request.json().await?;
     names::within("leader", leader, 1, EXACT_MAX)?;
     request.sender.transfer_leadership(leader, due).await?;
@@ -91,7 +92,6 @@ pub(super) async fn transfer(mut request: CallerRequest) -> HttpResult {
 
 /// `POST /v1/cluster/snapshot`: saves a snapshot of this replica's tables.
 pub(super) async fn snapshot(mut request: CallerRequest) -> HttpResult {
-    request.query(&[])?;
     let due = request.no_body().await?;
     let index = request.sender.save_snapshot(due).await?;
     Ok(request.api.status_answer(types::Written { index }))
@@ -99,7 +99,6 @@ pub(super) async fn snapshot(mut request: CallerRequest) -> HttpResult {
 
 /// `POST /v1/cluster/finish-upgrade`: from now on the log may hold what earlier releases cannot read.
 pub(super) async fn finish_upgrade(mut request: CallerRequest) -> HttpResult {
-    request.query(&[])?;
     let due = request.no_body().await?;
     let UpgradeFinished { index, cluster_version } = request.sender.finish_upgrade(due).await?;
     Ok(request.api.answer(index, types::UpgradeFinished { index, cluster_version }))
@@ -107,7 +106,7 @@ pub(super) async fn finish_upgrade(mut request: CallerRequest) -> HttpResult {
 
 /// `GET /v1/alarms`: the leader's alarms.
 pub(super) async fn alarms(request: CallerRequest) -> HttpResult {
-    request.query(&[])?;
+    request.no_query()?;
     let alarms = request.sender.alarms(request.deadline.at).await?;
     let alarm =
         |Alarm { kind, detail, age_ms, .. }| types::Alarm { kind, detail, age_ms: Some(age_ms) };
@@ -119,8 +118,31 @@ pub(super) async fn alarms(request: CallerRequest) -> HttpResult {
 /// brake.
 pub(super) async fn release(mut request: CallerRequest<String>) -> HttpResult {
     names::broker_or_cluster("kind", &request.path)?;
-    request.query(&[])?;
     let due = request.no_body().await?;
     request.sender.release_alarm(request.path, due).await?;
     Ok(request.api.status_answer(json!({})))
+}
+
+/// `GET /v1/backup`: all tables at one index, as a file.
+/// Each section is encoded when the connection has room for it, and other tasks run in between.
+pub(super) async fn backup(request: ApiRequest) -> HttpResult {
+    let cluster_name = request.api.config.cluster_name.clone();
+    let (view, answer) = request.view().await?;
+    let origin = Origin {
+        cluster: answer.freshness.cluster.unwrap_or_default(),
+        cluster_name,
+        replica: answer.freshness.node,
+        index: answer.freshness.index,
+        source: match answer.consistency {
+            Consistency::Linearizable => Source::Linearizable,
+            Consistency::Local => Source::Local,
+        },
+    };
+    let backup = Backup::new(origin, view.tables.clone());
+    let frames = stream::iter(backup.encode()).then(|frame| async move {
+        tokio::task::yield_now().await;
+        Ok::<_, Infallible>(frame)
+    });
+    let kind = [(header::CONTENT_TYPE, headers::BACKUP), (header::CACHE_CONTROL, "no-store")];
+    Ok(answer.added_to((kind, Body::from_stream(frames))))
 }

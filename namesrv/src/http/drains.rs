@@ -6,13 +6,11 @@ use super::names;
 use super::problem::HttpResult;
 use super::request::{ApiRequest, CallerRequest};
 use crate::history::author;
-use crate::routes::RouteTables;
 use crate::service::forwarding::milliseconds;
 
 /// `PUT /v1/drains/{broker}`: drains a broker name, or gives its drain another time and reason.
 pub(super) async fn put(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("broker", &request.path)?;
-    request.query(&[])?;
     let (types::PutDrain { for_ms, reason, force }, due) = request.json().await?;
     names::within("forMs", for_ms, *DRAIN_MS.start(), *DRAIN_MS.end())?;
     names::registered("reason", &reason)?;
@@ -24,7 +22,6 @@ pub(super) async fn put(mut request: CallerRequest<String>) -> HttpResult {
 /// `DELETE /v1/drains/{broker}`: ends a drain before its time. Succeeds also when there is none.
 pub(super) async fn delete(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("broker", &request.path)?;
-    request.query(&[])?;
     let due = request.no_body().await?;
     let written = request.sender.set_drain(request.path, None, false, due).await?;
     let body = types::DrainChanged { index: written.index, changed: written.changed > 0 };
@@ -34,15 +31,13 @@ pub(super) async fn delete(mut request: CallerRequest<String>) -> HttpResult {
 /// `GET /v1/drains`: all drains.
 pub(super) async fn list(request: ApiRequest) -> HttpResult {
     let api = request.api.clone();
-    let list = |tables: &RouteTables| {
-        let drains = tables.drains().map(|(broker, drain)| types::DrainEntry {
-            broker: broker.to_string(),
-            index: drain.since,
-            left_ms: milliseconds(api.service.drains.left(drain)),
-            reason: drain.reason.clone(),
-            by: author(&drain.caller),
-        });
-        types::DrainList { drains: drains.collect() }
-    };
-    request.read(list).await
+    let (view, headers) = request.view().await?;
+    let drains = view.tables.drains().map(|(broker, drain)| types::DrainEntry {
+        broker: broker.to_string(),
+        index: drain.since,
+        left_ms: milliseconds(api.service.drains.left(drain)),
+        reason: drain.reason.clone(),
+        by: author(&drain.caller),
+    });
+    Ok(headers.json(types::DrainList { drains: drains.collect() }))
 }

@@ -1,24 +1,32 @@
 //! The entry point: axum's router, and a shortcut past it for the most frequent call.
+//! Both ways check the head, set the deadline, add the `Signpost-*` headers, and count and log the request.
 //!
 //! Clients read routes, one topic at a time. The router would take much of the time of such a read: it matches the
-//! path, boxes futures and clones the handlers' state. So `GET /v1/routes/{topic}` goes to the same middleware and
+//! path, boxes futures and clones the handlers' state. So `GET /v1/routes/{topic}` goes to the same checks and
 //! the same functions directly, if the topic needs no decoding. Everything else goes through the router. A test
 //! compares the answers of both ways.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
-use axum::http::{Method, Request};
+use axum::extract::{MatchedPath, State};
+use axum::http::{HeaderMap, HeaderName, Method, Request};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use signpost_api::headers;
+use tokio::time::{Instant, timeout_at};
 use tower::{BoxError, ServiceExt};
+use uuid::Uuid;
 
-use super::admission::{RequestHead, RequestSender};
-use super::client_connection::ClientConnection;
-use super::problem::HttpError;
-use super::state::Api;
-use super::{middleware, names};
+use super::names::number;
+use super::problem::{Excerpt, HttpError, HttpResult};
+use super::request::{RequestHead, RequestSender};
+use super::server::ClientConnection;
+use super::{Api, ApiState, names};
 use crate::access::Need;
+use crate::errors::{ServiceError, Unavailable};
 
 /// The path of one topic's route.
 pub(super) const ROUTE: &str = "/v1/routes/{topic}";
@@ -54,14 +62,14 @@ impl HttpApi {
         let topic = topic.to_owned();
         let answer = |deadline, request: Request<B>| async move {
             let (method, headers) = (request.method(), request.headers());
-            let head = RequestHead { method, route: ROUTE, headers, connection };
+            let head = RequestHead { api: &self.api, method, route: ROUTE, headers, connection };
             // `endpoint_table` in mod.rs requires the same role for this path.
-            if let Err(error) = <()>::admit(&self.api, &head, &Need::Read) {
+            if let Err(error) = <()>::admit(&head, &Need::Read) {
                 return HttpError::from(error).into_response();
             }
             self.api.route(&deadline, topic, request.uri().query()).await.into_response()
         };
-        middleware::answer(&self.api, Some(ROUTE), connection, request, answer).await
+        check_and_answer(&self.api, Some(ROUTE), connection, request, answer).await
     }
 }
 
@@ -70,6 +78,161 @@ fn plain_topic<B>(request: &Request<B>) -> Option<&str> {
     let topic = request.uri().path().strip_prefix("/v1/routes/")?;
     let is_plain = !topic.contains('%') && names::topic("topic", topic).is_ok();
     (is_plain && *request.method() == Method::GET).then_some(topic)
+}
+
+const CLUSTER: HeaderName = HeaderName::from_static(headers::CLUSTER);
+const DEADLINE_MS: HeaderName = HeaderName::from_static(headers::DEADLINE_MS);
+
+/// When a request came, and until when its caller waits. The router's requests carry it in their extensions.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Deadline {
+    /// When the request's head had arrived.
+    pub(super) begun: Instant,
+    /// `Signpost-Deadline-Ms`: how long the caller waits.
+    pub(super) asked: Option<Duration>,
+    /// When the answer is due: `begun` plus `asked`, or plus the default call timeout if `asked` is None. The added time
+    /// is at most `call_timeout_max`.
+    pub(super) at: Instant,
+}
+
+/// The middleware of the router. It sees requests to unknown paths, too.
+pub(super) async fn middleware(
+    State(api): State<Api>,
+    request: Request<Body>,
+    next: Next,
+) -> Response {
+    let route = request.extensions().get::<MatchedPath>().cloned();
+    let route = route.as_ref().map(MatchedPath::as_str);
+    let connection = ClientConnection::of(request.extensions());
+    let handle = |deadline: Deadline, mut request: Request<Body>| {
+        request.extensions_mut().insert(deadline);
+        next.run(request)
+    };
+    check_and_answer(&api, route, &connection, request, handle).await
+}
+
+/// Answers a request by `handle`, unless its head is refused, and completes the answer.
+pub(super) async fn check_and_answer<B, F: Future<Output = Response>>(
+    api: &ApiState,
+    route: Option<&str>,
+    connection: &ClientConnection,
+    request: Request<B>,
+    handle: impl FnOnce(Deadline, Request<B>) -> F,
+) -> Response {
+    let begun = Instant::now();
+    let logged_path =
+        tracing::enabled!(tracing::Level::DEBUG).then(|| Excerpt(request.uri().path()).to_string());
+    let method = request.method().clone();
+    let in_flight = api.metrics.enter();
+    let is_for_all = || route.is_some_and(|route| api.for_anyone.contains(&route));
+    let checked = match connection.lacks_tls() && !is_for_all() {
+        true => Err(HttpError::PlainText),
+        false => check_head(api, &request, begun),
+    };
+    let must_wait = !api.service.first_catch_up.initialized() && !is_for_all();
+    let checked = match checked {
+        // It is boxed, so that the futures of all other requests stay small.
+        Ok(deadline) if must_wait => Box::pin(caught_up(api, deadline)).await,
+        checked => checked,
+    };
+    let mut response = match checked {
+        Ok(deadline) => handle(deadline, request).await,
+        Err(error) => error.into_response(),
+    };
+    drop(in_flight);
+    // Where the handler has set no `Signpost-*` headers, they say what this replica knows now.
+    if !response.headers().contains_key(headers::INDEX) {
+        response = api.status_headers().added_to(response);
+    }
+    let status = response.status().as_u16();
+    let elapsed = begun.elapsed();
+    api.metrics.answered(&method, route, status, elapsed);
+    if let Some(path) = logged_path {
+        tracing::debug!(
+            method = %Excerpt(method.as_str()),
+            path,
+            peer = connection.peer.map(tracing::field::display),
+            status,
+            elapsed_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX),
+            "request"
+        );
+    }
+    response
+}
+
+/// Holds a request back while a new replica has only the beginning of the log. While it has no data at all, the
+/// handlers say so.
+async fn caught_up(api: &ApiState, deadline: Deadline) -> HttpResult<Deadline> {
+    let service = &api.service;
+    if service.rounds.may_answer().is_ok() {
+        let waiting = timeout_at(deadline.at, service.first_catch_up.wait());
+        let why = match service.stop.run_until_cancelled(waiting).await {
+            Some(Ok(())) => return Ok(deadline),
+            Some(Err(_)) => Unavailable::NoData,
+            None => Unavailable::Stopping,
+        };
+        return Err(ServiceError::from(why).into());
+    }
+    Ok(deadline)
+}
+
+/// The largest head: request line and headers.
+pub(super) const HEAD_BYTES_MAX: usize = 128 * 1024;
+
+/// The size of a request's head, without line ends and separators.
+fn head_bytes<B>(request: &Request<B>) -> usize {
+    let headers = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len());
+    let (path, query) = (request.uri().path(), request.uri().query());
+    path.len() + query.map_or(0, str::len) + headers.sum::<usize>()
+}
+
+/// Refuses requests that no handler should see. Returns when the answer is due.
+fn check_head<B>(api: &ApiState, request: &Request<B>, begun: Instant) -> HttpResult<Deadline> {
+    // hyper may read up to twice its own limit.
+    if head_bytes(request) > HEAD_BYTES_MAX {
+        return Err(HttpError::LargeHead);
+    }
+    let uri = request.uri();
+    for (field, text) in [("path", Some(uri.path())), ("query", uri.query())] {
+        if !is_percent_encoded(text.unwrap_or_default()) {
+            let expected = "percent-encoded: write % itself as %25";
+            return Err(ServiceError::invalid(field, expected).into());
+        }
+    }
+    if let Some(theirs) = single_header(request.headers(), CLUSTER)? {
+        let theirs = Uuid::try_parse(theirs)
+            .map_err(|_| ServiceError::invalid(headers::CLUSTER, "the uuid of a cluster"))?;
+        let cluster = api.status_headers().freshness.cluster;
+        if cluster.is_some_and(|ours| ours != theirs) {
+            return Err(ServiceError::OtherHistory { cluster }.into());
+        }
+    }
+    let timings = &api.config.timings;
+    let asked = match single_header(request.headers(), DEADLINE_MS)? {
+        None => None,
+        Some(text) => match number(headers::DEADLINE_MS, text)? {
+            0 => return Err(ServiceError::invalid(headers::DEADLINE_MS, "at least 1").into()),
+            ms => Some(Duration::from_millis(ms)),
+        },
+    };
+    let at = begun + asked.unwrap_or(timings.call_timeout).min(timings.call_timeout_max);
+    Ok(Deadline { begun, asked, at })
+}
+
+/// The text of a header, which may be given once only.
+fn single_header(headers: &HeaderMap, name: HeaderName) -> Result<Option<&str>, ServiceError> {
+    let invalid = |expected| ServiceError::invalid(name.as_str(), expected);
+    let mut values = headers.get_all(&name).iter();
+    match (values.next(), values.next()) {
+        (None, _) => Ok(None),
+        (Some(value), None) => value.to_str().map(Some).map_err(|_| invalid("visible ASCII")),
+        (Some(_), Some(_)) => Err(invalid("given once")),
+    }
+}
+
+fn is_percent_encoded(text: &str) -> bool {
+    let is_hex = |digits: &[u8]| digits.iter().all(u8::is_ascii_hexdigit);
+    text.split('%').skip(1).all(|escape| escape.as_bytes().get(..2).is_some_and(is_hex))
 }
 
 #[cfg(test)]
@@ -200,5 +363,15 @@ mod tests {
         let text = http.api.metrics.encode().expect("encodes");
         let line = r#"{method="GET",route="/v1/routes/{topic}",status="404"} 2"#;
         assert!(text.contains(line), "{text}");
+    }
+
+    #[test]
+    fn a_percent_sign_must_begin_an_escape() {
+        for good in ["", "/v1/routes/%25RETRY%25g", "/a%2fb", "%41"] {
+            assert!(is_percent_encoded(good), "{good}");
+        }
+        for bad in ["%", "%2", "/v1/routes/%RETRY%25g", "%zz", "a%%", "%+1"] {
+            assert!(!is_percent_encoded(bad), "{bad}");
+        }
     }
 }

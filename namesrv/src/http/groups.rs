@@ -1,17 +1,24 @@
-//! `/v1/groups`: broker groups, whose masters the name cluster elects.
+//! Broker groups, whose masters the name cluster elects: `/v1/groups` for operators, and what embedded brokers ask the
+//! controller. Stock brokers do the same on 9876 (`gateway/controller.rs`).
+
+use std::time::Duration;
 
 use signpost_api as types;
 
 use super::names;
 use super::problem::HttpResult;
-use super::request::{ApiRequest, CallerRequest};
+use super::request::{ApiRequest, BrokerPath, CallerRequest, broker_key};
 use crate::answers::Written;
-use crate::controller::{GroupCall, GroupState};
+use crate::controller::{Beat, GroupCall, GroupState, Progress, roles_of};
+use crate::errors::ServiceError;
+use crate::reads::{Consistency, ReadOptions};
+use crate::routes::command::BrokerKey;
+use crate::routes::group::MEMBER_ID_MAX;
 use crate::service::forwarding::milliseconds;
 
 /// `GET /v1/groups`: all groups, as the leader sees them.
 pub(super) async fn list(request: ApiRequest) -> HttpResult {
-    request.query(&[])?;
+    request.no_query()?;
     let states = request.api.service.group_states(None, request.deadline.at).await?;
     Ok(request.api.status_answer(types::GroupList { groups: states.iter().map(entry).collect() }))
 }
@@ -19,7 +26,6 @@ pub(super) async fn list(request: ApiRequest) -> HttpResult {
 /// `POST /v1/groups/{name}/election`: elects a master.
 pub(super) async fn elect(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
-    request.query(&[])?;
     let (types::ElectMaster { member: id, force }, due) = request.json().await?;
     let call = GroupCall::Elect { id, force };
     let state: GroupState = request.sender.call_group((None, request.path), call, due).await?;
@@ -29,7 +35,6 @@ pub(super) async fn elect(mut request: CallerRequest<String>) -> HttpResult {
 /// `PUT /v1/groups/{name}/preferred`: names the member that is to be the master whenever it is in sync, or none.
 pub(super) async fn prefer(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
-    request.query(&[])?;
     let (types::PreferMaster { member }, due) = request.json().await?;
     let call = GroupCall::Prefer(member);
     let state: GroupState = request.sender.call_group((None, request.path), call, due).await?;
@@ -79,4 +84,99 @@ fn entry(state: &GroupState) -> types::GroupEntry {
         members: members.collect(),
         elections: elections.collect(),
     }
+}
+
+/// A heartbeat waits for a change no longer than this, and than a fifth of its time-out.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+type MemberRequest = CallerRequest<BrokerPath>;
+
+/// `POST /v1/brokers/{cluster}/{name}/{id}/join`: a broker takes its place in its group. With the id 0 it gets one.
+pub(super) async fn join(mut request: MemberRequest) -> HttpResult {
+    let mut key = key_of(&request, 0)?;
+    let (types::Join { log, store, starting }, due) = request.json().await?;
+    names::address("log.address", &log.address)?;
+    names::broker_or_cluster("store", &store)?;
+    let (service, caller) = (&request.api.service, &request.sender);
+    let named = (Some(key.cluster.clone()), key.name.clone());
+    let read =
+        ReadOptions { consistency: Consistency::Linearizable, min_index: None, deadline: due };
+    let group = service.reads().read(&read).await?.view.tables.group(&key.name).cloned();
+    if key.id == 0 {
+        // The answer to an earlier claim may have been lost.
+        let check_code = format!("{};{store}", log.address);
+        let mut members = group.iter().flat_map(|group| &group.members);
+        let claimed =
+            members.find(|(_, member)| member.check_code == check_code).map(|(id, _)| *id);
+        key.id = claimed.unwrap_or(group.as_ref().map_or(1, |group| group.next_id));
+        let claim = GroupCall::ClaimId { id: key.id, check_code };
+        let _: Written = caller.call_group(named.clone(), claim, due).await?;
+    }
+    let (id, address) = (key.id, log.address.clone());
+    hear(&request, &key, log);
+    let member = group.as_ref().and_then(|group| group.members.get(&id));
+    let mut state: Option<GroupState> = None;
+    if starting || member.is_none_or(|member| member.address != address) {
+        state =
+            Some(caller.call_group(named.clone(), GroupCall::Register { id, address }, due).await?);
+    }
+    let state = match state.filter(|state| state.group.master().is_some()) {
+        Some(state) => state,
+        None => caller.call_group(named, GroupCall::AskForMaster { id }, due).await?,
+    };
+    let check_code =
+        state.group.members.get(&id).and_then(|member| member.check_code.split_once(';'));
+    let given_here = check_code.is_some_and(|(_, given_to)| given_to == store);
+    let joined = types::Joined { member: id, given_here, roles: roles(&request, &state) };
+    Ok(request.api.answer(state.index, joined))
+}
+
+/// `POST /v1/brokers/{cluster}/{name}/{id}/progress`: a member's heartbeat, which waits for a change of the roles.
+pub(super) async fn progress(mut request: MemberRequest) -> HttpResult {
+    let key = key_of(&request, 1)?;
+    let (types::MemberProgress { log, known }, _) = request.json().await?;
+    names::address("log.address", &log.address)?;
+    let service = &request.api.service;
+    service.reads().with_local_view(|_| ())?;
+    let wait = WAIT_MAX.min(hear(&request, &key, log) / 5);
+    let roles = service.changed_roles(&key.name, known.as_ref(), wait).await;
+    Ok(request.api.status_answer(roles))
+}
+
+/// `PUT /v1/brokers/{cluster}/{name}/{id}/in-sync`: a master asks for another in-sync set.
+pub(super) async fn set_in_sync(mut request: MemberRequest) -> HttpResult {
+    let BrokerKey { cluster, name, id: master } = key_of(&request, 1)?;
+    let (types::PutInSync { master_epoch, in_sync_epoch, members }, due) = request.json().await?;
+    let call = GroupCall::SetInSync { master, master_epoch, in_sync_epoch, members };
+    let state: GroupState = request.sender.call_group((Some(cluster), name), call, due).await?;
+    Ok(request.api.answer(state.index, roles(&request, &state)))
+}
+
+fn key_of(request: &MemberRequest, least_id: u64) -> Result<BrokerKey, ServiceError> {
+    let key = broker_key(&request.path)?;
+    names::broker_or_cluster("cluster", &key.cluster)?;
+    names::broker_or_cluster("name", &key.name)?;
+    names::within("id", key.id, least_id, MEMBER_ID_MAX)?;
+    Ok(key)
+}
+
+fn roles(request: &MemberRequest, state: &GroupState) -> types::GroupRoles {
+    roles_of(&state.name, &state.group, &request.api.service.reads().view_unchecked().tables)
+}
+
+/// Counts a request as a heartbeat, and returns its time-out.
+fn hear(request: &MemberRequest, key: &BrokerKey, log: types::MemberLog) -> Duration {
+    let service = &request.api.service;
+    let timeout = Beat::timeout_of(log.timeout_ms.and_then(|ms| i64::try_from(ms).ok()));
+    let beat = Beat {
+        cluster: key.cluster.clone(),
+        id: key.id,
+        is_callable: service.may_call_member(key, &log.address, request.connection.host()),
+        address: log.address,
+        timeout,
+        progress: Some(Progress { epoch: log.log_epoch, max_offset: log.max_offset }),
+        priority: i32::MAX,
+    };
+    service.controller.hear(request.connection.brings_heartbeats(), &key.name, beat);
+    timeout
 }

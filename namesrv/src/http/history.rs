@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use super::answer_headers::AnswerHeaders;
 use super::names;
+use super::names::Query;
 use super::problem::HttpResult;
-use super::query::Query;
 use super::request::{ApiRequest, read_options};
 use crate::errors::{ServiceError, Unavailable};
 use crate::history::{self, Filter};
@@ -40,14 +40,12 @@ pub(super) async fn events(request: ApiRequest) -> HttpResult {
     let reads = api.service.reads();
     let mut reading = reads.read(&read).await?;
     let mut found = history::events(&reading.view, filter, after, limit as usize);
-    // Who has missed changes is told so at once.
+    // A caller who has missed changes is told so at once.
     while found.events.is_empty() && after >= Some(found.floor) && Instant::now() < wait {
         sleep(LOOK_INTERVAL).await;
         let min_index = Some(found.next + 1);
-        match reads
-            .read(&ReadOptions { consistency: Consistency::Local, min_index, deadline: wait })
-            .await
-        {
+        let next = ReadOptions { consistency: Consistency::Local, min_index, deadline: wait };
+        match reads.read(&next).await {
             Ok(newer) => reading = newer,
             Err(ServiceError::Unavailable(Unavailable::Behind { .. })) => break,
             Err(error) => return Err(error.into()),

@@ -2,68 +2,58 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | this file | the table of endpoints, and **the role that each call needs** |
-//! | `admission` | who sends a request, and whether that is allowed |
-//! | `entry` | the entry point: axum's router, and a shortcut past it |
-//! | `server`, `connection_slots` | serves connections: how many there may be, and how they end |
-//! | `client_connection` | what is known of a connection's other end |
-//! | `peer_stream`, `parse_errors` | closes connections whose peer does not read; explains what hyper refuses |
-//! | `middleware`, `answer_headers` | what happens to every request and answer: deadline, headers, metrics, log |
-//! | `state`, `request` | what handlers share; how their requests are admitted and read |
-//! | `brokers`, `topics`, `kv`, `routes`, `drains`, `groups`, `members`, `history`, `cluster`, `access`, `backup` | the handlers under `/v1`, each with the conversions of its bodies |
+//! | this file | the table of endpoints, **the role that each call needs**, and what all handlers share |
+//! | `server`, `connection_slots` | serves connections: who is at the other end, how many there may be, and how they end |
+//! | `peer_stream` | closes connections whose peer does not read; explains what hyper refuses |
+//! | `entry`, `answer_headers` | axum's router and a shortcut past it; what happens to every request and answer: deadline, headers, metrics, log |
+//! | `request` | who sends a request, whether that is allowed, and how handlers read it |
+//! | `brokers`, `topics`, `kv`, `routes`, `drains`, `groups`, `history`, `cluster`, `access` | the handlers under `/v1`, each with the conversions of its bodies |
 //! | `console` | `/` and `/console`: pages for people, with a table of paths of their own |
 //! | `nsaddr` | `/rocketmq/nsaddr`: where stock clients find the name servers |
-//! | `openapi` | `/v1/openapi.json`: the description of these calls |
-//! | `probes`, `metrics`, `replica_metrics` | `/livez`, `/readyz`, `/metrics` |
-//! | `query`, `body`, `names` | strict checks of what callers send |
-//! | `problem`, `excerpt` | errors as RFC 9457 problem details; callers' strings, made safe for logs |
+//! | `probes`, `metrics`, `replica_metrics` | `/livez`, `/readyz`, `/metrics`, `/v1/openapi.json` |
+//! | `body`, `names` | strict checks of what callers send |
+//! | `problem` | errors as RFC 9457 problem details; callers' strings, made safe for logs |
 //! | `token` | the admin token |
 //!
 //! Handlers check the request, call the name service and answer. They decide nothing.
 
 mod access;
-mod admission;
 mod answer_headers;
-mod backup;
 mod body;
 mod brokers;
-mod client_connection;
 mod cluster;
 mod connection_slots;
 mod console;
 mod drains;
 mod entry;
-mod excerpt;
 mod groups;
 mod history;
 mod kv;
-mod members;
 mod metrics;
-mod middleware;
 mod names;
 mod nsaddr;
-mod openapi;
-mod parse_errors;
 mod peer_stream;
 mod probes;
 mod problem;
-mod query;
 mod replica_metrics;
 mod request;
 mod routes;
 mod server;
-mod state;
 mod token;
 mod topics;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use axum::extract::{Request, State};
 use axum::http::Method;
+use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
+use serde::Serialize;
+use signpost_api::Written;
+use signpost_raft::machine::Index;
+use tokio::time::Instant;
 
-pub use self::admission::CallRole;
-use self::admission::RequestSender;
+use self::answer_headers::AnswerHeaders;
 use self::body::BodyBudget;
 pub use self::entry::HttpApi;
 use self::entry::ROUTE;
@@ -71,10 +61,12 @@ use self::metrics::Metrics;
 use self::problem::{HttpError, HttpResult};
 pub use self::replica_metrics::Storage;
 use self::replica_metrics::{AskStorage, ReplicaMetrics};
-use self::request::{ApiRequest, PathVariables};
+pub use self::request::CallRole;
+use self::request::{ApiRequest, PathVariables, RequestSender};
 pub use self::server::{ServeLimits, nodelay, serve};
-use self::state::{Api, ApiState, Leaderless};
 pub use self::token::{ADMIN_TOKEN_FILE, AdminToken, admin_token};
+use crate::config::NodeConfig;
+use crate::reads::Consistency;
 use crate::service::NameService;
 
 /// The memory budget for all large request bodies together, as a multiple of the size limit of one registration.
@@ -92,9 +84,9 @@ fn endpoint_table() -> Vec<Endpoint> {
         patch("/v1/brokers/{cluster}/{name}/{id}/topics", Broker, brokers::patch),
         post("/v1/brokers/{cluster}/{name}/{id}/heartbeat", Broker, brokers::heartbeat),
         post("/v1/brokers/{cluster}/{name}/{id}/presence", Broker, brokers::presence),
-        post("/v1/brokers/{cluster}/{name}/{id}/join", Broker, members::join),
-        post("/v1/brokers/{cluster}/{name}/{id}/progress", Broker, members::progress),
-        put("/v1/brokers/{cluster}/{name}/{id}/in-sync", Broker, members::set_in_sync),
+        post("/v1/brokers/{cluster}/{name}/{id}/join", Broker, groups::join),
+        post("/v1/brokers/{cluster}/{name}/{id}/progress", Broker, groups::progress),
+        put("/v1/brokers/{cluster}/{name}/{id}/in-sync", Broker, groups::set_in_sync),
         post("/v1/brokers/{cluster}/{name}/write-permission", Admin, brokers::write_permission),
         get("/v1/clusters", Reader, brokers::clusters),
         get("/v1/topics", Reader, topics::list),
@@ -120,7 +112,7 @@ fn endpoint_table() -> Vec<Endpoint> {
         post("/v1/cluster/transfer", AdminAlways, cluster::transfer),
         post("/v1/cluster/snapshot", AdminAlways, cluster::snapshot),
         post("/v1/cluster/finish-upgrade", AdminAlways, cluster::finish_upgrade),
-        get("/v1/backup", AdminAlways, backup::get),
+        get("/v1/backup", AdminAlways, cluster::backup),
         get("/v1/alarms", Reader, cluster::alarms),
         post("/v1/alarms/{kind}/release", AdminAlways, cluster::release),
         get("/v1/access", AdminAlways, access::status),
@@ -137,7 +129,7 @@ fn endpoint_table() -> Vec<Endpoint> {
         get("/livez", Anyone, probes::live),
         get("/readyz", Anyone, probes::ready),
         get("/metrics", Anyone, probes::metrics),
-        get("/v1/openapi.json", Anyone, openapi::get),
+        get("/v1/openapi.json", Anyone, probes::openapi),
     ]
 }
 
@@ -200,7 +192,8 @@ fn build(service: Arc<NameService>, token: AdminToken, storage: AskStorage) -> H
     let metrics = Metrics::new(paths, ReplicaMetrics { service: Arc::clone(&service), storage });
     let largest = config.limits.registration_bytes as u64;
     let bodies = BodyBudget::new(largest.saturating_mul(LARGE_BODIES));
-    let leaderless = Leaderless::since_now();
+    // A replica knows no leader when it starts.
+    let leaderless = Mutex::new(Some(Instant::now()));
     let api = ApiState { service, config, token, metrics, bodies, leaderless, for_anyone };
     let api = Arc::new(api);
     let mut router = console::router(calls());
@@ -210,7 +203,49 @@ fn build(service: Arc<NameService>, token: AdminToken, storage: AskStorage) -> H
     let router = router
         .fallback(|| async { HttpError::NoSuchPath })
         .method_not_allowed_fallback(|| async { HttpError::Method })
-        .layer(axum::middleware::from_fn_with_state(api.clone(), middleware::of_router))
+        .layer(axum::middleware::from_fn_with_state(api.clone(), entry::middleware))
         .with_state(api.clone());
     HttpApi { api, router }
+}
+
+/// What the handlers share.
+struct ApiState {
+    service: Arc<NameService>,
+    config: NodeConfig,
+    token: AdminToken,
+    metrics: Metrics,
+    bodies: BodyBudget,
+    /// Since when no leader has been known, as far as the probes have noticed.
+    leaderless: Mutex<Option<Instant>>,
+    /// The paths that anyone may call. They are served in plain text even on a port that otherwise requires TLS. A
+    /// replica serves them even before it has caught up.
+    for_anyone: Vec<&'static str>,
+}
+
+type Api = Arc<ApiState>;
+
+impl ApiState {
+    /// The answer to a write that took effect at `index`.
+    fn answer(&self, index: Index, body: impl Serialize) -> Response {
+        self.headers(index, Consistency::Linearizable).json(body)
+    }
+
+    /// Like [`Self::answer`], but for a write that returns nothing but its index.
+    fn written(&self, index: Index) -> Response {
+        self.answer(index, Written { index })
+    }
+
+    /// An answer that was not read from the tables.
+    fn status_answer(&self, body: impl Serialize) -> Response {
+        self.status_headers().json(body)
+    }
+
+    /// What this replica knows at the moment.
+    fn status_headers(&self) -> AnswerHeaders {
+        self.headers(self.service.reads().applied(), Consistency::Local)
+    }
+
+    fn headers(&self, index: Index, consistency: Consistency) -> AnswerHeaders {
+        AnswerHeaders { freshness: self.service.freshness(index), consistency, modified: None }
+    }
 }

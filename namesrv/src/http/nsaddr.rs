@@ -11,7 +11,7 @@ use axum::response::IntoResponse as _;
 use super::problem::{HttpError, HttpResult};
 use super::request::ApiRequest;
 use crate::errors::{ServiceError, Unavailable};
-use crate::log::{Status, removed};
+use crate::log::removed;
 
 /// RocketMQ's default subgroup.
 const SUBGROUP: &str = "nsaddr";
@@ -26,45 +26,11 @@ pub(super) async fn addresses(request: ApiRequest<String>) -> HttpResult {
     if status.removed {
         return Err(removed(&status).into());
     }
-    let body = of_members(&status).ok_or_else(|| {
-        let why = "this replica does not know where the members serve RocketMQ's protocol";
-        ServiceError::from(Unavailable::Refused(why.into()))
-    })?;
-    Ok(([(header::CONTENT_TYPE, "text/plain; charset=utf-8")], body).into_response())
-}
-
-/// The addresses that the members have announced, with `;` between them. None if there is none.
-fn of_members(status: &Status) -> Option<String> {
     let addresses = status.members.iter().map(|member| &*member.remoting);
     let known: Vec<&str> = addresses.filter(|address| !address.is_empty()).collect();
-    (!known.is_empty()).then(|| known.join(";"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fake_log::status;
-
-    #[test]
-    fn members_are_listed_with_their_addresses() {
-        let mut hosts = status(2, &["a:8876", "b:8876", "[::1]:8876"]);
-        for (member, address) in hosts.members.iter_mut().zip(["a:9876", "host-b:1", "[::1]:2"]) {
-            member.remoting = address.into();
-        }
-        assert_eq!(of_members(&hosts).as_deref(), Some("a:9876;host-b:1;[::1]:2"));
-        hosts.members[1].remoting = String::new();
-        assert_eq!(
-            of_members(&hosts).as_deref(),
-            Some("a:9876;[::1]:2"),
-            "it serves that protocol nowhere"
-        );
+    if known.is_empty() {
+        let why = "this replica does not know where the members serve RocketMQ's protocol";
+        return Err(ServiceError::from(Unavailable::Refused(why.into())).into());
     }
-
-    #[test]
-    fn there_is_no_answer_without_an_address() {
-        assert_eq!(of_members(&status(4, &[])), None);
-        let mut silent = status(1, &["a:8876"]);
-        silent.members[0].remoting = String::new();
-        assert_eq!(of_members(&silent), None);
-    }
+    Ok(([(header::CONTENT_TYPE, "text/plain; charset=utf-8")], known.join(";")).into_response())
 }

@@ -12,10 +12,11 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use signpost_api::headers::PROBLEM_JSON;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::parse_errors::explained;
+use super::problem::HttpError;
 
 /// After an error, bytes that the peer still sends are read and ignored for so long. If a connection is closed with unread
 /// bytes, it is reset, and the answer may be lost.
@@ -159,6 +160,32 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for PeerStream<Io> {
             }
         }
     }
+}
+
+/// The answer that replaces these bytes, if they are hyper's answer to a request that it cannot parse. hyper sends
+/// a status alone and closes the connection; this adds a body that says what to do.
+fn explained(bytes: &[u8]) -> Option<Vec<u8>> {
+    // Nearly all answers return here.
+    if !bytes.starts_with(b"HTTP/1.1 4") {
+        return None;
+    }
+    let (status_line, error, date) = [
+        ("400 Bad Request", HttpError::Unparsed),
+        ("414 URI Too Long", HttpError::LongUri),
+        ("431 Request Header Fields Too Large", HttpError::LargeHead),
+    ]
+    .into_iter()
+    .find_map(|(line, error)| {
+        Some((line, error, bytes.strip_prefix(head_start(line, 0).as_bytes())?))
+    })?;
+    let body = serde_json::to_vec(&error.problem()).ok()?;
+    let head = format!("{}content-type: {PROBLEM_JSON}\r\n", head_start(status_line, body.len()));
+    Some([head.as_bytes(), date, &body].concat())
+}
+
+/// How hyper begins such an answer. The date follows.
+fn head_start(status_line: &str, body_bytes: usize) -> String {
+    format!("HTTP/1.1 {status_line}\r\nconnection: close\r\ncontent-length: {body_bytes}\r\n")
 }
 
 #[cfg(test)]

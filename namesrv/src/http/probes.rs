@@ -1,17 +1,18 @@
-//! `/livez`, `/readyz` and `/metrics`, for those who operate this replica.
+//! `/livez`, `/readyz`, `/metrics` and `/v1/openapi.json`, for those who operate this replica.
 
 use std::time::Duration;
 
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use signpost_api::Probe;
+use signpost_api::{OPENAPI, Probe};
 use tokio::time::Instant;
 
 use super::problem::HttpResult;
 use super::request::ApiRequest;
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::Status;
+use crate::mutex::lock;
 use crate::reads::{Consistency, ReadOptions};
 
 /// A replica that has not caught up since its start is not ready for so long, if no leader is known. Then it serves
@@ -20,16 +21,20 @@ const LEADERLESS_WAIT: Duration = Duration::from_secs(10);
 
 /// `GET /livez`: the process answers.
 pub(super) async fn live(request: ApiRequest) -> HttpResult {
-    request.query(&[])?;
+    request.no_query()?;
     Ok(answer(true, Vec::new()))
 }
 
 /// `GET /readyz`: whether the replica may be sent requests. With `?quorum`: whether it also has a quorum.
-pub(super) async fn ready(request: ApiRequest) -> HttpResult {
+pub(super) async fn ready(mut request: ApiRequest) -> HttpResult {
     let quorum = request.query(&["quorum"])?.flag("quorum")?;
     let api = &request.api;
     let status = api.service.status();
-    let leaderless = api.leaderless.lasts(status.leader.is_some(), Instant::now());
+    let leaderless = {
+        let mut since = lock(&api.leaderless);
+        *since = status.leader.is_none().then(|| since.unwrap_or_else(Instant::now));
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    };
     let mut reasons = reasons(&status, leaderless);
     if quorum {
         let (consistency, deadline) = (Consistency::Linearizable, request.deadline.at);
@@ -49,7 +54,7 @@ pub(super) async fn ready(request: ApiRequest) -> HttpResult {
 
 /// `GET /metrics`.
 pub(super) async fn metrics(request: ApiRequest) -> HttpResult {
-    request.query(&[])?;
+    request.no_query()?;
     let text = request.api.metrics.encode().map_err(|_| {
         ServiceError::from(Unavailable::Refused("metrics cannot be encoded".into()))
     })?;
@@ -81,6 +86,12 @@ fn reasons(status: &Status, leaderless: Duration) -> Vec<String> {
 fn answer(ok: bool, reasons: Vec<String>) -> Response {
     let status = if ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, Json(Probe { ok, reasons })).into_response()
+}
+
+/// `GET /v1/openapi.json`: the description of this API. It holds nothing of the cluster, so anyone may read it.
+pub(super) async fn openapi(request: ApiRequest) -> HttpResult {
+    request.no_query()?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response())
 }
 
 #[cfg(test)]

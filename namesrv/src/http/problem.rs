@@ -3,6 +3,8 @@
 //! [`crate::errors`] decides the status, code and reason of the name service's errors. Here are those of the errors
 //! that only HTTP has.
 
+use std::fmt::{self, Display, Formatter, Write};
+
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -10,14 +12,13 @@ use signpost_api::Problem;
 use signpost_api::headers::PROBLEM_JSON;
 use signpost_remoting::response;
 
-use super::excerpt::{Excerpt, LongExcerpt};
 use crate::errors::{Missing, ServiceError};
 
 /// `Retry-After` of an overloaded replica, in seconds.
 const RETRY_AFTER_S: u64 = 1;
 
 /// What a handler returns.
-pub(super) type HttpResult = Result<Response, HttpError>;
+pub(super) type HttpResult<T = Response> = Result<T, HttpError>;
 
 /// Why a request failed.
 #[derive(Debug)]
@@ -126,7 +127,7 @@ fn of_service(error: &ServiceError) -> Problem {
         kind: wire.reason.map_or_else(|| "about:blank".to_owned(), kind),
         title: title(wire.status).to_owned(),
         status: wire.status,
-        detail: LongExcerpt(&error.to_string()).to_string(),
+        detail: format!("{:.DETAIL_BYTES_MAX$}", Excerpt(&error.to_string())),
         code: Some(wire.code),
         field: wire.field.map(|field| Excerpt(field).to_string()),
         reason: wire.reason.map(ToOwned::to_owned),
@@ -171,5 +172,51 @@ fn title(status: u16) -> &'static str {
         503 => "It was surely not done",
         504 => "The outcome is unknown",
         _ => "Internal error",
+    }
+}
+
+/// The maximum number of bytes of a caller's string that are shown.
+const EXCERPT_BYTES_MAX: usize = 256;
+
+/// The maximum number of bytes of a sentence with such strings in it. Some sentences name several replicas before they
+/// say what to do.
+const DETAIL_BYTES_MAX: usize = 1024;
+
+/// Shows at most [`EXCERPT_BYTES_MAX`] bytes of a string. Everything but printable ASCII is escaped, so that nobody can
+/// forge a log line or change a terminal's colours. A precision, as in `{:.1024}`, sets another limit.
+pub(super) struct Excerpt<'a>(pub(super) &'a str);
+
+impl Display for Excerpt<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let mut room = f.precision().unwrap_or(EXCERPT_BYTES_MAX);
+        for character in self.0.chars() {
+            let plain = character == ' ' || character.is_ascii_graphic();
+            let bytes = if plain { 1 } else { character.escape_default().len() };
+            if bytes > room {
+                return f.write_char('~');
+            }
+            room -= bytes;
+            if plain {
+                f.write_char(character)?;
+            } else {
+                write!(f, "{}", character.escape_default())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_is_cut_and_escaped() {
+        assert_eq!(Excerpt("/v1/routes/TopicA").to_string(), "/v1/routes/TopicA");
+        assert_eq!(Excerpt("a\nINFO forged\x1b[31m").to_string(), r"a\nINFO forged\u{1b}[31m");
+        assert_eq!(Excerpt("ü").to_string(), r"\u{fc}");
+        let long = Excerpt(&"x".repeat(10_000)).to_string();
+        assert_eq!(long.len(), EXCERPT_BYTES_MAX + 1);
+        assert!(Excerpt(&"\u{1F980}".repeat(100)).to_string().len() <= EXCERPT_BYTES_MAX + 1);
     }
 }

@@ -1,19 +1,14 @@
 //! The metrics of a replica that are collected from the name service at each scrape.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{
-    DescriptorEncoder, EncodeLabelSet, EncodeMetric, MetricEncoder, NoLabelSet,
-};
-use prometheus_client::metrics::MetricType;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric, NoLabelSet};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
-use signpost_raft::machine::NodeId;
+use prometheus_client::metrics::{MetricType, TypedMetric};
 use signpost_raft::replica::{LogCounters, Replica};
 
 use crate::alarms::KINDS;
@@ -42,7 +37,6 @@ impl Storage {
 /// Returns the storage's figures; None where there is no storage.
 pub(super) type AskStorage = Box<dyn Fn() -> Option<Storage> + Send + Sync>;
 
-/// The collector.
 pub(super) struct ReplicaMetrics {
     pub(super) service: Arc<NameService>,
     pub(super) storage: AskStorage,
@@ -55,22 +49,19 @@ impl fmt::Debug for ReplicaMetrics {
 }
 
 impl Collector for ReplicaMetrics {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut out = MetricsWriter(&mut encoder);
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let mut out = MetricsWriter(encoder);
         self.cluster(&mut out)?;
         self.tables(&mut out)?;
         self.connections(&mut out)?;
         self.calls(&mut out)?;
-        match (self.storage)() {
-            Some(storage) => stored(&mut out, &storage),
-            None => Ok(()),
-        }
+        (self.storage)().map_or(Ok(()), |storage| stored(&mut out, &storage))
     }
 }
 
 impl ReplicaMetrics {
     /// The replica, its cluster and its alarms.
-    fn cluster(&self, out: &mut MetricsWriter<'_, '_>) -> fmt::Result {
+    fn cluster(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let status = self.service.status();
         let leads = status.leader == Some(status.node_id);
         out.gauges([
@@ -85,26 +76,25 @@ impl ReplicaMetrics {
             ("disk_ok", "Can its disk be written", status.disk_ok.into()),
         ])?;
         let help = "Does an alarm of this kind stand on this replica";
-        let alarms = &self.service.alarms;
-        let alarms = KINDS.map(|kind| ([("kind", kind)], i64::from(alarms.stands(kind))));
-        out.gauge_family("alarm", help, alarms)?;
+        let stands = |kind| ConstGauge::new(i64::from(self.service.alarms.stands(kind)));
+        out.family("alarm", help, KINDS.map(|kind| ([("kind", kind)], stands(kind))))?;
         let help = "Time that an answer of another replica takes; -1: it does not answer";
-        let round_trips: BTreeMap<NodeId, Option<Duration>> = self.service.log.round_trips();
-        let round_trips = round_trips
-            .into_iter()
-            .map(|(peer, time)| ([("peer", peer)], time.map_or(-1.0, |time| time.as_secs_f64())));
-        out.gauge_family("peer_round_trip_seconds", help, round_trips)
+        let round_trips = self.service.log.round_trips().into_iter().map(|(peer, time)| {
+            ([("peer", peer)], ConstGauge::new(time.map_or(-1.0, |time| time.as_secs_f64())))
+        });
+        out.family("peer_round_trip_seconds", help, round_trips)
     }
 
     /// The tables, and what keeps them.
-    fn tables(&self, out: &mut MetricsWriter<'_, '_>) -> fmt::Result {
+    fn tables(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let view = self.service.reads().view_unchecked();
         let freshness = self.service.reads().freshness(view.applied);
         let quorum_age = freshness.quorum_age.map_or(-1.0, |age| age.as_secs_f64());
         let help = "Age of the latest round applied here; -1: none yet";
-        out.gauge("quorum_age_seconds", help, quorum_age)?;
+        out.one("quorum_age_seconds", help, ConstGauge::new(quorum_age))?;
         let (tables, counters) = (&view.tables, self.service.counters());
         let registrations = tables.registrations().count() as u64;
+        let groups = tables.groups().count() as u64;
         let proposals = counters.proposals_in_flight as u64;
         let cached = counters.answer_cache_bytes as u64;
         out.gauges([
@@ -113,11 +103,7 @@ impl ReplicaMetrics {
             ("registrations", "Live registrations in the tables", registrations),
             ("fences", "Removed identities remembered", tables.fences_len() as u64),
             ("drains", "Broker names that are drained", tables.drains().count() as u64),
-            (
-                "groups",
-                "Broker groups whose masters are elected here",
-                tables.groups().count() as u64,
-            ),
+            ("groups", "Broker groups whose masters are elected here", groups),
             ("leases", "Leases kept here; 0 unless it leads", counters.leases as u64),
             ("brake_holds", "Does the mass-expiry brake hold", counters.brake_holds.into()),
             ("waiters", "Topics that reads are waiting for", counters.waiters as u64),
@@ -126,7 +112,7 @@ impl ReplicaMetrics {
         ])
     }
 
-    fn connections(&self, out: &mut MetricsWriter<'_, '_>) -> fmt::Result {
+    fn connections(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let open = self.service.tally.connections.load(Ordering::Relaxed);
         let max = self.service.config().remoting.connections as u64;
         out.gauges([
@@ -141,9 +127,10 @@ impl ReplicaMetrics {
     }
 
     /// What the name service has done since it started.
-    fn calls(&self, out: &mut MetricsWriter<'_, '_>) -> fmt::Result {
+    fn calls(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let counters = self.service.counters();
         let elections = self.service.controller.elections.load(Ordering::Relaxed);
+        let (confirmed, failed) = (counters.rounds_confirmed, counters.rounds_failed);
         let renewed_at_once = "Times that leases were granted anew for want of a quorum";
         out.counters([
             ("leases_renewed", "Leases renewed here", counters.renewed),
@@ -151,16 +138,8 @@ impl ReplicaMetrics {
             ("expiries_proposed", "Expiries proposed here", counters.proposed_expiries),
             ("rounds_missed", renewed_at_once, counters.long_gaps),
             ("registrations_begun", "Registrations that began", counters.registered),
-            (
-                "rounds_confirmed",
-                "Calls that got a confirmed read-index round",
-                counters.rounds_confirmed,
-            ),
-            (
-                "rounds_failed",
-                "Calls whose read-index round was not confirmed",
-                counters.rounds_failed,
-            ),
+            ("rounds_confirmed", "Calls that got a confirmed read-index round", confirmed),
+            ("rounds_failed", "Calls whose read-index round was not confirmed", failed),
             ("masters_elected", "Masters that this replica has elected", elections),
             ("forwards", "Calls forwarded to a leader", counters.forwards),
             ("forwards_failed", "Forwarded calls without answer", counters.forwards_failed),
@@ -174,22 +153,22 @@ impl ReplicaMetrics {
             ("unregistered", counters.unregistered),
             ("superseded", counters.superseded),
         ];
-        let ended = ended.map(|(cause, count)| ([("cause", cause)], count));
-        out.counter_family("registrations_ended", "Registrations that ended, by cause", ended)?;
+        let ended = ended.map(|(cause, count)| ([("cause", cause)], ConstCounter::new(count)));
+        out.family("registrations_ended", "Registrations that ended, by cause", ended)?;
         requests(out, &self.service.tally)
     }
 }
 
 /// Requests of RocketMQ's protocol.
-fn requests(out: &mut MetricsWriter<'_, '_>, tally: &Tally) -> fmt::Result {
+fn requests(out: &mut MetricsWriter<'_>, tally: &Tally) -> fmt::Result {
     let help = "Requests on 9876 by their names and the codes of their answers";
-    let counts = tally
-        .counts()
-        .into_iter()
-        .map(|(request, code, count)| ([("request", request.to_owned()), ("code", code)], count));
-    out.counter_family("remoting_requests", help, counts)?;
+    let counts = tally.counts().into_iter().map(|(request, code, count)| {
+        ([("request", request.to_owned()), ("code", code)], ConstCounter::new(count))
+    });
+    out.family("remoting_requests", help, counts)?;
     let help = "Time to the answer, of requests on 9876 that could not be answered at once";
-    let mut encoder = out.begin("remoting_wait_seconds", help, MetricType::Histogram)?;
+    let mut encoder =
+        out.0.encode_descriptor("remoting_wait_seconds", help, None, MetricType::Histogram)?;
     for Times { request, buckets, sum_seconds } in tally.times() {
         let count = buckets.iter().map(|(_, count)| count).sum();
         let label = [("request", request)];
@@ -199,7 +178,7 @@ fn requests(out: &mut MetricsWriter<'_, '_>, tally: &Tally) -> fmt::Result {
     Ok(())
 }
 
-fn stored(out: &mut MetricsWriter<'_, '_>, storage: &Storage) -> fmt::Result {
+fn stored(out: &mut MetricsWriter<'_>, storage: &Storage) -> fmt::Result {
     let log = &storage.log;
     let purged = "Index up to which snapshots have replaced the log";
     out.gauges([
@@ -215,63 +194,31 @@ fn stored(out: &mut MetricsWriter<'_, '_>, storage: &Storage) -> fmt::Result {
 }
 
 /// Writes one metric after another.
-struct MetricsWriter<'o, 'e>(&'o mut DescriptorEncoder<'e>);
+struct MetricsWriter<'e>(DescriptorEncoder<'e>);
 
-impl MetricsWriter<'_, '_> {
-    fn begin(
-        &mut self,
-        name: &'static str,
-        help: &str,
-        kind: MetricType,
-    ) -> Result<MetricEncoder<'_>, fmt::Error> {
-        self.0.encode_descriptor(name, help, None, kind)
-    }
-
-    fn gauge<N>(&mut self, name: &'static str, help: &str, value: N) -> fmt::Result
-    where
-        ConstGauge<N>: EncodeMetric,
-    {
-        ConstGauge::new(value).encode(self.begin(name, help, MetricType::Gauge)?)
+impl MetricsWriter<'_> {
+    fn one(&mut self, name: &str, help: &str, metric: impl EncodeMetric) -> fmt::Result {
+        metric.encode(self.0.encode_descriptor(name, help, None, metric.metric_type())?)
     }
 
     /// Name, help and value of each.
-    fn gauges<const N: usize>(&mut self, all: [(&'static str, &str, u64); N]) -> fmt::Result {
-        all.into_iter().try_for_each(|(name, help, value)| self.gauge(name, help, value))
+    fn gauges<const N: usize>(&mut self, all: [(&str, &str, u64); N]) -> fmt::Result {
+        all.iter().try_for_each(|&(name, help, value)| self.one(name, help, ConstGauge::new(value)))
     }
 
     /// Name, help and value of each.
-    fn counters<const N: usize>(&mut self, all: [(&'static str, &str, u64); N]) -> fmt::Result {
-        all.into_iter().try_for_each(|(name, help, value)| {
-            ConstCounter::new(value).encode(self.begin(name, help, MetricType::Counter)?)
-        })
+    fn counters<const N: usize>(&mut self, all: [(&str, &str, u64); N]) -> fmt::Result {
+        all.iter().try_for_each(|&(name, help, sum)| self.one(name, help, ConstCounter::new(sum)))
     }
 
-    /// One gauge for each set of labels.
-    fn gauge_family<L: EncodeLabelSet, N>(
+    /// One metric for each set of labels.
+    fn family<L: EncodeLabelSet, M: EncodeMetric + TypedMetric>(
         &mut self,
-        name: &'static str,
+        name: &str,
         help: &str,
-        all: impl IntoIterator<Item = (L, N)>,
-    ) -> fmt::Result
-    where
-        ConstGauge<N>: EncodeMetric,
-    {
-        let mut encoder = self.begin(name, help, MetricType::Gauge)?;
-        all.into_iter().try_for_each(|(labels, value)| {
-            ConstGauge::new(value).encode(encoder.encode_family(&labels)?)
-        })
-    }
-
-    /// One counter for each set of labels.
-    fn counter_family<L: EncodeLabelSet>(
-        &mut self,
-        name: &'static str,
-        help: &str,
-        all: impl IntoIterator<Item = (L, u64)>,
+        all: impl IntoIterator<Item = (L, M)>,
     ) -> fmt::Result {
-        let mut encoder = self.begin(name, help, MetricType::Counter)?;
-        all.into_iter().try_for_each(|(labels, count)| {
-            ConstCounter::new(count).encode(encoder.encode_family(&labels)?)
-        })
+        let mut out = self.0.encode_descriptor(name, help, None, M::TYPE)?;
+        all.into_iter().try_for_each(|(labels, metric)| metric.encode(out.encode_family(&labels)?))
     }
 }

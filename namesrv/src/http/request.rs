@@ -1,32 +1,29 @@
-//! The request that a handler gets: how it is admitted, and how its path, parameters and body are read.
+//! The request that a handler gets: who sends it, whether that is allowed, and how its path, parameters and body are read.
 //!
 //! Only [`ApiRequest::admit`] makes one, and it takes the role that the call needs. So a handler without a role does not
-//! compile.
+//! compile. The shortcut in `entry.rs` admits its sender in the same way.
 
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{FromRequestParts, MatchedPath, Path, Request};
 use axum::http::request::Parts;
-use serde::Serialize;
+use axum::http::{HeaderMap, HeaderName, Method, header};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::admission::{CallRole, RequestHead, RequestSender};
 use super::answer_headers::AnswerHeaders;
-use super::body::{self, BodyRules, BudgetShare};
-use super::client_connection::ClientConnection;
-use super::middleware::Deadline;
-use super::names;
+use super::body::{self, BudgetShare, LimitedBody, explain, locate};
+use super::entry::Deadline;
+use super::names::{Query, number};
 use super::problem::{HttpError, HttpResult};
-use super::query::{Query, number};
-use super::state::Api;
+use super::server::ClientConnection;
+use super::{Api, ApiState, names};
+use crate::access::{AccessMode, Identity, Need};
 use crate::errors::ServiceError;
 use crate::machine::View;
 use crate::reads::{Consistency, ReadOptions};
-use crate::routes::RouteTables;
-use crate::routes::command::BrokerKey;
-use crate::routes::command::Topic;
+use crate::routes::command::{BrokerKey, Topic};
 use crate::service::caller::AdmittedCaller;
 
 /// An admitted request. `P` holds the decoded variables of its path. `S` is the admitted caller, or `()` for a call that
@@ -39,6 +36,7 @@ pub(super) struct ApiRequest<P = (), S = ()> {
     pub(super) deadline: Deadline,
     parts: Parts,
     body: Body,
+    takes_parameters: bool,
 }
 
 /// A request that calls the name service in its sender's name.
@@ -72,11 +70,7 @@ pub(super) fn broker_key((cluster, name, id): &BrokerPath) -> Result<BrokerKey, 
 
 impl<P: PathVariables, S: RequestSender> ApiRequest<P, S> {
     /// Admits a request, if its sender has this role.
-    pub(super) async fn admit(
-        api: Api,
-        request: Request,
-        role: CallRole,
-    ) -> Result<Self, HttpError> {
+    pub(super) async fn admit(api: Api, request: Request, role: CallRole) -> HttpResult<Self> {
         let (mut parts, body) = request.into_parts();
         let path = Path::<P>::from_request_parts(&mut parts, &api).await;
         let Path(path) =
@@ -84,14 +78,14 @@ impl<P: PathVariables, S: RequestSender> ApiRequest<P, S> {
         // The middleware puts it there. A route without the middleware must not be served.
         let deadline: Deadline = parts.extensions.get().copied().ok_or(HttpError::NoSuchPath)?;
         let connection = ClientConnection::of(&parts.extensions);
-        let head = RequestHead {
-            method: &parts.method,
-            route: parts.extensions.get().map_or("", MatchedPath::as_str),
-            headers: &parts.headers,
-            connection: &connection,
-        };
-        match path.broker().and_then(|broker| S::admit(&api, &head, &role.need(broker.as_ref()))) {
-            Ok(sender) => Ok(Self { api, path, sender, connection, deadline, parts, body }),
+        let route = parts.extensions.get().map_or("", MatchedPath::as_str);
+        let (method, headers) = (&parts.method, &parts.headers);
+        let head = RequestHead { api: &api, method, route, headers, connection: &connection };
+        match path.broker().and_then(|broker| S::admit(&head, &role.need(broker.as_ref()))) {
+            Ok(sender) => {
+                let takes_parameters = false;
+                Ok(Self { api, path, sender, connection, deadline, parts, body, takes_parameters })
+            }
             Err(error) => {
                 body::ignore(&parts.headers, body, deadline.at).await;
                 Err(error.into())
@@ -108,58 +102,56 @@ impl<P, S> ApiRequest<P, S> {
         (self.api, self.path, self.deadline, query)
     }
 
-    /// Its parameters. Others than the `known` ones are refused.
-    pub(super) fn query(&self, known: &'static [&'static str]) -> Result<Query<'_>, ServiceError> {
-        Query::parse(self.parts.uri.query(), known)
+    /// Its parameters. Others than the `known` ones are refused. A handler that reads the body without having called
+    /// this takes no parameters.
+    pub(super) fn query(&mut self, known: &'static [&'static str]) -> HttpResult<Query<'_>> {
+        self.takes_parameters = true;
+        Ok(Query::parse(self.parts.uri.query(), known)?)
+    }
+
+    /// Refuses all parameters.
+    pub(super) fn no_query(&self) -> Result<(), ServiceError> {
+        Query::parse(self.parts.uri.query(), &[]).map(drop)
     }
 
     /// Reads a JSON body of the usual size. Also returns when the answer is due.
-    pub(super) async fn json<T: DeserializeOwned>(&mut self) -> Result<(T, Instant), HttpError> {
-        let (value, _, due) = self.json_up_to(self.api.config.limits.body_bytes, false).await?;
-        Ok((value, due))
+    pub(super) async fn json<T: DeserializeOwned>(&mut self) -> HttpResult<(T, Instant)> {
+        let (value, _) = self.body(self.api.config.limits.body_bytes)?.json(explain::<T>).await?;
+        Ok((value, self.due()))
     }
 
     /// Like [`Self::json`], but for a body that may hold a secret: if the body is invalid, the error quotes nothing of
     /// it.
-    pub(super) async fn secret_json<T: DeserializeOwned>(
-        &mut self,
-    ) -> Result<(T, Instant), HttpError> {
-        let (value, _, due) = self.json_up_to(self.api.config.limits.body_bytes, true).await?;
-        Ok((value, due))
+    pub(super) async fn secret_json<T: DeserializeOwned>(&mut self) -> HttpResult<(T, Instant)> {
+        let (value, _) = self.body(self.api.config.limits.body_bytes)?.json(locate).await?;
+        Ok((value, self.due()))
     }
 
     /// Reads a JSON body that may hold all topics of a broker. The caller must hold the returned share of the memory
     /// budget until it drops the parsed body.
     pub(super) async fn large_json<T: DeserializeOwned>(
         &mut self,
-    ) -> Result<(T, BudgetShare, Instant), HttpError> {
-        self.json_up_to(self.api.config.limits.registration_bytes, false).await
-    }
-
-    async fn json_up_to<T: DeserializeOwned>(
-        &mut self,
-        bytes_max: usize,
-        is_secret: bool,
-    ) -> Result<(T, BudgetShare, Instant), HttpError> {
-        let body = std::mem::take(&mut self.body);
-        let rules = BodyRules { is_secret, ..self.rules(bytes_max) };
-        let (value, share) = body::json(&self.parts.headers, body, rules).await?;
+    ) -> HttpResult<(T, BudgetShare, Instant)> {
+        let body = self.body(self.api.config.limits.registration_bytes)?;
+        let (value, share) = body.json(explain::<T>).await?;
         Ok((value, share, self.due()))
     }
 
     /// Reads the body of a call that takes none. Returns when the answer is due.
-    pub(super) async fn no_body(&mut self) -> Result<Instant, HttpError> {
-        let body = std::mem::take(&mut self.body);
-        let rules = self.rules(self.api.config.limits.body_bytes);
-        body::nothing(&self.parts.headers, body, rules).await?;
+    pub(super) async fn no_body(&mut self) -> HttpResult<Instant> {
+        self.body(self.api.config.limits.body_bytes)?.nothing().await?;
         Ok(self.due())
     }
 
-    fn rules(&self, bytes_max: usize) -> BodyRules<'_> {
+    fn body(&mut self, bytes_max: usize) -> HttpResult<LimitedBody<'_>> {
+        if !self.takes_parameters {
+            self.no_query()?;
+        }
         let timeout = body::timeout(bytes_max);
         let Deadline { begun, asked, .. } = self.deadline;
         let deadline = begun + asked.unwrap_or(timeout).min(timeout);
-        BodyRules { bytes_max, deadline, budget: &self.api.bodies, is_secret: false }
+        let (headers, body) = (&self.parts.headers, std::mem::take(&mut self.body));
+        Ok(LimitedBody { headers, body, bytes_max, deadline, budget: &self.api.bodies })
     }
 
     /// When the answer is due. If the caller has set no deadline, the call timeout starts after the body has been read.
@@ -171,20 +163,17 @@ impl<P, S> ApiRequest<P, S> {
     }
 
     /// The tables at one index, as fresh as the parameters ask for, and the headers of an answer from them.
-    pub(super) async fn view(self) -> Result<(Arc<View>, AnswerHeaders), HttpError> {
+    pub(super) async fn view(self) -> HttpResult<(Arc<View>, AnswerHeaders)> {
         self.view_of(None).await
     }
 
     /// Like [`Self::view`], but for an answer that does not depend on topics. It need not wait until a command with
     /// many topics is fully applied.
-    pub(super) async fn view_without_topics(self) -> Result<(Arc<View>, AnswerHeaders), HttpError> {
+    pub(super) async fn view_without_topics(self) -> HttpResult<(Arc<View>, AnswerHeaders)> {
         self.view_of(Some(&[])).await
     }
 
-    async fn view_of(
-        self,
-        topics: Option<&[Topic]>,
-    ) -> Result<(Arc<View>, AnswerHeaders), HttpError> {
+    async fn view_of(self, topics: Option<&[Topic]>) -> HttpResult<(Arc<View>, AnswerHeaders)> {
         let (api, _, deadline, query) = self.into_read();
         let query = Query::parse(query.as_deref(), &["consistency", "min_index"])?;
         let read = read_options(&query, &deadline)?;
@@ -192,15 +181,6 @@ impl<P, S> ApiRequest<P, S> {
         let view = reads.view(topics, &read).await?;
         let (freshness, consistency) = (reads.rounds().freshness(view.applied), read.consistency);
         Ok((view, AnswerHeaders { freshness, consistency, modified: None }))
-    }
-
-    /// Answers with what `look` finds in these tables.
-    pub(super) async fn read<T: Serialize>(
-        self,
-        look: impl FnOnce(&RouteTables) -> T,
-    ) -> HttpResult {
-        let (view, headers) = self.view().await?;
-        Ok(headers.json(look(&view.tables)))
     }
 }
 
@@ -215,4 +195,110 @@ pub(super) fn read_options(
         Some(_) => return Err(ServiceError::invalid("consistency", "linearizable or local")),
     };
     Ok(ReadOptions { consistency, min_index: query.number("min_index")?, deadline: deadline.at })
+}
+
+pub(super) fn header_text(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
+    headers.get(name)?.to_str().ok()
+}
+
+/// What a call needs its caller to be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CallRole {
+    /// Anyone may call, in every mode. Such calls are served in plain text even on a port that otherwise requires TLS.
+    Anyone,
+    /// A reader. Anonymous callers are readers, too, unless that is switched off.
+    Reader,
+    /// The broker that the path names.
+    Broker,
+    /// An administrator.
+    Admin,
+    /// An administrator in every mode: for membership, leadership and access control itself.
+    AdminAlways,
+}
+
+impl CallRole {
+    /// Converts the role to the right that access control checks. `broker` is the one that the path names.
+    pub(super) fn need(self, broker: Option<&BrokerKey>) -> Need<'_> {
+        match self {
+            Self::Anyone => Need::Anyone,
+            Self::Reader => Need::Read,
+            Self::Broker => Need::brokers(broker),
+            Self::Admin => Need::Admin,
+            Self::AdminAlways => Need::AdminAlways,
+        }
+    }
+}
+
+/// The parts of a request that say who sends it, and what it asks for.
+pub(super) struct RequestHead<'r> {
+    pub(super) api: &'r ApiState,
+    pub(super) method: &'r Method,
+    /// The pattern of its path.
+    pub(super) route: &'r str,
+    pub(super) headers: &'r HeaderMap,
+    pub(super) connection: &'r ClientConnection,
+}
+
+impl RequestHead<'_> {
+    /// Returns the name of this call in logs and errors: its method and its path pattern.
+    fn call(&self) -> String {
+        format!("{} {}", self.method, self.route)
+    }
+}
+
+/// What a handler is told about the sender of a request.
+pub(super) trait RequestSender: Sized + Send + 'static {
+    /// Admits the sender, or says why not.
+    fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Result<Self, ServiceError>;
+}
+
+/// For what this replica answers itself. While access is open, this costs one look at the mode.
+impl RequestSender for () {
+    fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Result<(), ServiceError> {
+        let access = &head.api.service.access;
+        let is_open = || *need != Need::AdminAlways && access.mode() == AccessMode::Open;
+        if *need == Need::Anyone || is_open() {
+            return Ok(());
+        }
+        let identity = identity(head.api, head.headers, head.connection);
+        access.check(&identity, need, head.connection.host(), &head.call())
+    }
+}
+
+/// For calls in the sender's name, which may go to the leader.
+impl RequestSender for AdmittedCaller {
+    fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Result<Self, ServiceError> {
+        let identity = identity(head.api, head.headers, head.connection);
+        head.api.service.admit(identity, need, head.connection.host(), head.call())
+    }
+}
+
+/// Identifies the sender by the request's token. If the token is missing or unknown, the connection's certificate is
+/// used. If neither is known, the sender is anonymous.
+pub(super) fn identity(
+    api: &ApiState,
+    headers: &HeaderMap,
+    connection: &ClientConnection,
+) -> Identity {
+    let by_token = bearer_token(headers).and_then(|token| holder_of_token(api, token));
+    let by_certificate = || match connection.tls.names() {
+        [] => None,
+        names => api.service.access.holder_of_certificate(names),
+    };
+    by_token.or_else(by_certificate).unwrap_or(Identity::Anonymous)
+}
+
+/// This replica's operator, or the credential that has this token.
+pub(super) fn holder_of_token(api: &ApiState, token: &str) -> Option<Identity> {
+    match api.token.equals(token) {
+        true => Some(Identity::Operator { replica: api.config.node_id }),
+        false => api.service.access.holder_of_token(token),
+    }
+}
+
+/// The token in `Authorization: Bearer …`.
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let value = header_text(headers, header::AUTHORIZATION)?;
+    let (scheme, token) = value.trim().split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }

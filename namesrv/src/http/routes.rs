@@ -6,12 +6,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 use tokio::time::Instant;
 
 use super::answer_headers::AnswerHeaders;
-use super::middleware::Deadline;
-use super::names;
+use super::entry::Deadline;
+use super::names::Query;
 use super::problem::{HttpError, HttpResult};
-use super::query::Query;
 use super::request::{ApiRequest, read_options};
-use super::state::ApiState;
+use super::{ApiState, names};
 use crate::errors::{Missing, ServiceError};
 use crate::reads::{RouteAnswer, RouteAnswers, WaitForChange};
 use crate::routes::command::Topic;
@@ -58,9 +57,22 @@ impl ApiState {
         deadline: &Deadline,
         query: &Query<'_>,
         topics: &[Topic],
-    ) -> Result<(RouteAnswers, AnswerHeaders), HttpError> {
+    ) -> HttpResult<(RouteAnswers, AnswerHeaders)> {
         let read = read_options(query, deadline)?;
-        let wait = self.wait_of(query, deadline)?;
+        let invalid = |field, expected| Err(ServiceError::invalid(field, expected).into());
+        let wait = match (query.number("index")?, query.text("wait")) {
+            (None, None) => None,
+            (Some(index), Some(wait)) => {
+                Some(WaitForChange { index, until: self.wait_until(wait, deadline)? })
+            }
+            (Some(_), None) => {
+                return invalid("wait", "a duration such as 30s, because index is given");
+            }
+            (None, Some(_)) => {
+                let expected = "the last index that you have seen, because wait is given";
+                return invalid("index", expected);
+            }
+        };
         let answers = self.service.reads().routes(topics, &read, wait).await?;
         // A read that has waited is still linearizable: the tables have only become newer since its round.
         let consistency = read.consistency;
@@ -69,35 +81,8 @@ impl ApiState {
         Ok((answers, headers))
     }
 
-    /// `index=N&wait=30s`: both or neither.
-    fn wait_of(
-        &self,
-        query: &Query<'_>,
-        deadline: &Deadline,
-    ) -> Result<Option<WaitForChange>, ServiceError> {
-        let invalid = |field, expected| Err(ServiceError::invalid(field, expected));
-        let (index, wait) = match (query.number("index")?, query.text("wait")) {
-            (None, None) => return Ok(None),
-            (Some(index), Some(wait)) => (index, wait),
-            (Some(_), None) => {
-                return invalid("wait", "a duration such as 30s, because index is given");
-            }
-            (None, Some(_)) => {
-                return invalid(
-                    "index",
-                    "the last index that you have seen, because wait is given",
-                );
-            }
-        };
-        Ok(Some(WaitForChange { index, until: self.wait_until(wait, deadline)? }))
-    }
-
     /// When a call with the parameter `wait=30s` stops waiting.
-    pub(super) fn wait_until(
-        &self,
-        wait: &str,
-        deadline: &Deadline,
-    ) -> Result<Instant, ServiceError> {
+    pub(super) fn wait_until(&self, wait: &str, deadline: &Deadline) -> HttpResult<Instant> {
         let wait_ms = names::duration_ms("wait", wait, milliseconds(self.config.timings.wait_max))?;
         let wait = Duration::from_millis(wait_ms);
         Ok(deadline.begun + deadline.asked.unwrap_or(wait).min(wait))
@@ -106,15 +91,10 @@ impl ApiState {
 
 /// The names in `topics=a,b,c`: sorted, each once.
 fn topics_of(query: &Query<'_>, topics_max: usize) -> Result<Vec<Topic>, ServiceError> {
-    let expected = || {
-        ServiceError::invalid(
-            "topics",
-            format!("1 to {topics_max} topics with commas between: topics=a,b"),
-        )
-    };
-    let list = query.text("topics").filter(|list| !list.is_empty()).ok_or_else(expected)?;
-    if list.split(',').count() > topics_max {
-        return Err(expected());
+    let list = query.text("topics").unwrap_or_default();
+    if list.is_empty() || list.split(',').count() > topics_max {
+        let expected = format!("1 to {topics_max} topics with commas between: topics=a,b");
+        return Err(ServiceError::invalid("topics", expected));
     }
     for topic in list.split(',') {
         names::registered("topics", topic)?;

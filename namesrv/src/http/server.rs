@@ -4,28 +4,26 @@
 //! take. So this file drives hyper's HTTP/1 connections itself.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::http::{HeaderValue, header};
+use axum::http::{Extensions, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use axum::serve::{Listener, ListenerExt};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
-use signpost_tls::{AcceptedStream, PortSecurity};
+use signpost_tls::{AcceptedStream, PortSecurity, TlsPeer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::client_connection::ClientConnection;
 use super::connection_slots::{ConnectionSlot, ConnectionSlots, EXTRA_IDLE_MAX, is_for_operators};
-use super::entry::HttpApi;
-use super::middleware::{self, HEAD_BYTES_MAX};
+use super::entry::{HEAD_BYTES_MAX, HttpApi, check_and_answer};
 use super::peer_stream::PeerStream;
 use super::problem::HttpError;
 use crate::config::Limits;
@@ -95,13 +93,10 @@ pub async fn serve<L: Listener<Addr = SocketAddr>>(
         };
         slot.taken();
         let io = AcceptedStream::new(io, security.keys().cloned());
-        let client = ClientConnection::new(peer, io.peer(), security.needs_tls());
-        let connection = ServedConnection {
-            api: api.clone(),
-            client: Arc::new(client),
-            slot,
-            in_flight: AtomicUsize::new(0),
-        };
+        let (peer, tls, port_needs_tls) = (Some(peer), io.peer(), security.needs_tls());
+        let client = ClientConnection { peer, tls, port_needs_tls, heartbeat_id: OnceLock::new() };
+        let (api, client) = (api.clone(), Arc::new(client));
+        let connection = ServedConnection { api, client, slot, in_flight: AtomicUsize::new(0) };
         connections.spawn(drive(io, Arc::new(connection), limits.clone(), shutdown.child_token()));
     }
     drop(listener);
@@ -126,21 +121,19 @@ struct ServedConnection {
 
 impl Drop for ServedConnection {
     fn drop(&mut self) {
-        if let Some(id) = self.client.heartbeat_id() {
+        if let Some(&id) = self.client.heartbeat_id.get() {
             self.api.api.service.controller.connection_ended(id);
         }
     }
 }
 
 /// Answers the requests of one connection until it ends.
-async fn drive<Io>(
-    io: Io,
+async fn drive(
+    io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     served: Arc<ServedConnection>,
     limits: ServeLimits,
     shutdown: CancellationToken,
-) where
-    Io: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
+) {
     let stream = PeerStream::new(io, Duration::from_millis(limits.write_stall_ms));
     let writes = stream.writes();
     let answering = Arc::clone(&served);
@@ -193,7 +186,7 @@ impl ServedConnection {
         } else {
             let error = ServiceError::overloaded("connections");
             let refuse = |_, _| async { HttpError::from(error).into_response() };
-            middleware::answer(&self.api.api, None, &self.client, request, refuse).await
+            check_and_answer(&self.api.api, None, &self.client, request, refuse).await
         };
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         response
@@ -214,5 +207,43 @@ impl ServedConnection {
             }
             seen = now;
         }
+    }
+}
+
+/// A connection of a client. All its requests share it. The router's requests have it in their extensions.
+#[derive(Debug, Default)]
+pub(super) struct ClientConnection {
+    /// The address at its other end. `None` means that the request did not come from a listener, as in tests.
+    pub(super) peer: Option<SocketAddr>,
+    /// This is known once a request has arrived.
+    pub(super) tls: TlsPeer,
+    /// Its port serves next to nothing in plain text.
+    port_needs_tls: bool,
+    /// Its number at the controller, if a member of a broker group has sent a heartbeat on it.
+    heartbeat_id: OnceLock<u64>,
+}
+
+/// The connections to 9876 have the numbers below this one.
+static NEXT_HEARTBEAT_ID: AtomicU64 = AtomicU64::new(1 << 63);
+
+impl ClientConnection {
+    /// Notes that the controller must learn of its end, and returns its number there.
+    pub(super) fn brings_heartbeats(&self) -> u64 {
+        *self.heartbeat_id.get_or_init(|| NEXT_HEARTBEAT_ID.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// The connection that the router's request came on.
+    pub(super) fn of(extensions: &Extensions) -> Arc<Self> {
+        extensions.get::<Arc<Self>>().cloned().unwrap_or_default()
+    }
+
+    /// The host at its other end.
+    pub(super) fn host(&self) -> Option<IpAddr> {
+        self.peer.map(|peer| peer.ip().to_canonical())
+    }
+
+    /// Whether it speaks plain text although its port needs TLS. This is known once a request has arrived.
+    pub(super) fn lacks_tls(&self) -> bool {
+        self.port_needs_tls && !self.tls.is_encrypted()
     }
 }

@@ -2,8 +2,9 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use signpost_api::Secret;
 use subtle::ConstantTimeEq;
 use uuid::Uuid;
 
@@ -15,14 +16,8 @@ const TOKEN_BYTES_MAX: u64 = 4096;
 const TOKEN_BYTES_MIN: usize = 16;
 
 /// The secret for calls that change members, leadership, snapshots and alarms. Logs never show it.
-#[derive(Clone)]
-pub struct AdminToken(String);
-
-impl std::fmt::Debug for AdminToken {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("AdminToken(..)")
-    }
-}
+#[derive(Debug, Clone)]
+pub struct AdminToken(Secret);
 
 impl AdminToken {
     /// A token of 16 or more visible ASCII characters.
@@ -35,18 +30,18 @@ impl AdminToken {
                 "an admin token must be at least {TOKEN_BYTES_MIN} visible ASCII characters"
             ));
         }
-        Ok(Self(secret.to_owned()))
+        Ok(Self(secret.into()))
     }
 
     /// The secret itself, to be passed to a client.
     #[must_use]
     pub fn secret(&self) -> &str {
-        &self.0
+        self.0.reveal()
     }
 
     /// Whether a caller has shown it. This takes the same time for every wrong token.
     pub(super) fn equals(&self, shown: &str) -> bool {
-        shown.as_bytes().ct_eq(self.0.as_bytes()).into()
+        shown.as_bytes().ct_eq(self.secret().as_bytes()).into()
     }
 }
 
@@ -69,17 +64,15 @@ fn read(path: &Path) -> io::Result<AdminToken> {
     let mut text = String::new();
     File::open(path)?.take(TOKEN_BYTES_MAX).read_to_string(&mut text)?;
     AdminToken::new(text.trim()).map_err(|reason| {
-        io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("{reason}; remove the file to have a new one minted"),
-        )
+        let advice = format!("{reason}; remove the file to have a new one minted");
+        io::Error::new(io::ErrorKind::InvalidData, advice)
     })
 }
 
 /// Writes another file and renames it, so that a crash leaves no token or a whole one.
 fn create(data_dir: &Path, path: &Path) -> io::Result<()> {
-    let secret = format!("{}{}\n", Uuid::new_v4().simple(), Uuid::new_v4().simple());
-    let draft: PathBuf = path.with_extension("new");
+    let secret = random_text() + "\n";
+    let draft = path.with_extension("new");
     match fs::remove_file(&draft) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -93,6 +86,11 @@ fn create(data_dir: &Path, path: &Path) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(&draft, path)?;
     File::open(data_dir)?.sync_all()
+}
+
+/// 244 random bits from the operating system.
+pub(super) fn random_text() -> String {
+    format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())
 }
 
 #[cfg(test)]

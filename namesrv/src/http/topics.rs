@@ -5,19 +5,16 @@ use std::collections::BTreeMap;
 use signpost_api as types;
 use tokio::time::Instant;
 
-use super::excerpt::Excerpt;
 use super::names;
-use super::problem::HttpResult;
+use super::problem::{Excerpt, HttpResult};
 use super::request::{ApiRequest, CallerRequest};
 use crate::answers::{QueueChange, TopicChange, TopicChanged};
 use crate::errors::ServiceError;
-use crate::routes::RouteTables;
 
 /// `PUT /v1/topics/{topic}`: creates or changes a topic on the brokers that the body names. Settings that it does
 /// not name stay as they are.
 pub(super) async fn put(mut request: CallerRequest<String>) -> HttpResult {
     names::topic("topic", &request.path)?;
-    request.query(&[])?;
     let (body, due) = request.json().await?;
     change(request, TopicChange::Put(queue_changes(body)?), due).await
 }
@@ -25,7 +22,6 @@ pub(super) async fn put(mut request: CallerRequest<String>) -> HttpResult {
 /// `DELETE /v1/topics/{topic}`: deletes it everywhere.
 pub(super) async fn delete(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("topic", &request.path)?;
-    request.query(&[])?;
     let due = request.no_body().await?;
     change(request, TopicChange::Delete, due).await
 }
@@ -40,10 +36,9 @@ async fn change(request: CallerRequest<String>, change: TopicChange, due: Instan
 
 /// `GET /v1/topics`: all names.
 pub(super) async fn list(request: ApiRequest) -> HttpResult {
-    let list = |tables: &RouteTables| types::TopicList {
-        topics: tables.topics().map(|(topic, _)| topic.to_string()).collect(),
-    };
-    request.read(list).await
+    let (view, headers) = request.view().await?;
+    let topics = view.tables.topics().map(|(topic, _)| topic.to_string()).collect();
+    Ok(headers.json(types::TopicList { topics }))
 }
 
 /// The change on each broker. The body is refused whole, at its first wrong field.

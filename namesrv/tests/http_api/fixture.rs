@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{HeaderMap, Method, Request, header};
 use http_body_util::BodyExt;
-use serde_json::Value;
+use serde_json::{Value, json};
 use signpost_client::types::{Problem, headers};
 use signpost_namesrv::config::NodeConfig;
 use signpost_namesrv::fake_log::FakeLog;
@@ -102,12 +102,6 @@ impl TestApi {
         api
     }
 
-    /// Adds two broker groups: `broker-pair`, whose members are alive, and `broker-gone`.
-    pub(crate) fn add_groups(&self) {
-        self.log.add_pair(&self.service, "broker-pair", true);
-        self.log.add_pair(&self.service, "broker-gone", false);
-    }
-
     /// Enforces access control, also for reads.
     pub(crate) async fn enforce(&self) {
         self.operate(r#"PUT /v1/access/mode {"mode":"observe","anonymousReads":false}"#).await;
@@ -153,12 +147,10 @@ impl TestApi {
 
     /// Registers master `name` of cluster C with these topics; answers its epoch.
     pub(crate) async fn register(&self, name: &str, topics: &[&str]) -> u64 {
-        let topics: Vec<String> = topics.iter().map(|topic| format!(r#""{topic}":{{}}"#)).collect();
-        let json = format!(
-            r#"{{"incarnation":7,"seq":1,"address":"{name}:10911","topics":{{{}}}}}"#,
-            topics.join(",")
-        );
-        let reply = self.put(&format!("/v1/brokers/C/{name}/0"), &json).await;
+        let topics: Value = topics.iter().map(|topic| (*topic, json!({}))).collect();
+        let address = format!("{name}:10911");
+        let json = json!({"incarnation": 7, "seq": 1, "address": address, "topics": topics});
+        let reply = self.put(&format!("/v1/brokers/C/{name}/0"), &json.to_string()).await;
         assert_eq!(reply.status, 200, "{reply:?}");
         reply.json()["epoch"].as_u64().expect("an epoch")
     }

@@ -2,7 +2,12 @@
 
 use axum::body::Body;
 use axum::http::Method;
+use serde_json::json;
 use signpost_client::types::headers;
+use signpost_client::types::headers::encode_name;
+use signpost_namesrv::fake_log::registration;
+use signpost_namesrv::routes::command::{Protocol, Register, RouteCommand};
+use signpost_testkit::logs::listen;
 
 use crate::fixture::{BROKER, TestApi};
 
@@ -108,6 +113,12 @@ async fn parameters() {
         ("DELETE /v1/brokers/C/broker-a/0?epoch=0", "epoch"),
         ("DELETE /v1/brokers/C/broker-a/0?epoch=abc", "epoch"),
         ("DELETE /v1/topics/TopicA?cluster=C", "cluster"),
+        ("GET /v1/history?limit=0", "limit"),
+        ("GET /v1/history?limit=1001", "limit"),
+        ("GET /v1/history?kind=brokers", "kind"),
+        ("GET /v1/history?wait=1s", "after"),
+        ("GET /v1/history?after=1&wait=1h", "wait"),
+        ("GET /v1/history?topic=", "topic"),
         ("GET /readyz?quorum=maybe", "quorum"),
         ("GET /livez?verbose", "verbose"),
         ("GET /metrics?name=x", "name"),
@@ -252,13 +263,8 @@ async fn headers_that_make_no_sense() {
 #[tokio::test(start_paused = true)]
 async fn bodies_that_are_not_called_json() {
     let api = TestApi::start();
-    for content_type in [
-        None,
-        Some("text/plain"),
-        Some("application/x-www-form-urlencoded"),
-        Some("application/jsonp"),
-        Some(""),
-    ] {
+    let others = ["text/plain", "application/x-www-form-urlencoded", "application/jsonp", ""];
+    for content_type in others.map(Some).into_iter().chain([None]) {
         let mut ask = api.ask(Method::PUT, BROKER).body(Body::from(r#"{"address":"a:1"}"#));
         if let Some(content_type) = content_type {
             ask = ask.header("content-type", content_type);
@@ -337,4 +343,57 @@ async fn the_allow_header_lists_what_a_path_has() {
     let api = TestApi::start();
     let reply = api.ask(Method::PUT, "/v1/topics").send().await;
     assert_eq!((reply.status, reply.header("allow")), (405, Some("GET,HEAD")));
+}
+
+/// What a request leaves in the log: one debug line, in which nobody can forge another.
+#[tokio::test(start_paused = true)]
+async fn a_request_is_one_line_however_long_or_odd() {
+    let (log, _guard) = listen();
+    let api = TestApi::start();
+    for request in [
+        "GET /v1/topics?consistency=local",
+        &format!("{} /{}", "M".repeat(5_000), "x".repeat(5_000)),
+        r#"PUT /v1/brokers/C/broker-a/0 {"address":"a\u000aINFO forged"}"#,
+    ] {
+        api.request(request).send().await;
+    }
+    let lines = log.lines("signpost_namesrv::http");
+    assert_eq!(lines.len(), 3, "{lines:?}");
+    assert!(lines[0].contains("method=GET path=\"/v1/topics\""), "{}", lines[0]);
+    assert!(lines[0].contains("status=200") && lines[0].contains("elapsed_us="), "{}", lines[0]);
+    assert!(lines[1].len() < 1_000 && lines[1].contains("status=404"), "{}", lines[1]);
+    assert!(lines[2].contains("status=400"), "{}", lines[2]);
+    let forged = log.lines("INFO forged");
+    assert!(!forged.iter().any(|line| line.starts_with("INFO forged")), "{forged:?}");
+}
+
+const ODD_TOPICS: [&str; 6] = ["shop.orders", "订单", "a/b", "a b", "a,b", "\"quoted\""];
+
+/// The protocol of 9876 takes names that nobody could make over HTTP. Whatever is listed can be read and deleted.
+#[tokio::test(start_paused = true)]
+async fn what_is_listed_can_be_read_and_deleted() {
+    let api = TestApi::start();
+    let broker = registration("db1.example 订单", 1, &ODD_TOPICS);
+    let broker = Register { protocol: Protocol::Remoting, claim: None, ..broker };
+    api.log.apply(RouteCommand::Register(broker));
+    let listed = api.get("/v1/topics").await.json();
+    assert_eq!(listed["topics"].as_array().map(Vec::len), Some(ODD_TOPICS.len()), "{listed}");
+    let without_comma = ODD_TOPICS.into_iter().filter(|topic| !topic.contains(','));
+    let together: Vec<String> = without_comma.map(encode_name).collect();
+    let routes = api.get(&format!("/v1/routes?topics={}", together.join(","))).await.json();
+    for topic in ODD_TOPICS {
+        let route = api.get(&format!("/v1/routes/{}", encode_name(topic))).await;
+        assert_eq!(route.status, 200, "{topic}: {route:?}");
+        if !topic.contains(',') {
+            assert_eq!(routes["routes"][topic], route.json(), "{topic}");
+        }
+        let uri = format!("/v1/topics/{}", encode_name(topic));
+        let changed = api.put(&uri, r#"{"brokers":{"db1.example 订单":{}}}"#).await;
+        assert_eq!(changed.status, 400, "nobody makes such a topic over HTTP: {changed:?}");
+        assert_eq!(api.delete(&uri).await.status, 200, "{topic}");
+    }
+    assert_eq!(api.get("/v1/topics").await.json(), json!({"topics":[]}));
+    let uri = format!("/v1/brokers/C/{}/0", encode_name("db1.example 订单"));
+    assert_eq!(api.delete(&uri).await.status, 200);
+    assert_eq!(api.get("/v1/brokers").await.json(), json!({"brokers":[]}));
 }

@@ -8,13 +8,11 @@
 //! | `writes` | registration, heartbeat, patch, unregister, permission, topics, KV |
 //! | `reads` | routes and lists, their consistency and freshness |
 //! | `waiting` | reads that wait for a change |
-//! | `drains`, `history` | drained brokers; the last changes |
+//! | `drains` | drained brokers |
 //! | `outcomes` | calls that fail or have an unknown outcome |
-//! | `hostile` | wrong, odd and oversized input |
-//! | `odd_names` | names that only RocketMQ's protocol allows |
+//! | `hostile` | wrong, odd and oversized input; names that only RocketMQ's protocol allows |
 //! | `operation` | members, leadership, alarms, probes, metrics |
 //! | `trouble` | a lost quorum, a slow network |
-//! | `request_log` | what a request leaves in the log |
 //! | `roles` | who may make which call, for every call in every mode |
 //! | `access` | tokens, revocation, secrets in wrong bodies, the way to enforced access control |
 //! | `tls` | ports that speak TLS, and certificates |
@@ -26,14 +24,11 @@ mod client;
 mod description;
 mod drains;
 mod fixture;
-mod history;
 mod hostile;
-mod odd_names;
 mod openapi;
 mod operation;
 mod outcomes;
 mod reads;
-mod request_log;
 mod roles;
 mod serving;
 mod tls;

@@ -33,7 +33,7 @@ const EPOCH: u64 = 42;
 
 /// A request of an operation.
 #[derive(Clone)]
-struct Example {
+pub(crate) struct Example {
     operation: Operation,
     /// The description of each parameter, and its text.
     parameters: Vec<(&'static Value, String)>,
@@ -58,7 +58,13 @@ impl Example {
         DESCRIPTION.operations().flat_map(Self::all_of)
     }
 
-    fn named(id: &str) -> Self {
+    /// The first example of a call of the route table, without its optional parameters.
+    pub(crate) fn of_call(method: &Method, path: &str) -> Self {
+        let found = Self::all().find(|it| it.method() == method && it.operation.path == path);
+        found.expect("each call is described").only_required()
+    }
+
+    pub(crate) fn named(id: &str) -> Self {
         Self::all().find(|it| it.operation.fields["operationId"] == id).expect(id)
     }
 
@@ -95,7 +101,7 @@ impl Example {
     }
 
     /// The request of an anonymous caller.
-    fn ask<'a>(&self, api: &'a TestApi) -> Ask<'a> {
+    pub(crate) fn ask<'a>(&self, api: &'a TestApi) -> Ask<'a> {
         let json = self.body.as_ref().map(Value::to_string).unwrap_or_default();
         let in_headers =
             self.parameters.iter().filter(|(parameter, _)| parameter["in"] == "header");
@@ -118,7 +124,7 @@ fn as_text(value: &Value) -> String {
 }
 
 /// A replica that has all that the examples name, and something in each of its lists.
-async fn scene() -> TestApi {
+pub(crate) async fn scene() -> TestApi {
     let api = TestApi::secured().await;
     while api.log.last_index() + 1 < EPOCH {
         api.log.append_blank();
@@ -129,7 +135,8 @@ async fn scene() -> TestApi {
         let reply = Example::named(id).only_required().send(&api).await;
         assert_eq!(reply.status, 200, "{id}: {reply:?}");
     }
-    api.add_groups();
+    api.log.add_pair(&api.service, "broker-pair", true);
+    api.log.add_pair(&api.service, "broker-gone", false);
     // This raises an alarm, and is listed as a call that would be refused.
     api.put("/v1/brokers/D/broker-x/1", r#"{"address":"b:1"}"#).await;
     api

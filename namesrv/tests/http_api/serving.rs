@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use signpost_namesrv::http::{ServeLimits, nodelay, serve};
+use signpost_testkit::wait::until_true;
 use signpost_tls::PortSecurity;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -225,10 +226,7 @@ async fn a_stop_ends_waits_and_closes_idle_connections() {
     let wait = format!("GET /v1/routes/A?index={index}&wait=60s HTTP/1.1\r\nhost: x\r\n\r\n");
     let mut waiting = served.sent(&wait).await;
     let begun = Instant::now();
-    while served.api.service.counters().waiters == 0 {
-        assert!(begun.elapsed() < DEADLINE, "the wait never began");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until_true("the wait begins", || served.api.service.counters().waiters > 0).await;
     served.stop.cancel();
     served.api.service.shutdown().await;
     let heard = hear_all(&mut waiting).await;
@@ -250,11 +248,7 @@ async fn what_does_not_end_is_cut_after_the_drain() {
         body.len()
     );
     let mut hung = served.sent(&request).await;
-    let begun = Instant::now();
-    while served.api.log.held() == 0 {
-        assert!(begun.elapsed() < DEADLINE, "it was never proposed");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until_true("it is proposed", || served.api.log.held() > 0).await;
     served.end().await;
     assert_eq!(hear_all(&mut hung).await, "");
 }

@@ -1,11 +1,11 @@
-//! Reads that wait until a topic changes: bounded, and ended.
+//! Reads that wait until a topic or the history changes: bounded, and ended.
 
 use std::time::Duration;
 
 use axum::http::Method;
 use signpost_client::types::headers;
 use signpost_namesrv::fake_log::Rounds;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::fixture::TestApi;
 
@@ -97,4 +97,27 @@ async fn a_caller_who_leaves_gives_up_the_place() {
         waiters = look => assert_eq!(waiters, 1),
     }
     assert_eq!(api.service.counters().waiters, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_for_the_history_waits_for_the_next_change_that_it_asks_for() {
+    let api = TestApi::with_broker(&["T"]).await;
+    let uri = format!("/v1/history?kind=kv&after={}&wait=30s", api.log.last_index());
+    let begun = Instant::now();
+    let changing = async {
+        sleep(Duration::from_secs(1)).await;
+        api.register("broker-b", &["T"]).await;
+        sleep(Duration::from_secs(1)).await;
+        api.put("/v1/kv/N/K", r#"{"value":"v"}"#).await.json()["index"].clone()
+    };
+    let (found, index) = tokio::join!(api.get(&uri), changing);
+    assert_eq!(begun.elapsed().as_secs(), 2);
+    let found = found.json();
+    assert_eq!(found["events"].as_array().map(Vec::len), Some(1), "{found}");
+    assert_eq!((&found["events"][0]["index"], &found["next"]), (&index, &index));
+    assert!(found["events"][0]["timeMs"].is_u64(), "the replica's clock tells it: {found}");
+
+    let none = api.get(&format!("/v1/history?after={index}&wait=30s")).await.json();
+    assert_eq!(begun.elapsed().as_secs(), 32);
+    assert_eq!((none["events"].as_array().map(Vec::len), &none["next"]), (Some(0), &index));
 }

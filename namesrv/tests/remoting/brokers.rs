@@ -27,13 +27,10 @@ fn version(counter: i64) -> DataVersion {
     DataVersion { counter, timestamp_ms: 1_795_359_846_892, state_version: 0 }
 }
 
-fn body(topics: &[&str], counter: i64) -> RegisterBody {
-    let config = |topic: &&str| ((*topic).to_owned(), TopicConfig::default());
-    RegisterBody {
-        topics: topics.iter().map(config).collect(),
-        data_version: version(counter),
-        ..RegisterBody::default()
-    }
+fn body(counter: i64) -> RegisterBody {
+    let topics = ["T", "U"].map(|topic| (topic.to_owned(), TopicConfig::default()));
+    let topics = topics.into_iter().collect();
+    RegisterBody { topics, data_version: version(counter), ..RegisterBody::default() }
 }
 
 fn register(header: &RegisterBrokerHeader, body: Vec<u8>) -> RemotingCommand {
@@ -41,12 +38,8 @@ fn register(header: &RegisterBrokerHeader, body: Vec<u8>) -> RemotingCommand {
 }
 
 fn query(id: u64, version: DataVersion) -> RemotingCommand {
-    let header = BrokerIdentityHeader {
-        broker_name: "a".into(),
-        broker_addr: format!("a-{id}:10911"),
-        cluster_name: "C".into(),
-        broker_id: id,
-    };
+    let RegisterBrokerHeader { broker_name, broker_addr, cluster_name, broker_id, .. } = header(id);
+    let header = BrokerIdentityHeader { broker_name, broker_addr, cluster_name, broker_id };
     RemotingCommand::request(322).with_ext(header.to_ext()).with_body(version.to_json(NEW))
 }
 
@@ -57,7 +50,7 @@ async fn a_registration_in_every_shape() {
         body_crc32: crc32(body),
         ..header
     };
-    let topics = body(&["T", "U"], 1);
+    let topics = body(1);
     for peer_version in [37, 317, 409, 479] {
         let plain = topics.encode_json(peer_version);
         let packed = topics.encode_compressed(peer_version);
@@ -86,7 +79,7 @@ async fn the_order_configuration_comes_with_the_answer_unless_switched_off() {
     for switched_on in [true, false] {
         let replica =
             Replica::start_with(|config| config.remoting.return_order_conf = switched_on).await;
-        let topics = body(&["T", "U"], 1).encode_json(NEW);
+        let topics = body(1).encode_json(NEW);
         let mut peer = replica.dial().await;
         assert_eq!(peer.ask(register(&header(0), topics.clone())).await.body.len(), 0);
         let namespace = ("namespace", "ORDER_TOPIC_CONFIG");
@@ -104,7 +97,7 @@ async fn a_data_version_is_compared_and_unknown_brokers_shall_register() {
     let unknown = peer.ask(query(0, version(1))).await;
     assert_eq!((unknown.code, unknown.ext.get("changed")), (0, Some("true")));
     assert!(unknown.body.is_empty());
-    peer.ask(register(&header(0), body(&["T", "U"], 1).encode_json(NEW))).await;
+    peer.ask(register(&header(0), body(1).encode_json(NEW))).await;
     let log = replica.log.last_index();
     let same = peer.ask(query(0, version(1))).await;
     assert_eq!((same.code, same.ext.get("changed")), (0, Some("false")));
@@ -129,7 +122,7 @@ async fn a_member_of_a_dledger_group_without_a_leader_is_known_and_serves_nobody
     let replica = Replica::start().await;
     let mut peer = replica.dial().await;
     let waiting = header(-1_i64 as u64);
-    let sent = register(&waiting, body(&["T", "U"], 1).encode_json(NEW));
+    let sent = register(&waiting, body(1).encode_json(NEW));
     assert_eq!(sent.ext.get("brokerId"), Some("-1"));
     for _ in 0..2 {
         assert_eq!(peer.ask(sent.clone()).await.code, 0);
@@ -144,7 +137,7 @@ async fn a_member_of_a_dledger_group_without_a_leader_is_known_and_serves_nobody
     // Its leader is elected.
     let mut master = header(0);
     master.broker_addr.clone_from(address);
-    assert_eq!(peer.ask(register(&master, body(&["T", "U"], 2).encode_json(NEW))).await.code, 0);
+    assert_eq!(peer.ask(register(&master, body(2).encode_json(NEW))).await.code, 0);
     let route = json(&replica.ask(look_up("T", NEW)).await);
     assert_eq!(route["brokerDatas"][0]["brokerAddrs"], serde_json::json!({"0": address}));
 }
@@ -191,7 +184,7 @@ async fn a_broker_registers_although_clients_have_taken_all_places() {
     let mut brokers = Vec::new();
     for id in 0..3 {
         let mut broker = replica.dial().await;
-        let topics = body(&["T", "U"], 1).encode_json(NEW);
+        let topics = body(1).encode_json(NEW);
         assert_eq!(broker.ask(register(&header(id), topics)).await.code, 0);
         brokers.push(broker);
     }

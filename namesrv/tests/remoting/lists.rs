@@ -1,4 +1,4 @@
-//! 106, 206, 224, 304, 311 to 313, 901.
+//! 106, 206, 224, 304, 311 to 313, 901, and the list of name servers.
 
 use serde_json::json;
 use signpost_namesrv::fake_log::{queues, registration};
@@ -84,4 +84,30 @@ async fn topics_by_their_unit_bits() {
     assert_eq!(topics(&replica, 311).await, ["both", "unit"]);
     assert_eq!(topics(&replica, 312).await, ["both", "subscribed"]);
     assert_eq!(topics(&replica, 313).await, ["subscribed"]);
+}
+
+/// The address server.
+#[tokio::test]
+async fn members_are_told_to_who_asks_for_name_servers() {
+    let replica = Replica::start().await;
+    let expected = "remoting-1:9876;remoting-2:9876;remoting-3:9876";
+    for uri in ["/rocketmq/nsaddr", "/rocketmq/nsaddr-unit1?nofix=1"] {
+        let (status, body) = replica.http(uri).await;
+        assert_eq!((status, &body[..]), (200, expected), "{uri}");
+    }
+    for uri in ["/rocketmq", "/rocketmq/", "/rocketmq/other", "/rocketmq/nsaddrs"] {
+        assert_eq!(replica.http(uri).await.0, 404, "{uri}");
+    }
+    replica.log.set_status(|status| status.members.retain(|member| member.id != 2));
+    let (_, body) = replica.http("/rocketmq/nsaddr").await;
+    assert_eq!(body, "remoting-1:9876;remoting-3:9876", "who is gone is not named");
+    replica.log.set_status(|status| status.members[0].remoting.clear());
+    replica.log.set_status(|status| status.members[1].remoting = "[::1]:2".into());
+    assert_eq!(replica.http("/rocketmq/nsaddr").await.1, "[::1]:2", "replica 1 has no such port");
+    for members in [1, 0] {
+        replica.log.set_status(|status| status.members.truncate(members));
+        assert_eq!(replica.http("/rocketmq/nsaddr").await.0, 503, "there is no address");
+    }
+    replica.log.set_status(|status| status.removed = true);
+    assert_eq!(replica.http("/rocketmq/nsaddr").await.0, 421);
 }

@@ -2,6 +2,7 @@
 
 use signpost_remoting::request as codes;
 use signpost_testkit::logs::listen;
+use signpost_testkit::wait::until_true;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -85,12 +86,7 @@ async fn who_speaks_tls_or_http_is_named_for_it() {
             assert!(answer.contains(own.as_str()), "{own}: {answer}");
         }
         drop(stream);
-        let told = async {
-            while log.lines(expected[0]).is_empty() {
-                tokio::task::yield_now().await;
-            }
-        };
-        timeout(DEADLINE, told).await.expect("it is told of");
+        until_true("it is logged", || !log.lines(expected[0]).is_empty()).await;
         let told = log.lines("cut a connection");
         let last = told.last().expect("one line");
         assert!(expected.iter().all(|part| last.contains(part)), "{last}");

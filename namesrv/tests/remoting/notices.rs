@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use futures_util::StreamExt;
-use signpost_namesrv::fake_log::master;
-use signpost_namesrv::routes::command::{BrokerKey, Expire, ExpiryCause, Register, RouteCommand};
+use signpost_namesrv::fake_log::{expiry, master};
+use signpost_namesrv::routes::command::{BrokerKey, Register};
 use signpost_remoting::namesrv::NotifyMinBrokerIdChangeHeader;
 use signpost_remoting::{FrameCodec, RemotingCommand};
 use tokio::net::{TcpListener, TcpStream};
@@ -70,7 +70,7 @@ fn expire(replica: &Replica, id: u64) {
     let key = BrokerKey { id, ..master("a") };
     let epoch =
         replica.service.reads().view_unchecked().tables.registration(&key).expect("alive").epoch;
-    replica.apply(RouteCommand::Expire(Expire { key, epoch, cause: ExpiryCause::Silent }));
+    replica.apply(expiry(key, epoch));
 }
 
 #[tokio::test]

@@ -1,11 +1,14 @@
 //! A replica accepts no connections before it has data, and after it is removed.
 
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_namesrv::config::NodeConfig;
 use signpost_namesrv::fake_log::{FakeLog, Rounds, registration};
 use signpost_namesrv::gateway::listener::{ReservedAddress, serve_secured};
 use signpost_namesrv::routes::command::RouteCommand;
+use signpost_testkit::wait::until_within;
 use signpost_tls::PortSecurity;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -13,45 +16,41 @@ use tokio_util::sync::CancellationToken;
 
 use crate::replica::{DEADLINE, NEW, Peer, Replica, look_up, request};
 
-#[tokio::test]
-async fn no_connection_is_accepted_before_the_replica_has_data() {
+/// Starts a replica without data. When the returned future is awaited, it stops the replica and waits for its end.
+fn empty_replica() -> (Arc<FakeLog>, SocketAddr, impl Future<Output = ()>) {
     let (log, service) = FakeLog::lead(NodeConfig::new(1, "tests"));
     log.set_status(|status| status.initialized = false);
     let closed = ReservedAddress::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
-    let address = closed.local_addr().expect("bound");
-    let stop = CancellationToken::new();
+    let (address, stop) = (closed.local_addr().expect("bound"), CancellationToken::new());
     let serving = tokio::spawn(serve_secured(service, closed, PortSecurity::Plain, stop.clone()));
+    (log, address, async move {
+        stop.cancel();
+        let ended = timeout(DEADLINE, serving).await.expect("it ends");
+        ended.expect("without a panic").expect("without an error");
+    })
+}
+
+#[tokio::test]
+async fn no_connection_is_accepted_before_the_replica_has_data() {
+    let (log, address, stop) = empty_replica();
     for _ in 0..20 {
         TcpStream::connect(address).await.expect_err("nobody listens");
         tokio::task::yield_now().await;
     }
     log.set_status(|status| status.initialized = true);
-    let dialling = async { while TcpStream::connect(address).await.is_err() {} };
-    timeout(DEADLINE, dialling).await.expect("it listens");
-    stop.cancel();
-    let ended = timeout(DEADLINE, serving).await.expect("it ends");
-    ended.expect("without a panic").expect("without an error");
+    until_within(DEADLINE, "it listens", || TcpStream::connect(address)).await;
+    stop.await;
 }
 
 #[tokio::test]
 async fn a_new_replica_does_not_answer_from_the_beginning_of_its_log() {
-    let (log, service) = FakeLog::lead(NodeConfig::new(1, "tests"));
-    log.set_status(|status| status.initialized = false);
+    let (log, address, _stop) = empty_replica();
     log.set_rounds(Rounds::Hold);
-    let closed = ReservedAddress::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
-    let address = closed.local_addr().expect("bound");
-    tokio::spawn(serve_secured(service, closed, PortSecurity::Plain, CancellationToken::new()));
     // The listener finds the replica empty.
     tokio::task::yield_now().await;
     log.set_status(|status| status.initialized = true);
-    let dialling = async {
-        loop {
-            if let Ok(stream) = TcpStream::connect(address).await {
-                return Peer::over(stream);
-            }
-        }
-    };
-    let mut peer = timeout(DEADLINE, dialling).await.expect("it listens");
+    let stream = until_within(DEADLINE, "it listens", || TcpStream::connect(address)).await;
+    let mut peer = Peer::over(stream);
     peer.send(look_up("T", NEW)).await;
     // A replica that does not wait has answered by now that there is no such topic.
     sleep(Duration::from_millis(100)).await;
@@ -62,14 +61,8 @@ async fn a_new_replica_does_not_answer_from_the_beginning_of_its_log() {
 
 #[tokio::test]
 async fn a_replica_can_stop_before_it_has_data() {
-    let (log, service) = FakeLog::lead(NodeConfig::new(1, "tests"));
-    log.set_status(|status| status.initialized = false);
-    let closed = ReservedAddress::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
-    let stop = CancellationToken::new();
-    let serving = tokio::spawn(serve_secured(service, closed, PortSecurity::Plain, stop.clone()));
-    stop.cancel();
-    let ended = timeout(DEADLINE, serving).await.expect("it ends");
-    ended.expect("without a panic").expect("without an error");
+    let (_log, _, stop) = empty_replica();
+    stop.await;
 }
 
 #[tokio::test]

@@ -1,12 +1,15 @@
-//! Unknown codes, and bounds. The rest of the protocol is tested in `remoting/tests/connections`.
+//! Unknown codes, bounds, load balancers and nonsense. The rest of the protocol is tested in `remoting/tests/connections`.
 
-use bytes::{BufMut, BytesMut};
+use signpost_namesrv::config::NodeConfig;
 use signpost_remoting::{HeaderKind, RemotingCommand};
+use signpost_testkit::logs::listen;
+use signpost_testkit::nonsense;
+use signpost_testkit::random::Random;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::replica::{DEADLINE, Replica, request};
+use crate::replica::{DEADLINE, NEW, Replica, look_up, request};
 
 #[tokio::test]
 async fn unknown_codes_are_3_in_both_header_kinds() {
@@ -38,11 +41,73 @@ async fn large_bodies_are_for_registrations_only() {
     // The connection lives on; a frame that is larger than any registration ends it, unread.
     assert_eq!(peer.ask(request(106, &[])).await.code, 0);
     let mut stream = TcpStream::connect(replica.address).await.expect("it listens");
-    let mut head = BytesMut::new();
-    head.put_u32(3_000_000);
-    stream.write_all(&head).await.expect("sent");
+    stream.write_u32(3_000_000).await.expect("sent");
     let mut rest = Vec::new();
     let read = timeout(DEADLINE, stream.read_to_end(&mut rest)).await.expect("it is closed");
     assert!(read.is_err() || rest.is_empty(), "{rest:?}");
     assert_eq!(peer.ask(request(106, &[])).await.code, 0, "and nobody else's");
+}
+
+/// What a connection may begin with instead of a frame: the header of a load balancer.
+#[tokio::test]
+async fn a_connection_behind_a_load_balancer_is_served_and_its_client_known_if_that_is_trusted() {
+    let (pages, _guard) = listen();
+    let trusting = |config: &mut NodeConfig| {
+        config.remoting.trusted_proxies =
+            ["10.0.0.0/8", "127.0.0.0/8"].map(|network| network.parse().expect("CIDR")).into();
+    };
+    for (replica, client) in [
+        (Replica::start().await, "127.0.0.1:"),
+        (Replica::start_with(trusting).await, "10.1.1.1:40000"),
+    ] {
+        let mut peer = replica.dial().await;
+        let header = b"PROXY TCP4 10.1.1.1 10.1.1.2 40000 9876\r\n";
+        peer.frames.get_mut().write_all(header).await.expect("connected");
+        assert_eq!(peer.ask(request(206, &[])).await.code, 0);
+        let told = pages.lines("connection opened");
+        let last = told.last().expect("it was told of");
+        assert!(last.contains(&format!("origin={client}")), "{last}");
+    }
+}
+
+const CODES: [i32; 23] = [
+    100, 101, 102, 103, 104, 105, 106, 205, 206, 216, 217, 219, 224, 304, 311, 312, 313, 318, 319,
+    322, 327, 901, 904,
+];
+
+/// Every field that any of these calls reads.
+const FIELDS: &str = "namespace key value brokerName brokerAddr clusterName brokerId haServerAddr compressed \
+    bodyCrc32 heartbeatTimeoutMillis enableActingMaster topic acceptStandardJsonOnly cluster \
+    epoch maxOffset confirmOffset heartbeatTimeoutMills electionPriority __ZONE_NAME __ZONE_MODE";
+
+const BODIES: [&str; 2] = [
+    "{}",
+    r#"{"queueDatas":[{"brokerName":null,"perm":1e99}],"topicConfigSerializeWrapper":7,
+        "counter":"x","dataVersion":[]}"#,
+];
+
+/// Nonsense under every request code is answered, harms nobody, and is not written to the log
+/// beyond what it may ask for.
+#[tokio::test]
+async fn nonsense_is_answered_and_harms_nobody() {
+    let mut random = Random::of_environment();
+    let fields: Vec<&str> = FIELDS.split(' ').collect();
+    let replica = Replica::start().await;
+    replica.master("good", &["T", "U"]);
+    let before = replica.ask(look_up("T", NEW)).await;
+    let mut peer = replica.dial().await;
+    for _ in 0..3_000 {
+        let request =
+            nonsense::request(&mut random, &CODES, &fields, &["a", "127.0.0.1:10911"], &BODIES);
+        let (code, fields) = (request.code, request.ext.clone());
+        let answer = peer.ask(request).await;
+        assert_ne!(answer.code, 3, "{code} is served");
+        assert!(answer.code >= 0, "{code} with {fields:?}: {answer:?}");
+    }
+    assert_eq!(replica.ask(look_up("T", NEW)).await.body, before.body);
+    let view = replica.service.reads().view_unchecked();
+    for (topic, _) in view.tables.topics() {
+        assert!(topic.len() <= 255, "an endless name got in");
+    }
+    assert!(view.tables.brokers().all(|(name, _)| name.len() <= 255));
 }

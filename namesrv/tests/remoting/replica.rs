@@ -18,7 +18,7 @@ use signpost_namesrv::routes::command::{
     BrokerKey, Protocol, Register, RouteCommand, RouteOutcome,
 };
 use signpost_namesrv::service::NameService;
-use signpost_remoting::{ExtFields, FrameCodec, FrameLimits, RemotingCommand};
+use signpost_remoting::{ExtFields, FrameCodec, RemotingCommand};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -108,11 +108,6 @@ impl Replica {
     }
 }
 
-fn codec() -> FrameCodec {
-    let limits = FrameLimits { max_frame_bytes: 128 * 1024 * 1024, ..FrameLimits::default() };
-    FrameCodec::new(limits)
-}
-
 /// A connection to the replica.
 pub(crate) struct Peer {
     pub(crate) frames: Framed<TcpStream, FrameCodec>,
@@ -122,7 +117,7 @@ pub(crate) struct Peer {
 impl Peer {
     pub(crate) fn over(stream: TcpStream) -> Self {
         stream.set_nodelay(true).expect("an open socket");
-        Self { frames: Framed::new(stream, codec()), opaque: 0 }
+        Self { frames: Framed::new(stream, FrameCodec::default()), opaque: 0 }
     }
 
     /// Sends a request under the next id, and answers that.

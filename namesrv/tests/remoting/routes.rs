@@ -1,9 +1,9 @@
 //! 105: forms, zones, acting masters, order configuration; equality with HTTP.
 
 use serde_json::json;
-use signpost_namesrv::fake_log::registration;
+use signpost_namesrv::fake_log::{put_kv, registration};
 use signpost_namesrv::routes::ORDER_TOPIC_CONFIG;
-use signpost_namesrv::routes::command::{Register, RouteCommand};
+use signpost_namesrv::routes::command::Register;
 use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::TopicRouteData;
 
@@ -69,8 +69,7 @@ async fn order_configuration_is_part_of_a_route_when_it_is_switched_on() {
         let replica = Replica::start_with(|config| config.order_message_enable = switched_on).await;
         replica.master("a", &["T"]);
         assert!(json(&replica.ask(look_up("T", NEW)).await).get("orderTopicConf").is_none());
-        let (namespace, key) = (ORDER_TOPIC_CONFIG.to_owned(), "T".to_owned());
-        replica.apply(RouteCommand::PutKv { namespace, key, value: "a:4".into(), if_index: None });
+        replica.apply(put_kv(ORDER_TOPIC_CONFIG, "T", "a:4"));
         let route = json(&replica.ask(look_up("T", NEW)).await);
         let expected = switched_on.then(|| json!("a:4"));
         assert_eq!(route.get("orderTopicConf"), expected.as_ref());

@@ -1,31 +1,200 @@
-//! The connections of brokers: which requests have arrived on them, and what they say about whether the brokers
-//! are alive.
+//! Remembers which registrations have arrived on each open connection, so that repeated ones are recognised
+//! by their hash, and that the requests of one broker are handled one after the other. [`crate::liveness`] is told of
+//! each request, and decides whether brokers are alive.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::MutexGuard;
 
 use signpost_raft::machine::Index;
 use signpost_remoting::Connection;
-use signpost_remoting::connection::CloseReason;
-use signpost_remoting::connection::Ended;
+use signpost_remoting::connection::{CloseReason, Ended};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::requests::{ConnectionRequests, QueueTicket, RegistrationHash};
+use super::Registrations;
 use crate::errors::ServiceError;
+use crate::gateway::senders::host_of;
 use crate::mutex::lock;
 use crate::routes::command::BrokerKey;
-use crate::service::NameService;
 
-/// Records each request in [`ConnectionRequests`] and in [`crate::liveness`].
-pub(super) struct BrokerConnections {
-    service: Arc<NameService>,
-    requests: Mutex<ConnectionRequests<Connection>>,
+/// The maximum number of brokers on one connection. Usually there is one, and a few if they run in one process.
+const BROKERS_PER_CONNECTION_MAX: usize = 256;
+
+/// The maximum number of registrations of one broker that are remembered. A broker with many topics splits them over
+/// several.
+const REPEATS_MAX: usize = 512;
+
+/// The hash of the header fields and the body of a registration.
+pub(super) type RegistrationHash = u128;
+
+/// The open connections of one listener, each with the handle `C` that closes it.
+#[derive(Debug)]
+pub(super) struct ConnectionRequests<C> {
+    connections: BTreeMap<u64, OpenConnection<C>>,
 }
 
-impl BrokerConnections {
-    pub(super) fn new(service: Arc<NameService>) -> Self {
-        Self { service, requests: Mutex::new(ConnectionRequests::new()) }
+#[derive(Debug)]
+struct OpenConnection<C> {
+    connection: C,
+    brokers: BTreeMap<BrokerKey, BrokerRequests>,
+}
+
+/// The requests of one broker on one connection.
+#[derive(Debug)]
+struct BrokerRequests {
+    /// The epoch that an earlier connection had renewed last when this one was opened. None after the first
+    /// registration on this connection.
+    former: Option<Index>,
+    /// The registrations that the leader has found unchanged.
+    repeats: Option<Repeats>,
+    /// The latest request in the queue. The next request waits for it.
+    last: Option<Predecessor>,
+}
+
+#[derive(Debug)]
+struct Repeats {
+    epoch: Index,
+    content_digest: u64,
+    hashes: BTreeSet<RegistrationHash>,
+}
+
+/// The place of a request in the queue of its broker on its connection.
+#[derive(Debug)]
+pub(super) struct QueueTicket {
+    before: Option<Predecessor>,
+    done: Option<oneshot::Sender<Predecessor>>,
+}
+
+/// An earlier request. Its channel closes when it has been handled. If it is dropped while it still waits, it sends its
+/// own predecessor instead.
+#[derive(Debug)]
+struct Predecessor(oneshot::Receiver<Predecessor>);
+
+impl QueueTicket {
+    /// Waits until all requests before this one have been handled. The next one waits until `self` is dropped.
+    pub(super) async fn wait(&mut self) {
+        while let Some(Predecessor(before)) = &mut self.before {
+            self.before = before.await.ok();
+        }
+    }
+}
+
+impl Drop for QueueTicket {
+    fn drop(&mut self) {
+        if let (Some(done), Some(before)) = (self.done.take(), self.before.take()) {
+            done.send(before).ok();
+        }
+    }
+}
+
+impl<C: Clone> ConnectionRequests<C> {
+    pub(super) fn new() -> Self {
+        Self { connections: BTreeMap::new() }
     }
 
+    /// Queues a request of this broker on this connection. `former` returns the epoch that earlier connections have
+    /// renewed last; `NameService::register_on_leader` says what it is for.
+    ///
+    /// # Errors
+    /// There are too many brokers on this connection.
+    pub(super) fn arrive(
+        &mut self,
+        id: u64,
+        connection: &C,
+        key: &BrokerKey,
+        former: impl FnOnce() -> Option<Index>,
+    ) -> Result<QueueTicket, ServiceError> {
+        let opened = || OpenConnection { connection: connection.clone(), brokers: BTreeMap::new() };
+        let brokers = &mut self.connections.entry(id).or_insert_with(opened).brokers;
+        if !brokers.contains_key(key) && brokers.len() >= BROKERS_PER_CONNECTION_MAX {
+            return Err(ServiceError::overloaded("brokers on one connection"));
+        }
+        // `former` is called for every request, not only the first, because it also records the request in `liveness`.
+        let former = former();
+        let new = BrokerRequests { former, repeats: None, last: None };
+        Ok(brokers.entry(key.clone()).or_insert(new).next_ticket())
+    }
+
+    /// Like [`Self::arrive`], for a request that has no effect without earlier ones on this connection.
+    pub(super) fn arrive_again(&mut self, id: u64, key: &BrokerKey) -> Option<QueueTicket> {
+        Some(self.broker(id, key)?.next_ticket())
+    }
+
+    /// The epoch and the content digest at which the leader found this registration unchanged.
+    pub(super) fn repeat(
+        &mut self,
+        id: u64,
+        key: &BrokerKey,
+        hash: RegistrationHash,
+    ) -> Option<(Index, u64)> {
+        let repeats = self.broker(id, key)?.repeats.as_ref()?;
+        repeats.hashes.contains(&hash).then_some((repeats.epoch, repeats.content_digest))
+    }
+
+    /// The epoch that earlier connections had renewed last; see `NameService::register_on_leader`.
+    pub(super) fn former(&mut self, id: u64, key: &BrokerKey) -> Option<Index> {
+        self.broker(id, key)?.former
+    }
+
+    /// Records a successful registration. If the leader found it unchanged, `unchanged` holds its hash and the digest
+    /// of the registered content.
+    pub(super) fn registered(
+        &mut self,
+        id: u64,
+        key: &BrokerKey,
+        epoch: Index,
+        unchanged: Option<(RegistrationHash, u64)>,
+    ) {
+        let Some(broker) = self.broker(id, key) else { return };
+        broker.former = None;
+        let Some((hash, content_digest)) = unchanged else {
+            broker.repeats = None;
+            return;
+        };
+        match &mut broker.repeats {
+            Some(known) if (known.epoch, known.content_digest) == (epoch, content_digest) => {
+                if known.hashes.len() < REPEATS_MAX {
+                    known.hashes.insert(hash);
+                }
+            }
+            repeats => {
+                let hashes = BTreeSet::from([hash]);
+                *repeats = Some(Repeats { epoch, content_digest, hashes });
+            }
+        }
+    }
+
+    /// Records that this broker has unregistered on this connection.
+    pub(super) fn leave(&mut self, id: u64, key: &BrokerKey) {
+        if let Some(open) = self.connections.get_mut(&id) {
+            open.brokers.remove(key);
+        }
+    }
+
+    /// Records the end of a connection.
+    pub(super) fn end(&mut self, id: u64) {
+        self.connections.remove(&id);
+    }
+
+    /// The handle of an open connection.
+    pub(super) fn connection(&self, id: u64) -> Option<C> {
+        Some(self.connections.get(&id)?.connection.clone())
+    }
+
+    fn broker(&mut self, id: u64, key: &BrokerKey) -> Option<&mut BrokerRequests> {
+        self.connections.get_mut(&id)?.brokers.get_mut(key)
+    }
+}
+
+impl BrokerRequests {
+    fn next_ticket(&mut self) -> QueueTicket {
+        let (done, last) = oneshot::channel();
+        QueueTicket { before: self.last.replace(Predecessor(last)), done: Some(done) }
+    }
+}
+
+/// These methods record each request in [`ConnectionRequests`] and in [`crate::liveness`].
+impl Registrations {
     pub(super) fn requests(&self) -> MutexGuard<'_, ConnectionRequests<Connection>> {
         lock(&self.requests)
     }
@@ -40,8 +209,7 @@ impl BrokerConnections {
         key: &BrokerKey,
         address: &str,
     ) -> Result<QueueTicket, ServiceError> {
-        // The client's host, also behind a load balancer that is trusted to name it.
-        let (id, host) = (connection.id(), connection.origin().ip().to_canonical());
+        let (id, host) = (connection.id(), host_of(connection));
         let arrived = || {
             let mut connections = self.service.liveness.connections();
             connections.arrived(id, host, key, address, Instant::now())
@@ -49,17 +217,14 @@ impl BrokerConnections {
         self.requests().arrive(id, connection, key, arrived)
     }
 
-    /// Records a successful registration. If the leader found it unchanged, `unchanged` holds its hash and the digest
-    /// of the registered content.
-    pub(super) fn registered(
+    /// Records that a registration has succeeded.
+    pub(super) fn record_registration(
         &self,
         id: u64,
         key: &BrokerKey,
         address: &str,
         epoch: Index,
-        unchanged: Option<(RegistrationHash, u64)>,
     ) {
-        self.requests().registered(id, key, epoch, unchanged);
         let mut connections = self.service.liveness.connections();
         let has_ended = connections.registered(id, key, address, epoch, Instant::now());
         drop(connections);
@@ -67,7 +232,7 @@ impl BrokerConnections {
     }
 
     /// Records that a heartbeat, or another request that renews the lease, has succeeded.
-    pub(super) fn renewed(&self, id: u64, key: &BrokerKey, epoch: Index) {
+    pub(super) fn record_renewal(&self, id: u64, key: &BrokerKey, epoch: Index) {
         let now = Instant::now();
         let has_ended = self.service.liveness.connections().renewed(id, key, epoch, now);
         self.after_renewal(id, key, has_ended);
@@ -81,14 +246,13 @@ impl BrokerConnections {
         }
     }
 
-    /// Records that this broker has unregistered on this connection.
-    pub(super) fn leave(&self, id: u64, key: &BrokerKey) {
-        self.requests().leave(id, key);
-        self.service.liveness.connections().unregistered(id, key);
-    }
-
     /// Records the end of a connection.
-    pub(super) fn ended(&self, id: u64, ended: &Ended) {
+    pub(in crate::gateway) fn ended(&self, connection: &Connection, ended: &Ended) {
+        tracing::debug!(
+            peer = %connection.peer(), connection = connection.id(), reason = %ended.reason,
+            unanswered = ended.unanswered, last_answer = ended.last_answer_code, "connection ended"
+        );
+        let id = connection.id();
         self.requests().end(id);
         let by_broker = ended.is_clean_close_by_peer();
         let fin = (ended.reason == CloseReason::ByPeer).then(Instant::now);
@@ -96,18 +260,99 @@ impl BrokerConnections {
             self.service.liveness.tell_leader();
         }
     }
+}
 
-    /// Closes the connections on which this registration was renewed last, and returns them.
-    pub(super) fn close(&self, key: &BrokerKey, epoch: Index) -> Vec<Connection> {
-        let ids = {
-            let mut connections = self.service.liveness.connections();
-            connections.forget(key, epoch);
-            connections.connections_of(key, epoch)
-        };
-        let requests = self.requests();
-        let closed: Vec<Connection> =
-            ids.iter().filter_map(|id| requests.connection(*id)).collect();
-        closed.iter().for_each(Connection::close);
-        closed
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::fake_log::master as key;
+
+    fn arrive(
+        requests: &mut ConnectionRequests<u64>,
+        id: u64,
+        former: Option<Index>,
+    ) -> QueueTicket {
+        requests.arrive(id, &id, &key("a"), || former).expect("few brokers")
+    }
+
+    #[test]
+    fn a_new_connection_knows_what_former_ones_renewed_until_a_registration_is_acknowledged() {
+        let mut requests = ConnectionRequests::new();
+        for former in [Some(50), None, None] {
+            drop(arrive(&mut requests, 1, former));
+            assert_eq!(requests.former(1, &key("a")), Some(50));
+        }
+        requests.registered(1, &key("a"), 60, None);
+        assert_eq!(requests.former(1, &key("a")), None);
+        assert_eq!(requests.connection(1), Some(1));
+        requests.end(1);
+        assert_eq!(requests.connection(1), None);
+    }
+
+    #[test]
+    fn repeats_are_known_by_their_bytes_epoch_and_digest() {
+        let mut requests = ConnectionRequests::new();
+        let repeat =
+            |requests: &mut ConnectionRequests<u64>, hash| requests.repeat(1, &key("a"), hash);
+        drop(arrive(&mut requests, 1, None));
+        requests.registered(1, &key("a"), 50, Some((7, 77)));
+        assert_eq!(repeat(&mut requests, 7), Some((50, 77)));
+        assert_eq!(repeat(&mut requests, 8), None);
+        // The other part of a split registration, of the same content.
+        requests.registered(1, &key("a"), 50, Some((8, 77)));
+        assert_eq!([7, 8].map(|hash| repeat(&mut requests, hash)), [Some((50, 77)); 2]);
+        // The content has moved on.
+        requests.registered(1, &key("a"), 50, Some((8, 78)));
+        assert_eq!((repeat(&mut requests, 7), repeat(&mut requests, 8)), (None, Some((50, 78))));
+        // Something was written: what it made of the content is not known yet.
+        requests.registered(1, &key("a"), 50, None);
+        assert_eq!(repeat(&mut requests, 8), None);
+        // Another connection starts from nothing.
+        drop(arrive(&mut requests, 2, None));
+        assert_eq!(requests.repeat(2, &key("a"), 8), None);
+    }
+
+    #[test]
+    fn one_connection_speaks_for_so_many_brokers_only() {
+        let mut requests = ConnectionRequests::new();
+        for number in 0..BROKERS_PER_CONNECTION_MAX {
+            drop(requests.arrive(1, &1, &key(&number.to_string()), || None).expect("few brokers"));
+        }
+        let untold = || panic!("nobody else hears of it");
+        let refused = requests.arrive(1, &1, &key("more"), untold).expect_err("too many");
+        assert_eq!(refused.wire().status, 429);
+        drop(requests.arrive(2, &2, &key("more"), || None).expect("another connection"));
+    }
+
+    #[tokio::test]
+    async fn requests_of_one_broker_on_one_connection_take_turns() {
+        let mut requests = ConnectionRequests::new();
+        let mut first = arrive(&mut requests, 1, None);
+        let mut second = requests.arrive_again(1, &key("a")).expect("known");
+        first.wait().await;
+        let waiting = tokio::spawn(async move {
+            second.wait().await;
+        });
+        tokio::task::yield_now().await;
+        assert!(!waiting.is_finished());
+        drop(first);
+        waiting.await.expect("no panic");
+        assert!(
+            requests.arrive_again(2, &key("a")).is_none(),
+            "another connection knows nothing of it"
+        );
+    }
+
+    #[test]
+    fn a_request_that_is_dropped_while_it_waits_lets_no_later_one_overtake() {
+        let mut requests = ConnectionRequests::new();
+        let [first, mut second, third, mut last] = [(); 4].map(|()| arrive(&mut requests, 1, None));
+        assert_eq!(second.wait().now_or_never(), None);
+        drop((third, second));
+        assert_eq!(last.wait().now_or_never(), None);
+        drop(first);
+        assert_eq!(last.wait().now_or_never(), Some(()));
     }
 }

@@ -3,12 +3,10 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | this file | one function for each request, and [`Registrations`], which they share |
-//! | `registering` | the handling of REGISTER_BROKER (103) |
-//! | `convert` | from header and body to the command of the log |
-//! | `decoding` | how many registrations are parsed at once, and on which threads |
-//! | `connections`, `requests` | which requests have arrived on which connection |
-//! | `renewals` | sends repeated registrations to the leader, many in one call |
+//! | this file | registrations and unregistrations, and [`Registrations`], which all requests share |
+//! | `parsing` | from header and body to the command of the log; how many are parsed at once, and on which threads |
+//! | `connections` | which requests have arrived on which connection |
+//! | `renewals` | heartbeats, data versions (322) and repeated registrations: sent to the leader, many in one call |
 //! | `watch` | reports lost connections to the leader, and closes those of expired brokers |
 //!
 //! A broker sends its whole registration to every replica every 30 s. The first one on a connection is parsed here and
@@ -20,110 +18,91 @@
 //! Sources: RocketMQ 5.3.3 `DefaultRequestProcessor`, `RouteInfoManager`, `BrokerOuterAPI`.
 
 mod connections;
-mod convert;
-mod decoding;
-mod registering;
-mod renewals;
-mod requests;
+mod parsing;
+pub(super) mod renewals;
 mod watch;
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
-use signpost_raft::machine::Index;
-use signpost_remoting::connection::Ended;
-use signpost_remoting::namesrv::{BrokerHeartbeatHeader, BrokerIdentityHeader};
-use signpost_remoting::{Connection, RemotingCommand, Reply};
+use signpost_raft::blocking::poll_blocking_if;
+use signpost_remoting::body::{BodyError, RegisterBody};
+use signpost_remoting::namesrv::{
+    BrokerIdentityHeader, RegisterBrokerHeader, RegisterBrokerResponseHeader,
+};
+use signpost_remoting::{Connection, RemotingCommand, Reply, response};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
+use xxhash_rust::xxh3::Xxh3;
 
-use self::connections::BrokerConnections;
-pub(super) use self::convert::{check_address, key_of};
-use self::decoding::RegistrationDecoder;
-use self::renewals::RenewalBatcher;
-use self::requests::QueueTicket;
+use self::connections::{ConnectionRequests, QueueTicket, RegistrationHash};
+use self::parsing::{ParsePermit, RegistrationDecoder, register_of};
+pub(super) use self::parsing::{check_address, key_of};
+use self::renewals::RenewalQueue;
+use super::handlers::Admitted;
 use super::writing::{answer_of, retry};
-use super::{Handled, Shared, done};
+use super::{Handled, done, failed, kv};
 use crate::answers::{StockRenewal, StockRenewalAnswer};
 use crate::errors::{ServiceError, Unavailable};
-use crate::routes::command::{BrokerKey, Unregister};
+use crate::routes::ORDER_TOPIC_CONFIG;
+use crate::routes::command::{BrokerKey, Register, Unregister};
 use crate::service::NameService;
-use crate::service::caller::{AdmittedCaller, RenewalWithIdentity};
+use crate::service::caller::AdmittedCaller;
 
 /// The registrations of stock brokers at one replica.
 pub(super) struct Registrations {
     service: Arc<NameService>,
-    connections: Arc<BrokerConnections>,
-    renewals: Arc<RenewalBatcher>,
+    requests: Mutex<ConnectionRequests<Connection>>,
+    renewals: Mutex<RenewalQueue>,
     decoder: RegistrationDecoder,
+    /// How many registrations were recognised by their hash, and how many had to be parsed. Tests read these.
     repeated: AtomicU64,
     compared: AtomicU64,
 }
 
-/// A renewal that has its place in the queue of its broker.
-struct QueuedRenewal {
+/// A registration that has not been answered.
+struct PendingRegistration {
+    connection: u64,
     caller: AdmittedCaller,
-    epoch: Index,
-    ticket: QueueTicket,
+    request: RemotingCommand,
+    header: RegisterBrokerHeader,
+    key: BrokerKey,
+    hash: RegistrationHash,
 }
 
 /// Handles REGISTER_BROKER (103).
-pub(super) fn register(
-    shared: &Arc<Shared>,
-    connection: &Connection,
-    caller: AdmittedCaller,
-    request: RemotingCommand,
-) -> Handled {
-    let is_oneway = request.is_oneway();
-    let (pending, ticket) = shared.registrations.arrive(connection, caller, request)?;
+pub(super) fn register(Admitted { shared, connection, caller, request }: Admitted<'_>) -> Handled {
+    let limit = shared.service.config().limits.registration_bytes;
+    if request.body.len() > limit {
+        let (what, limit) = ("bytes of this registration".into(), limit as u64);
+        return Err(ServiceError::TooLarge { what, limit });
+    }
+    let header = RegisterBrokerHeader::from_ext(&request.ext)?;
+    let key = key_of(&header.cluster_name, &header.broker_name, header.broker_id)?;
+    let ticket = shared.registrations.arrive(connection, &key, &header.broker_addr)?;
+    let (connection, hash, is_oneway) = (connection.id(), hash_of(&request), request.is_oneway());
+    let pending = PendingRegistration { connection, caller, request, header, key, hash };
     let answer = Arc::clone(&shared.registrations).answer_registration(pending, ticket);
     Ok(if is_oneway { unanswered(tokio::spawn(answer)) } else { Reply::later(answer) })
 }
 
 /// Handles UNREGISTER_BROKER (104).
 pub(super) fn unregister(
-    shared: &Arc<Shared>,
-    connection: &Connection,
-    caller: AdmittedCaller,
-    request: RemotingCommand,
+    Admitted { shared, connection, caller, request }: Admitted<'_>,
 ) -> Handled {
     let header = BrokerIdentityHeader::from_ext(&request.ext)?;
     let key = key_of(&header.cluster_name, &header.broker_name, header.broker_id)?;
     let (registrations, id) = (Arc::clone(&shared.registrations), connection.id());
-    let ticket = registrations.connections.requests().arrive_again(id, &key);
+    let mut ticket = registrations.requests().arrive_again(id, &key);
     // This runs on a task of its own, because the broker may close the connection at once.
     let task = tokio::spawn(async move {
-        registrations.unregister_own(id, caller, key, &header.broker_addr, ticket).await?;
+        if let Some(ticket) = &mut ticket {
+            ticket.wait().await;
+        }
+        registrations.unregister_own(id, caller, key, &header.broker_addr).await?;
         Ok(done())
     });
-    Ok(answer_of(task, "the unregistration was interrupted"))
-}
-
-/// Handles BROKER_HEARTBEAT (904). As at stock name servers, the answer is always a success, and brokers do not wait
-/// for it.
-pub(super) fn heartbeat(
-    shared: &Shared,
-    connection: &Connection,
-    caller: AdmittedCaller,
-    request: &RemotingCommand,
-) -> Handled {
-    let header = BrokerHeartbeatHeader::from_ext(&request.ext)?;
-    let (registrations, id) = (Arc::clone(&shared.registrations), connection.id());
-    let Some(key) = registrations.key_of_heartbeat(&header) else { return Ok(Reply::Now(done())) };
-    // This needs an open connection, so it is called before the task is spawned.
-    let begun = registrations.begin_renewal(connection, caller, &key, &header.broker_addr);
-    let renewal = tokio::spawn(async move {
-        if let Err(error) = registrations.end_renewal(id, &key, begun).await {
-            tracing::debug!(broker = %key.name, %error, "a heartbeat renewed nothing");
-        }
-    });
-    if request.is_oneway() {
-        return Ok(unanswered(renewal));
-    }
-    Ok(Reply::later(async move {
-        renewal.await.ok();
-        done()
-    }))
+    answer_of(task, "the unregistration was interrupted")
 }
 
 /// The reply to a one-way request. The task runs to its end even if the sender closes the connection. While it runs,
@@ -138,88 +117,129 @@ fn unanswered<T: Send + 'static>(task: JoinHandle<T>) -> Reply {
 impl Registrations {
     /// Starts the background tasks, which end with the service.
     pub(super) fn start(service: &Arc<NameService>) -> Arc<Self> {
-        let connections = Arc::new(BrokerConnections::new(Arc::clone(service)));
-        watch::spawn(service, &connections);
-        Arc::new(Self {
-            renewals: Arc::new(RenewalBatcher::new(Arc::clone(service))),
-            decoder: RegistrationDecoder::new(service.config()),
+        let registrations = Arc::new(Self {
             service: Arc::clone(service),
-            connections,
+            requests: Mutex::new(ConnectionRequests::new()),
+            renewals: Mutex::default(),
+            decoder: RegistrationDecoder::new(service.config()),
             repeated: AtomicU64::new(0),
             compared: AtomicU64::new(0),
-        })
+        });
+        watch::spawn(&registrations);
+        registrations
     }
 
-    /// Renews the lease of the broker with this key and address. Returns false if the lease was not renewed, for
-    /// example because the broker is not registered.
-    ///
-    /// # Errors
-    /// No leader has answered in time.
-    pub(super) async fn renew(
-        &self,
-        connection: &Connection,
-        caller: AdmittedCaller,
-        key: &BrokerKey,
-        address: &str,
-    ) -> Result<bool, ServiceError> {
-        let begun = self.begin_renewal(connection, caller, key, address);
-        self.end_renewal(connection.id(), key, begun).await
-    }
-
-    /// Queues the request behind this broker's earlier requests on this connection. Call this only while the connection
-    /// is open: a closed one would be recorded as open, and nothing would remove that record. `None` means that the
-    /// broker is not registered.
-    fn begin_renewal(
-        &self,
-        connection: &Connection,
-        caller: AdmittedCaller,
-        key: &BrokerKey,
-        address: &str,
-    ) -> Result<Option<QueuedRenewal>, ServiceError> {
-        let registered = {
-            let view = self.service.reads().view_unchecked();
-            let live = view.tables.registration(key);
-            live.filter(|live| *live.address == *address).map(|live| live.epoch)
-        };
-        let latest = self.service.liveness.connections().latest(connection.id(), key);
-        let Some(epoch) = latest.max(registered) else { return Ok(None) };
-        let ticket = self.connections.arrive(connection, key, address)?;
-        Ok(Some(QueuedRenewal { caller, epoch, ticket }))
-    }
-
-    async fn end_renewal(
-        &self,
-        id: u64,
-        key: &BrokerKey,
-        begun: Result<Option<QueuedRenewal>, ServiceError>,
-    ) -> Result<bool, ServiceError> {
-        let Some(QueuedRenewal { caller, epoch, mut ticket }) = begun? else { return Ok(false) };
+    /// Answers a registration after the requests before it.
+    async fn answer_registration(
+        self: Arc<Self>,
+        pending: PendingRegistration,
+        mut ticket: QueueTicket,
+    ) -> RemotingCommand {
         ticket.wait().await;
-        let renewal = StockRenewal { key: key.clone(), epoch, content_digest: None };
         let deadline = self.deadline();
-        match self.renewal(caller.renewal(renewal), deadline).await? {
-            StockRenewalAnswer::Unchanged { .. } => {
-                self.connections.renewed(id, key, epoch);
-                Ok(true)
+        let PendingRegistration { connection, caller, key, hash, .. } = &pending;
+        // The same bytes as before on this connection are not parsed.
+        let repeat = self.requests().repeat(*connection, key, *hash);
+        if let Some((epoch, digest)) = repeat {
+            let renewal = StockRenewal { key: key.clone(), epoch, content_digest: Some(digest) };
+            match self.renew(*connection, caller, renewal, deadline).await {
+                Ok(StockRenewalAnswer::Unchanged { master }) => {
+                    self.repeated.fetch_add(1, Ordering::Relaxed);
+                    return self.registered(master);
+                }
+                Ok(StockRenewalAnswer::CompareAnew) => {}
+                Err(error) => return failed(&error),
             }
-            StockRenewalAnswer::CompareAnew => Ok(false),
+        }
+        // This runs on a task of its own, so that it is finished even if the broker closes the connection, as
+        // it does after a one-way registration.
+        let task = tokio::spawn(async move {
+            let answer = self.compare(pending, deadline).await;
+            drop(ticket);
+            answer
+        });
+        task.await
+            .unwrap_or_else(|_| failed(&ServiceError::unknown("the registration was interrupted")))
+    }
+
+    /// Parses a registration and lets the leader compare it.
+    async fn compare(&self, pending: PendingRegistration, deadline: Instant) -> RemotingCommand {
+        let pending = Arc::new(pending);
+        let PendingRegistration { connection, caller, request, header, key, hash } = &*pending;
+        let permit = self.decoder.reserve_memory(request.version, &request.body);
+        let permit = match timeout_at(deadline, permit).await {
+            Ok(Ok(permit)) => permit,
+            Ok(Err(error)) => return unreadable(&error),
+            Err(_elapsed) => return failed(&ServiceError::overloaded("registrations")),
+        };
+        let deadline = deadline + permit.more_time;
+        self.compared.fetch_add(1, Ordering::Relaxed);
+        let may_succeed_later =
+            |error: &_| matches!(error, RegistrationError::Service(why) if is_temporary(why));
+        let compared = retry(deadline, may_succeed_later, || async {
+            let read = timeout_at(deadline, self.read(&pending, &permit)).await;
+            let register =
+                read.unwrap_or_else(|_| Err(ServiceError::overloaded("registrations").into()))?;
+            let former = self.requests().former(*connection, key);
+            let registering = caller.register_stock(register, former, deadline);
+            Ok(poll_blocking_if(permit.is_large, registering).await?)
+        });
+        match compared.await {
+            Ok(compared) => {
+                let unchanged = compared.content_digest.map(|digest| (*hash, digest));
+                let (epoch, address) = (compared.registered.epoch, &header.broker_addr);
+                self.requests().registered(*connection, key, epoch, unchanged);
+                self.record_registration(*connection, key, address, epoch);
+                self.registered(compared.registered.master)
+            }
+            Err(RegistrationError::Body(error)) => unreadable(&error),
+            // Another broker became master later and holds the address. RocketMQ answers with success, and does
+            // nothing.
+            Err(RegistrationError::Service(ServiceError::LiveElsewhere { address })) => {
+                tracing::warn!(
+                    broker = %key.name, cluster = %key.cluster, id = key.id, holder = %address,
+                    claimed_by = %header.broker_addr,
+                    "a registration was passed over: a later master holds this identity (`signpost groups` shows \
+                     elected ones)"
+                );
+                self.registered(None)
+            }
+            Err(RegistrationError::Service(ServiceError::Expired)) => {
+                RemotingCommand::error(response::SYSTEM_ERROR, "register broker failed")
+            }
+            Err(RegistrationError::Service(error)) => failed(&error),
         }
     }
 
-    /// Records the end of a connection.
-    pub(super) fn ended(&self, connection: &Connection, ended: &Ended) {
-        tracing::debug!(
-            peer = %connection.peer(), connection = connection.id(), reason = %ended.reason,
-            unanswered = ended.unanswered, last_answer = ended.last_answer_code, "connection ended"
-        );
-        self.connections.ended(connection.id(), ended);
+    async fn read(
+        &self,
+        pending: &Arc<PendingRegistration>,
+        permit: &ParsePermit<'_>,
+    ) -> Result<Register, RegistrationError> {
+        let (pending, service) = (Arc::clone(pending), Arc::clone(&self.service));
+        let read = move || {
+            let PendingRegistration { request, header, key, .. } = &*pending;
+            let config = service.config();
+            let inflated_bytes_max = config.remoting.inflated_bytes;
+            let version = request.version;
+            let body = RegisterBody::decode(header, version, &request.body, inflated_bytes_max)?;
+            Ok(register_of(key.clone(), header, body, config)?)
+        };
+        if permit.is_large { self.decoder.on_own_thread(read).await } else { read() }
     }
 
-    /// How many registrations were recognised by their hash, and how many had to be parsed.
-    #[cfg(test)]
-    fn counts(&self) -> (u64, u64) {
-        use std::sync::atomic::Ordering::Relaxed;
-        (self.repeated.load(Relaxed), self.compared.load(Relaxed))
+    /// The answer to a successful registration.
+    fn registered(&self, master: Option<(String, String)>) -> RemotingCommand {
+        let (master_addr, ha_server_addr) = master.unzip();
+        let header = RegisterBrokerResponseHeader { ha_server_addr, master_addr };
+        let answer = done().with_ext(header.to_ext());
+        if !self.service.config().remoting.return_order_conf {
+            return answer;
+        }
+        match kv::table(&self.service.reads().view_unchecked().tables, ORDER_TOPIC_CONFIG) {
+            Some(body) => answer.with_body(body),
+            None => answer,
+        }
     }
 
     async fn unregister_own(
@@ -228,11 +248,7 @@ impl Registrations {
         caller: AdmittedCaller,
         key: BrokerKey,
         address: &str,
-        mut ticket: Option<QueueTicket>,
     ) -> Result<(), ServiceError> {
-        if let Some(ticket) = &mut ticket {
-            ticket.wait().await;
-        }
         let now = Instant::now();
         let own = self.service.liveness.connections().owned_epoch(connection, &key, address, now);
         let own = match own {
@@ -252,7 +268,8 @@ impl Registrations {
         let attempt = || caller.unregister(unregister.clone(), deadline);
         match retry(deadline, is_temporary, attempt).await {
             Ok(_) => {
-                self.connections.leave(connection, &key);
+                self.requests().leave(connection, &key);
+                self.service.liveness.connections().unregistered(connection, &key);
                 if let Some(master_epoch) = master_epoch {
                     self.service.hand_over(&key.name, address, master_epoch).await;
                 }
@@ -270,34 +287,6 @@ impl Registrations {
         }
     }
 
-    /// Sends a renewal to the leader, and retries after temporary errors, because a stock broker would send its next
-    /// registration only 30 s later.
-    async fn renewal(
-        &self,
-        renewal: RenewalWithIdentity,
-        deadline: Instant,
-    ) -> Result<StockRenewalAnswer, ServiceError> {
-        let attempt = || async {
-            let answer = timeout_at(deadline, self.renewals.renew(renewal.clone())).await;
-            answer.unwrap_or_else(|_| Err(Unavailable::NoQuorum.into()))
-        };
-        retry(deadline, is_temporary, attempt).await
-    }
-
-    /// The key of the broker that has sent a heartbeat. If the id is missing, it is found by the address.
-    fn key_of_heartbeat(&self, header: &BrokerHeartbeatHeader) -> Option<BrokerKey> {
-        let BrokerHeartbeatHeader { cluster_name, broker_name, broker_addr, broker_id, .. } =
-            header;
-        if let Some(id) = broker_id {
-            return key_of(cluster_name, broker_name, *id).ok();
-        }
-        let view = self.service.reads().view_unchecked();
-        let mut named = view.tables.registrations_of(broker_name);
-        let live = named
-            .find(|live| live.key.cluster == *cluster_name && *live.address == **broker_addr)?;
-        Some(BrokerKey::clone(&live.key))
-    }
-
     fn deadline(&self) -> Instant {
         Instant::now() + self.service.config().remoting.write_patience
     }
@@ -313,6 +302,34 @@ fn is_temporary(error: &ServiceError) -> bool {
             ServiceError::Unknown { .. }
                 | ServiceError::Unavailable(Unavailable::ExpiryUndecided | Unavailable::Contended)
         )
+}
+
+/// The answer to a registration that cannot be parsed.
+fn unreadable(error: &BodyError) -> RemotingCommand {
+    RemotingCommand::error(response::SYSTEM_ERROR, error.to_string())
+}
+
+/// Why a registration failed.
+#[derive(Debug, thiserror::Error)]
+enum RegistrationError {
+    #[error(transparent)]
+    Body(#[from] BodyError),
+    #[error(transparent)]
+    Service(#[from] ServiceError),
+}
+
+/// The hash of everything that a registration is parsed from.
+fn hash_of(request: &RemotingCommand) -> RegistrationHash {
+    let mut hash = Xxh3::new();
+    hash.update(&request.version.to_le_bytes());
+    for (field, value) in request.ext.iter() {
+        for text in [field, value] {
+            hash.update(&(text.len() as u64).to_le_bytes());
+            hash.update(text.as_bytes());
+        }
+    }
+    hash.update(&request.body);
+    hash.digest128()
 }
 
 #[cfg(test)]

@@ -1,19 +1,30 @@
-//! Sends the lease renewals of stock brokers to the leader, in batches. One call contains all that wait, so that many
-//! brokers which repeat their registrations at the same time need only one read-index round.
+//! Renews the leases of stock brokers: by a heartbeat, by a query of the data version, or by a repeated registration.
+//! The renewals go to the leader in batches. One call contains all that wait, so that many brokers which repeat their
+//! registrations at the same time need only one read-index round.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use signpost_remoting::body::DataVersion;
+use signpost_remoting::namesrv::{
+    BrokerHeartbeatHeader, BrokerIdentityHeader, QueryDataVersionResponseHeader,
+};
+use signpost_remoting::{Connection, RemotingCommand, Reply};
 use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
-use crate::answers::StockRenewalAnswer;
+use super::{Registrations, is_temporary, key_of, unanswered};
+use crate::answers::{StockRenewal, StockRenewalAnswer};
 use crate::errors::{ServiceError, Unavailable};
+use crate::gateway::handlers::Admitted;
+use crate::gateway::writing::retry;
+use crate::gateway::{Handled, done, failed};
+use crate::machine::View;
 use crate::mutex::lock;
-use crate::service::NameService;
-use crate::service::caller::RenewalWithIdentity;
+use crate::routes::command::{self, BrokerKey};
+use crate::service::caller::{AdmittedCaller, RenewalWithIdentity};
 
 /// The maximum number of renewals in one call.
 const BATCH_MAX: usize = 4_096;
@@ -25,23 +36,130 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 type RenewalResult = Result<StockRenewalAnswer, ServiceError>;
 
 /// The renewals of one replica that wait.
-pub(super) struct RenewalBatcher {
-    service: Arc<NameService>,
-    queue: Mutex<Queue>,
-    waiting_max: usize,
-}
-
 #[derive(Default)]
-struct Queue {
+pub(super) struct RenewalQueue {
     waiting: Vec<(RenewalWithIdentity, oneshot::Sender<RenewalResult>)>,
     /// Whether a task is sending them.
     is_sending: bool,
 }
 
-impl RenewalBatcher {
-    pub(super) fn new(service: Arc<NameService>) -> Self {
-        let waiting_max = service.config().limits.registrations_waiting;
-        Self { service, queue: Mutex::default(), waiting_max }
+/// Handles BROKER_HEARTBEAT (904). As at stock name servers, the answer is always a success, and brokers do not wait
+/// for it.
+pub(in crate::gateway) fn heartbeat(admitted: Admitted<'_>) -> Handled {
+    let Admitted { shared, connection, caller, request } = admitted;
+    let header = BrokerHeartbeatHeader::from_ext(&request.ext)?;
+    let registrations = &shared.registrations;
+    let Some(key) = registrations.key_of_heartbeat(&header) else { return Ok(Reply::Now(done())) };
+    // This needs an open connection, so it is called before the task is spawned.
+    let renewal = registrations.renew_lease(connection, caller, key, &header.broker_addr);
+    let renewal = tokio::spawn(async move {
+        if let Err(error) = renewal.await {
+            tracing::debug!(broker = %header.broker_name, %error, "a heartbeat renewed nothing");
+        }
+    });
+    if request.is_oneway() {
+        return Ok(unanswered(renewal));
+    }
+    Ok(Reply::later(renewal.map(|_| done())))
+}
+
+/// Handles QUERY_DATA_VERSION (322). If its data version has not changed, a broker does not register again. So this
+/// request renews its lease too, and the answer is "unchanged" only if the leader has done that.
+/// Source: RocketMQ 5.3.3 `DefaultRequestProcessor.queryBrokerTopicConfig`.
+pub(in crate::gateway) fn query_version(admitted: Admitted<'_>) -> Handled {
+    let Admitted { shared, connection, caller, request } = admitted;
+    let (registrations, connection) = (Arc::clone(&shared.registrations), connection.clone());
+    let answer = async move {
+        let BrokerIdentityHeader { broker_name, broker_addr, cluster_name, broker_id } =
+            BrokerIdentityHeader::from_ext(&request.ext)?;
+        let key = BrokerKey { cluster: cluster_name, name: broker_name, id: broker_id };
+        let asked =
+            (!request.body.is_empty()).then(|| DataVersion::from_json(&request.body)).transpose();
+        let asked = asked
+            .map_err(|error| ServiceError::invalid("body", format!("a data version: {error}")))?;
+        let is_live =
+            registrations.renew_lease(&connection, caller, key.clone(), &broker_addr).await?;
+        let stored = |view: &View| stored_version(view, &key, &broker_addr);
+        let stored = registrations.service.reads().with_local_view(stored)?;
+        // If only the leader or only this replica knows the broker, it registers again, which does no harm.
+        let Some(stored) = stored.filter(|_| is_live) else { return Ok(version_answer(true)) };
+        Ok(version_answer(Some(stored) != asked).with_body(stored.to_json(request.version)))
+    };
+    Ok(Reply::later(answer.unwrap_or_else(|error| failed(&error))))
+}
+
+/// The answer to 322. With `changed` it makes the broker register.
+pub(in crate::gateway) fn version_answer(changed: bool) -> RemotingCommand {
+    done().with_ext(QueryDataVersionResponseHeader { changed }.to_ext())
+}
+
+fn stored_version(view: &View, key: &BrokerKey, address: &str) -> Option<DataVersion> {
+    let live = view.tables.registration(key).filter(|live| *live.address == *address)?;
+    let command::DataVersion { state_version, counter, timestamp } = live.data_version;
+    Some(DataVersion { state_version, counter, timestamp_ms: timestamp })
+}
+
+impl Registrations {
+    /// The key of the broker that has sent a heartbeat. If the id is missing, it is found by the address.
+    fn key_of_heartbeat(&self, header: &BrokerHeartbeatHeader) -> Option<BrokerKey> {
+        let BrokerHeartbeatHeader { cluster_name, broker_name, broker_addr, broker_id, .. } =
+            header;
+        if let Some(id) = broker_id {
+            return key_of(cluster_name, broker_name, *id).ok();
+        }
+        let view = self.service.reads().view_unchecked();
+        let mut named = view.tables.registrations_of(broker_name);
+        let live = named
+            .find(|live| live.key.cluster == *cluster_name && *live.address == **broker_addr)?;
+        Some(BrokerKey::clone(&live.key))
+    }
+
+    /// Renews the lease of the broker with this key and address. The future returns false if the lease was not renewed,
+    /// for example because the broker is not registered, and an error if no leader has answered in time.
+    ///
+    /// The call itself queues the request behind this broker's earlier ones on this connection. Make it only while the
+    /// connection is open: a closed one would be recorded as open, and nothing would remove that record.
+    fn renew_lease(
+        self: &Arc<Self>,
+        connection: &Connection,
+        caller: AdmittedCaller,
+        key: BrokerKey,
+        address: &str,
+    ) -> impl Future<Output = Result<bool, ServiceError>> + use<> {
+        let (this, id) = (Arc::clone(self), connection.id());
+        let view = self.service.reads().view_unchecked();
+        let live = view.tables.registration(&key).filter(|live| *live.address == *address);
+        let latest = self.service.liveness.connections().latest(id, &key);
+        let epoch = latest.max(live.map(|live| live.epoch));
+        let queued = epoch.map(|epoch| (epoch, self.arrive(connection, &key, address)));
+        async move {
+            let Some((epoch, ticket)) = queued else { return Ok(false) };
+            let mut ticket = ticket?;
+            ticket.wait().await;
+            let renewal = StockRenewal { key, epoch, content_digest: None };
+            let answer = this.renew(id, &caller, renewal, this.deadline()).await?;
+            Ok(matches!(answer, StockRenewalAnswer::Unchanged { .. }))
+        }
+    }
+
+    /// Sends a renewal to the leader, and records its success. It retries after temporary errors, because a stock broker
+    /// would send its next registration only 30 s later.
+    pub(super) async fn renew(
+        self: &Arc<Self>,
+        connection: u64,
+        caller: &AdmittedCaller,
+        renewal: StockRenewal,
+        deadline: Instant,
+    ) -> RenewalResult {
+        let attempt = || async {
+            let answer = timeout_at(deadline, self.send_in_batch(caller.renewal(renewal.clone())));
+            answer.await.unwrap_or_else(|_| Err(Unavailable::NoQuorum.into()))
+        };
+        let answer = retry(deadline, is_temporary, attempt).await?;
+        if let StockRenewalAnswer::Unchanged { .. } = answer {
+            self.record_renewal(connection, &renewal.key, renewal.epoch);
+        }
+        Ok(answer)
     }
 
     /// Queues a renewal, and returns the leader's answer: whether the registration is unchanged. The renewal is sent in
@@ -49,11 +167,11 @@ impl RenewalBatcher {
     ///
     /// # Errors
     /// Too many renewals wait, or the leader cannot be reached.
-    pub(super) async fn renew(self: &Arc<Self>, renewal: RenewalWithIdentity) -> RenewalResult {
+    async fn send_in_batch(self: &Arc<Self>, renewal: RenewalWithIdentity) -> RenewalResult {
         let (sender, answer) = oneshot::channel();
         {
-            let mut queue = self.lock();
-            if queue.waiting.len() >= self.waiting_max {
+            let mut queue = lock(&self.renewals);
+            if queue.waiting.len() >= self.service.config().limits.registrations_waiting {
                 return Err(ServiceError::overloaded("registrations"));
             }
             queue.waiting.push((renewal, sender));
@@ -68,7 +186,7 @@ impl RenewalBatcher {
     async fn send_all(self: Arc<Self>) {
         loop {
             let batch = {
-                let mut queue = self.lock();
+                let mut queue = lock(&self.renewals);
                 if queue.waiting.is_empty() {
                     queue.is_sending = false;
                     return;
@@ -96,9 +214,5 @@ impl RenewalBatcher {
                 }
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        lock(&self.queue)
     }
 }

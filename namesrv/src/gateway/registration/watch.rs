@@ -10,18 +10,17 @@ use signpost_raft::machine::Index;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
-use super::connections::BrokerConnections;
+use super::Registrations;
 use crate::liveness::connections::LiveBroker;
 use crate::routes::command::{BrokerKey, ExpiryCause, Protocol};
 use crate::routes::{RegistrationChange, RegistrationEvent};
-use crate::service::NameService;
 
 /// Starts the tasks, which end with the service.
-pub(super) fn spawn(service: &Arc<NameService>, connections: &Arc<BrokerConnections>) {
+pub(super) fn spawn(registrations: &Arc<Registrations>) {
+    let service = &registrations.service;
     let reporting = Arc::clone(service).report_disconnected();
     let learning = Arc::clone(service).follow_connections();
-    let changes = service.registration_changes();
-    let following = follow(Arc::clone(service), Arc::clone(connections), changes);
+    let following = follow(Arc::clone(registrations), service.registration_changes());
     service.spawn(async move {
         tokio::select! {
             () = reporting => {}
@@ -33,26 +32,22 @@ pub(super) fn spawn(service: &Arc<NameService>, connections: &Arc<BrokerConnecti
 
 /// Closes the connections of registrations that have expired, and removes what is known of registrations that
 /// have ended.
-async fn follow(
-    service: Arc<NameService>,
-    connections: Arc<BrokerConnections>,
-    mut changes: Receiver<RegistrationChange>,
-) {
+async fn follow(registrations: Arc<Registrations>, mut changes: Receiver<RegistrationChange>) {
+    let service = &registrations.service;
     loop {
         match changes.recv().await {
             Ok(change) => match change.what {
                 RegistrationEvent::Began => {
                     // A registration over HTTP takes over no connection: it has none until it shows its presence.
-                    if LiveBroker::stock(&service.reads().view_unchecked().tables, &change.key)
-                        .is_some()
-                    {
+                    let view = service.reads().view_unchecked();
+                    if LiveBroker::stock(&view.tables, &change.key).is_some() {
                         let mut known = service.liveness.connections();
                         known.epoch_began(&change.key, change.epoch, &change.address);
                     }
                 }
                 RegistrationEvent::Expired(cause) => {
                     service.liveness.others().forget(&change.key, change.epoch);
-                    close(&connections, &change.key, change.epoch, cause);
+                    close(&registrations, &change.key, change.epoch, cause);
                 }
                 RegistrationEvent::Superseded
                 | RegistrationEvent::Unregistered
@@ -81,7 +76,7 @@ async fn follow(
                 };
                 for (key, epoch) in ended {
                     if view.tables.registration(&key).is_none() {
-                        close(&connections, &key, epoch, ExpiryCause::Silent);
+                        close(&registrations, &key, epoch, ExpiryCause::Silent);
                     }
                 }
             }
@@ -90,8 +85,14 @@ async fn follow(
     }
 }
 
-fn close(connections: &BrokerConnections, key: &BrokerKey, epoch: Index, cause: ExpiryCause) {
-    for connection in connections.close(key, epoch) {
+/// Closes the connections on which this registration was renewed last.
+fn close(registrations: &Registrations, key: &BrokerKey, epoch: Index, cause: ExpiryCause) {
+    let mut known = registrations.service.liveness.connections();
+    known.forget(key, epoch);
+    let ids = known.connections_of(key, epoch);
+    drop(known);
+    for connection in ids.iter().filter_map(|id| registrations.requests().connection(*id)) {
+        connection.close();
         tracing::info!(
             broker = %key.name, cluster = %key.cluster, id = key.id, epoch, ?cause,
             peer = %connection.peer(), "closed the connection of an expired broker"

@@ -13,21 +13,20 @@ use signpost_raft::machine::{Index, NodeId, Term};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
-use super::super::admission::CallRole;
-use super::super::state::Api;
 use super::Console;
+use super::layout::PageError;
 use super::logins::Login;
 use super::page_request::PageRequest;
-use super::refusal::PageError;
 use crate::access::Identity;
+use crate::http::Api;
+use crate::http::request::CallRole;
 
 /// The shortest time between two events, however many writes there are.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest. Leases, alarms and other replicas change without a log entry, and a silent connection would be closed.
 const QUIET_MAX: Duration = Duration::from_secs(3);
 
-/// One open stream.
-struct Follower {
+struct EventStream {
     api: Api,
     console: Arc<Console>,
     login: Option<Arc<Login>>,
@@ -39,7 +38,7 @@ struct Follower {
 }
 
 pub(super) fn stream(request: &PageRequest) -> Result<Response, PageError> {
-    let follower = Follower {
+    let open = EventStream {
         api: Arc::clone(&request.api),
         console: Arc::clone(&request.console),
         login: request.login.clone(),
@@ -48,14 +47,14 @@ pub(super) fn stream(request: &PageRequest) -> Result<Response, PageError> {
         told: None,
         _permit: request.console.streams.acquire()?,
     };
-    let events = unfold(follower, |mut follower| async move {
-        let event = follower.next().await?;
-        Some((Ok::<_, Infallible>(event), follower))
+    let events = unfold(open, |mut open| async move {
+        let event = open.next().await?;
+        Some((Ok::<_, Infallible>(event), open))
     });
     Ok(([(header::CONTENT_TYPE, "text/event-stream")], Body::from_stream(events)).into_response())
 }
 
-impl Follower {
+impl EventStream {
     /// The next event. `None` means that the replica stops, or the visitor may not follow any more.
     async fn next(&mut self) -> Option<String> {
         let (service, begun) = (&self.api.service, Instant::now());

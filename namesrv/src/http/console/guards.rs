@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
+use super::layout::PageError;
 use super::page_request::PageRequest;
-use super::refusal::PageError;
+use crate::http::request::header_text;
 
 /// Nothing is loaded from elsewhere, nothing inline is run, and no other page may frame ours.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -29,7 +30,8 @@ pub(super) fn protect(headers: &mut HeaderMap) {
 /// Refuses a host name that is not known to be ours. Whoever owns a name can point it at a replica, and browsers would
 /// then take those pages and ours for one site (DNS rebinding).
 pub(super) fn check_host(request: &PageRequest) -> Result<(), PageError> {
-    let host = text_of(&request.head.headers, header::HOST).and_then(host_of).unwrap_or_default();
+    let host =
+        header_text(&request.head.headers, header::HOST).and_then(host_of).unwrap_or_default();
     let members = request.api.service.status().members;
     let addresses =
         members.iter().flat_map(|member| [&member.http, &member.peer, &member.remoting]);
@@ -47,8 +49,8 @@ pub(super) fn check_host(request: &PageRequest) -> Result<(), PageError> {
 
 /// Refuses a form that was not sent by one of our pages. Cookies do not tell the ports of a host apart, but this does.
 pub(super) fn check_origin(headers: &HeaderMap) -> Result<(), PageError> {
-    let origin = text_of(headers, header::ORIGIN).and_then(|origin| origin.split_once("://"));
-    match (origin, text_of(headers, header::HOST)) {
+    let origin = header_text(headers, header::ORIGIN).and_then(|origin| origin.split_once("://"));
+    match (origin, header_text(headers, header::HOST)) {
         (Some(("http" | "https", origin)), Some(host)) if origin.eq_ignore_ascii_case(host) => {
             Ok(())
         }
@@ -61,13 +63,9 @@ pub(super) fn check_origin(headers: &HeaderMap) -> Result<(), PageError> {
 
 /// Whether the browser speaks TLS, with this replica or with a proxy before it.
 pub(super) fn is_over_tls(request: &PageRequest) -> bool {
-    let origin = text_of(&request.head.headers, header::ORIGIN);
+    let origin = header_text(&request.head.headers, header::ORIGIN);
     request.connection.tls.is_encrypted()
         || origin.is_some_and(|origin| origin.starts_with("https://"))
-}
-
-fn text_of(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
-    headers.get(name)?.to_str().ok()
 }
 
 /// The host of `host:port`, in small letters.

@@ -4,13 +4,13 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use maud::{DOCTYPE, Markup, html};
 
-use super::fields::url;
 use super::page_request::PageRequest;
-use super::parts::sentence;
-use super::refusal::PageError;
-use super::section::Section;
+use super::pages::Section;
+use super::parts::{sentence, url};
 use super::{CHANGES, ICON, LOGIN, LOGOUT, SCRIPT, STYLE};
 use crate::access::Identity;
+use crate::errors::ServiceError;
+use crate::http::problem::HttpError;
 
 /// The script sends this header when it refreshes a page.
 const REFRESH: &str = "signpost-refresh";
@@ -121,6 +121,16 @@ fn login_address(request: &PageRequest) -> String {
     url(LOGIN, &[("next", back.unwrap_or_default())])
 }
 
+pub(super) type PageResult<T = Page> = Result<T, PageError>;
+
+/// Why a request was not served.
+#[derive(Debug)]
+pub(super) struct PageError {
+    pub(super) status: StatusCode,
+    pub(super) title: String,
+    pub(super) detail: String,
+}
+
 impl PageError {
     pub(super) fn answer(self, request: &PageRequest) -> Response {
         // A browser would follow the redirection of the stream, and get a page instead of events.
@@ -131,5 +141,35 @@ impl PageError {
         let body =
             html! { h1 { (self.title) } p.note.bad role="alert" { (sentence(&self.detail)) } };
         Page::still(self.title, body).with_status(self.status).answer(request)
+    }
+
+    pub(super) fn forbidden(why: &str) -> Self {
+        let title = "This is not allowed".to_owned();
+        Self { status: StatusCode::FORBIDDEN, title, detail: why.to_owned() }
+    }
+
+    pub(super) fn no_login() -> Self {
+        let title = "You are not logged in".to_owned();
+        let detail = "Nothing was done. Log in, and try again.".to_owned();
+        Self { status: StatusCode::UNAUTHORIZED, title, detail }
+    }
+}
+
+impl From<HttpError> for PageError {
+    fn from(error: HttpError) -> Self {
+        let problem = error.problem();
+        let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_REQUEST);
+        // The problem's own detail has letters beyond ASCII escaped, for terminals.
+        let detail = match error {
+            HttpError::Service(error) => error.to_string(),
+            _ => problem.detail,
+        };
+        Self { status, title: problem.title, detail }
+    }
+}
+
+impl From<ServiceError> for PageError {
+    fn from(error: ServiceError) -> Self {
+        HttpError::from(error).into()
     }
 }

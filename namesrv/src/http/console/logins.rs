@@ -1,30 +1,31 @@
-//! Who is logged in at this replica. Logins are kept in memory, so a restart ends them.
+//! Who is logged in at this replica, and the pages to log in and out. Logins are kept in memory, so a restart ends them.
 //!
 //! The cookie holds a random number and not the token, so that a cookie that leaks is of no use at the API or at
 //! another replica.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::http::{HeaderMap, header};
-use maud::Markup;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use maud::{Markup, html};
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
-use uuid::Uuid;
 
-use super::super::admission::holder_of_token;
-use super::super::state::ApiState;
+use super::layout::Page;
+use super::page_request::PageRequest;
+use super::{LOGIN, guards};
 use crate::access::{Identity, token_hash};
+use crate::http::ApiState;
+use crate::http::request::holder_of_token;
+use crate::http::token::random_text;
 use crate::mutex::lock;
 
 /// How long a login lasts.
 pub(super) const LOGIN_LASTS: Duration = Duration::from_secs(8 * 3_600);
 /// How many logins one token has at most. A further one ends the oldest of them, and never that of somebody else.
 pub(super) const LOGINS_OF_TOKEN_MAX: usize = 32;
-
-/// The outcome of an action, for the page that follows it.
-pub(super) type Banner = Markup;
 
 /// One browser that has shown a token.
 pub(super) struct Login {
@@ -37,7 +38,7 @@ pub(super) struct Login {
     token: [u8; 32],
     ends: Instant,
     /// The outcome of its last action, until a page has shown it.
-    notice: Mutex<Option<Banner>>,
+    notice: Mutex<Option<Markup>>,
 }
 
 impl Login {
@@ -46,7 +47,7 @@ impl Login {
     }
 
     /// Stores what the next page shall say, and returns what was stored before.
-    pub(super) fn replace_notice(&self, notice: Option<Banner>) -> Option<Banner> {
+    pub(super) fn replace_notice(&self, notice: Option<Markup>) -> Option<Markup> {
         std::mem::replace(&mut lock(&self.notice), notice)
     }
 
@@ -64,17 +65,13 @@ impl Login {
 pub(super) struct Logins(Mutex<BTreeMap<[u8; 32], Arc<Login>>>);
 
 impl Logins {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], Arc<Login>>> {
-        lock(&self.0)
-    }
-
     /// Logs the holder of a token in, and returns the value of the cookie. `None` means that nobody has this token.
-    pub(super) fn begin(&self, api: &ApiState, token: &str) -> Option<String> {
+    fn begin(&self, api: &ApiState, token: &str) -> Option<String> {
         let identity = holder_of_token(api, token)?;
         let (cookie, token) = (random_text(), token_hash(token));
         let (key, ends) = (token_hash(&cookie), Instant::now() + LOGIN_LASTS);
         let (csrf_token, notice) = (random_text(), Mutex::default());
-        let mut logins = self.lock();
+        let mut logins = lock(&self.0);
         logins.retain(|_, login| login.is_valid(api));
         let own: Vec<_> = logins.values().filter(|login| login.token == token).collect();
         let oldest = own.iter().min_by_key(|login| login.ends).map(|login| login.key);
@@ -94,7 +91,7 @@ impl Logins {
         let cookies =
             cookies.filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().split_once('='));
         let mut ours = cookies.filter(|(name, _)| names.iter().any(|known| known == name));
-        let login = ours.find_map(|(_, value)| self.lock().get(&token_hash(value)).cloned())?;
+        let login = ours.find_map(|(_, value)| lock(&self.0).get(&token_hash(value)).cloned())?;
         self.lasts(api, &login).then_some(login)
     }
 
@@ -103,16 +100,16 @@ impl Logins {
         if !login.is_valid(api) {
             self.end(login);
         }
-        self.lock().contains_key(&login.key)
+        lock(&self.0).contains_key(&login.key)
     }
 
-    pub(super) fn end(&self, login: &Login) {
-        self.lock().remove(&login.key);
+    fn end(&self, login: &Login) {
+        lock(&self.0).remove(&login.key);
     }
 }
 
 /// The value of `Set-Cookie`. Without a value it removes the cookie.
-pub(super) fn set_cookie(api: &ApiState, is_over_tls: bool, value: Option<&str>) -> String {
+fn set_cookie(api: &ApiState, is_over_tls: bool, value: Option<&str>) -> String {
     let (name, secure) = (cookie_name(api, is_over_tls), if is_over_tls { "; Secure" } else { "" });
     let (value, seconds) = value.map_or(("", 0), |value| (value, LOGIN_LASTS.as_secs()));
     format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}")
@@ -124,7 +121,57 @@ fn cookie_name(api: &ApiState, is_over_tls: bool) -> String {
     format!("{}signpost-{}", if is_over_tls { "__Host-" } else { "" }, api.config.node_id)
 }
 
-/// 244 random bits from the operating system.
-fn random_text() -> String {
-    format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())
+/// The form. `problem` says why the last attempt has failed.
+pub(super) fn form(request: &PageRequest, problem: Option<&str>) -> Page {
+    let replica = request.api.config.node_id;
+    let body = html! {
+        h1 { "Log in" }
+        @if let Some(problem) = problem { p.note.bad role="alert" { (problem) } }
+        form.stack method="post" action=(LOGIN) {
+            input type="hidden" name="next" value=(next(request));
+            label {
+                "Token"
+                input type="password" name="token" required autofocus autocomplete="off" aria-describedby="which";
+            }
+            p.dim #which {
+                "Paste the text of the file " code { "admin-token" } " in the data directory of replica " (replica)
+                ", or a token from " code { "signpost access add" } ". The login holds at this replica only."
+            }
+            @if !guards::is_over_tls(request) && !request.connection.host().is_some_and(|host| host.is_loopback()) {
+                p.note.warn { "This replica is called without TLS, so the token may be read on its way." }
+            }
+            div { button.primary { "Log in" } }
+        }
+    };
+    Page::still("Log in", body)
+}
+
+pub(super) fn log_in(request: &PageRequest) -> Response {
+    let (api, logins) = (&request.api, &request.console.logins);
+    let Some(cookie) = logins.begin(api, request.fields.text("token").trim()) else {
+        let problem = "This replica does not know this token. It may be revoked, or the admin token of another \
+                       replica.";
+        return form(request, Some(problem)).with_status(StatusCode::UNAUTHORIZED).answer(request);
+    };
+    if let Some(former) = &request.login {
+        logins.end(former);
+    }
+    let cookie = set_cookie(api, guards::is_over_tls(request), Some(&cookie));
+    ([(header::SET_COOKIE, cookie)], Redirect::to(next(request))).into_response()
+}
+
+pub(super) fn log_out(request: &PageRequest) -> Response {
+    if let Some(login) = &request.login {
+        request.console.logins.end(login);
+    }
+    let cookie = set_cookie(&request.api, guards::is_over_tls(request), None);
+    ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
+}
+
+/// Where the visitor goes after the login. It is always a page of this console.
+fn next(request: &PageRequest) -> &str {
+    let next = request.fields.text("next");
+    let path = next.split('?').next().unwrap_or_default();
+    let is_ours = super::paths().any(|known| known == path) && path != LOGIN;
+    if is_ours && next.bytes().all(|byte| byte.is_ascii_graphic()) { next } else { "/" }
 }

@@ -3,30 +3,25 @@
 //! | module | holds |
 //! | --- | --- |
 //! | this file | the paths, **the call whose role each one needs**, and the way of a request |
-//! | `page_request`, `fields` | who asks for a page, and what the request says |
+//! | `page_request` | who asks for a page, and what the request says |
 //! | `guards` | what keeps other sites out: the checks of `Host` and `Origin`, and the headers of answers |
-//! | `logins`, `login_page` | who is logged in; the pages to log in and out |
-//! | `refusal` | why a request was not served |
-//! | `section`, `pages` | what can be looked at: the names and paths; the pages themselves |
+//! | `logins` | who is logged in; the pages to log in and out |
+//! | `pages` | what can be looked at |
 //! | `actions` | what can be changed, after a preview |
 //! | `changes` | the stream that tells open pages to refresh themselves |
-//! | `layout`, `parts` | the frame of all pages; tables, charts and other parts |
+//! | `layout`, `parts` | the frame of all pages, and refusals; tables, charts and other parts |
 //! | `assets/` | the style sheet, the icon and the only script |
 //!
 //! All markup comes from [`maud`], which escapes whatever is put into it.
 
 mod actions;
 mod changes;
-mod fields;
 mod guards;
 mod layout;
-mod login_page;
 mod logins;
 mod page_request;
 mod pages;
 mod parts;
-mod refusal;
-mod section;
 #[cfg(test)]
 mod tests;
 
@@ -39,13 +34,13 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 
 use self::actions::ConsoleAction;
+use self::layout::PageError;
 use self::logins::Logins;
 use self::page_request::PageRequest;
-use self::refusal::PageError;
-use self::section::Section;
-use super::admission::CallRole;
+use self::pages::Section;
+use super::Api;
 use super::problem::HttpError;
-use super::state::Api;
+use super::request::CallRole;
 use crate::concurrency_limit::ConcurrencyLimit;
 
 const LOGIN: &str = "/console/login";
@@ -150,7 +145,7 @@ async fn answer(api: Api, console: Arc<Console>, row: ConsolePath, request: Requ
     let (path, target, call) = row;
     let (head, body) = request.into_parts();
     let reads = matches!(head.method, Method::GET | Method::HEAD);
-    // Clients of the API are told, as before there was a console, that there is nothing at `/`.
+    // Clients of the API are told that there is nothing at `/`.
     if path == "/" && !(reads && accepts_html(&head.headers)) {
         return ([(header::VARY, "accept")], HttpError::NoSuchPath).into_response();
     }
@@ -193,9 +188,9 @@ async fn serve(request: &PageRequest, target: Target) -> Result<Response, PageEr
         Target::Page(section) => Ok(section.show(request, &caller).await?.answer(request)),
         Target::Action(action) => action.serve(request, &caller).await,
         Target::Changes => changes::stream(request),
-        Target::Login if request.is_post() => Ok(login_page::log_in(request)),
-        Target::Login => Ok(login_page::form(request, None).answer(request)),
-        Target::Logout => Ok(login_page::log_out(request)),
+        Target::Login if request.is_post() => Ok(logins::log_in(request)),
+        Target::Login => Ok(logins::form(request, None).answer(request)),
+        Target::Logout => Ok(logins::log_out(request)),
         Target::Asset(kind, text) => Ok(([(header::CONTENT_TYPE, kind)], text).into_response()),
     }
 }

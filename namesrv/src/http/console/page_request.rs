@@ -9,16 +9,17 @@ use axum::http::request::Parts;
 use maud::{Markup, html};
 use tokio::time::Instant;
 
-use super::super::admission::{CallRole, identity};
-use super::super::body::{self, BodyRules};
-use super::super::client_connection::ClientConnection;
-use super::super::state::Api;
 use super::Console;
-use super::fields::{FORM_BYTES_MAX, Fields};
+use super::layout::PageError;
 use super::logins::Login;
-use super::refusal::PageError;
 use crate::access::Identity;
 use crate::errors::ServiceError;
+use crate::http::Api;
+use crate::http::body::{self, LimitedBody};
+use crate::http::names::number;
+use crate::http::problem::Excerpt;
+use crate::http::request::{CallRole, identity};
+use crate::http::server::ClientConnection;
 use crate::machine::View;
 use crate::reads::{Consistency, ReadOptions};
 use crate::service::caller::AdmittedCaller;
@@ -63,8 +64,9 @@ impl PageRequest {
         self.fields = if self.is_post() {
             let (bytes_max, budget) = (FORM_BYTES_MAX, &self.api.bodies);
             let deadline = Instant::now() + body::timeout(bytes_max);
-            let rules = BodyRules { bytes_max, deadline, budget, is_secret: true };
-            Fields::parse(&body::read(&self.head.headers, body, &rules).await?.0)?
+            let body =
+                LimitedBody { headers: &self.head.headers, body, bytes_max, deadline, budget };
+            Fields::parse(&body.read().await?.0)?
         } else {
             Fields::parse(self.head.uri.query().unwrap_or_default().as_bytes())?
         };
@@ -118,5 +120,53 @@ impl PageRequest {
             }
         };
         Ok((view, warning))
+    }
+}
+
+/// The largest form. Pages repeat fields, so this also bounds their size.
+const FORM_BYTES_MAX: usize = 32 * 1024;
+/// The longest field, unless it is one of [`LONG_FIELDS`].
+const FIELD_BYTES_MAX: usize = 4_096;
+const LONG_FIELDS: [&str; 2] = ["brokers", "next"];
+const FIELDS_MAX: usize = 32;
+
+/// The fields of a form or a query. One that is missing counts as empty, because browsers send empty fields.
+#[derive(Debug, Default)]
+pub(super) struct Fields(Vec<(String, String)>);
+
+impl Fields {
+    fn parse(encoded: &[u8]) -> Result<Self, ServiceError> {
+        let too_large =
+            |what: String, limit: usize| ServiceError::TooLarge { what, limit: limit as u64 };
+        if encoded.len() > FORM_BYTES_MAX {
+            return Err(too_large("the form, in bytes,".to_owned(), FORM_BYTES_MAX));
+        }
+        let mut fields: Vec<(String, String)> = Vec::new();
+        for (name, value) in form_urlencoded::parse(encoded).into_owned() {
+            if fields.len() == FIELDS_MAX {
+                return Err(too_large("the number of fields".to_owned(), FIELDS_MAX));
+            }
+            if value.len() > FIELD_BYTES_MAX && !LONG_FIELDS.contains(&&*name) {
+                return Err(too_large(format!("{}, in bytes,", Excerpt(&name)), FIELD_BYTES_MAX));
+            }
+            if fields.iter().any(|(seen, _)| *seen == name) {
+                return Err(ServiceError::invalid(Excerpt(&name).to_string(), "given once"));
+            }
+            fields.push((name, value));
+        }
+        Ok(Self(fields))
+    }
+
+    pub(super) fn text(&self, name: &str) -> &str {
+        self.0.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
+    }
+
+    /// The text of a field, unless it is empty.
+    pub(super) fn given(&self, name: &str) -> Option<&str> {
+        Some(self.text(name)).filter(|text| !text.is_empty())
+    }
+
+    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, ServiceError> {
+        self.given(name).map(|text| number(name, text.trim())).transpose()
     }
 }

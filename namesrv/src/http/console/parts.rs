@@ -7,8 +7,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use maud::{Markup, html};
 
-use super::fields::{Fields, url};
-use super::section::Section;
+use super::page_request::Fields;
+use super::pages::Section;
 use crate::errors::ServiceError;
 use crate::routes::span;
 
@@ -204,4 +204,12 @@ pub(super) fn columns(label: &str, values: &[usize]) -> Markup {
             }
         }
     }
+}
+
+/// A path with those of these fields that are not empty. Names go into the query, because browsers would resolve a
+/// name such as `..` in a path.
+pub(super) fn url(path: &str, fields: &[(&str, &str)]) -> String {
+    let given = fields.iter().filter(|(_, value)| !value.is_empty());
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish();
+    if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
 }

@@ -5,8 +5,7 @@ use std::time::Duration;
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::time::sleep;
 
-use super::scene::{ClusterScene, HOST};
-use super::wire::Wire;
+use super::scene::{ClusterScene, HOST, Wire};
 use crate::access::{AccessMode, AccessRole};
 use crate::answers::{ModeChange, NewProof};
 use crate::fake_log::{master, registration};
@@ -88,7 +87,7 @@ async fn a_revoked_broker_renews_nothing_on_its_open_connection_even_by_the_same
     for _ in 0..3 {
         wire.register_ok(&stock).await;
     }
-    let counts = || scene.leader().registrations.counts();
+    let counts = || scene.leader().counts();
     assert_eq!(counts(), (1, 2), "the third one was recognized by its hash");
     let label = format!("network:{HOST}/32");
     let deadline = operator.service().deadline();

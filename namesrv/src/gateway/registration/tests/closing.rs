@@ -6,8 +6,7 @@ use std::time::Duration;
 use signpost_remoting::response;
 use tokio::time::sleep;
 
-use super::scene::{ClusterScene, Port};
-use super::wire::Wires;
+use super::scene::{ClusterScene, Port, Wires};
 use crate::alarms::MASS_EXPIRY;
 use crate::fake_log::{Calls, Rounds, master};
 use crate::gateway::stock_broker::{Stock, stock};
@@ -31,10 +30,15 @@ async fn stays(scene: &ClusterScene) {
     scene.is_gone_within(Duration::from_secs(100)).await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn who_closes_all_connections_is_gone_after_the_grace_and_not_before() {
+async fn with_broker() -> (ClusterScene, Wires) {
     let scene = ClusterScene::new();
     let wires = registered(&scene).await;
+    (scene, wires)
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_closes_all_connections_is_gone_after_the_grace_and_not_before() {
+    let (scene, wires) = with_broker().await;
     scene.kill(wires);
     sleep(GRACE - Duration::from_millis(50)).await;
     assert!(scene.is_alive("a"));
@@ -61,8 +65,7 @@ async fn a_new_master_that_leaves_is_gone_though_the_former_one_lives_on_as_a_sl
 
 #[tokio::test(start_paused = true)]
 async fn one_open_connection_of_an_earlier_epoch_keeps_it_too() {
-    let scene = ClusterScene::new();
-    let mut wires = registered(&scene).await;
+    let (scene, mut wires) = with_broker().await;
     // Reconnected to replica 2 alone: an epoch that only this connection has renewed.
     wires.close(2);
     drop(scene.broker_at(&[2], &stock()).await);
@@ -106,8 +109,7 @@ async fn without_a_grace_only_the_lease_ends_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_silent_replica_vetoes() {
-    let scene = ClusterScene::new();
-    let wires = registered(&scene).await;
+    let (scene, wires) = with_broker().await;
     // The leader hears of it, and can ask nobody.
     scene.leader().log.set_calls(Calls::Refuse);
     scene.kill(wires);
@@ -118,8 +120,7 @@ async fn a_silent_replica_vetoes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_was_restarted_since_abstains() {
-    let mut scene = ClusterScene::new();
-    let wires = registered(&scene).await;
+    let (mut scene, wires) = with_broker().await;
     scene.restart(2);
     sleep(Duration::from_secs(5)).await;
     scene.kill(wires);
@@ -128,8 +129,7 @@ async fn a_replica_that_was_restarted_since_abstains() {
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_shuts_down_reports_no_lost_brokers() {
-    let scene = ClusterScene::new();
-    let wires = registered(&scene).await;
+    let (scene, wires) = with_broker().await;
     scene.replica(2).stop.cancel();
     sleep(Duration::from_millis(100)).await;
     drop(wires);
@@ -138,8 +138,7 @@ async fn a_replica_that_shuts_down_reports_no_lost_brokers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_gave_up_waiting_for_an_answer_stays() {
-    let scene = ClusterScene::new();
-    let mut wires = registered(&scene).await;
+    let (scene, mut wires) = with_broker().await;
     scene.leader().log.set_rounds(Rounds::Hold);
     wires.send(stock().registration()).await;
     sleep(Duration::from_secs(3)).await;
@@ -150,8 +149,7 @@ async fn a_broker_that_gave_up_waiting_for_an_answer_stays() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_was_answered_an_error_stays() {
-    let scene = ClusterScene::new();
-    let mut wires = registered(&scene).await;
+    let (scene, mut wires) = with_broker().await;
     scene.leader().log.set_rounds(Rounds::Hold);
     let wire = wires.to(2);
     assert_eq!(wire.register(&stock()).await.code, response::SYSTEM_ERROR);
@@ -162,8 +160,7 @@ async fn a_broker_that_was_answered_an_error_stays() {
 
 #[tokio::test(start_paused = true)]
 async fn in_a_new_term_the_leader_is_told_again() {
-    let scene = ClusterScene::new();
-    let wires = registered(&scene).await;
+    let (scene, wires) = with_broker().await;
     scene.kill(wires);
     sleep(GRACE / 2).await;
     // Whatever was told in the former term is void.
@@ -179,8 +176,7 @@ async fn in_a_new_term_the_leader_is_told_again() {
 async fn what_was_told_in_a_former_term_is_not_judged_in_a_new_one() {
     let scene = ClusterScene::new();
     scene.hosts.set(Port::Accepts);
-    let wires = scene.broker_at(&[2, 3], &stock()).await;
-    scene.replicate().await;
+    let wires = scene.replicated(&[2, 3], &stock()).await;
     // The leader has heard where it listens.
     sleep(Duration::from_secs(2)).await;
     scene.kill(wires);

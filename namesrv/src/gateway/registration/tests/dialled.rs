@@ -1,5 +1,6 @@
 //! Brokers whose addresses may be dialled: a closed connection is never proof alone, and a port that
-//! refuses two replicas is, whatever the others say.
+//! refuses two replicas is, whatever the others say. The last tests show from when the grace counts, if a follower
+//! reports a closed connection late or was restarted.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,10 +9,9 @@ use signpost_raft::machine::NodeId;
 use signpost_raft::replica::{CallFuture, CallHandler};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::scene::{ClusterScene, HOST, Port};
-use super::wire::Wires;
+use super::scene::{ClusterScene, HOST, Port, Wires};
 use crate::errors::Unavailable;
-use crate::fake_log::Rounds;
+use crate::fake_log::{Rounds, master};
 use crate::gateway::stock_broker::{self, Stock};
 use crate::liveness::evidence::ConnectionState;
 use crate::service::PeerCallHandler;
@@ -20,7 +20,7 @@ use crate::service::request::{Answer, Request};
 
 /// All replicas know it within this time, when one of them is silent, too.
 const SOON: Duration = Duration::from_millis(1_500);
-const LONG: Duration = Duration::from_secs(60);
+const GRACE: Duration = Duration::from_secs(1);
 
 /// The broker, with the address that its connections come from.
 fn stock() -> Stock {
@@ -34,8 +34,7 @@ fn at(host: &str) -> Stock {
 /// A broker that is registered with these replicas, and listens.
 async fn registered_at(scene: &ClusterScene, replicas: &[NodeId]) -> Wires {
     scene.hosts.set(Port::Accepts);
-    let wires = scene.broker_at(replicas, &stock()).await;
-    scene.replicate().await;
+    let wires = scene.replicated(replicas, &stock()).await;
     sleep(Duration::from_millis(100)).await;
     wires
 }
@@ -58,11 +57,9 @@ async fn a_killed_broker_is_gone_whatever_replicas_it_knew_and_whichever_is_down
             let had_one = !wires.0.is_empty();
             scene.kill(wires);
             let killed = Instant::now();
-            while scene.is_alive("a") {
-                assert!(killed.elapsed() < SOON, "connected to {connected:?}, {down:?} is down");
-                sleep(Duration::from_millis(10)).await;
-            }
-            assert!(!had_one || killed.elapsed() >= Duration::from_secs(1), "not before its grace");
+            let case = format!("connected to {connected:?}, {down:?} is down");
+            scene.is_gone_by(killed + SOON, &case).await;
+            assert!(!had_one || killed.elapsed() >= GRACE, "not before its grace");
         }
     }
 }
@@ -84,10 +81,7 @@ async fn a_replica_that_goes_down_shortly_before_or_after_a_broker_gives_that_no
             sleep_until(down.min(killed + SOON)).await;
             scene.take_down(2);
         }
-        while scene.is_alive("a") {
-            assert!(killed.elapsed() < SOON, "replica 2 went down after {down_ms} ms");
-            sleep(Duration::from_millis(10)).await;
-        }
+        scene.is_gone_by(killed + SOON, &format!("replica 2 went down after {down_ms} ms")).await;
     }
 }
 
@@ -105,14 +99,11 @@ async fn a_broker_that_dies_just_after_a_heartbeat_and_is_asked_about_early_gets
         sleep(2 * SOON).await;
         of_other.close(3);
         sleep(Duration::from_millis(killed_ms)).await;
-        wires.0.get_mut(&1).expect("connected").ask_ok(stock().heartbeat()).await;
+        wires.to(1).ask_ok(stock().heartbeat()).await;
         scene.kill(wires);
         let killed = Instant::now();
-        while scene.is_alive("a") {
-            assert!(killed.elapsed() < SOON, "killed after {killed_ms} ms");
-            sleep(Duration::from_millis(10)).await;
-        }
-        assert!(killed.elapsed() >= Duration::from_secs(1), "killed after {killed_ms} ms");
+        scene.is_gone_by(killed + SOON, &format!("killed after {killed_ms} ms")).await;
+        assert!(killed.elapsed() >= GRACE, "killed after {killed_ms} ms");
     }
 }
 
@@ -232,11 +223,10 @@ async fn nobody_can_have_another_host_dialled() {
     for (name, host) in [("other", "192.0.2.2"), ("loopback", "127.0.0.1"), ("any", "0.0.0.0")] {
         let mut stock = at(host);
         stock.header.broker_name = name.into();
-        let wires = scene.broker(&stock).await;
-        scene.replicate().await;
+        let wires = scene.replicated(&[1, 2, 3], &stock).await;
         drop(wires);
     }
-    sleep(LONG).await;
+    sleep(Duration::from_secs(60)).await;
     // Only the one that the connections come from, while these were open.
     let own = format!("{HOST}:10911");
     assert!(scene.hosts.dialled().iter().all(|dialled| *dialled == own));
@@ -249,8 +239,7 @@ async fn a_broker_that_registers_another_host_is_dialled_only_where_it_came_from
     for connected in connected {
         let scene = ClusterScene::new();
         scene.hosts.set(Port::Accepts);
-        let wires = scene.broker_at(connected, &at("192.0.2.2")).await;
-        scene.replicate().await;
+        let wires = scene.replicated(connected, &at("192.0.2.2")).await;
         sleep(Duration::from_millis(100)).await;
         scene.kill(wires);
         scene.is_gone_within(SOON).await;
@@ -265,8 +254,7 @@ async fn behind_a_load_balancer_that_hides_them_brokers_live_until_their_leases_
     // The balancer's host does not listen where the broker does.
     scene.hosts.set(Port::Refuses);
     for stock in [at("192.0.2.2"), at("broker.test")] {
-        let wires = scene.broker(&stock).await;
-        scene.replicate().await;
+        let wires = scene.replicated(&[1, 2, 3], &stock).await;
         sleep(Duration::from_secs(5)).await;
         // It restarts.
         drop(wires);
@@ -282,8 +270,7 @@ async fn a_hidden_broker_is_gone_if_it_alone_has_closed_its_connections_and_all_
             let mut other = at("192.0.2.3");
             other.header.broker_name = "other".into();
             let wires = scene.broker_at(replicas, &at("broker.test")).await;
-            let of_other = scene.broker_at(replicas, &other).await;
-            scene.replicate().await;
+            let of_other = scene.replicated(replicas, &other).await;
             sleep(Duration::from_secs(5)).await;
             if is_down {
                 scene.take_down(3);
@@ -304,8 +291,7 @@ async fn in_the_networks_that_an_operator_gives_brokers_are_dialled_wherever_the
     let scene = ClusterScene::with(|config| config.remoting.probe_networks = networks.into());
     let stock = at("198.51.100.7");
     scene.hosts.set(Port::Accepts);
-    let wires = scene.broker(&stock).await;
-    scene.replicate().await;
+    let wires = scene.replicated(&[1, 2, 3], &stock).await;
     drop(wires);
     scene.lives_on().await;
     scene.hosts.set(Port::Refuses);
@@ -375,4 +361,64 @@ async fn who_has_lost_all_its_connections_can_take_itself_away_on_a_new_one() {
     assert!(scene.is_alive("a"), "another address");
     scene.replica(2).connect().unregister_ok(&stock()).await;
     assert!(!scene.is_alive("a"));
+}
+
+/// The leader, which no call reaches before this time.
+struct HeldUp(PeerCallHandler, Instant);
+
+impl CallHandler for HeldUp {
+    fn handle(&self, from: NodeId, request: Vec<u8>) -> CallFuture {
+        let (answer, until) = (self.0.handle(from, request), self.1);
+        Box::pin(async move {
+            sleep_until(until).await;
+            answer.await
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_report_gives_a_killed_broker_no_second_grace() {
+    for late_ms in (100..1_000).step_by(200) {
+        let scene = ClusterScene::new();
+        scene.hosts.set(Port::Accepts);
+        let wires = scene.replicated(&[1, 2, 3], &stock()).await;
+        sleep(2 * GRACE).await;
+        let killed = Instant::now();
+        let leader = PeerCallHandler::to(&scene.leader().service);
+        let held_up = HeldUp(leader, killed + Duration::from_millis(late_ms));
+        scene.replica(3).log.set_peer_of(1, Arc::new(held_up));
+        scene.kill(wires);
+        scene.is_gone_by(killed + GRACE * 21 / 20, &format!("reported {late_ms} ms late")).await;
+        assert!(killed.elapsed() >= GRACE);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_that_ended_with_its_replica_has_a_whole_grace() {
+    let mut scene = ClusterScene::new();
+    scene.hosts.set(Port::Accepts);
+    let broker = stock();
+    let _other = scene
+        .replicated(&[1, 2, 3], &Stock::new("b", &["T", "U"]).at(&format!("{HOST}:10921")))
+        .await;
+    let closed_long_ago = scene.replicated(&[1], &broker).await;
+    let _last = scene.broker_at(&[2], &broker).await;
+    drop(closed_long_ago);
+    sleep(5 * GRACE).await;
+
+    // The leader asks about both when the other broker is due, which is soon after the restart.
+    report(&scene, "b").await;
+    sleep(GRACE * 8 / 10).await;
+    scene.hosts.set(Port::Refuses);
+    scene.restart(2);
+    let restarted = Instant::now();
+    report(&scene, "a").await;
+    scene.is_gone_within(2 * GRACE).await;
+    assert!(restarted.elapsed() >= GRACE, "it was removed after {:?}", restarted.elapsed());
+}
+
+/// Tells the leader that this master has lost a connection.
+async fn report(scene: &ClusterScene, name: &str) {
+    let lost = [(master(name), scene.epoch(name).expect("it is registered"))];
+    scene.leader().service.take_report(&lost, Instant::now() + GRACE).await.expect("it leads");
 }

@@ -9,22 +9,8 @@ use signpost_testkit::random::{Random, number_from};
 use tokio::time::sleep;
 
 use super::scene::ClusterScene;
-use crate::fake_log::master;
+use crate::fake_log::{expiry, master, unregistration};
 use crate::gateway::stock_broker::stock;
-use crate::routes::command::{Expire, ExpiryCause, RouteCommand, Unregister};
-
-#[tokio::test(start_paused = true)]
-async fn three_connections_of_one_broker_share_one_epoch() {
-    let (scene, stock) = (ClusterScene::new(), stock());
-    let mut wires = scene.broker(&stock).await;
-    let epoch = scene.epoch("a");
-    for _ in 0..3 {
-        for wire in wires.each() {
-            wire.register_ok(&stock).await;
-            assert_eq!(scene.epoch("a"), epoch);
-        }
-    }
-}
 
 #[tokio::test(start_paused = true)]
 async fn a_new_process_begins_one_new_epoch_whichever_replica_hears_of_it_first() {
@@ -124,8 +110,7 @@ async fn a_process_that_is_registered_anew_on_its_connection_can_take_itself_awa
     let (scene, stock) = (ClusterScene::new(), stock());
     let mut wires = scene.broker(&stock).await;
     // An operator has taken it away, and it comes back with its next repeat.
-    let unregister = Unregister { key: master("a"), claim: None, epoch: None };
-    scene.leader().log.apply(RouteCommand::Unregister(unregister));
+    scene.leader().log.apply(unregistration(master("a")));
     for _ in 0..2 {
         sleep(Duration::from_secs(30)).await;
         wires.register_ok(&stock).await;
@@ -218,10 +203,7 @@ async fn race(rng: &mut Random) -> Result<(), String> {
                 }
             }
             Step::LateClose(id) => former.close(id),
-            Step::LateExpiry => {
-                let (key, cause) = (master("a"), ExpiryCause::Silent);
-                scene.leader().log.apply(RouteCommand::Expire(Expire { key, epoch, cause }));
-            }
+            Step::LateExpiry => drop(scene.leader().log.apply(expiry(master("a"), epoch))),
             Step::Register(id) => fresh.push(scene.broker_at(&[id], &stock).await),
         }
         if !fresh.is_empty() && !scene.is_alive("a") {

@@ -43,11 +43,7 @@ async fn present(scene: &ClusterScene, replica: NodeId, epoch: Index) -> JoinHan
 async fn kill_until_gone(scene: &ClusterScene, presence: &JoinHandle<()>, case: &str) {
     scene.hosts.set(Port::Refuses);
     presence.abort();
-    let killed = Instant::now();
-    while scene.is_alive("a") {
-        assert!(killed.elapsed() < SOON, "{case}");
-        sleep(Duration::from_millis(10)).await;
-    }
+    scene.is_gone_by(Instant::now() + SOON, case).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -134,8 +130,7 @@ async fn connections_of_earlier_registrations_remove_none_that_has_shown_no_pres
     scene.lives_on().await;
 
     let scene = ClusterScene::new();
-    let wires = scene.broker(&stock().at(&format!("{HOST}:10911"))).await;
-    scene.replicate().await;
+    let wires = scene.replicated(&[1, 2, 3], &stock().at(&format!("{HOST}:10911"))).await;
     register(&scene, 2, HOST).await;
     sleep(Duration::from_secs(2)).await;
     scene.take_down(3);

@@ -11,10 +11,9 @@ use signpost_remoting::response;
 use tokio::time::sleep;
 
 use super::scene::ClusterScene;
-use crate::fake_log::{Proposals, Rounds, master};
+use crate::fake_log::{Proposals, Rounds, master, put_kv};
 use crate::gateway::stock_broker::{Stock, stock};
 use crate::routes::ORDER_TOPIC_CONFIG;
-use crate::routes::command::RouteCommand;
 use crate::service::PeerCallHandler;
 
 #[tokio::test(start_paused = true)]
@@ -22,15 +21,16 @@ async fn what_three_replicas_are_told_is_logged_once_and_repeats_are_not_read() 
     let (scene, stock) = (ClusterScene::new(), stock());
     let mut wires = scene.broker(&stock).await;
     assert_eq!(scene.proposed().len(), 1);
-    let index = scene.leader().log.last_index();
+    let (index, epoch) = (scene.leader().log.last_index(), scene.epoch("a"));
     for _ in 0..10 {
         sleep(Duration::from_secs(30)).await;
         wires.register_ok(&stock).await;
     }
     assert_eq!(scene.leader().log.last_index(), index, "no log entry");
+    assert_eq!(scene.epoch("a"), epoch, "the three connections share one epoch");
     assert!(scene.is_alive("a"), "and yet the lease was renewed");
     // The one that was written is read once more, to learn what it made of the content.
-    let counts = |id| scene.replica(id).registrations.counts();
+    let counts = |id| scene.replica(id).counts();
     assert_eq!([counts(1), counts(2), counts(3)], [(9, 2), (10, 1), (10, 1)]);
 }
 
@@ -150,7 +150,7 @@ async fn parts_of_a_split_registration_are_each_known_again() {
             wire.register_ok(part).await;
         }
     }
-    let (known, read) = scene.replica(2).registrations.counts();
+    let (known, read) = scene.replica(2).counts();
     assert_eq!(scene.proposed().len(), 2);
     assert!(known >= 2 && read <= 4, "{known} {read}");
     assert!(scene.view().tables.topic("W").is_some());
@@ -231,14 +231,12 @@ async fn a_slave_is_told_its_master_and_everybody_the_order_configuration() {
         assert_eq!(answer.ext.get("masterAddr"), Some("a:10911"));
         assert_eq!(answer.ext.get("haServerAddr"), Some("a:10912"));
     }
-    let (namespace, order) = (ORDER_TOPIC_CONFIG.to_owned(), "a:4".to_owned());
     for replica in scene.replicas.values() {
-        let (namespace, key, value) = (namespace.clone(), "T".into(), order.clone());
-        replica.log.apply(RouteCommand::PutKv { namespace, key, value, if_index: None });
+        replica.log.apply(put_kv(ORDER_TOPIC_CONFIG, "T", "a:4"));
     }
     let answer = wire.register_ok(&slave).await;
     let table = KvTable::from_json(&answer.body).expect("a table").table;
-    assert_eq!(table.get("T").map(|order| &**order), Some(&*order));
+    assert_eq!(table.get("T").map(|order| &**order), Some("a:4"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,24 +1,26 @@
-//! Three replicas, and the hosts of brokers as they dial them.
+//! Three replicas, the connections of brokers to them, and the hosts of brokers as the replicas dial them.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::{SinkExt as _, StreamExt as _};
 use signpost_raft::machine::{Index, NodeId};
 use signpost_raft::network::{Network, NetworkFuture, Stream};
 use signpost_raft::replica::{CallFuture, CallHandler};
 use signpost_remoting::server::Listener;
-use signpost_remoting::{ServerLimits, serve};
+use signpost_remoting::{FrameCodec, FrameLimits, RemotingCommand, ServerLimits, response, serve};
 use signpost_testkit::lock;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::codec::Framed;
 use tokio_util::sync::CancellationToken;
 
 use super::super::Registrations;
-use super::wire::{Wire, Wires, frame_limits};
 use crate::config::NodeConfig;
 use crate::fake_log::{FakeLog, master};
 use crate::gateway::Gateway;
@@ -41,7 +43,7 @@ const BLANK_ENTRIES: usize = 2;
 pub(super) struct Replica {
     pub(super) log: Arc<FakeLog>,
     pub(super) service: Arc<NameService>,
-    pub(super) registrations: Arc<Registrations>,
+    registrations: Arc<Registrations>,
     arrivals: mpsc::UnboundedSender<DuplexStream>,
     /// Stops the server.
     pub(super) stop: CancellationToken,
@@ -136,10 +138,15 @@ impl Replica {
         Self { log, service, registrations, arrivals, stop }
     }
 
+    /// How many registrations were recognised by their hash, and how many had to be parsed.
+    pub(super) fn counts(&self) -> (u64, u64) {
+        (self.registrations.repeated.load(Relaxed), self.registrations.compared.load(Relaxed))
+    }
+
     pub(super) fn connect(&self) -> Wire {
         let (near, far) = duplex(PIPE_BYTES);
         self.arrivals.send(far).expect("the server accepts it");
-        Wire::new(near)
+        Wire { frames: Framed::new(near, FrameCodec::new(frame_limits())), opaque: 0 }
     }
 }
 
@@ -247,6 +254,13 @@ impl ClusterScene {
         Wires(wires)
     }
 
+    /// Like [`Self::broker_at`], and the followers' tables have it too.
+    pub(super) async fn replicated(&self, replicas: &[NodeId], broker: &Stock) -> Wires {
+        let wires = self.broker_at(replicas, broker).await;
+        self.replicate().await;
+        wires
+    }
+
     /// A broker's process ends: its host closes its connections, and refuses new ones.
     pub(super) fn kill(&self, wires: Wires) {
         self.hosts.set(Port::Refuses);
@@ -265,11 +279,116 @@ impl ClusterScene {
         self.until(time, |scene| !scene.is_alive("a")).await;
     }
 
+    /// Like [`Self::is_gone_within`], but by this deadline. `case` names what is tested.
+    pub(super) async fn is_gone_by(&self, deadline: Instant, case: &str) {
+        while self.is_alive("a") {
+            assert!(Instant::now() < deadline, "{case}");
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     pub(super) async fn until(&self, within: Duration, holds: impl Fn(&Self) -> bool) {
         let end = Instant::now() + within;
         while !holds(self) {
             assert!(Instant::now() < end, "waited in vain for {within:?}");
             sleep(Duration::from_millis(10)).await;
+        }
+    }
+}
+
+fn frame_limits() -> FrameLimits {
+    FrameLimits { max_frame_bytes: 65 * 1024 * 1024, ..FrameLimits::default() }
+}
+
+/// One connection of a broker. Dropped, it is closed by the broker.
+pub(super) struct Wire {
+    frames: Framed<DuplexStream, FrameCodec>,
+    opaque: i32,
+}
+
+impl Wire {
+    pub(super) async fn send(&mut self, command: RemotingCommand) {
+        assert!(self.try_send(command).await, "the server reads");
+    }
+
+    async fn try_send(&mut self, command: RemotingCommand) -> bool {
+        self.opaque += 1;
+        self.frames.send(RemotingCommand { opaque: self.opaque, ..command }).await.is_ok()
+    }
+
+    /// The next answer; None: the connection has ended.
+    async fn receive(&mut self) -> Option<RemotingCommand> {
+        Some(self.frames.next().await?.expect("frames only"))
+    }
+
+    /// The code of the next answer.
+    pub(super) async fn answered(&mut self) -> i32 {
+        self.receive().await.expect("an answer").code
+    }
+
+    pub(super) async fn ask(&mut self, command: RemotingCommand) -> RemotingCommand {
+        self.try_ask(command).await.expect("an open connection")
+    }
+
+    /// The answer; None: the connection has ended.
+    pub(super) async fn try_ask(&mut self, command: RemotingCommand) -> Option<RemotingCommand> {
+        if !self.try_send(command).await {
+            return None;
+        }
+        timeout(Duration::from_secs(60), self.receive()).await.expect("an answer in time")
+    }
+
+    pub(super) async fn register(&mut self, broker: &Stock) -> RemotingCommand {
+        self.ask(broker.registration()).await
+    }
+
+    pub(super) async fn register_ok(&mut self, broker: &Stock) -> RemotingCommand {
+        self.ask_ok(broker.registration()).await
+    }
+
+    pub(super) async fn ask_ok(&mut self, command: RemotingCommand) -> RemotingCommand {
+        let answer = self.ask(command).await;
+        assert_eq!((answer.code, &answer.remark), (response::SUCCESS, &None));
+        answer
+    }
+
+    pub(super) async fn unregister_ok(&mut self, broker: &Stock) {
+        self.ask_ok(broker.unregistration()).await;
+    }
+
+    /// Is it closed by the other end within this time?
+    pub(super) async fn closes_within(&mut self, time: Duration) -> bool {
+        timeout(time, self.receive()).await.is_ok_and(|received| received.is_none())
+    }
+}
+
+/// The connections of one process, by replica.
+pub(super) struct Wires(pub(super) BTreeMap<NodeId, Wire>);
+
+impl Wires {
+    pub(super) fn to(&mut self, replica: NodeId) -> &mut Wire {
+        self.0.get_mut(&replica).expect("connected")
+    }
+
+    pub(super) fn close(&mut self, replica: NodeId) {
+        self.0.remove(&replica);
+    }
+
+    pub(super) fn each(&mut self) -> impl Iterator<Item = &mut Wire> {
+        self.0.values_mut()
+    }
+
+    /// Sends a request on each, and waits for no answer.
+    pub(super) async fn send(&mut self, command: RemotingCommand) {
+        for wire in self.each() {
+            wire.send(command.clone()).await;
+        }
+    }
+
+    /// Registers on one after the other.
+    pub(super) async fn register_ok(&mut self, broker: &Stock) {
+        for wire in self.each() {
+            wire.register_ok(broker).await;
         }
     }
 }

@@ -63,19 +63,18 @@ async fn everybody_reads_unless_that_is_switched_off() {
     }
 }
 
-/// The second heartbeat on a connection takes a short way. All callers here share one connection.
+fn member_heartbeat(address: &str) -> RemotingCommand {
+    let member = [("clusterName", "C"), ("brokerName", "a"), ("brokerId", "1")];
+    let log = [("brokerAddr", address), ("maxOffset", "0")];
+    request(code::BROKER_HEARTBEAT, &[&member[..], &log].concat())
+}
+
+/// The second heartbeat on a connection takes a fast path. All callers here share one connection.
 #[tokio::test]
 async fn a_repeated_heartbeat_for_the_controller_is_judged_like_the_first() {
     let replica = SecuredReplica::trusting().await;
     replica.set_mode(AccessMode::Enforced, true).await;
-    let fields = [
-        ("clusterName", "C"),
-        ("brokerName", "a"),
-        ("brokerAddr", "a:10911"),
-        ("brokerId", "1"),
-        ("maxOffset", "0"),
-    ];
-    let beat = || request(code::BROKER_HEARTBEAT, &fields);
+    let beat = || member_heartbeat("a:10911");
     for (caller, may) in CALLERS.into_iter().zip(OF_A) {
         assert_eq!(replica.ask("of-a", beat()).await.code, response::SUCCESS);
         let expected = if may { response::SUCCESS } else { response::NO_PERMISSION };
@@ -90,26 +89,19 @@ async fn a_repeated_heartbeat_for_the_controller_is_judged_like_the_first() {
     replica.end().await;
 }
 
-/// Repeated heartbeats of a group's members take a short way, which remembers what their connection proves.
+/// Repeated heartbeats of a group's members take a fast path, which remembers what their connection proves.
 #[tokio::test]
 async fn a_repeated_heartbeat_is_allowed_neither_by_an_earlier_signature_nor_after_a_revocation() {
     let replica = SecuredReplica::trusting().await;
     replica.set_mode(AccessMode::Enforced, true).await;
-    let fields = [
-        ("clusterName", "C"),
-        ("brokerName", "a"),
-        ("brokerId", "1"),
-        ("brokerAddr", "127.0.0.1:1"),
-        ("maxOffset", "0"),
-    ];
-    // Only a broker that may be dialled takes the short way.
+    // Only a broker that may be dialled takes the fast path.
     replica.log.set_status(|status| {
         status.members.iter_mut().for_each(|member| member.peer = "127.0.0.1:7876".into());
     });
     let codes = async |caller: &str| {
         let mut codes = Vec::new();
         for _ in 0..3 {
-            codes.push(replica.ask(caller, request(code::BROKER_HEARTBEAT, &fields)).await.code);
+            codes.push(replica.ask(caller, member_heartbeat(&replica.address)).await.code);
         }
         codes
     };

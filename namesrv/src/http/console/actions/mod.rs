@@ -6,22 +6,20 @@
 //!                        └──────────────────────────────────┘
 //! ```
 //!
-//! A preview warns, and the name service decides. `topics` and `operations` make the plans.
+//! A preview warns, and the name service decides. `plans` makes the plans.
 
-mod operations;
-mod topics;
+mod plans;
 
+use Section::{Alarms, Brokers, Cluster, Topics};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::layout::Page;
-use super::logins::Banner;
+use super::layout::{Page, PageError, PageResult};
 use super::page_request::PageRequest;
+use super::pages::Section;
 use super::parts::{self, name, sentence};
-use super::refusal::PageError;
-use super::section::Section;
 use crate::answers::TopicChange;
 use crate::errors::ServiceError;
 use crate::routes::RouteTables;
@@ -73,33 +71,20 @@ impl ConsoleAction {
     /// Its title, the label of its button, its fields, and the page that it belongs to.
     fn description(self) -> (&'static str, &'static str, &'static [&'static str], Section) {
         match self {
-            Self::PutTopic => {
-                ("Create or change a topic", "Apply", topics::FIELDS, Section::Topics)
-            }
-            Self::DeleteTopic => {
-                ("Delete a topic", "Delete the topic", &["topic"], Section::Topics)
-            }
-            Self::Drain => (
-                "Drain a broker",
-                "Drain it",
-                &["broker", "for", "reason", "force"],
-                Section::Brokers,
-            ),
-            Self::EndDrain => ("End a drain", "End the drain", &["broker"], Section::Brokers),
-            Self::ReleaseAlarm => {
-                ("Release an alarm", "Release the alarm", &["kind"], Section::Alarms)
-            }
-            Self::Transfer => {
-                ("Transfer the leadership", "Transfer it", &["replica"], Section::Cluster)
-            }
+            Self::PutTopic => ("Create or change a topic", "Apply", plans::TOPIC_FIELDS, Topics),
+            Self::DeleteTopic => ("Delete a topic", "Delete the topic", &["topic"], Topics),
+            Self::Drain => ("Drain a broker", "Drain it", plans::DRAIN_FIELDS, Brokers),
+            Self::EndDrain => ("End a drain", "End the drain", &["broker"], Brokers),
+            Self::ReleaseAlarm => ("Release an alarm", "Release the alarm", &["kind"], Alarms),
+            Self::Transfer => ("Transfer the leadership", "Transfer it", &["replica"], Cluster),
         }
     }
 
     /// The fields that the visitor fills in. `None` means that the link to this action says everything.
     fn form(self, request: &PageRequest, tables: &RouteTables) -> Option<Markup> {
         match self {
-            Self::PutTopic => Some(topics::form(&request.fields, tables)),
-            Self::Drain => Some(operations::drain_form(&request.fields)),
+            Self::PutTopic => Some(plans::topic_form(&request.fields, tables)),
+            Self::Drain => Some(plans::drain_form(&request.fields)),
             _ => None,
         }
     }
@@ -112,12 +97,12 @@ impl ConsoleAction {
     ) -> Result<Plan, ServiceError> {
         let fields = &request.fields;
         match self {
-            Self::PutTopic => topics::put(fields, tables),
-            Self::DeleteTopic => topics::delete(fields, tables),
-            Self::Drain => operations::drain(fields, tables),
-            Self::EndDrain => operations::end_drain(fields, tables),
-            Self::ReleaseAlarm => operations::release(fields, &caller.alarms(request.due()).await?),
-            Self::Transfer => operations::transfer(fields, &request.api.service.status()),
+            Self::PutTopic => plans::put_topic(fields, tables),
+            Self::DeleteTopic => plans::delete_topic(fields, tables),
+            Self::Drain => plans::drain(fields, tables),
+            Self::EndDrain => plans::end_drain(fields, tables),
+            Self::ReleaseAlarm => plans::release(fields, &caller.alarms(request.due()).await?),
+            Self::Transfer => plans::transfer(fields, &request.api.service.status()),
         }
     }
 
@@ -126,7 +111,7 @@ impl ConsoleAction {
         self,
         request: &PageRequest,
         caller: &AdmittedCaller,
-    ) -> Result<Response, PageError> {
+    ) -> PageResult<Response> {
         let login = request.login.as_ref().ok_or_else(PageError::no_login)?;
         let (title, button, field_names, section) = self.description();
         let (view, warning) = request.tables().await?;
@@ -205,7 +190,7 @@ impl ServiceCall {
         &self,
         request: &PageRequest,
         caller: &AdmittedCaller,
-    ) -> Result<(Banner, Option<String>), ServiceError> {
+    ) -> Result<(Markup, Option<String>), ServiceError> {
         let due = request.due();
         let said = match self {
             Self::ChangeTopic { topic, change } => {

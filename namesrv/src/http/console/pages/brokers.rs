@@ -1,16 +1,17 @@
-//! Registered brokers with their leases, and drains.
+//! Registered brokers with their leases, broker groups, and drains.
+
+use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 
 use super::super::actions::ConsoleAction;
-use super::super::fields::url;
-use super::super::layout::Page;
+use super::super::layout::{Page, PageResult};
 use super::super::page_request::PageRequest;
 use super::super::parts::{
-    Paged, ROWS, bar, count, duration, is_found, name, row_action, search, table,
+    Paged, ROWS, bar, count, duration, is_found, name, row_action, search, sentence, table, url,
 };
-use super::super::refusal::PageError;
-use super::super::section::Section;
+use super::Section;
+use crate::controller::GroupState;
 use crate::history::author;
 use crate::routes::command::BrokerKey;
 use crate::routes::{Registration, RouteTables, span};
@@ -19,10 +20,7 @@ use crate::service::caller::AdmittedCaller;
 /// How many drains are listed. The search finds the others.
 const DRAINS: usize = 20;
 
-pub(super) async fn page(
-    request: &PageRequest,
-    caller: &AdmittedCaller,
-) -> Result<Page, PageError> {
+pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> PageResult {
     let (view, warning) = request.tables().await?;
     let (tables, wanted) = (&view.tables, request.fields.text("q"));
     let found = tables.registrations().filter(|live| {
@@ -39,7 +37,7 @@ pub(super) async fn page(
             (row(live, leases.get(at).copied().flatten(), sees_drains && tables.drain(&live.key.name).is_some()))
         }
     };
-    let groups = super::broker_groups::section(request, tables).await;
+    let groups = groups(request, tables).await;
     let headings =
         ["Broker", "Lease left", "Role", "Cluster", "Address", "#Topics", "#Epoch", "Action"];
     let body = html! {
@@ -115,6 +113,68 @@ fn drains(request: &PageRequest, tables: &RouteTables) -> Markup {
         }
         @if drains.len() > DRAINS {
             p.dim { "There are " (count(drains.len() - DRAINS)) " more. Search for a broker's name to see its drain." }
+        }
+    }
+}
+
+/// How many groups are listed, and how many members of each. The search and `signpost groups` find the others.
+const GROUPS: usize = 20;
+const MEMBERS: usize = 8;
+
+async fn groups(request: &PageRequest, tables: &RouteTables) -> Markup {
+    let found = || tables.groups().filter(|(group, _)| is_found(group, request.fields.text("q")));
+    let names: BTreeSet<String> =
+        found().take(GROUPS).map(|(group, _)| group.to_string()).collect();
+    if names.is_empty() {
+        return html! {};
+    }
+    let more = found().count() - names.len();
+    let states = request.api.service.group_states(Some(names), request.soon()).await;
+    html! {
+        h2 { "Broker groups" }
+        @match states {
+            Err(error) => { p.note.warn { "The groups are not known: " (sentence(&error.to_string())) } },
+            Ok(states) => {
+                (table("Broker groups", &["Group", "State", "Members", "Last election"], html! {
+                    @for state in &states { (group_row(state)) }
+                }))
+            },
+        }
+        @if more > 0 {
+            p.dim { "There are " (count(more)) " more. Search for a broker's name to see its group." }
+        }
+    }
+}
+
+fn group_row(state: &GroupState) -> Markup {
+    let GroupState { group, evidence, .. } = state;
+    html! {
+        tr {
+            th scope="row" { (name(&state.name)) }
+            td {
+                @match (state.why_no_master(), group.in_sync.len()) {
+                    (Some(why), _) => { span.tag.bad { "no master" } " " (sentence(&why)) },
+                    (None, 1) => { span.tag.warn { "one copy" } },
+                    (None, copies) => { span.tag.good { (copies) " copies" } },
+                }
+            }
+            td.whole {
+                @for (id, member) in group.members.iter().take(MEMBERS) {
+                    div {
+                        (id) " at " (name(&member.address)) ": "
+                        @if group.master() == Some(*id) { b { "master" } }
+                        @else if group.in_sync.contains(id) { "in sync" }
+                        @else { "not in sync" }
+                        @if !evidence.is_alive(group, *id) { " " span.tag.bad { "no heartbeats" } }
+                    }
+                }
+                @if group.members.len() > MEMBERS { div.dim { "and " (group.members.len() - MEMBERS) " more" } }
+            }
+            td.whole {
+                @if let Some(election) = group.elections.last() {
+                    "epoch " (election.master_epoch) " at index " (election.index) " (" (election.cause.name()) ")"
+                }
+            }
         }
     }
 }

@@ -1,5 +1,5 @@
 //! The first page: whether all is well, and the state of each replica. It works without a quorum and without data, and
-//! its cost does not depend on the number of topics.
+//! its cost does not depend on the number of topics. The page of alarms is here too.
 
 use std::cmp::Reverse;
 
@@ -7,11 +7,12 @@ use maud::{Markup, html};
 use signpost_api::{ClusterStatus, Member};
 
 use super::super::actions::ConsoleAction;
-use super::super::fields::url;
-use super::super::layout::Page;
+use super::super::layout::{Page, PageResult};
 use super::super::page_request::PageRequest;
-use super::super::parts::{bar, columns, count, counted, name, row_action, sentence, table};
-use super::super::section::Section;
+use super::super::parts::{
+    bar, columns, count, counted, duration, name, row_action, sentence, table, url,
+};
+use super::Section;
 use crate::answers::Alarm;
 use crate::errors::ServiceError;
 use crate::http::cluster::cluster_status;
@@ -120,12 +121,8 @@ fn problems(
 
 /// How many log entries it has applied less than the replica that is furthest.
 fn lag(state: &ReplicaState, states: &States) -> u64 {
-    states
-        .iter()
-        .flatten()
-        .map(|other| other.applied.saturating_sub(state.applied))
-        .max()
-        .unwrap_or(0)
+    let furthest = states.iter().flatten().map(|other| other.applied).max();
+    furthest.unwrap_or(0).saturating_sub(state.applied)
 }
 
 /// Whether all replicas at its index have its digest. `None` means that no other one is at its index.
@@ -233,4 +230,29 @@ fn activity(tables: &RouteTables, now_ms: u64) -> Markup {
         (columns(&summary, &minutes))
         p.axis { span { "1 h ago" } a href=(Section::History.path()) { (summary) } span { "now" } }
     }
+}
+
+/// The page of the leader's alarms.
+pub(super) async fn alarms(request: &PageRequest, caller: &AdmittedCaller) -> PageResult {
+    // The page stays live without an answer, so that it recovers by itself after an election.
+    let alarms = caller.alarms(request.soon()).await;
+    let rows = html! {
+        @for alarm in alarms.iter().flatten() {
+            tr {
+                th scope="row" { span.tag.bad { (alarm.kind) } }
+                td.wide { (sentence(&alarm.detail)) }
+                td.whole { (duration(alarm.age_ms)) " ago" }
+                td { (row_action(&url(ConsoleAction::ReleaseAlarm.path(), &[("kind", &alarm.kind)]), "Release", &alarm.kind)) }
+            }
+        }
+    };
+    let body = html! {
+        h1 { "Alarms" }
+        @match &alarms {
+            Err(error) => { p.note.warn { "The alarms are not known: " (sentence(&error.to_string())) } },
+            Ok(alarms) if alarms.is_empty() => { p.note.good { "No alarm is raised." } },
+            Ok(_) => { (table("Alarms", &["Alarm", "What has happened", "Raised", "Action"], rows)) },
+        }
+    };
+    Ok(Page::live(Section::Alarms, "Alarms", body))
 }

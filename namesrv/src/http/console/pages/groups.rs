@@ -5,19 +5,18 @@ use std::collections::BTreeMap;
 
 use maud::html;
 
-use super::super::layout::Page;
+use super::super::layout::{Page, PageResult};
 use super::super::page_request::PageRequest;
 use super::super::parts::{
     Paged, bar, count, counted, is_found, name, search, sentence, some_names, table, topic_link,
 };
-use super::super::refusal::PageError;
-use super::super::section::Section;
+use super::Section;
 use crate::topics::lag::{BROKERS_MAX, ROWS_MAX};
 
 /// How many rows are shown: those that are furthest behind.
 const SHOWN: usize = 100;
 
-pub(super) async fn page(request: &PageRequest) -> Result<Page, PageError> {
+pub(super) async fn page(request: &PageRequest) -> PageResult {
     let (view, warning) = request.tables().await?;
     let (tables, fields) = (&view.tables, &request.fields);
     let topic = fields.given("topic");

@@ -4,13 +4,12 @@ use maud::{Markup, html};
 use signpost_api::{Author, EVENT_KINDS, Event};
 use signpost_raft::blocking::run_blocking;
 
-use super::super::layout::Page;
+use super::super::layout::{Page, PageResult};
 use super::super::page_request::PageRequest;
 use super::super::parts::{
     Paged, ROWS, count, name, sentence, some_names, table, time, topic_link,
 };
-use super::super::refusal::PageError;
-use super::super::section::Section;
+use super::Section;
 use crate::history::{self, Filter};
 use crate::http::names;
 use crate::routes::RouteTables;
@@ -20,7 +19,7 @@ const EVENTS: usize = 1_000;
 /// How many findings are shown.
 const FINDINGS: usize = 30;
 
-pub(super) async fn page(request: &PageRequest) -> Result<Page, PageError> {
+pub(super) async fn page(request: &PageRequest) -> PageResult {
     let (view, warning) = request.tables().await?;
     let fields = &request.fields;
     let [kind, topic, broker] = ["kind", "topic", "broker"].map(|name| fields.given(name));
@@ -82,7 +81,7 @@ pub(super) fn author(by: &Author) -> Markup {
     }
 }
 
-pub(super) async fn explain(request: &PageRequest) -> Result<Page, PageError> {
+pub(super) async fn explain(request: &PageRequest) -> PageResult {
     let (view, warning) = request.tables().await?;
     let topic = request.fields.given("topic");
     topic.map(|topic| names::registered("topic", topic)).transpose()?;

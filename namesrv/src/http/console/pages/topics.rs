@@ -4,21 +4,19 @@ use maud::{Markup, html};
 use signpost_raft::blocking::run_blocking_if;
 
 use super::super::actions::ConsoleAction;
-use super::super::fields::url;
-use super::super::layout::Page;
+use super::super::layout::{Page, PageResult};
 use super::super::page_request::PageRequest;
 use super::super::parts::{
-    Paged, ROWS, bar, count, is_found, name, permission, search, some_names, table, topic_link,
+    Paged, ROWS, bar, count, is_found, name, permission, search, some_names, table, topic_link, url,
 };
-use super::super::refusal::PageError;
-use super::super::section::Section;
+use super::Section;
 use crate::http::names;
 use crate::routes::{Name, RouteTables, RouteView};
 
 /// A search among more topics leaves the runtime's threads to others.
 const MANY_TOPICS: usize = 5_000;
 
-pub(super) async fn list(request: &PageRequest) -> Result<Page, PageError> {
+pub(super) async fn list(request: &PageRequest) -> PageResult {
     let (view, warning) = request.tables().await?;
     let (tables, fields) = (&view.tables, &request.fields);
     let paged = run_blocking_if(tables.topics_len() > MANY_TOPICS, || {
@@ -63,7 +61,7 @@ fn row(tables: &RouteTables, topic: &str) -> Markup {
     }
 }
 
-pub(super) async fn one(request: &PageRequest) -> Result<Page, PageError> {
+pub(super) async fn one(request: &PageRequest) -> PageResult {
     let topic = request.fields.text("topic");
     names::registered("topic", topic)?;
     let (view, warning) = request.tables().await?;
@@ -94,7 +92,7 @@ pub(super) async fn one(request: &PageRequest) -> Result<Page, PageError> {
     Ok(Page::live(Section::Topics, format!("Topic {topic}"), body))
 }
 
-fn queues(request: &PageRequest, route: &RouteView) -> Result<Markup, PageError> {
+fn queues(request: &PageRequest, route: &RouteView) -> PageResult<Markup> {
     let paged = Paged::of(route.queue_datas.iter(), ROWS, &request.fields)?;
     let most = route.queue_datas.iter().map(|queues| queues.write_queue_nums).max().unwrap_or(0);
     let rows = html! {

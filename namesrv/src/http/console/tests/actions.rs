@@ -19,7 +19,7 @@ async fn a_preview_changes_nothing_and_its_button_does_it_in_the_visitors_name()
         };
         assert!(!has_notice(&admin.with("signpost-refresh", "1")).await);
         assert!(has_notice(&admin).await && !has_notice(&admin).await, "{action:?}: shown once");
-        if !matches!(action, ConsoleAction::ReleaseAlarm | ConsoleAction::Transfer) {
+        if !matches!(action, ReleaseAlarm | Transfer) {
             let history =
                 scene.call(&format!("GET /v1/history?after={}", before.0), json!({})).await;
             let by = &history["events"][0]["by"];
@@ -33,18 +33,16 @@ async fn a_preview_changes_nothing_and_its_button_does_it_in_the_visitors_name()
 async fn nothing_is_done_that_the_preview_has_not_shown() {
     let scene = ConsoleScene::new().await;
     let admin = scene.log_in(TOKEN).await;
-    let preview = scene.preview(&admin, ConsoleAction::PutTopic, &[("topic", "new")]).await;
+    let preview = scene.preview(&admin, PutTopic, &[("topic", "new")]).await;
     preview.says(200, &["new will be created on 2 brokers"]);
     scene.register(registration("broker-c", 1, &["other"]));
     let before = scene.state();
-    let again = scene.confirm(&admin, ConsoleAction::PutTopic, &preview).await;
+    let again = scene.confirm(&admin, PutTopic, &preview).await;
     again.says(409, &["things have changed", "new will be created on 3 brokers"]);
     assert_eq!(scene.state(), before);
-    let done = scene.confirm(&admin, ConsoleAction::PutTopic, &again).await;
-    scene
-        .get(&admin, done.header("location"))
-        .await
-        .says(200, &["new is saved", "Not yet on broker-c"]);
+    let done = scene.confirm(&admin, PutTopic, &again).await;
+    let page = scene.get(&admin, done.header("location")).await;
+    page.says(200, &["new is saved", "Not yet on broker-c"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -52,15 +50,15 @@ async fn a_change_keeps_what_it_does_not_name_and_warns_of_unread_queues() {
     let scene = ConsoleScene::new().await;
     let admin = scene.log_in(TOKEN).await;
     let fields = [("topic", "orders"), ("brokers", " broker-a\r\n"), ("write", "32")];
-    let preview = scene.preview(&admin, ConsoleAction::PutTopic, &fields).await;
+    let preview = scene.preview(&admin, PutTopic, &fields).await;
     preview
         .says(200, &["changed on 1 broker", "16 to write, 16 to read", "32 to write, 32 to read"]);
     assert!(!preview.text.contains("stay unread"));
-    scene.confirm(&admin, ConsoleAction::PutTopic, &preview).await;
+    scene.confirm(&admin, PutTopic, &preview).await;
     let route = scene.call("GET /v1/routes/orders", json!({})).await;
     assert_eq!([0, 1].map(|at| route["queueDatas"][at]["readQueueNums"].clone()), [32, 16]);
     let fewer = [("topic", "orders"), ("write", "2"), ("read", "2")];
-    scene.preview(&admin, ConsoleAction::PutTopic, &fewer).await.says(200, &["stay unread"]);
+    scene.preview(&admin, PutTopic, &fewer).await.says(200, &["stay unread"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,12 +66,9 @@ async fn the_name_service_refuses_what_the_preview_has_warned_of() {
     let scene = ConsoleScene::new().await;
     let (admin, before) = (scene.log_in(TOKEN).await, scene.state());
     let fields = [("broker", "broker-a"), ("for", "1h"), ("reason", "new disk")];
-    let preview = scene.preview(&admin, ConsoleAction::Drain, &fields).await;
+    let preview = scene.preview(&admin, Drain, &fields).await;
     preview.says(200, &["It will be refused", "last writable queues of orders"]);
-    scene
-        .confirm(&admin, ConsoleAction::Drain, &preview)
-        .await
-        .says(503, &["last writable queues"]);
+    scene.confirm(&admin, Drain, &preview).await.says(503, &["last writable queues"]);
     assert_eq!(scene.state(), before);
 }
 
@@ -91,24 +86,15 @@ async fn wrong_input_is_named_and_stays_in_the_form() {
     ] {
         let mut fields = vec![(field, value)];
         fields.extend((field != "topic").then_some(("topic", "new")));
-        let refused = scene.preview(&admin, ConsoleAction::PutTopic, &fields).await;
+        let refused = scene.preview(&admin, PutTopic, &fields).await;
         refused.says(status, &[why]);
         let form = refused.text.split_once(r#"class="stack""#).expect("the form").1;
         assert!(form.contains(value) && !refused.text.contains("What will change"), "{field}");
     }
     let drain = [("broker", "broker-a"), ("for", "2"), ("reason", "r")];
-    scene
-        .preview(&admin, ConsoleAction::Drain, &drain)
-        .await
-        .says(400, &["for: expected 1s to 720h"]);
-    scene
-        .preview(&admin, ConsoleAction::Transfer, &[("replica", "9")])
-        .await
-        .says(400, &["a member"]);
-    scene
-        .preview(&admin, ConsoleAction::ReleaseAlarm, &[("kind", "x")])
-        .await
-        .says(404, &["no alarm"]);
+    scene.preview(&admin, Drain, &drain).await.says(400, &["for: expected 1s to 720h"]);
+    scene.preview(&admin, Transfer, &[("replica", "9")]).await.says(400, &["a member"]);
+    scene.preview(&admin, ReleaseAlarm, &[("kind", "x")]).await.says(404, &["no alarm"]);
     let large = "x".repeat(40_000);
     scene.post(&admin, LOGIN, &[("token", &large)]).await.says(413, &["larger than the limit"]);
     scene.get(&admin, "/console/topics?q=a&q=b").await.says(400, &["q: expected given once"]);

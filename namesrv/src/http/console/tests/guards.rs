@@ -18,13 +18,10 @@ async fn each_action_needs_the_login_its_token_and_our_host_and_origin() {
         let (preview, before) = (scene.preview(&own, action, fields).await, scene.state());
         let rebound =
             own.with("host", "evil.example:8876").with("origin", "http://evil.example:8876");
+        let by_header = Browser::new().with("authorization", &format!("Bearer {TOKEN}"));
         for (browser, status, why) in [
             (Browser::new(), 401, "not logged in"),
-            (
-                Browser::new().with("authorization", &format!("Bearer {TOKEN}")),
-                401,
-                "not logged in",
-            ),
+            (by_header, 401, "not logged in"),
             (own.with("cookie", &format!("signpost-1={TOKEN}")), 401, "not logged in"),
             (other, 403, "another login"),
             (own.with("origin", ""), 403, "Origin"),
@@ -96,15 +93,12 @@ async fn a_login_ends_by_logout_revocation_age_and_number() {
     assert_eq!(scene.post(&leaving, LOGOUT, &[("csrf", csrf)]).await.status, 303);
     assert!(!is_logged_in(&scene, &leaving).await && is_logged_in(&scene, &revoked).await);
 
-    let preview = scene.preview(&revoked, ConsoleAction::DeleteTopic, &[("topic", "orders")]).await;
+    let preview = scene.preview(&revoked, DeleteTopic, &[("topic", "orders")]).await;
     let stream = scene.begin(&revoked, &format!("GET {CHANGES}"), String::new()).await;
     scene.call("DELETE /v1/access/credentials/admin", json!({})).await;
     let ended = tokio::time::timeout(Duration::from_secs(5), stream.into_body().collect()).await;
     assert!(ended.is_ok(), "its stream ends, too");
-    scene
-        .confirm(&revoked, ConsoleAction::DeleteTopic, &preview)
-        .await
-        .says(401, &["not logged in"]);
+    scene.confirm(&revoked, DeleteTopic, &preview).await.says(401, &["not logged in"]);
 
     let (operator, oldest) = (scene.log_in(TOKEN).await, scene.log_in("reader").await);
     tokio::time::advance(Duration::from_secs(1)).await;

@@ -13,7 +13,8 @@ use axum::response::Response;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 
-use super::fields::url;
+use super::ConsoleAction::{DeleteTopic, Drain, EndDrain, PutTopic, ReleaseAlarm, Transfer};
+use super::parts::url;
 use super::{ConsoleAction, LOGIN, PATHS, Target};
 use crate::access::token_hash;
 use crate::alarms::NAME_IN_TWO_CLUSTERS;
@@ -191,14 +192,12 @@ fn actions() -> impl Iterator<Item = (ConsoleAction, &'static [(&'static str, &'
     PATHS.into_iter().filter_map(|(_, target, _)| {
         let Target::Action(action) = target else { return None };
         let fields: &[_] = match action {
-            ConsoleAction::PutTopic => &[("topic", "new"), ("write", "4")],
-            ConsoleAction::DeleteTopic => &[("topic", "orders")],
-            ConsoleAction::Drain => {
-                &[("broker", "broker-a"), ("for", "2h"), ("reason", "a b"), ("force", "on")]
-            }
-            ConsoleAction::EndDrain => &[("broker", "broker-b")],
-            ConsoleAction::ReleaseAlarm => &[("kind", NAME_IN_TWO_CLUSTERS)],
-            ConsoleAction::Transfer => &[("replica", "2")],
+            PutTopic => &[("topic", "new"), ("write", "4")],
+            DeleteTopic => &[("topic", "orders")],
+            Drain => &[("broker", "broker-a"), ("for", "2h"), ("reason", "a b"), ("force", "on")],
+            EndDrain => &[("broker", "broker-b")],
+            ReleaseAlarm => &[("kind", NAME_IN_TWO_CLUSTERS)],
+            Transfer => &[("replica", "2")],
         };
         Some((action, fields))
     })

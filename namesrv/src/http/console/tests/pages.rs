@@ -37,10 +37,8 @@ async fn without_a_quorum_pages_show_what_the_replica_knows_and_say_so() {
     scene.get(&visitor, "/console/topics").await.says(200, &["No quorum has confirmed", "orders"]);
     scene.log.set_status(|status| status.leader = None);
     scene.get(&visitor, "/").await.says(200, &["No leader"]);
-    scene
-        .get(&visitor, "/console/brokers")
-        .await
-        .says(200, &["broker-a", "not told by the leader"]);
+    let page = scene.get(&visitor, "/console/brokers").await;
+    page.says(200, &["broker-a", "not told by the leader"]);
     scene.log.set_status(|status| status.initialized = false);
     scene.get(&visitor, "/").await.says(200, &["has no data yet"]);
     scene.get(&visitor, "/console/topics").await.says(503, &["has not received"]);
@@ -70,7 +68,7 @@ fn addresses(broker: &str, topic: &str) -> Vec<String> {
     let mut addresses: Vec<_> = all.map(|path| url(path, &[&both[..], &more].concat())).collect();
     addresses.extend(page_paths().map(|path| url(path, &[("topic", topic)])));
     addresses.extend(page_paths().map(str::to_owned));
-    addresses.push(url(ConsoleAction::PutTopic.path(), &[("topic", "new"), ("preview", "1")]));
+    addresses.push(url(PutTopic.path(), &[("topic", "new"), ("preview", "1")]));
     addresses
 }
 
@@ -88,8 +86,8 @@ async fn names_full_of_markup_stay_text() {
     scene.service.alarms.raise(NAME_IN_TWO_CLUSTERS, broker.into());
     let admin = scene.log_in(TOKEN).await;
     let drain = [("broker", broker), ("for", "1h"), ("reason", topic), ("force", "on")];
-    let preview = scene.preview(&admin, ConsoleAction::Drain, &drain).await;
-    assert_eq!(scene.confirm(&admin, ConsoleAction::Drain, &preview).await.status, 303);
+    let preview = scene.preview(&admin, Drain, &drain).await;
+    assert_eq!(scene.confirm(&admin, Drain, &preview).await.status, 303);
     let mut shown = 0;
     for address in addresses(broker, topic) {
         let page = scene.get(&admin, &address).await.text;
@@ -97,8 +95,8 @@ async fn names_full_of_markup_stay_text() {
         shown += usize::from(page.contains("&quot;&gt;&lt;xss"));
     }
     assert!(shown >= 25, "only {shown} pages show the names");
-    let preview = scene.preview(&admin, ConsoleAction::DeleteTopic, &[("topic", topic)]).await;
-    assert_eq!(scene.confirm(&admin, ConsoleAction::DeleteTopic, &preview).await.status, 303);
+    let preview = scene.preview(&admin, DeleteTopic, &[("topic", topic)]).await;
+    assert_eq!(scene.confirm(&admin, DeleteTopic, &preview).await.status, 303);
     assert!(scene.service.reads().view_unchecked().tables.topic(topic).is_none());
 }
 

@@ -51,9 +51,7 @@ async fn each_page_and_action_needs_its_role_in_every_mode() {
             let anonymous = scene.preview(&Browser::new(), action, fields).await;
             assert!(anonymous.header("location").starts_with(LOGIN), "{action:?}");
             let status = scene.preview(&reader, action, fields).await.status;
-            if !is_enforced
-                && !matches!(action, ConsoleAction::ReleaseAlarm | ConsoleAction::Transfer)
-            {
+            if !is_enforced && !matches!(action, ReleaseAlarm | Transfer) {
                 assert_eq!(status, 200, "{mode} {action:?}");
                 continue;
             }

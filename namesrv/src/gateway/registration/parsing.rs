@@ -1,14 +1,18 @@
-//! Converts a stock broker's registration to a command of the log.
+//! Parses a stock broker's registration, and converts it to a command of the log.
 //!
 //! A registration that a stock name server accepts must not be refused, or a broker that is alive would
 //! disappear from the routes. So topics without a usable name are left out, and negative numbers count as 0.
 
+use std::panic::resume_unwind;
+use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_remoting::body::{RegisterBody, TopicConfig, TopicQueueMappingInfo};
+use bytes::Bytes;
+use signpost_remoting::body::{BodyError, RegisterBody, TopicConfig, TopicQueueMappingInfo};
 use signpost_remoting::namesrv::RegisterBrokerHeader;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::config::{Limits, Timings};
+use crate::config::NodeConfig;
 use crate::errors::ServiceError;
 use crate::routes::command::{
     BrokerKey, DataVersion, Protocol, QueueConfig, QueueMapping, Register,
@@ -48,8 +52,7 @@ pub(super) fn register_of(
     key: BrokerKey,
     header: &RegisterBrokerHeader,
     body: RegisterBody,
-    timings: &Timings,
-    limits: &Limits,
+    config: &NodeConfig,
 ) -> Result<Register, ServiceError> {
     check_address("brokerAddr", &header.broker_addr)?;
     if !header.ha_server_addr.is_empty() {
@@ -74,7 +77,7 @@ pub(super) fn register_of(
             counter: data_version.counter,
             state_version: data_version.state_version,
         },
-        lease_ttl_ms: lease_ttl_ms(header.heartbeat_timeout_ms, timings, limits),
+        lease_ttl_ms: lease_ttl_ms(header.heartbeat_timeout_ms, config),
         filter_servers,
         enable_acting_master: header.enable_acting_master,
         zone: header.zone_name.clone().filter(|zone| zone.len() <= NAME_BYTES_MAX),
@@ -99,7 +102,7 @@ fn is_text(text: &str, bytes_max: usize) -> bool {
 }
 
 /// The lease that the broker asks for, or the default one, within the limits of this cluster.
-fn lease_ttl_ms(asked_ms: Option<i64>, timings: &Timings, limits: &Limits) -> u64 {
+fn lease_ttl_ms(asked_ms: Option<i64>, NodeConfig { timings, limits, .. }: &NodeConfig) -> u64 {
     let asked = asked_ms.and_then(|asked| u64::try_from(asked).ok()).filter(|asked| *asked > 0);
     let ttl = asked.map_or(timings.lease_ttl, Duration::from_millis);
     milliseconds(ttl.clamp(limits.lease_ttl_min, limits.lease_ttl_max))
@@ -123,6 +126,110 @@ fn mapping_of(info: TopicQueueMappingInfo) -> QueueMapping {
     QueueMapping { bname, curr_id_map, dirty, epoch, scope, topic, total_queues }
 }
 
+/// The size of one permit, in bytes. A registration holds permits for its whole size while it is parsed and compared,
+/// so that a few large ones cannot take all memory.
+const BYTES_PER_PERMIT: usize = 64 * 1024;
+
+/// How many of the largest uncompressed registrations may be parsed at once.
+const LARGEST_AT_ONCE: u32 = 4;
+
+/// Larger registrations are parsed on a thread of their own, because the runtime's threads serve all other
+/// requests. This many bytes take about a millisecond.
+const SMALL_BYTES: usize = 256 * 1024;
+
+/// A registration's deadline is extended by one second for each time that this fits into its size. A stock broker waits
+/// 24 s for its answer.
+const BYTES_PER_SECOND: usize = 4 * 1024 * 1024;
+
+/// Limits the memory and the CPU time that parsing registrations takes. A compressed registration counts with its size
+/// after decompression.
+pub(super) struct RegistrationDecoder {
+    /// Memory for registrations that are being parsed and compared.
+    permits: Semaphore,
+    permits_max: u32,
+    /// One large registration is parsed at a time, because two would take all cores of a small machine.
+    large_decode_permit: Arc<Semaphore>,
+    inflated_bytes_max: usize,
+}
+
+/// Memory for one registration, until this is dropped.
+pub(super) struct ParsePermit<'d> {
+    /// Whether it takes long to parse and to compare the registration.
+    pub(super) is_large: bool,
+    /// How much longer than other writes it may take to parse, to replicate and to apply.
+    pub(super) more_time: Duration,
+    _permits: SemaphorePermit<'d>,
+}
+
+impl RegistrationDecoder {
+    pub(super) fn new(config: &NodeConfig) -> Self {
+        let permits_max =
+            permits_for(config.limits.registration_bytes).saturating_mul(LARGEST_AT_ONCE);
+        Self {
+            permits: Semaphore::new(permits_max as usize),
+            permits_max,
+            large_decode_permit: Arc::new(Semaphore::new(1)),
+            inflated_bytes_max: config.remoting.inflated_bytes,
+        }
+    }
+
+    /// Waits for the memory that parsing this body takes.
+    ///
+    /// # Errors
+    /// The body cannot be inflated, or inflates to more than is allowed.
+    pub(super) async fn reserve_memory(
+        &self,
+        version: i32,
+        body: &Bytes,
+    ) -> Result<ParsePermit<'_>, BodyError> {
+        let bytes = self.measure(version, body).await?;
+        // A registration that needs more than all permits takes all.
+        let permits = permits_for(bytes).min(self.permits_max);
+        let permits =
+            self.permits.acquire_many(permits).await.expect("the semaphore is never closed");
+        let more_time = Duration::from_secs((bytes / BYTES_PER_SECOND) as u64);
+        Ok(ParsePermit { is_large: bytes > SMALL_BYTES, more_time, _permits: permits })
+    }
+
+    /// How many bytes have to be parsed.
+    async fn measure(&self, version: i32, body: &Bytes) -> Result<usize, BodyError> {
+        match RegisterBody::bytes_to_read(version, body, SMALL_BYTES) {
+            Err(BodyError::TooLarge { .. }) => {
+                let (body, bytes_max) = (body.clone(), self.inflated_bytes_max);
+                self.on_own_thread(move || RegisterBody::bytes_to_read(version, &body, bytes_max))
+                    .await
+            }
+            measured => measured,
+        }
+    }
+
+    /// Runs work on a thread of its own, one after the other.
+    pub(super) async fn on_own_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let large_decode_permit = Arc::clone(&self.large_decode_permit).acquire_owned().await;
+        let done = tokio::task::spawn_blocking(move || {
+            let done = work();
+            // The permit is released only here, so the next job waits for this one even if the caller was cancelled.
+            drop(large_decode_permit);
+            done
+        });
+        match done.await {
+            Ok(done) => done,
+            Err(error) => match error.try_into_panic() {
+                Ok(panic) => resume_unwind(panic),
+                // The runtime ends, and this task ends with it.
+                Err(_) => std::future::pending().await,
+            },
+        }
+    }
+}
+
+fn permits_for(bytes: usize) -> u32 {
+    u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX).max(1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -133,7 +240,7 @@ mod tests {
         body: RegisterBody,
     ) -> Result<Register, ServiceError> {
         let key = key_of(&header.cluster_name, &header.broker_name, header.broker_id)?;
-        register_of(key, header, body, &Timings::default(), &Limits::default())
+        register_of(key, header, body, &NodeConfig::new(1, "test"))
     }
 
     #[test]
@@ -172,8 +279,7 @@ mod tests {
 
     #[test]
     fn the_ttl_is_what_the_broker_asks_for_within_bounds() {
-        let (timings, limits) = (Timings::default(), Limits::default());
-        let ttl_ms = |asked| lease_ttl_ms(asked, &timings, &limits);
+        let ttl_ms = |asked| lease_ttl_ms(asked, &NodeConfig::new(1, "test"));
         assert_eq!(ttl_ms(None), 120_000);
         assert_eq!(ttl_ms(Some(10_000)), 10_000);
         assert_eq!((ttl_ms(Some(0)), ttl_ms(Some(-1))), (120_000, 120_000));
