@@ -169,10 +169,8 @@ pub struct Refusals {
 #[serde(rename_all = "camelCase")]
 pub struct RefusedCalls {
     /// The caller's credential. `None` means that the caller has proved nothing.
-    #[serde(default)]
     pub credential: Option<String>,
     /// The caller's IP address. `None` means that it is not known.
-    #[serde(default)]
     pub host: Option<String>,
     /// The call, such as `103 REGISTER_BROKER` or `PUT /v1/topics/{topic}`.
     pub call: String,

@@ -35,10 +35,8 @@ pub struct Member {
 #[serde(rename_all = "camelCase")]
 pub struct ClusterStatus {
     /// The cluster's uuid; None until the cluster has been bootstrapped.
-    #[serde(default)]
     pub cluster: Option<String>,
     /// The cluster's name, as configured.
-    #[serde(default)]
     pub cluster_name: Option<String>,
     /// The answering replica.
     pub node_id: u64,
@@ -47,7 +45,6 @@ pub struct ClusterStatus {
     /// Raft term.
     pub term: u64,
     /// Node id of the leader, if known.
-    #[serde(default)]
     pub leader: Option<u64>,
     /// Highest applied log index.
     pub applied: u64,

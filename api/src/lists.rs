@@ -19,22 +19,18 @@ pub struct BrokerEntry {
     /// `host:port` that clients dial.
     pub address: String,
     /// `host:port` for replication.
-    #[serde(default)]
     pub ha_address: Option<String>,
     /// Log index at which the registration began.
     pub epoch: u64,
     /// The process that holds it.
     pub incarnation: u64,
     /// Number of the last write of that process.
-    #[serde(default)]
     pub seq: Option<u64>,
     /// How long it lives without a heartbeat, in milliseconds.
     pub lease_ttl_ms: u64,
     /// As the broker reported it.
-    #[serde(default)]
     pub data_version: Option<DataVersion>,
     /// How many topics it registered.
-    #[serde(default)]
     pub topics: Option<u64>,
 }
 

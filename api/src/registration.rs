@@ -89,10 +89,8 @@ pub struct Registered {
     /// The registration expires after this many milliseconds without a heartbeat.
     pub lease_ttl_ms: u64,
     /// For slaves: the live master's address.
-    #[serde(default)]
     pub master_address: Option<String>,
     /// For slaves: the live master's HA address.
-    #[serde(default)]
     pub ha_address: Option<String>,
 }
 
