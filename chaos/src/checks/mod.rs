@@ -80,7 +80,7 @@ pub fn all(evidence: &Evidence) -> CheckResults {
     add(stock::early(operations, &evidence.lifetimes, truth.as_ref()));
     add(convergence::check(&evidence.convergences));
     let mut judged = searched.judged;
-    judged.extend(how_often(evidence));
+    judged.extend(how_often(evidence, truth.is_some()));
     if let Some(truth) = truth {
         add(answers::check(&truth, operations));
         add(outcomes::check(&truth, operations));
@@ -93,7 +93,7 @@ pub fn all(evidence: &Evidence) -> CheckResults {
 }
 
 /// How often each check had something to judge.
-fn how_often(evidence: &Evidence) -> [(&'static str, u64); 9] {
+fn how_often(evidence: &Evidence, has_replay: bool) -> [(&'static str, u64); 9] {
     let count = |is: &dyn Fn(&Operation) -> bool| {
         evidence.operations.iter().filter(|operation| is(operation)).count() as u64
     };
@@ -103,7 +103,7 @@ fn how_often(evidence: &Evidence) -> [(&'static str, u64); 9] {
     let at_rest: u64 = evidence.convergences.iter().map(|rest| rest.replicas.len() as u64).sum();
     let (leases, live_brokers) = leases::count(&evidence.operations);
     // Those that need a replay judge nothing without one.
-    let with_replay = |count: u64| if replayed == 0 { 0 } else { count };
+    let with_replay = |count: u64| if has_replay { count } else { 0 };
     [
         ("agreement", replayed),
         ("answers", with_replay(count(&answered))),

@@ -61,3 +61,13 @@ fn each_broken_run_is_caught_by_its_checker() {
     };
     assert!(found(drifted).contains(&"agreement".to_owned()));
 }
+
+#[test]
+fn checks_that_need_a_replay_judge_nothing_when_the_replicas_disagree() {
+    let mut run = good_run();
+    run.journals.insert(3, journal(&[(2, put("k", "x"))]));
+    let judged = all(&run).judged;
+    for check in ["answers", "outcomes", "durability"] {
+        assert_eq!(judged.get(check).unwrap_or(&0), &0, "{check}");
+    }
+}
