@@ -120,31 +120,22 @@ pub(crate) fn table(
     found: &[Violation],
     not_made: &NotMade,
 ) -> Vec<Claim> {
-    let claim = |(number, says, checks, of): &Row| {
-        let count =
-            |check: &&'static str| ((*check).to_owned(), judged.get(check).copied().unwrap_or(0));
-        let why = checks.iter().map(|check| not_made.get(check)).collect::<Option<Vec<_>>>();
-        Claim {
-            number: (*number).to_owned(),
-            says: (*says).to_owned(),
-            judged: checks
-                .iter()
-                .filter(|check| !not_made.contains_key(*check))
-                .map(count)
-                .collect(),
-            of: (*of).to_owned(),
-            violations: found.iter().filter(|one| checks.contains(&one.check.as_str())).count()
-                as u64,
-            not_made: why.and_then(|why| why.first().map(|why| (*why).clone())),
-        }
+    let claim = |&(number, says, checks, of): &Row| {
+        let count = |check: &&str| ((*check).to_owned(), judged.get(check).copied().unwrap_or(0));
+        let made = checks.iter().filter(|check| !not_made.contains_key(*check));
+        let judged: BTreeMap<String, u64> = made.map(count).collect();
+        let violations = found.iter().filter(|one| checks.contains(&&*one.check)).count() as u64;
+        let not_made = not_made.get(checks[0]).filter(|_| judged.is_empty()).cloned();
+        let [number, says, of] = [number, says, of].map(str::to_owned);
+        Claim { number, says, judged, of, violations, not_made }
     };
     rows.iter().map(claim).collect()
 }
 
 /// The same claims over several runs: counts add up, and one is not made when it was in none.
-pub(crate) fn total(tables: &[&[Claim]]) -> Vec<Claim> {
+pub(crate) fn total<'c>(claims: impl Iterator<Item = &'c Claim>) -> Vec<Claim> {
     let mut total: Vec<Claim> = Vec::new();
-    for claim in tables.iter().flat_map(|table| table.iter()) {
+    for claim in claims {
         match total.iter_mut().find(|known| known.says == claim.says) {
             None => total.push(claim.clone()),
             Some(known) => {
@@ -170,19 +161,16 @@ mod tests {
         let found = [Violation::new("order", "y")];
         let table = table(&CLAIMS, &judged, &found, &not_made.into());
         let numbers: Vec<&str> = table.iter().map(|claim| claim.number.as_str()).collect();
-        assert_eq!(
-            numbers,
-            ["1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "–", "–", "–", "–"]
-        );
+        assert_eq!(numbers.join(" "), "1 2 3 4 5 6 7 8 9 10 – – – –");
         let of = |number: usize| &table[number - 1];
         assert_eq!(of(9).judged, BTreeMap::from([("digests".to_owned(), 7)]));
         assert_eq!((of(9).not_made.as_deref(), of(4).not_made.as_deref()), (None, Some("x")));
         assert_eq!((of(2).violations, of(6).violations, of(9).violations), (1, 1, 0));
 
-        let twice = total(&[&table, &table]);
+        let twice = total(table.iter().chain(&table));
         assert_eq!(twice[8].judged["digests"], 14);
         assert_eq!(twice[3].not_made.as_deref(), Some("x"));
         let once_made = super::table(&CLAIMS, &judged, &[], &BTreeMap::new());
-        assert_eq!(total(&[&table, &once_made])[3].not_made, None);
+        assert_eq!(total(table.iter().chain(&once_made))[3].not_made, None);
     }
 }

@@ -1,17 +1,19 @@
 //! How often what happened in a run: counted from journals, histories and looks, not from intentions.
 //! Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use signpost_namesrv::routes::command::RouteOutcome;
 use signpost_raft::codec;
 
+use crate::checks::Evidence;
 use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
 use crate::history::{Operation, Outcome};
 use crate::run::Run;
+use crate::verdict::Counters;
 
 /// A fault of the leader, and how long no write went through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,8 +28,9 @@ pub struct Failover {
 }
 
 /// How often what happened, by name.
-pub(crate) fn count(run: &Run) -> BTreeMap<String, u64> {
+pub(crate) fn count(run: &Run) -> Counters {
     use FaultKind as Kind;
+    let Evidence { operations, convergences, lifetimes, .. } = &run.evidence;
     let done: Vec<&FaultRecord> = run.faults.iter().filter(|record| !record.failed).collect();
     let faults = |kinds: &[Kind], is: &dyn Fn(&FaultRecord) -> bool| {
         done.iter().filter(|record| kinds.contains(&record.kind) && is(record)).count() as u64
@@ -43,65 +46,49 @@ pub(crate) fn count(run: &Run) -> BTreeMap<String, u64> {
                     && record.leader.is_some_and(|(term, _)| change.term > term)
             })
     };
-    let calls =
-        |is: fn(&Operation) -> bool| run.operations.iter().filter(|one| is(one)).count() as u64;
+    let calls = |is: fn(&Operation) -> bool| operations.iter().filter(|one| is(one)).count() as u64;
     let at_follower = |one: &Operation| {
         one.is_linearizable_read() && one.answer().is_some_and(|answer| answer.at_follower)
     };
     let kills = [Kind::KillLeader, Kind::KillMajority, Kind::RegisterStorm];
-    let stock_killed = run.lifetimes.iter().filter(|one| one.ended.is_some());
+    let stock_killed = || lifetimes.iter().filter_map(|life| life.ended);
+    let away = [Kind::KillFollower, Kind::Starve, Kind::LongAway];
+    let while_away = stock_killed().filter(|(at, _)| faults(&away, &|one| one.covers(*at)) > 0);
+    let intruders_refused = calls(|one| one.is_by_intruder() && one.is_denied());
     let counts = [
         ("faults", done.len() as u64),
         ("faults that could not be made", (run.faults.len() - done.len()) as u64),
         ("leader killed", faults(&kills, &FaultRecord::is_on_leader)),
         ("leader paused past its election time", faults(&[Kind::PauseLeader], &deposed)),
         ("leader in a minority", faults(&[Kind::MinorityLeader, Kind::Split], &deposed)),
-        ("stock brokers killed", stock_killed.count() as u64),
-        ("stock brokers killed while a replica was away", killed_while_away(run)),
+        ("stock brokers killed", stock_killed().count() as u64),
+        ("stock brokers killed while a replica was away", while_away.count() as u64),
         ("one-way cuts", all(&[Kind::MuteLeader, Kind::DeafLeader, Kind::DeafFollower])),
         ("flapping", all(&[Kind::Flapping])),
         ("snapshots installed on followers", snapshots_installed(run)),
-        ("full restarts", u64::from(run.convergences.len() > 1) + all(&[Kind::KillAll])),
+        ("full restarts", u64::from(convergences.len() > 1) + all(&[Kind::KillAll])),
         ("members replaced", all(&[Kind::ReplaceDead, Kind::ReplaceLeader, Kind::DiskDamaged])),
         ("expiries", expiries(run)),
-        ("operations", run.operations.len() as u64),
+        ("operations", operations.len() as u64),
         ("unknown outcomes", calls(|one| matches!(one.outcome, Outcome::Unknown(_)))),
         ("linearizable reads at followers", calls(at_follower)),
         ("acknowledged writes", calls(Operation::is_acknowledged_write)),
         ("acknowledged messages", calls(|one| one.is_send() && one.answer().is_some())),
         ("registrations that the fleet lost", run.fleet_lost),
         ("runs with access control enforced", run.scenario.enforces_access(run.seed).into()),
-        (
-            "calls of intruders that were refused",
-            calls(|one| one.is_by_intruder() && one.is_denied()),
-        ),
+        ("calls of intruders that were refused", intruders_refused),
     ];
-    let mut counts: BTreeMap<String, u64> =
-        counts.into_iter().map(|(what, count)| (what.to_owned(), count)).collect();
-    for record in done {
-        *counts.entry(format!("fault: {}", record.kind)).or_default() += 1;
-    }
+    let mut counts = Counters(counts.map(|(what, count)| (what.to_owned(), count)).into());
+    done.iter().for_each(|record| counts.add(&format!("fault: {}", record.kind), 1));
     counts
-}
-
-/// Stock brokers whose process ended while a follower was down.
-fn killed_while_away(run: &Run) -> u64 {
-    let away = |at: Duration| {
-        let kinds = [FaultKind::KillFollower, FaultKind::Starve, FaultKind::LongAway];
-        run.faults
-            .iter()
-            .any(|record| kinds.contains(&record.kind) && !record.failed && record.covers(at))
-    };
-    let ends = run.lifetimes.iter().filter_map(|life| life.ended);
-    ends.filter(|(closing, _)| away(*closing)).count() as u64
 }
 
 /// Indices with a command that a replica went past without applying it: they came in a snapshot.
 fn snapshots_installed(run: &Run) -> u64 {
     let commands: BTreeSet<u64> =
-        run.journals.values().flatten().map(|record| record.index).collect();
+        run.evidence.journals.values().flatten().map(|record| record.index).collect();
     let mut installed = 0;
-    for journal in run.journals.values() {
+    for journal in run.evidence.journals.values() {
         let own: BTreeSet<u64> = journal.iter().map(|record| record.index).collect();
         let Some(last) = own.last() else { continue };
         let mut missing = false;
@@ -115,14 +102,10 @@ fn snapshots_installed(run: &Run) -> u64 {
 }
 
 fn expiries(run: &Run) -> u64 {
-    let mut expired = BTreeSet::new();
-    for record in run.journals.values().flatten() {
-        let outcome = codec::decode::<RouteOutcome>(&record.outcome);
-        if matches!(outcome, Ok(RouteOutcome::Expired)) {
-            expired.insert(record.index);
-        }
-    }
-    expired.len() as u64
+    let records = run.evidence.journals.values().flatten();
+    let expired =
+        records.filter(|one| matches!(codec::decode(&one.outcome), Ok(RouteOutcome::Expired)));
+    expired.map(|record| record.index).collect::<BTreeSet<_>>().len() as u64
 }
 
 /// What takes leadership away, and how long it took until the next write went through.
@@ -139,11 +122,9 @@ pub(crate) fn failovers(faults: &[FaultRecord], operations: &[Operation]) -> Vec
     let of_leader =
         faults.iter().filter(|r| r.is_on_leader() && !r.failed && KINDS.contains(&r.kind));
     let first = of_leader.filter_map(|record| {
-        let acknowledged = operations
-            .iter()
-            .filter(|one| one.began >= record.began && one.is_acknowledged_write());
-        let first = acknowledged.map(|operation| operation.ended).min()?;
-        let took = first - record.began;
+        let writes = operations.iter().filter(|one| one.is_acknowledged_write());
+        let later = writes.filter(|one| one.began >= record.began);
+        let took = later.map(|one| one.ended).min()? - record.began;
         Some(Failover { kind: record.kind, at: record.began, took })
     });
     first.collect()

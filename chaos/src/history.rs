@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use derive_more::Display;
+use serde::{Serialize, Serializer};
 use signpost_client::types::PENDING_TOPICS;
 use signpost_namesrv::routes::command::{BrokerKey, RouteCommand, RouteOutcome};
 use signpost_raft::machine::{Index, NodeId};
@@ -13,7 +14,7 @@ use signpost_raft::machine::{Index, NodeId};
 pub const FIRST_INTRUDER: u64 = 5_000_000;
 
 /// One call of one client.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize)]
 pub struct Operation {
     /// Who called. A client makes one call at a time.
     pub client: u64,
@@ -30,7 +31,7 @@ pub struct Operation {
 }
 
 /// What was asked for.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize)]
 #[allow(
     clippy::large_enum_variant,
     reason = "a history is a list of calls that are kept to the end anyway"
@@ -49,7 +50,7 @@ pub enum Call {
 }
 
 /// A read.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize)]
 pub struct Read {
     /// What is read.
     pub what: ReadTarget,
@@ -70,7 +71,7 @@ impl Read {
 }
 
 /// What is read.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum ReadTarget {
     /// One topic's route.
     Route(String),
@@ -83,7 +84,7 @@ pub enum ReadTarget {
 }
 
 /// A renewal of a lease.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Heartbeat {
     /// The broker.
     pub key: BrokerKey,
@@ -94,7 +95,7 @@ pub struct Heartbeat {
 }
 
 /// A registration that a stock broker repeats again and again (103).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Renewal {
     /// The broker.
     pub key: BrokerKey,
@@ -103,7 +104,7 @@ pub struct Renewal {
 }
 
 /// One process of a stock broker, from its start to its end.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BrokerLifetime {
     /// The broker.
     pub key: BrokerKey,
@@ -118,7 +119,7 @@ pub struct BrokerLifetime {
 }
 
 /// A message that a producer sends.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Message {
     /// Where to.
     pub topic: String,
@@ -127,7 +128,7 @@ pub struct Message {
 }
 
 /// What became of a call (docs/GUARANTEES.md, "Outcomes").
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize)]
 pub enum Outcome {
     /// It was done.
     Answered(Answer),
@@ -137,8 +138,17 @@ pub enum Outcome {
     Unknown(String),
 }
 
+/// Why a call does not count as done.
+#[derive(Debug, Display)]
+pub enum Failure {
+    /// It surely was not done.
+    Refused(String),
+    /// It may have been done.
+    Unknown(String),
+}
+
 /// The answer to a read, or to a write that was done.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Answer {
     /// Of a write, the index of its entry as its body says; of a read, `Signpost-Index`. Of
     /// heartbeats and sends it means nothing.
@@ -148,10 +158,9 @@ pub struct Answer {
     /// A read's 404 is an answer, too: it does not exist.
     pub found: bool,
     /// As it came: JSON.
-    #[serde(with = "text")]
+    #[serde(serialize_with = "as_text")]
     pub body: Vec<u8>,
     /// How many attempts a send took; 0 of all other calls, which are one attempt each.
-    #[serde(default)]
     pub attempts: u32,
     /// Of registrations and patches.
     pub epoch: Option<Index>,
@@ -166,44 +175,32 @@ pub struct Answer {
 }
 
 /// A body in a file of JSON: as text.
-mod text {
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(body: &[u8], to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&String::from_utf8_lossy(body))
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
-        Ok(String::deserialize(from)?.into_bytes())
-    }
+fn as_text<S: Serializer>(body: &[u8], to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(&String::from_utf8_lossy(body))
 }
 
 impl Operation {
     /// What it was answered, if it was done.
     #[must_use]
     pub fn answer(&self) -> Option<&Answer> {
-        match &self.outcome {
-            Outcome::Answered(answer) => Some(answer),
-            Outcome::Refused(_) | Outcome::Unknown(_) => None,
-        }
+        if let Outcome::Answered(answer) = &self.outcome { Some(answer) } else { None }
     }
 
     /// The write that it is.
     #[must_use]
     pub fn write(&self) -> Option<&RouteCommand> {
-        match &self.call {
-            Call::Write(command) => Some(command),
-            Call::Read(_) | Call::Heartbeat(_) | Call::Send(_) | Call::Renewal(_) => None,
-        }
+        if let Call::Write(command) = &self.call { Some(command) } else { None }
     }
 
     /// The read that it is.
     #[must_use]
     pub fn read(&self) -> Option<&Read> {
-        match &self.call {
-            Call::Read(read) => Some(read),
-            Call::Write(_) | Call::Heartbeat(_) | Call::Send(_) | Call::Renewal(_) => None,
-        }
+        if let Call::Read(read) = &self.call { Some(read) } else { None }
+    }
+
+    /// The stock broker that it registers.
+    pub(crate) fn stock_broker(&self) -> Option<&BrokerKey> {
+        if let Call::Renewal(renewal) = &self.call { Some(&renewal.key) } else { None }
     }
 
     /// The index of its answer, if it is a read or a write that was done. Of other calls an index means nothing.
@@ -249,19 +246,14 @@ impl Operation {
         let outcome = match &self.outcome {
             Outcome::Answered(answer) => {
                 let body = String::from_utf8_lossy(&answer.body);
-                let body: String = body.chars().take(200).collect();
-                format!("index {} modified {:?} {body}", answer.index, answer.modified)
+                format!("index {} modified {:?} {body:.200}", answer.index, answer.modified)
             }
             Outcome::Refused(why) => format!("refused: {why}"),
             Outcome::Unknown(why) => format!("unknown: {why}"),
         };
-        let call = format!("{:?}", self.call);
-        let call: String = call.chars().take(300).collect();
+        let (client, replica, call) = (self.client, self.replica, format!("{:?}", self.call));
         let (began, ended) = (self.began.as_micros(), self.ended.as_micros());
-        format!(
-            "[{began}..{ended} us] client {} at {}: {call} -> {outcome}",
-            self.client, self.replica
-        )
+        format!("[{began}..{ended} us] client {client} at {replica}: {call:.300} -> {outcome}")
     }
 }
 

@@ -1,6 +1,5 @@
 //! The verdict of a run: what was checked and found, and what was covered. Pure.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -15,7 +14,7 @@ use crate::faults::kind::FaultKind;
 use crate::resources::{self, Growth};
 use crate::run::Run;
 use crate::steady::steady;
-use crate::verdict::{Verdict, verdict};
+use crate::verdict::{Counters, Verdict, verdict};
 
 /// Claim 8 leaves time for one commit; on a busy machine it takes no longer than this.
 const COMMIT: Duration = Duration::from_secs(1);
@@ -40,7 +39,7 @@ pub struct Judgement {
     /// What is missing for a verdict, if something is.
     pub doubts: Vec<Violation>,
     /// How often what happened.
-    pub coverage: BTreeMap<String, u64>,
+    pub coverage: Counters,
     /// The claims, and how often each was put to the test.
     pub claims: Vec<Claim>,
     /// How long writes were not to be had after a fault of the leader.
@@ -64,31 +63,13 @@ impl Judgement {
             ..Judgement::default()
         }
     }
-
-    /// How often something happened.
-    #[must_use]
-    pub fn count(&self, what: &str) -> u64 {
-        self.coverage.get(what).copied().unwrap_or(0)
-    }
 }
 
 /// Judges a run.
 #[must_use]
-pub fn judge(run: &mut Run) -> Judgement {
-    let evidence = Evidence {
-        operations: std::mem::take(&mut run.operations),
-        journals: std::mem::take(&mut run.journals),
-        convergences: std::mem::take(&mut run.convergences),
-        lifetimes: std::mem::take(&mut run.lifetimes),
-        // These processes have one clock, and faults only let it jump.
-        clocks_quick_percent: 0,
-    };
-    let checked = checks::all(&evidence);
-    run.operations = evidence.operations;
-    run.journals = evidence.journals;
-    run.convergences = evidence.convergences;
-    run.lifetimes = evidence.lifetimes;
-
+pub fn judge(run: &Run) -> Judgement {
+    let Evidence { operations, lifetimes, .. } = &run.evidence;
+    let checked = checks::all(&run.evidence);
     let mut results = CheckResults {
         violations: [&run.violations[..], &run.seen.violations, &checked.violations].concat(),
         unknown: [&run.doubts[..], &checked.unknown].concat(),
@@ -99,9 +80,10 @@ pub fn judge(run: &mut Run) -> Judgement {
     let steady = || steady(&run.seen.leaderships, &run.faults, run.ended);
     results.judged.insert("digests", run.seen.compared);
     if is_made("late") {
-        let slack = run.scenario.scan_interval() * 2 + COMMIT + UNSEEN_BREAK;
+        let slack =
+            Duration::from_millis(2 * run.scenario.scan_interval_ms) + COMMIT + UNSEEN_BREAK;
         let bounds = ExpiryBounds { steady: steady(), slack };
-        results.add("late", leases::late(&run.operations, &bounds));
+        results.add("late", leases::late(operations, &bounds));
     }
     results.judged.insert("logs", run.log_checks.len() as u64);
     let of_logs = run.log_checks.iter().filter_map(|found| found.as_ref().err());
@@ -112,9 +94,9 @@ pub fn judge(run: &mut Run) -> Judgement {
         let kills = run.faults.iter().filter(|fault| fault.kind == FaultKind::KillAll);
         let all_stopped = kills.map(|fault| fault.began).collect();
         let bounds = RemovalBounds { steady: steady(), all_stopped, refused, silent };
-        let late = stock::late(&run.operations, &run.lifetimes, &bounds);
-        results.add("dead_brokers", Judged { violations: late.violations, judged: late.judged });
-        removal_times = late.took;
+        let (late, took) = stock::late(operations, lifetimes, &bounds);
+        results.add("dead_brokers", late);
+        removal_times = took;
         removal_times.sort_unstable();
     }
     if is_made("live_brokers") && results.is_idle("live_brokers") {
@@ -124,18 +106,15 @@ pub fn judge(run: &mut Run) -> Judgement {
         results.doubt("access", "no call of an intruder was refused");
     }
     let (role_changes, large_bytes) = (&run.seen.role_changes, run.scenario.large_bytes);
-    results.add("calm", harmless::check(&run.faults, role_changes, &run.operations, large_bytes));
+    results.add("calm", harmless::check(&run.faults, role_changes, operations, large_bytes));
     if is_made("sends") {
-        let judged = run.operations.iter().filter(|one| one.is_send()).count() as u64;
-        results.add(
-            "sends",
-            Judged { violations: sends::check(&run.operations, &run.stored), judged },
-        );
+        let judged = operations.iter().filter(|one| one.is_send()).count() as u64;
+        results.add("sends", Judged { violations: sends::check(operations, &run.stored), judged });
     }
     if run.forgotten > 0 {
         results.doubt("history", format!("{} operations were too many to keep", run.forgotten));
     }
-    if !run.operations.iter().any(|operation| operation.answer().is_some()) {
+    if !operations.iter().any(|operation| operation.answer().is_some()) {
         results.doubt("history", "no operation was answered at all");
     }
     let growth = resources::growth(&run.used, run.struck);
@@ -144,7 +123,7 @@ pub fn judge(run: &mut Run) -> Judgement {
     }
     Judgement {
         coverage: coverage::count(run),
-        failovers: coverage::failovers(&run.faults, &run.operations),
+        failovers: coverage::failovers(&run.faults, operations),
         removal_times,
         growth,
         ..Judgement::new(&CLAIMS, results, &not_made)
@@ -158,7 +137,7 @@ fn not_made(run: &Run) -> NotMade {
         let why = format!("the mass-expiry brake may hold: brake-share is not {NO_BRAKE}");
         not_made.entry("late").or_insert(why);
     }
-    if run.lifetimes.is_empty() {
+    if run.evidence.lifetimes.is_empty() {
         for check in ["live_brokers", "dead_brokers"] {
             not_made.entry(check).or_insert_with(|| "there were no stock brokers".to_owned());
         }

@@ -7,8 +7,8 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`scenario`], [`request`] | what a run consists of, and where it is made |
-//! | [`runner`], `phases` | one run, from start to end |
+//! | [`scenario`] | what a run consists of, and where it is made |
+//! | [`runner`] | one run, from start to end |
 //! | [`run`] | what is known of a run |
 //! | [`observe`] | the same against a cluster that runs already: nothing is broken |
 //! | [`messages`] | runs that judge messages instead: consumers, and groups of brokers |
@@ -20,7 +20,7 @@
 //! | [`access`] | access control: whether it is enforced, who shows what, and how it is set up |
 //! | [`workload`] | what clients do |
 //! | `cluster`, [`network`] | the processes (by `signpost-local`), and what lies between them |
-//! | `watch`, [`roles`], `steady`, [`resources`] | the state of the replicas, when the leader was steady, and what they use |
+//! | [`watch`], [`roles`], `steady`, [`resources`] | the state of the replicas, when the leader was steady, and what they use |
 //! | [`history`] | what clients asked for, when, and what they were answered |
 //! | [`stored`] | what brokers stored, from their logs |
 //! | [`checks`] | one invariant, one file; all are pure |
@@ -38,10 +38,8 @@ pub mod judge;
 pub mod messages;
 pub mod network;
 pub mod observe;
-mod phases;
 pub mod random;
 pub mod report;
-pub mod request;
 pub mod resources;
 pub mod roles;
 pub mod run;
@@ -52,7 +50,5 @@ mod steady;
 pub mod stored;
 pub mod summary;
 pub mod verdict;
-mod watch;
+pub mod watch;
 pub mod workload;
-
-use signpost_local::lock;

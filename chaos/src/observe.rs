@@ -5,32 +5,27 @@
 //! the run says so.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
 use signpost_client::types::BrokerEntry;
-use signpost_client::{BrokerIdentity, CallError, Client, ReadMode};
-use signpost_local::Error;
+use signpost_client::{BrokerIdentity, CallError, Client, Options, ReadMode};
 use signpost_local::http::{Answer, Request};
-use signpost_raft::machine::NodeId;
-use tokio::net::lookup_host;
-use tokio::sync::watch;
-use tokio::time::{Instant, interval, sleep};
+use signpost_local::{Error, retry};
+use tokio::sync::oneshot;
+use tokio::time::{interval, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::access::AccessChoice;
-use crate::access::proofs::ClientProof;
 use crate::checks::findings::Violation;
 use crate::claims::NotMade;
-use crate::run::{Live, Run};
+use crate::run::Run;
 use crate::scenario::Scenario;
 use crate::watch::Watch;
-use crate::workload::Replicas;
-use crate::workload::client::{ClientSettings, Workers};
-use crate::workload::dialer::ReplicaDialer;
 use crate::workload::names::Names;
+use crate::workload::settings::{ClientSettings, Replica, ReplicaDialer};
+use crate::workload::workers::Workers;
 
 /// Fewer brokers than the mass-expiry brake needs to trip, should this process die: they would fall
 /// silent all at once.
@@ -85,29 +80,25 @@ fn gentle(scenario: &Scenario) -> Scenario {
 /// When a replica cannot be reached or refuses writes, or they are not of one cluster. What it finds is no error.
 pub async fn observe(
     request: ObserveRequest,
-    live: &watch::Sender<Option<Live>>,
+    live: oneshot::Sender<Watch>,
     stop: CancellationToken,
 ) -> Result<Run, Error> {
-    let mut dialer = request.dialer;
-    let named = find(&request.urls, &mut dialer).await?;
+    let dialer = request.dialer;
+    let named = find(&request.urls, &dialer).await?;
     let prefix = format!("chaos-observe-{:x}", request.seed);
     for (node, address) in &named {
-        let may_write = check_may_write(&dialer, *address, &prefix).await;
+        let may_write = check_may_write(&dialer, address, &prefix).await;
         may_write.map_err(|why| Error::new(format!("replica {node}: {why}")))?;
     }
     let scenario = Scenario { replicas: named.len() as u64, ..gentle(&request.scenario) };
     let mut run = Run::begin(scenario, request.seed);
-    let replicas: Replicas = Arc::new(move || named.clone());
-    let clients = ClientSettings::new(&run.scenario, replicas, prefix, ClientProof::Nothing);
-    let clients = clients.with_dialer(dialer);
+    let clients = ClientSettings::new(&run.scenario, Arc::new(move || named.clone()), &prefix);
+    let clients = ClientSettings { dialer, ..clients };
     let recorder = &clients.recorder;
-    let watch = Watch::new(&clients);
-    let seen = Live { recorder: recorder.clone(), watch: watch.clone(), testbed: None };
-    live.send_replace(Some(seen));
+    let (watch, looking) = Watch::start(&clients);
+    let _ = live.send(watch.clone());
 
-    let watching = CancellationToken::new();
-    let looks = tokio::spawn(watch.clone().run(watching.clone()));
-    let workers = Workers::start(run.scenario.clients, run.seed, &clients);
+    let workers = Workers::start(&run.scenario, run.seed, &clients);
     run.struck.0 = recorder.now();
     let end = run.struck.0 + run.scenario.duration();
     let mut ticks = interval(Duration::from_millis(200));
@@ -116,15 +107,14 @@ pub async fn observe(
     }
     run.struck.1 = recorder.now();
     workers.finish().await;
-    watching.cancel();
-    let _ = looks.await;
+    drop(looking);
     run.ended = recorder.now();
     run.seen = watch.take();
     run.network = format!("a running cluster: {}", request.urls.join(","));
     run.not_made = not_made();
     // Before cleaning: that is no part of the history.
-    (run.operations, run.forgotten) = recorder.take();
-    run.doubts.extend(clean(&clients).await);
+    (run.evidence.operations, run.forgotten) = recorder.take();
+    run.doubts.extend(clean(&clients).await.err().map(|why| Violation::new("cleaning", why)));
     Ok(run)
 }
 
@@ -147,32 +137,26 @@ fn not_made() -> NotMade {
     .into()
 }
 
-/// Finds out which replica is where, and tells the dialer their hosts.
-async fn find(
-    urls: &[String],
-    dialer: &mut ReplicaDialer,
-) -> Result<Vec<(NodeId, SocketAddr)>, Error> {
+/// Finds out which replica is where.
+async fn find(urls: &[String], dialer: &ReplicaDialer) -> Result<Vec<Replica>, Error> {
     let (mut named, mut cluster) = (BTreeMap::new(), None);
+    let scheme = if dialer.dial.is_encrypted() { "https://" } else { "http://" };
     for url in urls {
         let refuse = |why: &dyn std::fmt::Display| Error::new(format!("{url}: {why}"));
-        let host = url.strip_prefix(dialer.scheme()).unwrap_or(url).trim_end_matches('/');
+        let host = url.strip_prefix(scheme).unwrap_or(url).trim_end_matches('/');
         if host.contains("://") || host.contains('/') {
             return Err(refuse(&format!(
-                "give {}host:port, where a replica serves HTTP; https goes with --tls-ca or --tls-dir, and http without them",
-                dialer.scheme()
+                "give {scheme}host:port, where a replica serves HTTP; https goes with --tls-ca or --tls-dir, and http without them"
             )));
         }
-        let mut found = lookup_host(host).await.map_err(|error| refuse(&error))?;
-        let address = found.next().ok_or_else(|| refuse(&"this name has no address"))?;
-        dialer.add_host(address, host);
-        let said = dialer.status(address, GREETING).await.map_err(|why| refuse(&why))?;
+        let said = dialer.caller().status(host, GREETING).await.map_err(|why| refuse(&why))?;
         if said.cluster.is_none() || cluster.as_ref().is_some_and(|known| *known != said.cluster) {
             return Err(refuse(
                 &"it belongs to no cluster, or to another one than those before it",
             ));
         }
         cluster = Some(said.cluster);
-        if named.insert(said.node_id, address).is_some() {
+        if named.insert(said.node_id, host.to_owned()).is_some() {
             return Err(refuse(&format!("it is replica {}, named twice", said.node_id)));
         }
     }
@@ -185,7 +169,7 @@ async fn find(
 /// Deletes a key that does not exist. A run whose writes are all refused would judge nothing.
 async fn check_may_write(
     dialer: &ReplicaDialer,
-    address: SocketAddr,
+    address: &str,
     prefix: &str,
 ) -> Result<(), String> {
     let deletion = Request::new(Method::DELETE, format!("/v1/kv/{prefix}/none"), None);
@@ -199,27 +183,21 @@ async fn check_may_write(
     }
 }
 
-/// Removes everything that has the run's names. Returns what could not be removed.
-async fn clean(clients: &ClientSettings) -> Option<Violation> {
-    let (begun, names) = (Instant::now(), &clients.names);
-    let client = match clients.dialer.client() {
-        Ok(client) => client,
-        Err(error) => return Some(Violation::new("cleaning", error)),
-    };
-    loop {
-        sleep(STRAGGLERS).await;
-        let text = match remove_all(&client, names).await {
-            Ok(found) if found.is_empty() => return None,
-            Ok(found) => format!("these could not be taken away again: {found:?}"),
-            Err(why) => {
-                let prefix = &names.prefix;
-                format!("whether anything named {prefix} is left is not known: {why}")
-            }
-        };
-        if begun.elapsed() > CLEANING {
-            return Some(Violation::new("cleaning", text));
+/// Removes everything that has the run's names. The error says what could not be removed.
+async fn clean(ClientSettings { http, dialer, names, .. }: &ClientSettings) -> Result<(), String> {
+    let hosts = http().into_iter().map(|(_, host)| host);
+    let client = Client::with_dialer(hosts, Options::default(), Arc::clone(&dialer.dial));
+    let (client, prefix) = (client.map_err(|error| error.to_string())?, &names.prefix);
+    client.set_token(dialer.token.clone());
+    let attempt = || async {
+        match remove_all(&client, names).await {
+            Ok(found) if found.is_empty() => Ok(()),
+            Ok(found) => Err(format!("these could not be taken away again: {found:?}")),
+            Err(why) => Err(format!("whether anything named {prefix} is left is not known: {why}")),
         }
-    }
+    };
+    sleep(STRAGGLERS).await;
+    retry(CLEANING, STRAGGLERS, attempt).await
 }
 
 /// Asks to remove everything that has the run's names, and returns what that was. The next call shows whether it is
@@ -240,10 +218,10 @@ async fn remove_all(client: &Client, names: &Names) -> Result<Vec<String>, CallE
             found.push(topic);
         }
     }
-    let namespace = names.namespace();
-    let keys = client.kv_namespace(&namespace, ReadMode::Linearizable).await?.value;
+    let namespace = &names.namespace;
+    let keys = client.kv_namespace(namespace, ReadMode::Linearizable).await?.value;
     for key in keys.into_iter().flat_map(|namespace| namespace.values.into_keys()) {
-        let _ = client.delete_kv(&namespace, &key, None).await;
+        let _ = client.delete_kv(namespace, &key, None).await;
         found.push(key);
     }
     Ok(found)
@@ -264,12 +242,14 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_no_replica_is_refused_by_name() {
-        for url in ["https://x:1", "http://127.0.0.1:1", "127.0.0.1:1/v1"] {
-            let refused = find(&[url.to_owned()], &mut ReplicaDialer::default())
-                .await
-                .expect_err("nobody is there");
+        // A port that is bound and does not listen refuses, and nobody else can get it.
+        let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
+        closed.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        let (at, dialer) = (closed.local_addr().expect("bound"), ReplicaDialer::default());
+        for url in &[format!("https://{at}"), format!("http://{at}"), format!("{at}/v1")] {
+            let refused = find(&[url.to_owned()], &dialer).await.expect_err("nobody is there");
             assert!(refused.to_string().starts_with(url), "{refused}");
         }
-        assert!(find(&[], &mut ReplicaDialer::default()).await.is_err());
+        assert!(find(&[], &dialer).await.is_err());
     }
 }

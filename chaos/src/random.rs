@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// A stream of numbers that its seed determines.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Random(u64);
 
 impl Random {
@@ -56,6 +56,15 @@ impl Random {
             }
         }
         unreachable!("the number is below the sum of the weights")
+    }
+
+    /// Takes the next one from `deck`. An empty deck is filled with `all` and shuffled, so each comes before any comes again.
+    pub fn deal<T: Copy>(&mut self, deck: &mut Vec<T>, all: &[T]) -> Option<T> {
+        if deck.is_empty() {
+            deck.extend(all);
+            self.shuffle(deck);
+        }
+        deck.pop()
     }
 
     /// Puts a list into another order (Fisher and Yates).

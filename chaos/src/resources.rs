@@ -63,12 +63,9 @@ impl Growth {
         let (early, late) = self.resident_bytes;
         let most = early + RESIDENT_SLACK_BYTES + early * RESIDENT_SLACK_PERCENT / 100;
         if late > most {
+            let (node, [early, late, most]) = (self.node, [early, late, most].map(|all| all >> 20));
             grown.push(format!(
-                "replica {}'s memory grew from {} to {} MiB; up to {} would do",
-                self.node,
-                early >> 20,
-                late >> 20,
-                most >> 20
+                "replica {node}'s memory grew from {early} to {late} MiB; up to {most} would do"
             ));
         }
         let (early, late) = self.descriptors;
@@ -86,28 +83,23 @@ pub(crate) fn growth(used: &[ResourceUsage], struck: (Duration, Duration)) -> Op
     let (early_to, late) =
         (early + span * LOOK_PERCENT / 100, struck.1 - span * LOOK_PERCENT / 100);
     let pids: BTreeSet<u32> = used.iter().map(|one| one.pid).collect();
+    let peak_bytes = used.iter().map(|one| one.resident_bytes).max()?;
     let grown = pids.into_iter().filter_map(|pid| {
-        let of: Vec<&ResourceUsage> =
-            used.iter().filter(|one| one.pid == pid && one.at >= early).collect();
-        let first: Vec<&ResourceUsage> =
-            of.iter().copied().filter(|one| one.at < early_to).collect();
-        let last: Vec<&ResourceUsage> = of.iter().copied().filter(|one| one.at >= late).collect();
+        let of: Vec<_> = used.iter().filter(|one| one.pid == pid && one.at >= early).collect();
+        let first: Vec<_> = of.iter().copied().filter(|one| one.at < early_to).collect();
+        let last: Vec<_> = of.iter().copied().filter(|one| one.at >= late).collect();
         let (begin, end) = (first.first()?, last.last()?);
         let medians = |of: fn(&ResourceUsage) -> u64| (median(&first, of), median(&last, of));
         Some(Growth {
             node: begin.node,
             resident_bytes: medians(|one| one.resident_bytes),
             descriptors: medians(|one| one.descriptors),
-            peak_bytes: 0,
+            peak_bytes,
             mebibytes_per_minute: slope(&of),
             judged_s: (end.at - begin.at).as_secs_f64(),
         })
     });
-    let gained =
-        |growth: &Growth| growth.resident_bytes.1 as i128 - growth.resident_bytes.0 as i128;
-    let mut worst = grown.max_by_key(gained)?;
-    worst.peak_bytes = used.iter().map(|one| one.resident_bytes).max().unwrap_or(0);
-    Some(worst)
+    grown.max_by_key(|one| i128::from(one.resident_bytes.1) - i128::from(one.resident_bytes.0))
 }
 
 fn median(used: &[&ResourceUsage], of: impl Fn(&ResourceUsage) -> u64) -> u64 {

@@ -1,24 +1,16 @@
-//! What is known of a run: while it is under way, and at its end.
+//! What is known of a run at its end.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use signpost_local::cluster::leader_of;
-use signpost_raft::machine::NodeId;
-use signpost_raft::store::journal::JournalRecord;
-
-use crate::checks::convergence::Convergence;
+use crate::checks::Evidence;
 use crate::checks::findings::Violation;
 use crate::claims::NotMade;
 use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
-use crate::faults::testbed::Testbed;
-use crate::history::{BrokerLifetime, Operation};
 use crate::resources::ResourceUsage;
 use crate::scenario::Scenario;
-use crate::watch::{Seen, Watch};
-use crate::workload::recorder::Recorder;
+use crate::watch::Seen;
 
 /// All that is known of a run.
 #[derive(Debug, Default)]
@@ -31,8 +23,8 @@ pub struct Run {
     pub network: String,
     /// Kinds of faults that this machine does not allow, and why.
     pub left_out: Vec<(FaultKind, String)>,
-    /// What clients did and were answered.
-    pub operations: Vec<Operation>,
+    /// What the checkers judge. These processes have one clock, so none is too quick.
+    pub evidence: Evidence,
     /// When it began, since 1970.
     pub(crate) started: Duration,
     /// Operations that were too many to keep.
@@ -43,12 +35,6 @@ pub struct Run {
     pub(crate) struck: (Duration, Duration),
     /// When all was over.
     pub(crate) ended: Duration,
-    /// What each replica applied, in all its lives.
-    pub(crate) journals: BTreeMap<NodeId, Vec<JournalRecord>>,
-    /// The state of the replicas after the last fault was healed, and after all were killed and started again.
-    pub(crate) convergences: Vec<Convergence>,
-    /// The processes of stock brokers.
-    pub(crate) lifetimes: Vec<BrokerLifetime>,
     /// What replicas whose log could not be written were found to do.
     pub(crate) log_checks: Vec<Result<(), String>>,
     /// Ids of the messages in each broker's log.
@@ -69,29 +55,5 @@ impl Run {
     pub(crate) fn begin(scenario: Scenario, seed: u64) -> Run {
         let started = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         Run { scenario, seed, started, ..Run::default() }
-    }
-}
-
-/// What can be seen of a run while it is under way.
-#[derive(Clone)]
-pub struct Live {
-    /// The history so far.
-    pub recorder: Recorder,
-    pub(crate) watch: Watch,
-    /// None when a running cluster is observed.
-    pub(crate) testbed: Option<Arc<Testbed>>,
-}
-
-impl Live {
-    /// The replica that leads.
-    #[must_use]
-    pub fn leader(&self) -> Option<NodeId> {
-        leader_of(&self.watch.statuses()).map(|(_, leader)| leader)
-    }
-
-    /// The faults so far.
-    #[must_use]
-    pub fn faults(&self) -> Vec<FaultRecord> {
-        self.testbed.as_ref().map(|testbed| testbed.records()).unwrap_or_default()
     }
 }

@@ -1,27 +1,57 @@
 //! Makes one run: starts a cluster, lets the phases of the run happen, and gathers the evidence.
+//!
+//! First clients work while faults are injected. Then all faults are healed. Then all replicas are killed and started
+//! again. After each of the last two phases the replicas must converge, and every one is read.
 
 use std::process::Stdio;
 use std::sync::Arc;
+use std::time::Duration;
 
-use signpost_local::Error;
+use signpost_local::{Error, lock};
+use signpost_namesrv::routes::command::RouteCommand;
+use signpost_producer::{Producer, ProducerConfig};
 use signpost_raft::store::journal::read_journal;
 use tokio::process::Command;
-use tokio::sync::watch;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::{interval, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::access::proofs::ClientProof;
+use crate::checks::convergence::{Convergence, ReplicaState, is_uniform};
 use crate::checks::findings::Violation;
 use crate::cluster::Cluster;
-use crate::faults::kind::FaultKind;
+use crate::faults::kind::{FaultKind, Lane};
+use crate::faults::schedule::schedule;
 use crate::faults::testbed::Testbed;
+use crate::faults::{members, run_lane};
 use crate::network::NetworkKind;
-use crate::request::RunRequest;
-use crate::run::{Live, Run};
+use crate::resources::used;
+use crate::run::Run;
+use crate::scenario::RunRequest;
+use crate::stored;
 use crate::watch::Watch;
-use crate::workload::Replicas;
-use crate::workload::client::ClientSettings;
+use crate::workload::crowds::Fleet;
 use crate::workload::names::OWN_PREFIX;
-use crate::{phases, stored};
+use crate::workload::sends;
+use crate::workload::session::ClientSession;
+use crate::workload::settings::ClientSettings;
+use crate::workload::stock::intrude;
+use crate::workload::workers::{Workers, backoff};
+
+/// No fault begins in the first moment, so that there is something to break.
+const GOOD_TIMES: Duration = Duration::from_millis(1_500);
+/// How long all replicas may take to be ready once no fault is left.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Claim 10 speaks of election times. This is the product's own default, its longest.
+const ELECTION_TIME: Duration = Duration::from_millis(500);
+/// Claim 10 allows ten of them.
+const CONVERGED_WITHIN: Duration = ELECTION_TIME.saturating_mul(10);
+const SEND_INTERVAL: Duration = Duration::from_millis(25);
+/// Between two looks at memory and descriptors.
+const USED_INTERVAL: Duration = Duration::from_secs(5);
+/// Clients of audits have numbers of their own.
+const AUDITOR: u64 = 900_000;
 
 /// Makes a run. `live` gets a value as soon as there is something to be seen.
 ///
@@ -29,7 +59,7 @@ use crate::{phases, stored};
 /// When the run could not be made. What it finds is no error.
 pub async fn run(
     request: RunRequest,
-    live: &watch::Sender<Option<Live>>,
+    live: oneshot::Sender<Watch>,
     stop: CancellationToken,
 ) -> Result<Run, Error> {
     let (kinds, left_out) = possible_faults(&request).await?;
@@ -38,15 +68,17 @@ pub async fn run(
     let cluster = Arc::new(Cluster::prepare(&request, small_disks).await?);
     let made = async {
         cluster.start().await?;
-        let testbed = testbed(&cluster, &request, live)?;
-        phases::play(&testbed, &kinds, &stop, &mut run).await?;
+        let (watch, _looking) = Watch::start(&clients(&cluster, &request));
+        let _ = live.send(watch.clone());
+        let testbed = Arc::new(Testbed::new(Arc::clone(&cluster), watch, request.scenario)?);
+        play(&testbed, &kinds, &stop, &mut run).await?;
         Ok::<_, Error>(testbed)
     };
     let made = made.await;
     // First of all: processes that run keep writing to the directory.
     cluster.stop().await;
     let testbed = made?;
-    (run.operations, run.forgotten) = testbed.clients.recorder.take();
+    (run.evidence.operations, run.forgotten) = testbed.clients.recorder.take();
     let topic = testbed.clients.names.sent_topic();
     for name in cluster.brokers.keys() {
         run.stored.insert(name.clone(), stored::ids(&cluster.local, name, &topic).await?);
@@ -54,30 +86,19 @@ pub async fn run(
     read_journals(&cluster, &mut run);
     run.network = cluster.network.name().to_owned();
     run.left_out = left_out;
-    run.faults = testbed.records();
-    run.lifetimes = testbed.stock.lifetimes();
-    run.log_checks = testbed.log_checks();
+    run.faults = lock(&testbed.clients.recorder.faults).clone();
+    run.evidence.lifetimes = lock(&testbed.clients.recorder.lifetimes).clone();
+    run.log_checks = lock(&testbed.log_checks).clone();
     run.seen = testbed.watch.take();
     Ok(run)
 }
 
-fn testbed(
-    cluster: &Arc<Cluster>,
-    RunRequest { scenario, seed, .. }: &RunRequest,
-    live: &watch::Sender<Option<Live>>,
-) -> Result<Arc<Testbed>, Error> {
-    let members = Arc::clone(cluster);
-    let replicas: Replicas = Arc::new(move || members.http_addresses());
-    let proof = match scenario.enforces_access(*seed) {
-        true => ClientProof::Own,
-        false => ClientProof::Nothing,
-    };
-    let prefix = OWN_PREFIX.to_owned();
-    let clients = ClientSettings::new(scenario, replicas, prefix, proof);
-    let (recorder, watch) = (clients.recorder.clone(), Watch::new(&clients));
-    let testbed = Arc::new(Testbed::new(cluster, watch.clone(), clients, scenario)?);
-    live.send_replace(Some(Live { recorder, watch, testbed: Some(Arc::clone(&testbed)) }));
-    Ok(testbed)
+fn clients(cluster: &Arc<Cluster>, request: &RunRequest) -> ClientSettings {
+    let RunRequest { scenario, seed, .. } = request;
+    let (for_http, for_stock) = (Arc::clone(cluster), Arc::clone(cluster));
+    let clients = ClientSettings::new(scenario, Arc::new(move || for_http.http()), OWN_PREFIX);
+    let proof = if scenario.enforces_access(*seed) { ClientProof::Own } else { clients.proof };
+    ClientSettings { remoting: Arc::new(move || for_stock.remoting()), proof, ..clients }
 }
 
 /// The kinds of faults that this machine allows, and the others with the reason.
@@ -122,19 +143,164 @@ async fn possible_faults(
 
 /// Reads what each replica applied. A journal that cannot be read is a violation.
 fn read_journals(cluster: &Cluster, run: &mut Run) {
-    for node in cluster.local.ids() {
-        let path = cluster.journal(node);
-        if !path.exists() {
-            continue;
-        }
-        match read_journal(&path) {
-            Ok(records) => {
-                run.journals.insert(node, records);
-            }
+    for node in cluster.local.ids().into_iter().filter(|node| cluster.journal(*node).exists()) {
+        match read_journal(&cluster.journal(node)) {
+            Ok(records) => drop(run.evidence.journals.insert(node, records)),
             Err(error) => {
                 let text = format!("replica {node}'s journal: {error}");
                 run.violations.push(Violation::new("journal", text));
             }
         }
     }
+}
+
+/// Lets the phases happen, and adds to `run` what comes of them.
+async fn play(
+    testbed: &Arc<Testbed>,
+    kinds: &[FaultKind],
+    stop: &CancellationToken,
+    run: &mut Run,
+) -> Result<(), Error> {
+    let fleet =
+        Fleet::start(&testbed.cluster.client()?, &testbed.clients.names, &run.scenario).await?;
+    testbed.start_stock().await?;
+    let mut workers = Workers::start(&run.scenario, run.seed, &testbed.clients);
+    for number in 0..run.scenario.producers {
+        start_producer(testbed, number, &mut workers)?;
+    }
+    if run.scenario.enforces_access(run.seed) {
+        let (clients, address) = (testbed.clients.clone(), testbed.cluster.network.own_address()?);
+        let intruder = intrude(clients.names.broker("intruder"), address, clients);
+        workers.spawn(|stop| async move { stop.run_until_cancelled(intruder).await.unwrap_or(()) });
+    }
+    sleep(GOOD_TIMES).await;
+    run.struck.0 = testbed.now();
+    inject_faults(testbed, kinds, stop, run).await;
+    run.struck.1 = testbed.now();
+
+    let healed = heal(testbed, "healed", run).await;
+    workers.finish().await;
+    run.fleet_lost = fleet.registered_again();
+    fleet.stop().await;
+    healed?;
+    converge(testbed, "healed", run).await;
+
+    // Claim 4: what was acknowledged survives the crash of all.
+    let when = "all killed and started again";
+    for node in testbed.cluster.nodes() {
+        testbed.cluster.kill(node).await;
+    }
+    heal(testbed, when, run).await?;
+    converge(testbed, when, run).await;
+    run.ended = testbed.now();
+    Ok(())
+}
+
+fn start_producer(testbed: &Testbed, number: u64, workers: &mut Workers) -> Result<(), Error> {
+    let config = ProducerConfig { group: format!("chaos-{number}"), ..ProducerConfig::default() };
+    let producer = Producer::start(&testbed.cluster.client()?, config).map_err(Error::new)?;
+    let (topic, recorder) = (testbed.clients.names.sent_topic(), testbed.clients.recorder.clone());
+    workers.spawn(|stop| async move {
+        sends::send(number, &producer, &topic, SEND_INTERVAL, &recorder, &stop).await;
+        producer.close().await;
+    });
+    Ok(())
+}
+
+/// Injects faults until time is up, the history is full, or somebody stops the run.
+async fn inject_faults(
+    testbed: &Arc<Testbed>,
+    kinds: &[FaultKind],
+    stop: &CancellationToken,
+    run: &mut Run,
+) {
+    let end = CancellationToken::new();
+    let mut lanes = JoinSet::new();
+    for lane in Lane::ALL {
+        let (testbed, end) = (Arc::clone(testbed), end.clone());
+        let schedule = schedule(run.seed, lane, kinds, run.scenario.gap_ms);
+        lanes.spawn(async move { run_lane(&testbed, schedule, end).await });
+    }
+    let until = testbed.now() + run.scenario.duration();
+    let mut ticks = interval(Duration::from_millis(200));
+    let mut next_used = Duration::ZERO;
+    while testbed.now() < until && !stop.is_cancelled() && !testbed.clients.recorder.is_full() {
+        ticks.tick().await;
+        note_unexpected_ends(testbed, run);
+        if testbed.now() >= next_used {
+            next_used = testbed.now() + USED_INTERVAL;
+            let local = &testbed.cluster.local;
+            let usage = |node| used(testbed.now(), node, local.pid(node)?);
+            run.used.extend(local.ids().into_iter().filter_map(usage));
+        }
+    }
+    end.cancel();
+    while lanes.join_next().await.is_some() {}
+    note_unexpected_ends(testbed, run);
+}
+
+fn note_unexpected_ends(testbed: &Testbed, run: &mut Run) {
+    for (node, end) in testbed.cluster.unexpected_ends() {
+        let text = format!("replica {node} ended by itself: {end}");
+        run.violations.push(Violation::new("process", text));
+    }
+}
+
+/// Ends all faults; then a new registration must be acknowledged soon (claim 10).
+async fn heal(testbed: &Testbed, when: &str, run: &mut Run) -> Result<(), Error> {
+    testbed.heal().await?;
+    members::finish_changes(testbed).await?;
+    for node in testbed.cluster.nodes() {
+        testbed.cluster.until_ready(node, READY_TIMEOUT).await?;
+    }
+    let deadline = testbed.now() + CONVERGED_WITHIN;
+    let mut auditor = auditor(testbed, run, 0);
+    let register = auditor.register(&testbed.clients.shared_names().topics, false);
+    if !auditor.insist(RouteCommand::Register(register), backoff, deadline).await {
+        let text =
+            format!("{when}: no new registration was acknowledged within {CONVERGED_WITHIN:?}");
+        run.violations.push(Violation::new("convergence", text));
+    }
+    Ok(())
+}
+
+/// A client for what is checked at the present moment of rest: there are two of them.
+fn auditor(testbed: &Testbed, run: &Run, which: u64) -> ClientSession {
+    let number = AUDITOR + run.evidence.convergences.len() as u64 * 2 + which;
+    ClientSession::new(number, run.seed, &testbed.clients)
+}
+
+/// Waits until all replicas have the same leader and the same tables (claim 10), and reads everything at each of them.
+async fn converge(testbed: &Testbed, when: &str, run: &mut Run) {
+    // Brokers that have just fallen silent expire first.
+    let deadline = testbed.now() + CONVERGED_WITHIN + 2 * run.scenario.lease_ttl();
+    let (replicas, failed) = loop {
+        let replicas = replica_states(testbed).await;
+        let complete = replicas.len() == testbed.cluster.nodes().len();
+        if complete && is_uniform(&replicas) {
+            break (replicas, None);
+        }
+        if testbed.now() >= deadline {
+            break (replicas, Some("they did not come to the same state in time".to_owned()));
+        }
+        sleep(Duration::from_millis(50)).await;
+    };
+    let (auditor, at) = (auditor(testbed, run, 1), testbed.now());
+    run.evidence.convergences.push(Convergence { when: when.to_owned(), at, failed, replicas });
+    let names = testbed.clients.names.shared(run.struck.1);
+    if !auditor.audit(&names, Duration::from_millis(20), testbed.now() + READY_TIMEOUT).await {
+        let text = format!("{when}: not every replica answered every read in time");
+        run.violations.push(Violation::new("convergence", text));
+    }
+}
+
+/// The state of each member that answers.
+async fn replica_states(testbed: &Testbed) -> Vec<ReplicaState> {
+    let (statuses, members) = (testbed.cluster.local.statuses().await, testbed.cluster.nodes());
+    let states = statuses.into_iter().filter_map(|(node, status)| {
+        let status = status.filter(|_| members.contains(&node))?;
+        let digest = u128::from_str_radix(&status.digest, 16).ok()?;
+        Some(ReplicaState { node, leader: status.leader, applied: status.applied, digest })
+    });
+    states.collect()
 }

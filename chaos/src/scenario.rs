@@ -2,6 +2,7 @@
 //! a bound.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -233,10 +234,21 @@ impl Scenario {
     pub(crate) fn lease_ttl(&self) -> Duration {
         Duration::from_millis(self.lease_ttl_ms)
     }
+}
 
-    pub(crate) fn scan_interval(&self) -> Duration {
-        Duration::from_millis(self.scan_interval_ms)
-    }
+/// What is to be run, and where.
+#[derive(Debug, Clone)]
+pub struct RunRequest {
+    /// What the run consists of.
+    pub scenario: Scenario,
+    /// Determines the schedule of its faults.
+    pub seed: u64,
+    /// The `signpost` binary.
+    pub program: PathBuf,
+    /// The directory for data, journals and logs.
+    pub dir: PathBuf,
+    /// Whether this process is inside namespaces of its own.
+    pub inside: bool,
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! Many runs, each in a process of its own (`signpost chaos`), one after the other or side by side.
 
 use std::fs::File;
+use std::future::ready;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use futures_util::stream::{self, StreamExt as _};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 use signpost_local::Error;
 use signpost_local::process::remove_own_variables;
@@ -72,22 +73,12 @@ pub async fn run(
     planned: Vec<PlannedRun>,
     place: &SeriesSettings,
     stop: &CancellationToken,
-    mut told: impl FnMut(&FinishedRun),
+    told: impl FnMut(&FinishedRun),
 ) -> Result<Vec<FinishedRun>, Error> {
     std::fs::create_dir_all(&place.dir)?;
-    let runs = planned.into_iter().map(|planned| async move {
-        if stop.is_cancelled() { None } else { Some(one(planned, place).await) }
-    });
-    let mut runs = stream::iter(runs).buffered(place.at_once.max(1));
-    let mut came = Vec::new();
-    while let Some(one) = runs.next().await {
-        if let Some(one) = one {
-            let one = one?;
-            told(&one);
-            came.push(one);
-        }
-    }
-    Ok(came)
+    let begun = stream::iter(planned).take_while(|_| ready(!stop.is_cancelled()));
+    let finished = begun.map(|planned| one(planned, place)).buffered(place.at_once.max(1));
+    finished.inspect_ok(told).try_collect().await
 }
 
 async fn one(planned: PlannedRun, place: &SeriesSettings) -> Result<FinishedRun, Error> {

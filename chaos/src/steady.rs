@@ -54,31 +54,25 @@ fn disturbed(leader: NodeId, faults: &[FaultRecord], ended: Duration) -> Vec<Ran
 }
 
 fn is_of_one_follower(record: &FaultRecord) -> bool {
-    const KINDS: [FaultKind; 6] = [
-        FaultKind::KillFollower,
-        FaultKind::PauseFollower,
-        FaultKind::IsolatedFollower,
-        FaultKind::DeafFollower,
-        FaultKind::Starve,
-        FaultKind::LongAway,
-    ];
-    KINDS.contains(&record.kind)
+    use FaultKind::{
+        DeafFollower, IsolatedFollower, KillFollower, LongAway, PauseFollower, Starve,
+    };
+    let kinds = [KillFollower, PauseFollower, IsolatedFollower, DeafFollower, Starve, LongAway];
+    kinds.contains(&record.kind)
         && record.nodes.len() == 1
         && !record.is_on_leader()
         && !record.failed
 }
 
 fn without(whole: Range<Duration>, cut: &Range<Duration>) -> Vec<Range<Duration>> {
-    if cut.end <= whole.start || whole.end <= cut.start {
-        return vec![whole];
-    }
-    let parts = [whole.start..cut.start.max(whole.start), cut.end.min(whole.end)..whole.end];
+    let parts = [whole.start..cut.start.min(whole.end), cut.end.max(whole.start)..whole.end];
     parts.into_iter().filter(|part| part.start < part.end).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::faults::kind::FaultKind::{BrokerChurn, KillFollower, PauseFollower, Ring, Split};
 
     fn s(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
@@ -89,15 +83,8 @@ mod tests {
     }
 
     fn fault(kind: FaultKind, nodes: &[NodeId], began: u64, ended: u64) -> FaultRecord {
-        FaultRecord {
-            kind,
-            nodes: nodes.to_vec(),
-            leader: None,
-            began: s(began),
-            ended: Some(s(ended)),
-            note: String::new(),
-            failed: false,
-        }
+        let begun = FaultRecord::new(kind, None, s(began));
+        FaultRecord { nodes: nodes.to_vec(), ended: Some(s(ended)), ..begun }
     }
 
     fn found(faults: &[FaultRecord]) -> Vec<Range<Duration>> {
@@ -107,27 +94,21 @@ mod tests {
     #[test]
     fn one_follower_may_be_away() {
         assert_eq!(found(&[]), [s(0)..s(30)]);
-        assert_eq!(found(&[fault(FaultKind::KillFollower, &[2], 5, 6)]), [s(0)..s(30)]);
-        assert_eq!(found(&[fault(FaultKind::BrokerChurn, &[], 5, 6)]), [s(0)..s(30)]);
+        assert_eq!(found(&[fault(KillFollower, &[2], 5, 6)]), [s(0)..s(30)]);
+        assert_eq!(found(&[fault(BrokerChurn, &[], 5, 6)]), [s(0)..s(30)]);
     }
 
     #[test]
     fn whatever_may_cost_the_quorum_is_left_out_and_some_time_after_it() {
-        assert_eq!(found(&[fault(FaultKind::Split, &[1], 5, 6)]), [s(0)..s(5), s(9)..s(30)]);
-        let two = [
-            fault(FaultKind::KillFollower, &[2], 5, 6),
-            fault(FaultKind::KillFollower, &[3], 8, 10),
-        ];
+        assert_eq!(found(&[fault(Split, &[1], 5, 6)]), [s(0)..s(5), s(9)..s(30)]);
+        let two = [fault(KillFollower, &[2], 5, 6), fault(KillFollower, &[3], 8, 10)];
         assert_eq!(found(&two), [s(0)..s(8), s(9)..s(30)], "3 dies before 2 is back for sure");
         // Who was meant for a follower may lead by now.
-        assert_eq!(
-            found(&[fault(FaultKind::PauseFollower, &[1], 5, 6)]),
-            [s(0)..s(5), s(9)..s(30)]
-        );
-        let mut failed = fault(FaultKind::KillFollower, &[2], 5, 6);
+        assert_eq!(found(&[fault(PauseFollower, &[1], 5, 6)]), [s(0)..s(5), s(9)..s(30)]);
+        let mut failed = fault(KillFollower, &[2], 5, 6);
         failed.failed = true;
         assert_eq!(found(&[failed]), [s(0)..s(5), s(9)..s(30)]);
-        let mut going_on = fault(FaultKind::Ring, &[1, 2, 3], 20, 0);
+        let mut going_on = fault(Ring, &[1, 2, 3], 20, 0);
         going_on.ended = None;
         assert_eq!(found(&[going_on]), [s(0)..s(20)]);
     }
@@ -135,7 +116,7 @@ mod tests {
     #[test]
     fn each_leader_is_judged_by_itself() {
         let both = [leadership(1, 0, 10), leadership(2, 12, 20), leadership(3, 21, 21)];
-        let cut = [fault(FaultKind::KillFollower, &[2], 5, 14)];
+        let cut = [fault(KillFollower, &[2], 5, 14)];
         assert_eq!(steady(&both, &cut, s(30)), [s(0)..s(10), s(17)..s(20)]);
     }
 }

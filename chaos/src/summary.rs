@@ -1,6 +1,5 @@
 //! The summary of many runs, and the lines that describe a claim or a set of failovers.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use crate::coverage::Failover;
 use crate::judge::Judgement;
 use crate::resources::at_most;
 use crate::series::FinishedRun;
-use crate::verdict::{Required, Shortfall, Verdict, shortfalls, verdict};
+use crate::verdict::{Counters, Required, Shortfall, Verdict, verdict};
 
 /// The summary of all runs.
 #[derive(Debug, Clone, Serialize)]
@@ -23,7 +22,7 @@ pub struct Summary {
     /// What was to happen more often.
     pub shortfalls: Vec<Shortfall>,
     /// How often what happened, in all.
-    pub coverage: BTreeMap<String, u64>,
+    pub coverage: Counters,
     /// The claims, and how often each was put to the test, in all.
     pub claims: Vec<Claim>,
     /// Every time that the leader was taken away.
@@ -38,28 +37,20 @@ impl Summary {
     /// Of these runs, which must have covered so much in all.
     #[must_use]
     pub fn new(runs: Vec<FinishedRun>, required: &[Required]) -> Summary {
-        let mut coverage: BTreeMap<String, u64> = BTreeMap::new();
-        for (what, count) in runs.iter().flat_map(|run| &run.judgement.coverage) {
-            *coverage.entry(what.clone()).or_default() += count;
-        }
-        let shortfalls = shortfalls(&coverage, required);
-        let all = |of: fn(&Judgement) -> &Vec<Violation>| {
-            runs.iter().flat_map(|run| of(&run.judgement).clone()).collect::<Vec<_>>()
-        };
-        let mut doubts = all(|judgement| &judgement.doubts);
+        let judgements = || runs.iter().map(|run| &run.judgement);
+        let coverage = Counters::total(judgements().map(|one| &one.coverage));
+        let shortfalls = coverage.shortfalls(required);
+        let violations: Vec<_> = judgements().flat_map(|one| one.violations.clone()).collect();
+        let mut doubts: Vec<_> = judgements().flat_map(|one| one.doubts.clone()).collect();
         if runs.is_empty() {
             doubts.push(Violation::new("run", "there were no runs"));
         }
-        let tables: Vec<&[Claim]> = runs.iter().map(|run| &*run.judgement.claims).collect();
         Summary {
-            verdict: verdict(&all(|judgement| &judgement.violations), &doubts, &shortfalls),
+            verdict: verdict(&violations, &doubts, &shortfalls),
             shortfalls,
-            claims: claims::total(&tables),
-            failovers: runs.iter().flat_map(|run| run.judgement.failovers.clone()).collect(),
-            removal_times: runs
-                .iter()
-                .flat_map(|run| run.judgement.removal_times.clone())
-                .collect(),
+            claims: claims::total(judgements().flat_map(|one| &one.claims)),
+            failovers: judgements().flat_map(|one| one.failovers.clone()).collect(),
+            removal_times: judgements().flat_map(|one| one.removal_times.clone()).collect(),
             coverage,
             runs,
         }
@@ -76,7 +67,7 @@ impl Summary {
             "scenario", "seed", "verdict", "took", "faults", "operations", "unknown", "median"
         );
         for run in &self.runs {
-            let count = |what| run.judgement.count(what);
+            let count = |what| run.judgement.coverage.get(what);
             let _ = writeln!(
                 text,
                 "{:<15} {:>6} {:<9} {:>4} s {:>7} {:>10} {:>8} {:>7}",
@@ -91,7 +82,7 @@ impl Summary {
             );
         }
         let _ = writeln!(text);
-        for (what, count) in &self.coverage {
+        for (what, count) in &self.coverage.0 {
             let _ = writeln!(text, "{count:>9}  {what}");
         }
         let _ = writeln!(text, "\nclaim  judged");
@@ -101,16 +92,13 @@ impl Summary {
         text += &histogram(&self.failovers);
         text += &removal_times(&self.removal_times);
         for short in &self.shortfalls {
-            let Shortfall { name, counted, least } = short;
-            let _ = writeln!(text, "too little: {name}: {counted} of at least {least}");
+            let _ = writeln!(text, "{short}");
         }
         for run in &self.runs {
             let Judgement { violations, doubts, .. } = &run.judgement;
-            for (word, one) in violations
-                .iter()
-                .map(|one| ("VIOLATION", one))
-                .chain(doubts.iter().map(|one| ("not enough is known", one)))
-            {
+            let violations = violations.iter().map(|one| ("VIOLATION", one));
+            let doubts = doubts.iter().map(|one| ("not enough is known", one));
+            for (word, one) in violations.chain(doubts) {
                 let _ = writeln!(text, "{word} in {} ({}): {}", run.name, one.check, one.text);
             }
             if run.judgement.verdict != Verdict::Pass {
@@ -161,16 +149,14 @@ pub(crate) fn by_time<const STEPS: usize>(failovers: &[Failover], step_ms: u128)
 /// How long killed stock brokers stayed in the routes, in one line; nothing if there were none.
 #[must_use]
 pub fn removal_times(took: &[Duration]) -> String {
-    let [Some(middle), Some(longest)] = [50, 100].map(|percent| at_most(took.to_vec(), percent))
-    else {
+    if took.is_empty() {
         return String::new();
-    };
+    }
+    let [middle, longest] = [50, 100].map(|percent| millis(at_most(took.to_vec(), percent)));
     format!(
-        "{} stock brokers were killed under a steady leader; their routes were gone after {} ms (median), \
-         {} ms at most\n",
-        took.len(),
-        middle.as_millis(),
-        longest.as_millis()
+        "{} stock brokers were killed under a steady leader; their routes were gone after {middle} \
+         (median), {longest} at most\n",
+        took.len()
     )
 }
 
@@ -179,20 +165,16 @@ fn histogram(failovers: &[Failover]) -> String {
     const STEP_MS: u128 = 250;
     const COLUMNS: usize = 13;
     const BAR: u32 = 50;
-    let [Some(middle), Some(most), Some(longest)] =
-        [50, 99, 100].map(|percent| quantile(failovers, percent))
-    else {
+    if failovers.is_empty() {
         return String::new();
-    };
+    }
+    let [middle, most, longest] = [50, 99, 100].map(|percent| millis(quantile(failovers, percent)));
     let counts: [u32; COLUMNS] = by_time(failovers, STEP_MS);
     let highest = counts.iter().copied().max().unwrap_or(1).max(1);
     let mut text = format!(
-        "\nthe leader was taken away {} times; until the next write went through: median {} ms, \
-         99 % {} ms, longest {} ms\n",
-        failovers.len(),
-        middle.as_millis(),
-        most.as_millis(),
-        longest.as_millis()
+        "\nthe leader was taken away {} times; until the next write went through: median {middle}, \
+         99 % {most}, longest {longest}\n",
+        failovers.len()
     );
     for (column, count) in counts.iter().enumerate() {
         let from = column as u128 * STEP_MS;
@@ -215,16 +197,13 @@ mod tests {
     }
 
     fn came(verdict: Verdict, faults: u64) -> FinishedRun {
-        let doubts = match verdict {
-            Verdict::Unknown => vec![Violation::new("run", "why")],
-            _ => Vec::new(),
-        };
-        let violations = match verdict {
-            Verdict::Violation => vec![Violation::new("order", "what")],
-            _ => Vec::new(),
-        };
-        let coverage = BTreeMap::from([("faults".to_owned(), faults)]);
-        let judgement = Judgement { verdict, violations, doubts, coverage, ..Judgement::default() };
+        let mut judgement = Judgement { verdict, ..Judgement::default() };
+        judgement.coverage.add("faults", faults);
+        match verdict {
+            Verdict::Pass => {}
+            Verdict::Unknown => judgement.doubts.push(Violation::new("run", "why")),
+            Verdict::Violation => judgement.violations.push(Violation::new("order", "what")),
+        }
         FinishedRun {
             name: "one".into(),
             seed: 7,
@@ -237,7 +216,7 @@ mod tests {
 
     #[test]
     fn only_runs_that_all_pass_and_cover_enough_pass_together() {
-        let required = [Required { name: "faults", least: 10 }];
+        let required = [("faults", 10)];
         let verdict = |runs: Vec<FinishedRun>| Summary::new(runs, &required).verdict;
         let pass = || came(Verdict::Pass, 5);
         assert_eq!(verdict(vec![pass(), pass()]), Verdict::Pass);

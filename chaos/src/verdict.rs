@@ -1,15 +1,16 @@
 //! The verdict on a run: pass, violation, or unknown. Evidence that is missing is no pass.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::checks::findings::Violation;
 
 /// The verdict on a run.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Display, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[display(rename_all = "lowercase")]
 pub enum Verdict {
     /// Every claim held, and enough faults happened to test them.
     Pass,
@@ -32,27 +33,12 @@ impl Verdict {
     }
 }
 
-impl fmt::Display for Verdict {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Verdict::Pass => "pass",
-            Verdict::Violation => "violation",
-            Verdict::Unknown => "unknown",
-        })
-    }
-}
-
-/// How often something must have happened, or a run proves little.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Required {
-    /// The counter's name.
-    pub name: &'static str,
-    /// The least.
-    pub least: u64,
-}
+/// The name of a counter, and the least that it must reach. With less, a run proves little.
+pub type Required = (&'static str, u64);
 
 /// What a required counter fell short of.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Display, Serialize)]
+#[display("too little: {name}: {counted} of at least {least}")]
 pub struct Shortfall {
     /// The counter's name.
     pub name: String,
@@ -62,16 +48,45 @@ pub struct Shortfall {
     pub least: u64,
 }
 
-pub(crate) fn shortfalls(
-    counters: &BTreeMap<String, u64>,
-    required: &[Required],
-) -> Vec<Shortfall> {
-    let short = required.iter().filter_map(|Required { name, least }| {
-        let counted = counters.get(*name).copied().unwrap_or(0);
-        let name = (*name).to_owned();
-        (counted < *least).then_some(Shortfall { name, counted, least: *least })
-    });
-    short.collect()
+/// How often things have happened, by their names.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Counters(pub BTreeMap<String, u64>);
+
+impl Counters {
+    /// The sum of those of several runs.
+    pub fn total<'c>(all: impl Iterator<Item = &'c Counters>) -> Counters {
+        let mut total = Counters::default();
+        all.flat_map(|counters| &counters.0).for_each(|(name, times)| total.add(name, *times));
+        total
+    }
+
+    /// How often this has happened.
+    #[must_use]
+    pub fn get(&self, name: &str) -> u64 {
+        self.0.get(name).copied().unwrap_or(0)
+    }
+
+    /// Counts something so many times.
+    pub fn add(&mut self, name: &str, times: u64) {
+        *self.0.entry(name.to_owned()).or_default() += times;
+    }
+
+    /// Counts a fault, among all and by its kind.
+    pub fn add_fault(&mut self, kind: &str) {
+        self.add("faults", 1);
+        self.add(&format!("fault: {kind}"), 1);
+    }
+
+    /// What has not happened as often as required.
+    #[must_use]
+    pub fn shortfalls(&self, required: &[Required]) -> Vec<Shortfall> {
+        let compare = |&(name, least): &Required| Shortfall {
+            name: name.into(),
+            counted: self.get(name),
+            least,
+        };
+        required.iter().map(compare).filter(|one| one.counted < one.least).collect()
+    }
 }
 
 /// A violation outweighs all else; whatever was not judged, or did not happen, forbids a pass.
@@ -91,9 +106,8 @@ mod tests {
     fn only_complete_evidence_without_a_violation_passes() {
         let some = || vec![Violation::new("order", "x")];
         let counters = BTreeMap::from([("faults".to_owned(), 9), ("expiries".to_owned(), 50)]);
-        let required = [("faults", 10), ("expiries", 50), ("never counted", 1)]
-            .map(|(name, least)| Required { name, least });
-        let short = shortfalls(&counters, &required);
+        let required = [("faults", 10), ("expiries", 50), ("never counted", 1)];
+        let short = Counters(counters).shortfalls(&required);
         let names: Vec<&str> = short.iter().map(|one| one.name.as_str()).collect();
         assert_eq!(names, ["faults", "never counted"]);
 

@@ -2,29 +2,26 @@
 //! equal digests. A leader is also asked, twice a second, whether it had to grant leases anew.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use signpost_client::types::ClusterStatus;
-use signpost_raft::machine::{Index, NodeId};
+use signpost_local::cluster::leader_of;
+use signpost_local::lock;
+use signpost_raft::machine::{Index, NodeId, Term};
 use tokio::task::JoinSet;
 use tokio::time::interval;
-use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::checks::findings::Violation;
-use crate::lock;
 use crate::roles::{GONE, Leadership, RoleChange};
-use crate::workload::Replicas;
-use crate::workload::client::ClientSettings;
-use crate::workload::dialer::ReplicaDialer;
-use crate::workload::recorder::Recorder;
+use crate::workload::settings::ClientSettings;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// A replica that takes longer to answer counts as silent.
 const PATIENCE: Duration = Duration::from_millis(400);
 /// Between two looks at the metrics of a leader.
-const LED_INTERVAL: Duration = Duration::from_millis(500);
+const METRICS_INTERVAL: Duration = Duration::from_millis(500);
 /// An older status is out of date.
 const FRESH: Duration = Duration::from_millis(600);
 /// So many indices are remembered with their digests.
@@ -47,33 +44,34 @@ pub(crate) struct Seen {
 
 /// Observes the replicas of a run. Clones share what was seen.
 #[derive(Clone)]
-pub(crate) struct Watch {
-    replicas: Replicas,
-    dialer: ReplicaDialer,
-    recorder: Recorder,
+pub struct Watch {
+    /// It asks the replicas of these clients, and goes by their clock.
+    pub clients: ClientSettings,
     seen: Arc<Mutex<Seen>>,
 }
 
 impl Watch {
-    /// Observes the replicas that these clients ask, by their clock.
-    pub(crate) fn new(clients: &ClientSettings) -> Watch {
-        let (replicas, recorder) = (Arc::clone(&clients.replicas), clients.recorder.clone());
-        Watch { replicas, dialer: clients.dialer.clone(), recorder, seen: Arc::default() }
+    /// Looks until the handle is dropped.
+    pub(crate) fn start(clients: &ClientSettings) -> (Watch, AbortOnDropHandle<()>) {
+        let watch = Watch { clients: clients.clone(), seen: Arc::default() };
+        (watch.clone(), AbortOnDropHandle::new(tokio::spawn(watch.run())))
     }
 
-    /// Looks until it is stopped.
-    pub(crate) async fn run(self, stop: CancellationToken) {
+    fn now(&self) -> Duration {
+        self.clients.recorder.now()
+    }
+
+    async fn run(self) {
         let mut ticks = interval(LOOK_INTERVAL);
         let mut looking: JoinSet<NodeId> = JoinSet::new();
         let mut busy = Vec::new();
-        while !stop.is_cancelled() {
+        loop {
             ticks.tick().await;
             while let Some(done) = looking.try_join_next() {
                 busy.retain(|node| Some(node) != done.as_ref().ok());
             }
-            let replicas = (self.replicas)();
-            lock(&self.seen)
-                .leave(self.recorder.now(), |node| replicas.iter().all(|(id, _)| *id != node));
+            let replicas = (self.clients.http)();
+            lock(&self.seen).leave(self.now(), |node| replicas.iter().all(|(id, _)| *id != node));
             for (node, address) in replicas {
                 if !busy.contains(&node) {
                     busy.push(node);
@@ -83,35 +81,34 @@ impl Watch {
         }
     }
 
-    async fn look(self, node: NodeId, address: SocketAddr) -> NodeId {
-        let at = self.recorder.now();
-        let status = self.dialer.status(address, PATIENCE).await.ok();
+    async fn look(self, node: NodeId, address: String) -> NodeId {
+        let (mut caller, at) = (self.clients.dialer.caller(), self.now());
+        let status = caller.status(&address, PATIENCE).await.ok();
         let leads = status.as_ref().is_some_and(|said| said.role == "leader");
         lock(&self.seen).note(node, at, status);
-        if leads && lock(&self.seen).is_led_due(node, self.recorder.now()) {
-            self.look_at_leader(node, address).await;
+        let asked = self.now();
+        if leads
+            && lock(&self.seen).are_metrics_due(node, asked)
+            && let Ok(metrics) = caller.get(address, "/metrics", PATIENCE).await
+            && metrics.metric("signpost_is_leader") == Some(1)
+            && let Some(term) = metrics.metric("signpost_raft_term")
+            && let Some(rounds_missed) = metrics.metric("signpost_rounds_missed_total")
+        {
+            let led = Leadership { node, term, rounds_missed, from: self.now(), until: asked };
+            lock(&self.seen).note_leader(led);
         }
         node
     }
 
-    async fn look_at_leader(&self, node: NodeId, address: SocketAddr) {
-        let asked = self.recorder.now();
-        let Ok(metrics) = self.dialer.caller().get(address, "/metrics", PATIENCE).await else {
-            return;
-        };
-        let of = |name| metrics.metric(name);
-        if let (Some(1), Some(term), Some(rounds_missed)) =
-            (of("signpost_is_leader"), of("signpost_raft_term"), of("signpost_rounds_missed_total"))
-        {
-            let led =
-                Leadership { node, term, rounds_missed, from: self.recorder.now(), until: asked };
-            lock(&self.seen).note_leader(led);
-        }
+    /// Term and number of the leader, by its own latest status.
+    #[must_use]
+    pub fn leader(&self) -> Option<(Term, NodeId)> {
+        leader_of(&self.statuses())
     }
 
     /// The latest status of each replica, unless it is out of date.
     pub(crate) fn statuses(&self) -> BTreeMap<NodeId, Option<ClusterStatus>> {
-        let now = self.recorder.now();
+        let now = self.now();
         let fresh = |at: Duration| now.saturating_sub(at) < FRESH;
         let seen = lock(&self.seen);
         let latest = seen.latest.iter();
@@ -150,9 +147,9 @@ impl Seen {
         self.role_changes.extend(gone);
     }
 
-    fn is_led_due(&self, node: NodeId, now: Duration) -> bool {
+    fn are_metrics_due(&self, node: NodeId, now: Duration) -> bool {
         let last = self.leaderships.iter().rev().find(|leadership| leadership.node == node);
-        last.is_none_or(|last| now >= last.from.max(last.until) + LED_INTERVAL)
+        last.is_none_or(|last| now >= last.from.max(last.until) + METRICS_INTERVAL)
     }
 
     /// Extends the latest leadership, or begins another one.
@@ -194,7 +191,6 @@ impl Seen {
 
 #[cfg(test)]
 mod tests {
-    use signpost_raft::machine::Term;
 
     use super::*;
 
@@ -246,21 +242,15 @@ mod tests {
             from: at(asked + 5),
             until: at(asked),
         };
-        assert!(seen.is_led_due(1, at(0)));
+        assert!(seen.are_metrics_due(1, at(0)));
         seen.note_leader(leadership(1, 1, 0, 0));
-        assert!(!seen.is_led_due(1, at(400)));
+        assert!(!seen.are_metrics_due(1, at(400)));
         seen.note_leader(leadership(1, 1, 0, 600));
         seen.note_leader(leadership(1, 1, 1, 1_200));
         seen.note_leader(leadership(1, 1, 1, 1_800));
         seen.note_leader(leadership(2, 2, 0, 2_000));
-        let spans: Vec<_> = seen
-            .leaderships
-            .iter()
-            .map(|leadership| (leadership.node, leadership.from..leadership.until))
-            .collect();
-        assert_eq!(
-            spans,
-            [(1, at(5)..at(600)), (1, at(1_205)..at(1_800)), (2, at(2_005)..at(2_000))]
-        );
+        let spans = seen.leaderships.iter().map(|one| (one.node, one.from..one.until));
+        let expected = [(1, at(5)..at(600)), (1, at(1_205)..at(1_800)), (2, at(2_005)..at(2_000))];
+        assert_eq!(Vec::from_iter(spans), expected);
     }
 }

@@ -4,6 +4,7 @@
 use std::fs::{File, OpenOptions, create_dir_all};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::ops::Range;
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::getuid;
@@ -20,15 +21,10 @@ const LOCKS: &str = "signpost-ports";
 /// Ports of loopback, ours until dropped.
 #[derive(Debug, Default)]
 pub struct Ports {
-    blocks: Vec<Block>,
-}
-
-#[derive(Debug)]
-struct Block {
-    next: u16,
-    end: u16,
-    /// Only held: the lock ends with it, however this process ends.
-    _lock: File,
+    /// What is left of the latest block.
+    free: Range<u16>,
+    /// Only held: each lock ends with its file, however this process ends.
+    locks: Vec<File>,
 }
 
 impl Ports {
@@ -38,22 +34,17 @@ impl Ports {
     /// When all ports are in use, or the locks cannot be written.
     pub fn take(&mut self) -> io::Result<SocketAddr> {
         loop {
-            if let Some(block) = self.blocks.last_mut() {
-                while block.next < block.end {
-                    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, block.next));
-                    block.next += 1;
-                    if TcpListener::bind(address).is_ok() {
-                        return Ok(address);
-                    }
+            for port in &mut self.free {
+                let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+                if TcpListener::bind(address).is_ok() {
+                    return Ok(address);
                 }
             }
-            self.blocks.push(Block::reserve()?);
+            self.free = self.reserve_block()?;
         }
     }
-}
 
-impl Block {
-    fn reserve() -> io::Result<Block> {
+    fn reserve_block(&mut self) -> io::Result<Range<u16>> {
         let dir = std::env::temp_dir().join(format!("{LOCKS}-{}", getuid().as_raw()));
         create_dir_all(&dir)?;
         // Runs that start together do not all try the same blocks.
@@ -63,8 +54,8 @@ impl Block {
             let path = dir.join(block.to_string());
             let lock = OpenOptions::new().create(true).append(true).open(&path)?;
             if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok() {
-                let next = FIRST + block * BLOCK;
-                return Ok(Block { next, end: next + BLOCK, _lock: lock });
+                self.locks.push(lock);
+                return Ok(FIRST + block * BLOCK..FIRST + (block + 1) * BLOCK);
             }
         }
         Err(io::Error::other(format!("all {BLOCKS} blocks of ports are in use")))

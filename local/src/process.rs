@@ -62,7 +62,8 @@ pub struct Process {
     child: Child,
     /// The process that gets the signals: the child, or the only child of a launcher that forks.
     pid: u32,
-    paused: bool,
+    /// Whether it was paused and not resumed.
+    pub(crate) is_paused: bool,
     /// This end of a pipe must stay open; nobody reads it.
     _unread: Option<PipeReader>,
 }
@@ -96,7 +97,7 @@ impl Process {
             command_line,
             pid: child.id(),
             child,
-            paused: false,
+            is_paused: false,
             _unread: unread,
         })
     }
@@ -137,20 +138,14 @@ impl Process {
     /// Sends SIGSTOP: the process stands still, with its connections open, until [`Process::resume`]. Its
     /// threads stop shortly after; [`Process::is_stopped`] says when.
     pub fn pause(&mut self) -> io::Result<()> {
-        self.paused = true;
+        self.is_paused = true;
         self.signal(Signal::STOP)
     }
 
     /// Sends SIGCONT.
     pub fn resume(&mut self) -> io::Result<()> {
-        self.paused = false;
+        self.is_paused = false;
         self.signal(Signal::CONT)
-    }
-
-    /// Whether it was paused and not resumed.
-    #[must_use]
-    pub(crate) fn is_paused(&self) -> bool {
-        self.paused
     }
 
     /// Whether none of its threads runs.
@@ -292,17 +287,12 @@ fn quoted(word: &str) -> String {
 mod tests {
     use super::*;
 
-    fn shell(script: &str) -> Command {
-        let mut command = Command::new("sh");
-        command.args(["-c", script]);
-        command
-    }
-
     /// A program that was killed and is not gone yet still has its ports.
     #[tokio::test]
     async fn a_kill_waits_for_the_program_behind_a_launcher_that_forks() {
         let dir = tempfile::tempdir().expect("a directory of the test's own");
-        let command = shell("sh -c 'exec sleep 1000'; exit 7");
+        let mut command = Command::new("sh");
+        command.args(["-c", "sh -c 'exec sleep 1000'; exit 7"]);
         let mut process =
             Process::start("sleeper", command, &dir.path().join("log")).expect("sh starts");
         process.follow_fork().await.expect("the launcher forks");

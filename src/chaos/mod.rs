@@ -1,26 +1,30 @@
 //! `signpost chaos`: parses what is wanted, enters namespaces, shows how far the run is, prints the
 //! verdict and writes the report. The run itself is the crate `signpost-chaos`'s.
 
-mod live;
 mod series;
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
+use std::time::Duration;
 
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use signpost_chaos::access::AccessChoice;
 use signpost_chaos::faults::kind::{FaultKind, MessageRunKind};
 use signpost_chaos::judge::{Judgement, judge};
 use signpost_chaos::network::{self, namespaces};
 use signpost_chaos::observe::{self, observe};
-use signpost_chaos::request::RunRequest;
 use signpost_chaos::run::Run;
-use signpost_chaos::scenario::{BUILT_IN, Scenario};
+use signpost_chaos::scenario::{BUILT_IN, RunRequest, Scenario};
 use signpost_chaos::summary::{line, quantile, removal_times};
 use signpost_chaos::verdict::Verdict;
-use signpost_chaos::workload::dialer::ReplicaDialer;
+use signpost_chaos::watch::Watch;
+use signpost_chaos::workload::settings::ReplicaDialer;
 use signpost_chaos::{messages, report, runner};
+use signpost_local::lock;
+use tokio::sync::oneshot;
+use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::chaos::ChaosArgs;
@@ -30,6 +34,9 @@ use crate::local::data_dir::DataDir;
 use crate::output::{self, Format};
 use crate::stop;
 use crate::units::readable_duration;
+
+/// Between two looks at how far the run is.
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failure> {
     if let [addresses, handled] = &options.as_consumer[..] {
@@ -54,10 +61,10 @@ pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failu
         let (urls, access) = (options.observe.clone(), &options.observer);
         let dial =
             access.tls.load().and_then(|keys| dialer(keys, &urls)).map_err(Failure::usage)?;
-        let dialer = ReplicaDialer::new(dial, access.token().map_err(Failure::usage)?);
+        let dialer = ReplicaDialer { dial, token: access.token().map_err(Failure::usage)? };
         let request = observe::ObserveRequest { urls, dialer, scenario, seed };
         let duration = request.scenario.duration();
-        let made = live::shown(duration, async |live| observe(request, live, stop).await).await;
+        let made = with_progress(duration, async |live| observe(request, live, stop).await).await;
         return finish(options, format, &judged(options, made?)?);
     }
     let mut dir = DataDir::new(options.data_dir.as_deref(), "chaos")?;
@@ -80,10 +87,15 @@ async fn break_one(
 ) -> Result<Finished, Failure> {
     if let Some(kind) = MessageRunKind::of(&request.scenario.faults) {
         let made = messages::run(kind, request, |fault| output::complain(fault), stop).await?;
-        return judged_by_messages(options, made);
+        let judgement = messages::judge::judge(&made);
+        write_history(options, &made.history)?;
+        let command = command_of(options, made.seed, &made.scenario);
+        let page = report::messages(&made, &judgement, &command);
+        let (seed, network) = (made.seed, made.network);
+        return Ok(Finished { seed, command, network, judgement, page, left_out: Vec::new() });
     }
     let duration = request.scenario.duration();
-    let made = live::shown(duration, async |live| runner::run(request, live, stop).await).await;
+    let made = with_progress(duration, async |live| runner::run(request, live, stop).await).await;
     judged(options, made?)
 }
 
@@ -103,26 +115,13 @@ struct Finished {
 }
 
 /// Judges a run of the name service.
-fn judged(options: &ChaosArgs, mut made: Run) -> Result<Finished, Failure> {
-    let judgement = judge(&mut made);
-    write_history(options, &made.operations)?;
+fn judged(options: &ChaosArgs, made: Run) -> Result<Finished, Failure> {
+    let judgement = judge(&made);
+    write_history(options, &made.evidence.operations)?;
     let command = command_of(options, made.seed, &made.scenario);
     let page = report::page(&made, &judgement, &command);
     let Run { seed, network, left_out, .. } = made;
     Ok(Finished { seed, command, network, judgement, page, left_out })
-}
-
-/// Judges a run of producers and consumers.
-fn judged_by_messages(
-    options: &ChaosArgs,
-    made: messages::MessageRun,
-) -> Result<Finished, Failure> {
-    let judgement = messages::judge::judge(&made);
-    write_history(options, &made.history)?;
-    let command = command_of(options, made.seed, &made.scenario);
-    let page = report::messages(&made, &judgement, &command);
-    let (seed, network) = (made.seed, made.network);
-    Ok(Finished { seed, command, network, judgement, page, left_out: Vec::new() })
 }
 
 /// Writes the report, and prints the verdict.
@@ -251,7 +250,7 @@ fn for_people(finished: &Finished, report: &Path) -> String {
     let Finished { command, network, judgement, left_out, .. } = finished;
     let mut text = String::new();
     // Writing to a string does not fail.
-    for (what, count) in &judgement.coverage {
+    for (what, count) in &judgement.coverage.0 {
         let _ = writeln!(text, "  {count:>8}  {what}");
     }
     for (kind, why) in left_out {
@@ -280,4 +279,40 @@ fn for_people(finished: &Finished, report: &Path) -> String {
     let verdict = in_words(judgement.verdict);
     let _ = writeln!(text, "{verdict}\nreport: {}\nagain:  {command}", report.display());
     text
+}
+
+/// Makes a run that lasts for `duration`, and shows meanwhile what goes on.
+async fn with_progress<T>(
+    duration: Duration,
+    run: impl AsyncFnOnce(oneshot::Sender<Watch>) -> T,
+) -> T {
+    let (live, seen) = oneshot::channel();
+    let showing = tokio::spawn(show(seen, duration));
+    let made = run(live).await;
+    showing.abort();
+    made
+}
+
+/// Shows what goes on, until it is aborted.
+async fn show(seen: oneshot::Receiver<Watch>, duration: Duration) {
+    let Ok(live) = seen.await else { return };
+    let bar = ProgressBar::with_draw_target(Some(duration.as_secs()), ProgressDrawTarget::stderr());
+    if let Ok(style) = ProgressStyle::with_template("{elapsed:>4} {wide_bar} {msg}") {
+        bar.set_style(style);
+    }
+    let mut ticks = interval(LOOK_INTERVAL);
+    loop {
+        ticks.tick().await;
+        let faults = lock(&live.clients.recorder.faults).clone();
+        let going_on: Vec<&str> =
+            faults.iter().filter(|one| one.ended.is_none()).map(|one| one.kind.name()).collect();
+        let leader = live.leader().map_or("no leader".to_owned(), |(_, id)| format!("{id} leads"));
+        bar.set_position(live.clients.recorder.now().as_secs().min(duration.as_secs()));
+        bar.set_message(format!(
+            "{} operations, {} faults, {leader}; {}",
+            live.clients.recorder.count(),
+            faults.len(),
+            if going_on.is_empty() { "all well".to_owned() } else { going_on.join(", ") }
+        ));
+    }
 }

@@ -1,9 +1,8 @@
 //! `signpost chaos --seeds`: many runs, each in a process of its own, and one summary.
 
-use signpost_chaos::report;
-use signpost_chaos::scenario;
 use signpost_chaos::series::{FinishedRun, PlannedRun, SeriesSettings, run};
 use signpost_chaos::summary::Summary;
+use signpost_chaos::{report, scenario};
 
 use super::{exit_code, words};
 use crate::cli::chaos::ChaosArgs;
@@ -26,7 +25,7 @@ pub(super) async fn run_all(options: &ChaosArgs, format: Format) -> Result<u8, F
     output::complain(format!("{count} runs; their reports and logs in {}", place.dir.display()));
     let told = |came: &FinishedRun| {
         done += 1;
-        let faults = came.judgement.count("faults");
+        let faults = came.judgement.coverage.get("faults");
         output::complain(format!(
             "{done} of {count}: {}, seed {}: {}, {faults} faults",
             came.name, came.seed, came.judgement.verdict

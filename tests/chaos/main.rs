@@ -6,11 +6,10 @@
 
 #![allow(clippy::print_stdout, reason = "a test reports to whoever runs it")]
 
-mod demo;
 mod observed;
 
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use signpost_chaos::scenario;
 use signpost_chaos::series::{FinishedRun, PlannedRun, SeriesSettings, run};
@@ -35,28 +34,28 @@ const OPERATIONS_MIN: u64 = 2_000;
 
 /// What all of them must have covered: less proves little.
 const REQUIRED: [Required; 14] = [
-    Required { name: "faults", least: 120 },
-    Required { name: "leader killed", least: 10 },
-    Required { name: "leader paused past its election time", least: 5 },
-    Required { name: "leader in a minority", least: 5 },
-    Required { name: "one-way cuts", least: 5 },
-    Required { name: "flapping", least: 3 },
-    Required { name: "snapshots installed on followers", least: 5 },
-    Required { name: "full restarts", least: 2 },
-    Required { name: "members replaced", least: 3 },
-    Required { name: "expiries", least: 50 },
-    Required { name: "unknown outcomes", least: 20 },
-    Required { name: "linearizable reads at followers", least: 5_000 },
-    Required { name: "runs with access control enforced", least: 3 },
-    Required { name: "calls of intruders that were refused", least: 100 },
+    ("faults", 120),
+    ("leader killed", 10),
+    ("leader paused past its election time", 5),
+    ("leader in a minority", 5),
+    ("one-way cuts", 5),
+    ("flapping", 3),
+    ("snapshots installed on followers", 5),
+    ("full restarts", 2),
+    ("members replaced", 3),
+    ("expiries", 50),
+    ("unknown outcomes", 20),
+    ("linearizable reads at followers", 5_000),
+    ("runs with access control enforced", 3),
+    ("calls of intruders that were refused", 100),
 ];
 
 /// What the two runs that judge messages must have covered together.
 const REQUIRED_OF_MESSAGES: [Required; 4] = [
-    Required { name: "faults", least: 20 },
-    Required { name: "fault: consumer killed", least: 3 },
-    Required { name: "elections of a master", least: 2 },
-    Required { name: "sends acknowledged", least: 100 },
+    ("faults", 20),
+    ("fault: consumer killed", 3),
+    ("elections of a master", 2),
+    ("sends acknowledged", 100),
 ];
 
 fn main() -> ExitCode {
@@ -76,33 +75,27 @@ fn program() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_signpost"))
 }
 
-#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-async fn observed() -> Result<(), String> {
+fn observed() -> Result<(), String> {
     if needs::skipped(&[Need::Minutes]) {
         return Ok(());
     }
-    observed::nothing_is_left_behind(program()).await.map_err(|error| error.to_string())
+    observed::nothing_is_left_behind(program()).map_err(|error| error.to_string())
 }
 
 /// What `cargo test` has time for, on a machine without any tools too.
-#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-async fn one_scenario() -> Result<(), String> {
-    all_pass("--scenario", vec!["failover"], SHORT_DURATION, &[]).await.map(drop)
+fn one_scenario() -> Result<(), String> {
+    all_pass("--scenario", vec!["failover"], SHORT_DURATION, &[]).map(drop)
 }
 
-#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-async fn scenarios() -> Result<(), String> {
+fn scenarios() -> Result<(), String> {
     if needs::skipped(&[Need::Minutes, Need::Namespaces]) {
         return Ok(());
     }
-    let summary = all_pass("--scenario", scenario::short().collect(), DURATION, &REQUIRED).await?;
+    let summary = all_pass("--scenario", scenario::short().collect(), DURATION, &REQUIRED)?;
     let mut short = Vec::new();
     for run in &summary.runs {
-        let operations = run.judgement.coverage.get("operations").copied().unwrap_or(0);
-        if operations < OPERATIONS_MIN {
-            let name = &run.name;
-            short.push(format!("{name}: {operations} operations of at least {OPERATIONS_MIN}"));
-        }
+        let missing = run.judgement.coverage.shortfalls(&[("operations", OPERATIONS_MIN)]);
+        short.extend(missing.iter().map(|missing| format!("{}: {missing}", run.name)));
     }
     if summary.runs.len() != SCENARIOS {
         short.push(format!("{} scenarios of {SCENARIOS}", summary.runs.len()));
@@ -110,20 +103,16 @@ async fn scenarios() -> Result<(), String> {
     if short.is_empty() { Ok(()) } else { Err(short.join("\n")) }
 }
 
-#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-async fn messages() -> Result<(), String> {
+fn messages() -> Result<(), String> {
     if needs::skipped(&[Need::Minutes, Need::Namespaces]) {
         return Ok(());
     }
     let runs = vec!["consumers", "broker-failover"];
-    all_pass("--faults", runs, DURATION, &REQUIRED_OF_MESSAGES).await.map(drop)
-}
-
-fn demo() -> Result<(), String> {
-    if needs::skipped(&[Need::Minutes]) { Ok(()) } else { demo::a_slave_takes_over(&program()) }
+    all_pass("--faults", runs, DURATION, &REQUIRED_OF_MESSAGES).map(drop)
 }
 
 /// Makes a run of `duration` with each of these values of the option. Together they must have covered what is required.
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn all_pass(
     option: &str,
     names: Vec<&str>,
@@ -154,4 +143,19 @@ async fn all_pass(
             Err(format!("all together: {verdict}; another schedule: {SEED}=N; this one: {seed}"))
         }
     }
+}
+
+/// `signpost demo` kills a master. Only the promise of the pair is judged here, because others have time limits
+/// that a busy machine may miss.
+fn demo() -> Result<(), String> {
+    if needs::skipped(&[Need::Minutes]) {
+        return Ok(());
+    }
+    let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let played = Command::new(program()).arg("demo").env("TMPDIR", dir.path()).output();
+    let played = played.map_err(|error| error.to_string())?;
+    let said = String::from_utf8_lossy(&[played.stdout, played.stderr].concat()).into_owned();
+    let parts = ["  kept ", "a slave takes over", ", 0 missing; sends went on"];
+    let is_kept = |line: &str| parts.iter().all(|part| line.contains(part));
+    if said.lines().any(is_kept) { Ok(()) } else { Err(said) }
 }

@@ -12,13 +12,14 @@ use signpost_local::cluster::LocalCluster;
 use signpost_local::http;
 use signpost_local::plan::ReplicaPlan;
 use signpost_local::ports::Ports;
-use tokio::sync::watch;
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 const DURATION_S: u64 = 5;
 const OPERATIONS_MIN: usize = 50;
 
 /// Observes a cluster of its own; answers what is wrong.
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 pub(crate) async fn nothing_is_left_behind(program: PathBuf) -> Result<(), Box<dyn Error>> {
     let (dir, mut ports) = (tempfile::tempdir()?, Ports::default());
     let options = [("cluster-id".to_owned(), "test".to_owned())];
@@ -37,15 +38,15 @@ async fn work_and_look(cluster: &LocalCluster) -> Result<(), String> {
     let urls: Vec<String> = namesrv.split(',').map(str::to_owned).collect();
     let scenario = Scenario { duration_s: DURATION_S, ..Scenario::default() };
     let first = urls[0].trim_start_matches("http://").to_owned();
-    let (live, _seen) = watch::channel(None);
+    let (live, _seen) = oneshot::channel();
     let request = ObserveRequest { urls, dialer: Default::default(), scenario, seed: 1 };
-    let observed = observe(request, &live, CancellationToken::new()).await;
-    let mut run = observed.map_err(|error| error.to_string())?;
-    let judgement = judge(&mut run);
+    let observed = observe(request, live, CancellationToken::new()).await;
+    let run = observed.map_err(|error| error.to_string())?;
+    let judgement = judge(&run);
     if judgement.verdict != Verdict::Pass {
         return Err(format!("{:?} {:?}", judgement.violations, judgement.doubts));
     }
-    let operations = run.operations.len();
+    let operations = run.evidence.operations.len();
     if operations < OPERATIONS_MIN {
         return Err(format!("{operations} operations of at least {OPERATIONS_MIN}"));
     }

@@ -16,14 +16,6 @@ const TRIES: usize = 4;
 const TOLD_BYTES: usize = 6_000;
 
 #[derive(Debug, Clone, Copy)]
-enum By {
-    /// A seed of the simulation: `tests/simulation/main.rs` says which checkers count.
-    Simulation,
-    /// A test, which fails with it.
-    Test(Test),
-}
-
-#[derive(Debug, Clone, Copy)]
 struct Test {
     /// Its program.
     of: &'static str,
@@ -32,16 +24,18 @@ struct Test {
     says: &'static str,
 }
 
-const fn test(of: &'static str, name: &'static str, says: &'static str) -> By {
-    By::Test(Test { of, name, says })
+const fn test(of: &'static str, name: &'static str, says: &'static str) -> Option<Test> {
+    Some(Test { of, name, says })
 }
 
 /// Three real processes.
-const fn cluster(name: &'static str, says: &'static str) -> By {
+const fn cluster(name: &'static str, says: &'static str) -> Option<Test> {
     test("cluster", name, says)
 }
 
-const fn by(bug: Bug) -> By {
+/// The test that fails with a bug. `None` stands for a seed of the simulation: `tests/simulation/main.rs` says which
+/// checkers count.
+const fn by(bug: Bug) -> Option<Test> {
     match bug {
         Bug::AcknowledgeBeforeSync
         | Bug::InheritedExpiryOvertakes
@@ -51,7 +45,7 @@ const fn by(bug: Bug) -> By {
         | Bug::SnapshotIndexTooOld
         | Bug::MinIndexIgnoredAfterStart
         | Bug::ElectsOutOfSync
-        | Bug::HashOrderInDigest => By::Simulation,
+        | Bug::HashOrderInDigest => None,
         Bug::VoteNotSynced => test(
             "replica",
             "votes::nobody_is_elected_by_votes_that_are_not_durable",
@@ -115,10 +109,7 @@ struct Run {
 #[test]
 fn each_planted_bug_makes_a_test_fail_that_passes_without_it() {
     let begun = Instant::now();
-    let planted = Bug::ALL.iter().filter_map(|bug| match by(*bug) {
-        By::Simulation => None,
-        By::Test(test) => Some(Run { test, bug: Some(*bug) }),
-    });
+    let planted = Bug::ALL.iter().filter_map(|bug| Some(Run { test: by(*bug)?, bug: Some(*bug) }));
     let planted: Vec<Run> = planted.collect();
     let mut seen = BTreeSet::new();
     let tests = planted.iter().filter(|run| seen.insert(run.test.name));
@@ -137,32 +128,28 @@ fn each_planted_bug_makes_a_test_fail_that_passes_without_it() {
             (Some(bug), Ok(())) => {
                 let Test { of, name, .. } = run.test;
                 let line = format!("| `{}` | {of}: `{name}` | {:.0?} |", bug.name(), ended.took);
-                rows.insert(place(bug), line);
+                rows.insert(bug.name(), line);
             }
             (None, Ok(())) => {}
         }
     }
     eprintln!("| bug | caught by | after |\n| --- | --- | --- |");
-    rows.values().for_each(|row| eprintln!("{row}"));
+    Bug::ALL.iter().filter_map(|bug| rows.get(bug.name())).for_each(|row| eprintln!("{row}"));
     eprintln!("{} of {} bugs caught in {:.0?}", rows.len(), Bug::ALL.len(), begun.elapsed());
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
     assert_eq!(rows.len(), Bug::ALL.len(), "every bug has its row");
 }
 
-fn place(bug: Bug) -> usize {
-    Bug::ALL.iter().position(|other| *other == bug).expect("one of all")
-}
-
 /// The simulation goes through its own list, and tells of each which seed found it.
-fn simulate(programs: &Programs, rows: &mut BTreeMap<usize, String>, wrong: &mut Vec<String>) {
+fn simulate(programs: &Programs, rows: &mut BTreeMap<&str, String>, wrong: &mut Vec<String>) {
     let ended = programs.run("simulation", &["planted"], None);
-    for bug in Bug::ALL.into_iter().filter(|bug| matches!(by(*bug), By::Simulation)) {
+    for bug in Bug::ALL.into_iter().filter(|bug| by(*bug).is_none()) {
         let told = format!("{} found by seed ", bug.name());
         let found = ended.said.lines().find_map(|line| line.strip_prefix(&told));
         match found.and_then(|found| found.split_once(" says ")) {
             Some((found, _)) => {
                 let line = format!("| `{}` | simulation: seed {found} | |", bug.name());
-                rows.insert(place(bug), line);
+                rows.insert(bug.name(), line);
             }
             None => {
                 wrong.push(format!("{}: no seed found it\n{}", bug.name(), end_of(&ended.said)))
@@ -195,17 +182,12 @@ fn at_once(programs: &Programs, runs: &[Run]) -> Vec<(Run, Ended)> {
     done.into_inner().expect("nobody panics with it")
 }
 
-fn has_passed(ended: &Ended) -> bool {
-    ended.status.is_some_and(|status| status.success())
-}
-
 fn judge(run: Run, ended: &Ended) -> Result<(), String> {
-    let passed = has_passed(ended);
     match run.bug {
         _ if !ended.said.contains("running 1 test") => Err("there is no such test".into()),
-        None if passed => Ok(()),
+        None if ended.passed => Ok(()),
         None => Err("it fails without any bug".into()),
-        Some(_) if passed => Err("the bug went unnoticed".into()),
+        Some(_) if ended.passed => Err("the bug went unnoticed".into()),
         Some(_) if ended.said.contains(run.test.says) => Ok(()),
         Some(_) => Err(format!("it failed, but did not say {:?}", run.test.says)),
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -27,8 +27,7 @@ pub(crate) struct Programs(BTreeMap<String, Program>);
 
 #[derive(Debug)]
 pub(crate) struct Ended {
-    /// `None` means that it had to be ended.
-    pub(crate) status: Option<ExitStatus>,
+    pub(crate) passed: bool,
     pub(crate) said: String,
     pub(crate) took: Duration,
 }
@@ -91,19 +90,19 @@ impl Programs {
             .stderr(handle())
             .spawn()
             .unwrap_or_else(|error| panic!("{}: {error}", program.path.display()));
-        let status = loop {
+        let passed = loop {
             match child.try_wait().expect("a child can be waited for") {
-                Some(status) => break Some(status),
+                Some(status) => break status.success(),
                 None if begun.elapsed() > PATIENCE => {
                     child.kill().expect("our own child");
                     child.wait().expect("our own child");
-                    break None;
+                    break false;
                 }
                 None => sleep(LOOK_INTERVAL),
             }
         };
         let said = fs::read(output.path()).expect("it is there");
         let said = String::from_utf8_lossy(&said).into_owned();
-        Ended { status, said, took: begun.elapsed() }
+        Ended { passed, said, took: begun.elapsed() }
     }
 }

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use signpost_chaos::access::operator::AccessOperator;
 use signpost_chaos::access::proofs::ClientProof;
-use signpost_chaos::history::FIRST_INTRUDER;
 use signpost_chaos::random::Random;
-use signpost_chaos::workload::intruder::intrude;
+use signpost_chaos::workload::settings::ReplicaDialer;
+use signpost_chaos::workload::stock::intrude;
 use signpost_client::types::AccessMode;
 use signpost_namesrv::routes::command::BrokerKey;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::network::{http_address, remoting_address};
-use crate::workload::{CLUSTER, Client, Shared};
-use crate::world::stream::Nic;
+use crate::faults::Targets;
+use crate::workload::{CLUSTER, Shared};
 
 /// What operators show.
 pub(crate) const ADMIN_TOKEN: &str = "the-simulations-own-token";
@@ -28,6 +28,12 @@ const SET_UP_WITHIN: Duration = Duration::from_secs(20);
 const MODE_PATIENCE: Duration = Duration::from_secs(10);
 /// Where the stock broker says that it serves. Nothing listens there.
 const UNUSED_PORT: u16 = 10_900;
+
+/// Between two changes of the mode.
+const GAP_MS: (u64, u64) = (3_000, 12_000);
+
+/// How long one lasts.
+const HOLD_MS: (u64, u64) = (50, 3_000);
 
 /// Whether this seed has access control enforced.
 pub(crate) fn is_enforced(seed: u64) -> bool {
@@ -47,36 +53,59 @@ pub(crate) fn proof(seed: u64) -> ClientProof {
 
 /// Creates the credentials, and has access control enforced.
 pub(crate) async fn enforce(clients: Shared) -> Result<(), String> {
-    operator(&clients).enforce(&[CLUSTER], SET_UP_WITHIN).await
+    let mut operator = AccessOperator::new(&admin(&clients), || (clients.settings.http)());
+    operator.enforce(&[CLUSTER], SET_UP_WITHIN).await
 }
 
 /// Sets another mode for a while.
-pub(crate) async fn relax(clients: Shared, mode: AccessMode, hold: Duration) {
-    let mut operator = operator(&clients);
+async fn relax(clients: Shared, mode: AccessMode, hold: Duration) {
+    let mut operator = AccessOperator::new(&admin(&clients), || (clients.settings.http)());
     while operator.set_mode(mode, MODE_PATIENCE).await.is_err() {}
     sleep(hold).await;
     while operator.set_mode(AccessMode::Enforced, MODE_PATIENCE).await.is_err() {}
 }
 
-fn operator(clients: &Shared) -> AccessOperator<Nic, impl Fn() -> Vec<String> + use<>> {
-    let members = clients.members.clone();
-    let replicas = move || members.all().into_iter().map(http_address).collect();
-    AccessOperator::new(clients.nic.clone(), replicas, ADMIN_TOKEN)
-}
-
-/// Clients that show the wrong credentials.
-pub(crate) fn intruders(seed: u64, clients: &Shared) -> Vec<Client> {
-    let numbered = (FIRST_INTRUDER..).zip(ClientProof::OF_INTRUDERS);
-    numbered.map(|(id, proof)| Client::intruder(id, proof, seed, clients)).collect()
+/// Connects to the replicas with the token of operators.
+pub(crate) fn admin(clients: &Shared) -> ReplicaDialer {
+    ReplicaDialer { token: Some(ADMIN_TOKEN.into()), ..clients.settings.dialer.clone() }
 }
 
 /// A stock broker that signs with an unknown key, for so long.
 pub(crate) async fn intrude_as_stock_broker(clients: Shared, lasts: Duration) {
     let key = BrokerKey { cluster: CLUSTER.into(), name: "intruder".into(), id: 0 };
-    let Shared { members, nic, recorder, .. } = clients;
-    let replicas = move || {
-        let members = members.all().into_iter();
-        members.map(|node| (node, remoting_address(node))).collect()
-    };
-    let _ = timeout(lasts, intrude(key, nic.address(UNUSED_PORT), replicas, recorder, nic)).await;
+    let _ = timeout(lasts, intrude(key, clients.nic.address(UNUSED_PORT), clients.settings)).await;
+}
+
+/// In seeds that enforce access control, it is relaxed for a while, again and again.
+pub(crate) struct ModeChanges {
+    random: Random,
+    next: Duration,
+    /// The operator who makes the latest one.
+    operator: Option<JoinHandle<()>>,
+}
+
+impl ModeChanges {
+    pub(crate) fn new(seed: u64, first: Duration) -> ModeChanges {
+        let mut random = Random::fork(seed, 14);
+        let next = first + random.millis(GAP_MS.0, GAP_MS.1);
+        let next = if is_enforced(seed) { next } else { Duration::MAX };
+        ModeChanges { random, next, operator: None }
+    }
+
+    pub(crate) fn is_under_way(&self) -> bool {
+        self.operator.as_ref().is_some_and(|operator| !operator.is_finished())
+    }
+
+    /// Begins one if it is due.
+    pub(crate) fn step(&mut self, targets: &mut Targets) {
+        let now = targets.world.now();
+        if now < self.next || self.is_under_way() {
+            return;
+        }
+        let mode = *self.random.pick(&[AccessMode::Open, AccessMode::Observe]);
+        let hold = self.random.millis(HOLD_MS.0, HOLD_MS.1);
+        self.next = now + hold + self.random.millis(GAP_MS.0, GAP_MS.1);
+        self.operator = Some(targets.spawn(relax(targets.clients.clone(), mode, hold)));
+        targets.counters.add_fault("access control relaxed");
+    }
 }

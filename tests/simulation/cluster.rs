@@ -1,13 +1,11 @@
 //! The replicas of a run, and what can be done to them. Three replicas bootstrap the cluster; others may replace them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use signpost_chaos::access::proofs::SECRETS_KEY;
 use signpost_chaos::checks::convergence::ReplicaState;
-use signpost_chaos::random::Random;
+use signpost_chaos::workload::settings::Replicas;
 use signpost_namesrv::service::NameService;
 use signpost_raft::disk::simulated::{Loss, SimulatedDisk};
 use signpost_raft::machine::{NodeId, Term};
@@ -22,10 +20,6 @@ use crate::network::host;
 use crate::node::{BOOTSTRAPPING, Node, SECRETS_KEY_FILE};
 use crate::world::{Death, World};
 
-/// With the first value, a replica that was away for a second is sent a snapshot. With the last one there are hardly any
-/// snapshots, so their syncs cannot hide a sync that is missing elsewhere.
-const SNAPSHOT_EVERY_ENTRIES: [u64; 3] = [15, 60, 1_000];
-
 /// The replicas that clients know of.
 #[derive(Debug, Clone)]
 pub(crate) struct Members(Arc<Mutex<Vec<NodeId>>>);
@@ -33,6 +27,12 @@ pub(crate) struct Members(Arc<Mutex<Vec<NodeId>>>);
 impl Members {
     pub(crate) fn all(&self) -> Vec<NodeId> {
         lock(&self.0).clone()
+    }
+
+    /// The members as they come and go, each with this address.
+    pub(crate) fn at(&self, address: fn(NodeId) -> String) -> Replicas {
+        let members = self.clone();
+        Arc::new(move || members.all().into_iter().map(|node| (node, address(node))).collect())
     }
 }
 
@@ -43,8 +43,6 @@ pub(crate) struct Cluster {
     pub(crate) members: Members,
     /// Those that never come back.
     gone: BTreeSet<NodeId>,
-    sync_latency: RangeInclusive<Duration>,
-    snapshot_every_entries: u64,
     dir: TempDir,
 }
 
@@ -57,48 +55,25 @@ impl Cluster {
             .map_err(|error| format!("a temporary directory: {error}"))?;
         std::fs::write(dir.path().join(SECRETS_KEY_FILE), SECRETS_KEY)
             .map_err(|error| format!("{SECRETS_KEY_FILE}: {error}"))?;
-        let mut random = Random::fork(seed, 1);
-        let longest_ms = *random.pick(&[1, 5, 20]);
-        let mut cluster = Cluster {
-            seed,
-            nodes: BTreeMap::new(),
-            members: Members(Arc::new(Mutex::new(BOOTSTRAPPING.collect()))),
-            gone: BTreeSet::new(),
-            sync_latency: Duration::ZERO..=Duration::from_millis(longest_ms),
-            snapshot_every_entries: *random.pick(&SNAPSHOT_EVERY_ENTRIES),
-            dir,
-        };
+        let members = Members(Arc::new(Mutex::new(BOOTSTRAPPING.collect())));
+        let (nodes, gone) = Default::default();
+        let mut cluster = Cluster { seed, nodes, members, gone, dir };
         for id in BOOTSTRAPPING {
-            cluster.add(id, None);
-            cluster.restart(world, id);
+            cluster.add(world, id, None);
         }
         Ok(cluster)
     }
 
-    fn add(&mut self, id: NodeId, joins: Option<Vec<NodeId>>) {
-        let disk = SimulatedDisk::new(Random::fork(self.seed, 500 + id).next());
-        disk.set_sync_latency(Some(self.sync_latency.clone()));
-        let node = Node {
-            id,
-            seed: self.seed,
-            disk: Mutex::new(disk),
-            sync_latency: self.sync_latency.clone(),
-            snapshot_every_entries: self.snapshot_every_entries,
-            journal: self.dir.path().join(format!("journal-{id}")),
-            joins,
-            starts: Default::default(),
-            stop: Mutex::default(),
-            service: Mutex::default(),
-        };
-        self.nodes.insert(id, Arc::new(node));
+    fn add(&mut self, world: &mut World, id: NodeId, joins: Option<Vec<NodeId>>) {
+        self.nodes.insert(id, Arc::new(Node::new(id, self.seed, joins, self.dir.path())));
+        self.restart(world, id);
     }
 
     /// Starts an empty replica under a new number. It is a member once operators have made it one.
     pub(crate) fn join(&mut self, world: &mut World) -> NodeId {
         let id = self.nodes.keys().max().map_or(1, |highest| highest + 1);
-        self.add(id, Some(self.members.all()));
+        self.add(world, id, Some(self.members.all()));
         lock(&self.members.0).push(id);
-        self.restart(world, id);
         id
     }
 
@@ -187,12 +162,8 @@ impl Cluster {
         let services = nodes.filter_map(|node| node.service());
         let state = |service: Arc<NameService>| {
             let (status, view) = (service.status(), service.reads().view_unchecked());
-            ReplicaState {
-                node: status.node_id,
-                leader: status.leader,
-                applied: view.applied,
-                digest: view.tables.digest(),
-            }
+            let (applied, digest) = (view.applied, view.tables.digest());
+            ReplicaState { node: status.node_id, leader: status.leader, applied, digest }
         };
         services.map(state).collect()
     }

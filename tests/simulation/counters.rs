@@ -1,38 +1,10 @@
 //! What has happened in a run, counted from its faults, the clients' history and the log.
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
 use signpost_chaos::checks::Evidence;
 use signpost_chaos::checks::truth::Truth;
 use signpost_chaos::history::{Call, Operation, Outcome};
+use signpost_chaos::verdict::Counters;
 use signpost_namesrv::routes::command::{RouteCommand, RouteOutcome};
-
-/// How often things have happened, by their names.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Counters(pub(crate) BTreeMap<String, u64>);
-
-impl Counters {
-    pub(crate) fn total<'c>(all: impl Iterator<Item = &'c Counters>) -> Counters {
-        let mut total = Counters::default();
-        all.flat_map(|counters| &counters.0).for_each(|(name, times)| total.add(name, *times));
-        total
-    }
-
-    pub(crate) fn get(&self, name: &str) -> u64 {
-        self.0.get(name).copied().unwrap_or(0)
-    }
-
-    pub(crate) fn add(&mut self, name: &str, times: u64) {
-        *self.0.entry(name.to_owned()).or_default() += times;
-    }
-
-    /// Counts a fault that begins.
-    pub(crate) fn add_fault(&mut self, name: &str) {
-        self.add("faults", 1);
-        self.add(&format!("fault: {name}"), 1);
-    }
-}
 
 pub(crate) fn count_calls(operations: &[Operation], counters: &mut Counters) {
     let mut add = |name: &str| counters.add(name, 1);

@@ -1,11 +1,11 @@
 //! What the replicas say in their logs while a seed runs: an error, or a panic anywhere, fails it.
 
 use std::collections::BTreeMap;
-use std::fmt::{Debug, Write as _};
+use std::fmt::Debug;
 use std::sync::Mutex;
 
 use signpost_testkit::lock;
-use tracing::field::{Field, Visit};
+use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
@@ -73,18 +73,11 @@ impl<S: Subscriber> Layer<S> for ErrorCollector {
         let metadata = event.metadata();
         // Only Signpost's own errors count. Openraft logs an error for each peer that a fault makes unreachable.
         if metadata.target().starts_with("signpost") && !is_excused(world::running()) {
-            let mut line = Line(format!("host {}: {}:", world::running(), metadata.target()));
-            event.record(&mut line);
-            complain(line.0);
+            let mut line = format!("host {}: {}:", world::running(), metadata.target());
+            event.record(&mut |field: &Field, value: &dyn Debug| {
+                line += &format!(" {field}={value:?}");
+            });
+            complain(line);
         }
-    }
-}
-
-struct Line(String);
-
-impl Visit for Line {
-    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        // Writing to a string does not fail.
-        let _ = write!(self.0, " {}={value:?}", field.name());
     }
 }

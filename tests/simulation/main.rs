@@ -33,7 +33,6 @@
 //! | [`faults`] | what goes wrong, and when |
 //! | [`workload`] | what the clients do, over real HTTP |
 //! | [`steady`] | when the cluster was steady |
-//! | [`stock`] | stock brokers, over RocketMQ's own protocol |
 //! | [`group`] | a broker group, whose controller the replicas are |
 //! | [`operator`] | what operators do meanwhile |
 //! | [`access`] | access control, in half of the seeds, and those whom it keeps out |
@@ -56,7 +55,6 @@ mod operator;
 mod report;
 mod run;
 mod steady;
-mod stock;
 mod workload;
 mod world;
 
@@ -65,18 +63,18 @@ use std::process::ExitCode;
 
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
+use signpost_chaos::verdict::{Counters, Required};
 use signpost_testkit::random::number_from;
 use signpost_testkit::{harness, needs};
 
-use counters::Counters;
-use report::{Report, SEED, each_in_its_process};
+use self::report::{Report, SEED, each_in_its_process};
 
 const SEEDS: &str = "SIGNPOST_SEEDS";
 /// Where the seeds end that `cargo test` has time for.
 const SHORT_END: u64 = 9;
 
 /// What each seed must have seen, or it proves little.
-const LEAST_OF_EACH: [(&str, u64); 6] = [
+const LEAST_OF_EACH: [Required; 6] = [
     ("operations", 500),
     ("faults", 10),
     ("leader changes", 2),
@@ -87,7 +85,7 @@ const LEAST_OF_EACH: [(&str, u64); 6] = [
 
 /// And all together, if they are as many as usual. Counted from what happened, not from what was
 /// meant to: a paused leader, say, counts when another one led by the time it went on.
-const LEAST_OF_ALL: [(&str, u64); 40] = [
+const LEAST_OF_ALL: [Required; 40] = [
     ("operations", 100_000),
     ("faults", 2_000),
     ("leader changes", 1_000),
@@ -161,21 +159,15 @@ fn seeds() -> Result<(), String> {
     let is_chosen = [SEEDS, access::CHOICE].iter().any(|name| std::env::var(name).is_ok());
     let usual = !is_chosen && needs::is_long();
     let seeds: Vec<u64> = range().collect();
-    let tell = |report: &Report| {
+    let mut reports = each_in_its_process(&seeds, &[], |report| {
         println!("{report}");
         true
-    };
-    let mut reports = each_in_its_process(&seeds, &[], tell);
+    });
     let total = Counters::total(reports.iter().map(|report| &report.counters));
     println!("all {} seeds: {:?}", reports.len(), total.0);
     let mut wrong: Vec<String> = reports.iter().filter_map(fault_of).collect();
     if usual {
-        for (name, least) in LEAST_OF_ALL {
-            let times = total.get(name);
-            if times < least {
-                wrong.push(format!("all together: {name} {times}, expected {least} at least"));
-            }
-        }
+        wrong.extend(total.shortfalls(&LEAST_OF_ALL).iter().map(ToString::to_string));
         let first = reports.swap_remove(0);
         let again = each_in_its_process(&[first.seed], &[], |_| true);
         if again.iter().any(|again| again.fingerprint != first.fingerprint) {
@@ -190,8 +182,8 @@ fn fault_of(report: &Report) -> Option<String> {
     if !report.violations.is_empty() {
         return Some(report.to_string());
     }
-    let little = LEAST_OF_EACH.iter().find(|(name, least)| report.counters.get(name) < *least)?;
-    Some(format!("seed {}: too few {}: {report}", report.seed, little.0))
+    let short = report.counters.shortfalls(&LEAST_OF_EACH);
+    Some(format!("{}: {report}", short.first()?))
 }
 
 /// Each planted bug is found by a checker, within so many seeds. Only a debug build has them.
@@ -214,10 +206,8 @@ fn planted() -> Result<(), String> {
     ];
     for (bug, checkers) in bugs {
         let seeds: Vec<u64> = (1..=200).collect();
-        let by_checker = |report: &Report| {
-            let found = report.violations.iter().find(|one| checkers.contains(&one.check.as_str()));
-            found.cloned()
-        };
+        let counts = |found: &&Violation| checkers.contains(&found.check.as_str());
+        let by_checker = |report: &Report| report.violations.iter().find(counts).cloned();
         // With access control other seeds would find it, and perhaps later.
         let environment = [("SIGNPOST_PLANTED", bug.name()), (access::CHOICE, "open")];
         let reports =

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -34,6 +34,9 @@ pub(crate) const BOOTSTRAPPING: RangeInclusive<NodeId> = 1..=3;
 /// The longest election time: the product's default.
 pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(250);
 
+/// With the first value, a replica that was away for a second is sent a snapshot. With the last one there are hardly any
+/// snapshots, so their syncs cannot hide a sync that is missing elsewhere.
+const SNAPSHOT_EVERY_ENTRIES: [u64; 3] = [15, 60, 1_000];
 const LOG_KEEP_ENTRIES: u64 = 3;
 
 /// The file with the key that encrypts signing secrets. All replicas read it.
@@ -48,21 +51,33 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// What outlives a replica's process.
 pub(crate) struct Node {
     pub(crate) id: NodeId,
-    pub(crate) seed: u64,
+    seed: u64,
     pub(crate) disk: Mutex<SimulatedDisk>,
     pub(crate) sync_latency: RangeInclusive<Duration>,
-    pub(crate) snapshot_every_entries: u64,
+    snapshot_every: u64,
     pub(crate) journal: PathBuf,
     /// Of a replica that joined: who was there then.
-    pub(crate) joins: Option<Vec<NodeId>>,
-    pub(crate) starts: AtomicU64,
+    joins: Option<Vec<NodeId>>,
+    starts: AtomicU64,
     /// Ends the process gracefully.
     pub(crate) stop: Mutex<CancellationToken>,
     /// Only looked at from outside; a process that crashed leaves nothing behind in here.
-    pub(crate) service: Mutex<Weak<NameService>>,
+    service: Mutex<Weak<NameService>>,
 }
 
 impl Node {
+    pub(crate) fn new(id: NodeId, seed: u64, joins: Option<Vec<NodeId>>, dir: &Path) -> Node {
+        // All replicas of a run draw the same here.
+        let mut random = Random::fork(seed, 1);
+        let sync_latency = Duration::ZERO..=Duration::from_millis(*random.pick(&[1, 5, 20]));
+        let snapshot_every = *random.pick(&SNAPSHOT_EVERY_ENTRIES);
+        let disk = SimulatedDisk::new(Random::fork(seed, 500 + id).next());
+        disk.set_sync_latency(Some(sync_latency.clone()));
+        let (disk, journal) = (Mutex::new(disk), dir.join(format!("journal-{id}")));
+        let (starts, stop, service) = Default::default();
+        Node { id, seed, disk, sync_latency, snapshot_every, journal, joins, starts, stop, service }
+    }
+
     pub(crate) fn service(&self) -> Option<Arc<NameService>> {
         lock(&self.service).upgrade()
     }
@@ -83,15 +98,9 @@ impl Node {
         let stop = lock(&self.stop).clone();
         let (assembly, machine) =
             Assembly::new(self.node_config()).map_err(|error| error.to_string())?;
-        let replica = Replica::open(
-            self.raft_config(chance),
-            Arc::new(disk),
-            Arc::new(nic.clone()),
-            Box::new(peers),
-            machine,
-        )
-        .await
-        .map_err(|error| error.to_string())?;
+        let (config, network) = (self.raft_config(chance), Arc::new(nic.clone()));
+        let opened = Replica::open(config, Arc::new(disk), network, Box::new(peers), machine).await;
+        let replica = opened.map_err(|error| error.to_string())?;
         let service = assembly.start_on(&replica);
         service.dial_brokers_over(Arc::new(nic.clone()));
         *lock(&self.service) = Arc::downgrade(&service);
@@ -99,10 +108,8 @@ impl Node {
         let router = http::router(Arc::clone(&service), token);
         let (limits, closing) = (ServeLimits::default(), CancellationToken::new());
         let plain = PortSecurity::Plain;
-        let http = http::serve(clients, plain, router, limits, closing.clone());
-        let http = tokio::spawn(http);
-        let stock = serve_stock(Arc::clone(&service), nic, closing.clone());
-        let stock = tokio::spawn(stock);
+        let http = tokio::spawn(http::serve(clients, plain, router, limits, closing.clone()));
+        let stock = tokio::spawn(serve_stock(Arc::clone(&service), nic, closing.clone()));
         tokio::select! {
             () = stop.cancelled() => {}
             why = replica.failed() => return Err(format!("replica {} stopped: {why}", self.id)),
@@ -132,7 +139,7 @@ impl Node {
             election_timeout_min: Duration::from_millis(150),
             election_timeout_max: ELECTION_MAX,
             heartbeat_interval: Duration::from_millis(50),
-            snapshot_every_entries: self.snapshot_every_entries,
+            snapshot_every_entries: self.snapshot_every,
             log_keep_entries: LOG_KEEP_ENTRIES,
             log_bytes_max: 1 << 30,
             proposals_max: 1_000,

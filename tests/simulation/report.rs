@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde::{Deserialize, Serialize};
 use signpost_chaos::checks::findings::Violation;
-
-use crate::counters::Counters;
+use signpost_chaos::verdict::Counters;
 
 /// The seed that a process runs.
 pub(crate) const SEED: &str = "SIGNPOST_SEED";

@@ -1,6 +1,7 @@
 //! One seed: builds the cluster, lets clients and faults loose on it for 60 virtual seconds, heals it,
 //! cuts the power of all, and judges.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -11,18 +12,19 @@ use signpost_chaos::checks::stock::{self, RemovalBounds};
 use signpost_chaos::checks::{self, Evidence, agreement};
 use signpost_chaos::history::Operation;
 use signpost_chaos::random::Random;
+use signpost_chaos::verdict::Counters;
 use signpost_raft::machine::{NodeId, Term};
+use signpost_testkit::lock;
 
-use crate::access;
 use crate::cluster::Cluster;
-use crate::counters::{Counters, count_calls, count_entries, fingerprint, skips};
+use crate::counters::{count_calls, count_entries, fingerprint, skips};
 use crate::faults::{CLOCKS_QUICK_PERCENT, Faults, Targets};
 use crate::node::ELECTION_MAX;
 use crate::report::Report;
 use crate::steady::Steady;
-use crate::workload::{CLIENTS_HOST, Client, Shared};
+use crate::workload::{CLIENTS_HOST, Shared};
 use crate::world::World;
-use crate::{group, logs};
+use crate::{access, group, logs};
 
 const CLIENTS: u64 = 5;
 
@@ -83,13 +85,10 @@ pub(crate) fn run(seed: u64) -> Report {
 
 struct Running {
     seed: u64,
-    world: World,
-    cluster: Cluster,
-    clients: Shared,
+    targets: Targets,
     faults: Faults,
     convergences: Vec<Convergence>,
     leader: Option<(Term, NodeId)>,
-    counters: Counters,
     steady: Steady,
     /// The longest time that a message takes while all is well.
     latency: Duration,
@@ -108,36 +107,30 @@ impl Running {
         let (members, known) = (cluster.members.clone(), Arc::new(OnceLock::new()));
         let tell = Arc::clone(&known);
         world.boot(CLIENTS_HOST, "clients", |nic| async move {
-            let _ = tell.set(Shared::new(members, nic, access::proof(seed)));
+            let _ = tell.set(Shared::new(seed, members, nic, access::proof(seed)));
             std::future::pending().await
         });
         let ended = world.step();
         let clients = known.get().cloned().ok_or("the clients' host did not start")?;
         for id in 1..=CLIENTS {
-            let client = Client::new(id, seed, clients.clone());
-            world.spawn(CLIENTS_HOST, client.work(WORK));
+            world.spawn(CLIENTS_HOST, clients.client(id).work(WORK));
         }
-        let faults = Faults::new(seed, FIRST_FAULT);
         let wrong = ended.into_iter().map(|(id, how)| format!("replica {id}: {how:?}"));
         Ok(Running {
             seed,
             wrong: wrong.collect(),
-            world,
-            cluster,
-            clients,
-            faults,
+            targets: Targets { world, cluster, clients, counters: Counters::default() },
+            faults: Faults::new(seed, FIRST_FAULT),
             convergences: Vec::new(),
             leader: None,
-            counters: Counters::default(),
             steady: Steady::default(),
             latency: Duration::from_micros(latency_us.1),
             resting: Duration::ZERO,
         })
     }
 
-    fn targets(&mut self) -> (&mut Faults, Targets<'_>) {
-        let Running { world, cluster, clients, faults, counters, .. } = self;
-        (faults, Targets { world, cluster, clients, counters })
+    fn now(&self) -> Duration {
+        self.targets.world.now()
     }
 
     fn drive(&mut self) -> Result<(), String> {
@@ -147,42 +140,35 @@ impl Running {
         // Every other run ends in the midst of its faults, so that connections which a cut has
         // stalled are still there afterwards.
         let calm = if self.seed.is_multiple_of(2) { WORK } else { CALM };
-        while self.world.now() < calm {
-            let (faults, mut targets) = self.targets();
-            faults.step(&mut targets);
+        while self.now() < calm {
+            self.faults.step(&mut self.targets);
             self.step();
         }
-        self.heal();
+        self.faults.heal(&mut self.targets);
         if calm < WORK {
             self.work_until(LAST_POWER_CUT);
-            self.cut_power();
+            self.faults.cut_power(&mut self.targets);
             self.work_until(WORK);
-            self.heal();
+            self.faults.heal(&mut self.targets);
         }
-        self.await_operators()?;
+        if !self.comes_true(OPERATED_WITHIN, Faults::operators_are_done) {
+            return Err("an operator could not complete a change".into());
+        }
         self.rest("after the last fault", CLIENTS + 1);
-        self.cut_power();
-        self.heal();
+        self.faults.cut_power(&mut self.targets);
+        self.faults.heal(&mut self.targets);
         self.rest("after a power cut at rest", CLIENTS + 2);
-        self.await_group()
-    }
-
-    /// Waits until the broker group acknowledges messages, if there is one.
-    fn await_group(&mut self) -> Result<(), String> {
         let count = |faults: &Faults| faults.group.as_ref().map(|group| group.logs().count());
-        let (before, deadline) = (count(&self.faults), self.world.now() + REST_AT_LAST);
-        while before.is_some() && count(&self.faults) == before {
-            if self.world.now() > deadline {
-                return Err("the broker group acknowledges nothing, although all is well".into());
-            }
-            self.step();
+        let before = count(&self.faults);
+        if before.is_some() && !self.comes_true(REST_AT_LAST, |faults| count(faults) != before) {
+            return Err("the broker group acknowledges nothing, although all is well".into());
         }
         Ok(())
     }
 
     /// Has access control set up. Then come those whom it is to keep out.
     fn enforce_access(&mut self) -> Result<(), String> {
-        let mut operator = self.world.spawn(CLIENTS_HOST, access::enforce(self.clients.clone()));
+        let mut operator = self.targets.spawn(access::enforce(self.targets.clients.clone()));
         let enforced = loop {
             if let Some(ended) = (&mut operator).now_or_never() {
                 break ended;
@@ -190,86 +176,72 @@ impl Running {
             self.step();
         };
         enforced.map_err(|panic| panic.to_string())??;
-        self.work_until(self.world.now() + ENFORCED_BEFORE);
-        for intruder in access::intruders(self.seed, &self.clients) {
-            self.world.spawn(CLIENTS_HOST, intruder.work(WORK));
+        self.work_until(self.now() + ENFORCED_BEFORE);
+        for intruder in self.targets.clients.intruders() {
+            self.targets.spawn(intruder.work(WORK));
         }
-        let lasts = WORK.saturating_sub(self.world.now());
-        let broker = access::intrude_as_stock_broker(self.clients.clone(), lasts);
-        self.world.spawn(CLIENTS_HOST, broker);
+        let lasts = WORK.saturating_sub(self.now());
+        let broker = access::intrude_as_stock_broker(self.targets.clients.clone(), lasts);
+        self.targets.spawn(broker);
         Ok(())
     }
 
-    fn heal(&mut self) {
-        let (faults, mut targets) = self.targets();
-        faults.heal(&mut targets);
-    }
-
-    fn cut_power(&mut self) {
-        let (faults, mut targets) = self.targets();
-        faults.cut_power(&mut targets);
-    }
-
     fn work_until(&mut self, until: Duration) {
-        while self.world.now() < until {
+        while self.now() < until {
             self.step();
         }
     }
 
     /// Reading the state of the replicas takes longer than one tick.
     fn is_time_to_look(&self) -> bool {
-        self.world.now().as_millis().is_multiple_of(LOOK_EVERY_MS)
+        self.now().as_millis().is_multiple_of(LOOK_EVERY_MS)
     }
 
-    /// Waits for operators who are changing members or access control.
-    fn await_operators(&mut self) -> Result<(), String> {
-        let deadline = self.world.now() + OPERATED_WITHIN;
-        while !self.faults.operators_are_done() {
-            if self.world.now() > deadline {
-                return Err("an operator could not complete a change".into());
-            }
+    /// Goes on until something holds. Returns whether that was in time.
+    fn comes_true(&mut self, within: Duration, holds: impl Fn(&Faults) -> bool) -> bool {
+        let deadline = self.now() + within;
+        while !holds(&self.faults) && self.now() <= deadline {
             self.step();
         }
-        Ok(())
+        holds(&self.faults)
     }
 
     fn step(&mut self) {
-        for (id, how) in self.world.step() {
+        for (id, how) in self.targets.world.step() {
             tracing::info!(host = id, ?how, "a program ended");
             let unexpected = how.err().filter(|_| !logs::is_excused(id));
             self.wrong.extend(unexpected.map(|why| format!("replica {id} ended: {why}")));
         }
-        let (faults, mut targets) = self.targets();
-        faults.step_members(&mut targets, false);
+        self.faults.replacement.step(&mut self.targets, false);
         if !self.is_time_to_look() {
             return;
         }
-        let (now, leader) = (self.world.now(), self.cluster.leader());
-        let disturbed = self.faults.disturb(now, leader) || self.cluster.brake_holds();
+        let (now, leader) = (self.now(), self.targets.cluster.leader());
+        let disturbed = self.faults.disturb(now, leader) || self.targets.cluster.brake_holds();
         self.steady.look(now, leader, disturbed);
         if self.leader < leader {
             self.leader = leader;
-            self.counters.add("leader changes", 1);
+            self.targets.counters.add("leader changes", 1);
         }
     }
 
     /// Waits until a new registration is acknowledged and all replicas have the same state; `auditor`
     /// then reads everything at each of them.
     fn rest(&mut self, when: &str, auditor: u64) {
-        let begun = self.world.now();
-        let client = Client::new(auditor, self.seed, self.clients.clone());
+        let begun = self.now();
+        let client = self.targets.clients.client(auditor);
         let audit = client.audit(begun + REST_WITHIN, begun + REST_AT_LAST);
-        let (mut audit, mut is_answered) = (self.world.spawn(CLIENTS_HOST, audit), None);
+        let (mut audit, mut is_answered) = (self.targets.spawn(audit), None);
         let deadline = begun + REST_AT_LAST + LAST_CALLS;
         let failed = loop {
             self.step();
             if !self.is_time_to_look() {
                 continue;
             }
-            let now = self.world.now();
-            let replicas = self.cluster.states();
-            let still =
-                now > begun + LAST_CALLS && replicas.len() == self.cluster.members.all().len();
+            let now = self.now();
+            let replicas = self.targets.cluster.states();
+            let still = now > begun + LAST_CALLS
+                && replicas.len() == self.targets.cluster.members.all().len();
             is_answered = is_answered
                 .or_else(|| (&mut audit).now_or_never().map(|ended| ended.unwrap_or(false)));
             match is_answered {
@@ -279,51 +251,51 @@ impl Running {
                 _ => {}
             }
         };
-        let (at, replicas) = (self.world.now(), self.cluster.states());
+        let (at, replicas) = (self.now(), self.targets.cluster.states());
         self.resting += at - begun;
         let failed = failed.map(str::to_owned);
         self.convergences.push(Convergence { when: when.to_owned(), at, failed, replicas });
     }
 
     fn judge(self) -> Report {
-        let journals = match self.cluster.journals() {
+        let Targets { cluster, clients, mut counters, .. } = self.targets;
+        let journals = match cluster.journals() {
             Ok(journals) => journals,
             Err(why) => return Report::failed(self.seed, "run", why),
         };
         let evidence = Evidence {
-            operations: self.clients.recorder.take().0,
+            operations: clients.settings.recorder.take().0,
             journals,
             convergences: self.convergences,
-            lifetimes: self.faults.lifetimes(),
+            lifetimes: lock(&clients.settings.recorder.lifetimes).clone(),
             clocks_quick_percent: CLOCKS_QUICK_PERCENT,
         };
         if let Ok(path) = std::env::var(HISTORY) {
             let lines: Vec<String> = evidence.operations.iter().map(Operation::line).collect();
             std::fs::write(path, lines.join("\n")).expect("the history's file can be written");
         }
-        let judged = checks::all(&evidence);
-        // Here a search that is cut short fails as well: a seed's histories are small.
-        let mut violations = [judged.violations, judged.unknown].concat();
-        violations.extend(self.wrong.into_iter().map(|why| Violation::new("run", why)));
+        let mut results = checks::all(&evidence);
         let refused = REFUSED.max(GRACE_AND_SYNCS + MESSAGES_UNTIL_GONE * self.latency);
-        let (steady, all_stopped) = (self.steady.times(), self.faults.power_cuts);
+        let (steady, all_stopped) = (self.steady.times, self.faults.power_cuts);
         let bounds = RemovalBounds { steady, all_stopped, refused, silent: SILENT };
-        let late = stock::late(&evidence.operations, &evidence.lifetimes, &bounds);
-        violations.extend(checks::told(late.violations));
-        let mut counters = self.counters;
+        let (late, _) = stock::late(&evidence.operations, &evidence.lifetimes, &bounds);
         count_calls(&evidence.operations, &mut counters);
         counters.add("dead brokers looked for in steady times", late.judged);
-        counters.add("silent brokers", self.clients.silences());
+        results.add("dead_brokers", late);
+        counters.add("silent brokers", clients.silences.load(Ordering::Relaxed));
         counters.add("access control enforced", access::is_enforced(self.seed).into());
         counters.add("seconds until rest", self.resting.as_secs());
-        if let (Some(truth), _) = agreement::check(&evidence.journals) {
+        if let Ok(truth) = agreement::check(&evidence.journals) {
             count_entries(&truth, &mut counters);
             counters.add("snapshots installed", skips(&evidence, &truth));
             if let Some(logs) = self.faults.group.as_ref().map(group::BrokerGroup::logs) {
-                violations.extend(checks::told(group::checks::check(&truth, &logs, &mut counters)));
+                results.add("groups", group::checks::check(&truth, &logs, &mut counters));
                 counters.add("messages that a group acknowledged", logs.count());
             }
         }
+        // Here a search that is cut short fails as well: a seed's histories are small.
+        let mut violations = [results.violations, results.unknown].concat();
+        violations.extend(self.wrong.into_iter().map(|why| Violation::new("run", why)));
         Report { seed: self.seed, counters, violations, fingerprint: fingerprint(&evidence) }
     }
 }

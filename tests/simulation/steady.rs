@@ -15,9 +15,7 @@ pub(crate) struct Steady {
     /// The last moment that was not steady.
     disturbed: Duration,
     leader: Option<(Term, NodeId)>,
-    /// When the present leader's steady time began, and how far it has come.
-    present: Option<Range<Duration>>,
-    past: Vec<Range<Duration>>,
+    pub(crate) times: Vec<Range<Duration>>,
 }
 
 impl Steady {
@@ -26,15 +24,11 @@ impl Steady {
         if disturbed || leader.is_none() || leader != self.leader {
             self.disturbed = now;
             self.leader = leader;
-            self.past.extend(self.present.take());
         } else if now >= self.disturbed + RECOVERY {
-            self.present.get_or_insert(now..now).end = now;
+            match self.times.last_mut() {
+                Some(present) if present.start > self.disturbed => present.end = now,
+                _ => self.times.push(now..now),
+            }
         }
-    }
-
-    /// All of them.
-    pub(crate) fn times(mut self) -> Vec<Range<Duration>> {
-        self.past.extend(self.present.take());
-        self.past
     }
 }

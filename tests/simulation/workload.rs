@@ -6,26 +6,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use signpost_chaos::access::proofs::ClientProof;
-use signpost_chaos::history::{Answer, Call, Read, ReadTarget};
+use signpost_chaos::history::Call;
 use signpost_chaos::random::Random;
 use signpost_chaos::workload::mix::{CallKind, Mix, ReadKind, SharedNames};
+use signpost_chaos::workload::names::Names;
 use signpost_chaos::workload::recorder::Recorder;
-use signpost_chaos::workload::session::{ClientIdentity, ClientSession};
-use signpost_local::http::Caller;
-use signpost_namesrv::routes::command::{BrokerKey, Register, RouteCommand};
-use signpost_raft::machine::NodeId;
+use signpost_chaos::workload::session::{ClientSession, PATIENCE};
+use signpost_chaos::workload::settings::{ClientSettings, ReplicaDialer};
+use signpost_namesrv::routes::command::{Register, RouteCommand};
 use tokio::time::sleep;
 
 use crate::cluster::Members;
-use crate::network::http_address;
+use crate::network::{http_address, remoting_address};
 use crate::world::net::HostId;
 use crate::world::stream::Nic;
 
 /// All clients, and the operators, live on one host. Its clock is the world's.
 pub(crate) const CLIENTS_HOST: HostId = 200;
-
-/// How long a replica may take to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The longest pause between two calls. Each run has one of these for all its clients.
 const PAUSES_MS: [u64; 3] = [60, 150, 300];
@@ -36,7 +33,6 @@ const INTRUDER_PAUSE_MS: u64 = 2_000;
 /// All clients use the same topics and keys, so that they conflict.
 const TOPICS: [&str; 5] = ["topic-a", "topic-b", "topic-c", "topic-d", "topic-e"];
 const KEYS: [&str; 3] = ["key-a", "key-b", "key-c"];
-const NAMESPACE: &str = "simulation";
 pub(crate) const CLUSTER: &str = "C";
 
 /// Short, so that leases end during a run though each change of leadership prolongs them.
@@ -46,9 +42,6 @@ const LEASE_TTL: Duration = Duration::from_millis(600);
 /// carries at once, and heartbeats could wait behind them.
 const MANY_TOPICS: u64 = 8_000;
 const MANY_PER_MILLE: [u64; 4] = [0, 0, 0, 40];
-
-/// Between two looks at the list of brokers.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a broker is silent at times, while its client goes on.
 const SILENCE: Duration = Duration::from_millis(2_500);
@@ -81,142 +74,93 @@ const MIX: Mix = Mix {
 pub(crate) struct Shared {
     pub(crate) members: Members,
     pub(crate) nic: Nic,
-    pub(crate) recorder: Recorder,
-    /// What they show with their calls.
-    pub(crate) proof: ClientProof,
-    silences: Arc<AtomicU64>,
+    pub(crate) settings: ClientSettings,
+    /// How often a broker fell silent.
+    pub(crate) silences: Arc<AtomicU64>,
+    seed: u64,
 }
 
 impl Shared {
-    pub(crate) fn new(members: Members, nic: Nic, proof: ClientProof) -> Shared {
-        let (recorder, silences) = (Recorder::new(usize::MAX), Arc::default());
-        Shared { members, nic, recorder, proof, silences }
+    pub(crate) fn new(seed: u64, members: Members, nic: Nic, proof: ClientProof) -> Shared {
+        let [prefix, cluster, namespace] = ["broker", CLUSTER, "simulation"].map(str::to_owned);
+        let settings = ClientSettings {
+            http: members.at(http_address),
+            remoting: members.at(remoting_address),
+            dialer: ReplicaDialer { dial: Arc::new(nic.clone()), token: None },
+            recorder: Recorder::new(usize::MAX),
+            names: Names { prefix, cluster, namespace },
+            proof,
+            lease_ttl: LEASE_TTL,
+            incarnation: 1,
+        };
+        Shared { members, nic, settings, silences: Arc::default(), seed }
     }
 
-    /// How often a broker fell silent.
-    pub(crate) fn silences(&self) -> u64 {
-        self.silences.load(Ordering::Relaxed)
+    pub(crate) fn client(&self, id: u64) -> Client {
+        Client {
+            session: ClientSession::new(id, self.seed, &self.settings),
+            silences: Arc::clone(&self.silences),
+            pause_ms: *Random::fork(self.seed, 6).pick(&PAUSES_MS),
+            many_per_mille: *Random::fork(self.seed, 7).pick(&MANY_PER_MILLE),
+        }
+    }
+
+    /// Clients that do the same as the others, but may not.
+    pub(crate) fn intruders(&self) -> impl Iterator<Item = Client> {
+        ClientSession::intruders(self.seed, &self.settings).map(|session| {
+            let silences = Arc::clone(&self.silences);
+            Client { session, silences, pause_ms: INTRUDER_PAUSE_MS, many_per_mille: 0 }
+        })
     }
 }
 
-/// One client.
+fn names() -> SharedNames {
+    SharedNames { topics: TOPICS.map(str::to_owned).into(), keys: KEYS.map(str::to_owned).into() }
+}
+
 pub(crate) struct Client {
-    session: ClientSession<Nic>,
-    shared: Shared,
-    replica: NodeId,
-    silent_until: Duration,
+    pub(crate) session: ClientSession,
+    silences: Arc<AtomicU64>,
     /// The longest pause between two calls.
     pause_ms: u64,
     /// How many of a thousand registrations have many topics.
     many_per_mille: u64,
-    names: SharedNames,
 }
 
 impl Client {
-    pub(crate) fn new(id: u64, seed: u64, shared: Shared) -> Client {
-        let identity = ClientIdentity {
-            id,
-            broker: BrokerKey { cluster: CLUSTER.into(), name: format!("broker-{id}"), id: 0 },
-            lease_ttl: LEASE_TTL,
-            namespace: NAMESPACE.to_owned(),
-            proof: shared.proof,
-        };
-        let (caller, recorder) = (Caller::new(shared.nic.clone()), shared.recorder.clone());
-        let random = Random::fork(seed, 100 + id);
-        Client {
-            session: ClientSession::new(identity, caller, recorder, random, 1),
-            shared,
-            replica: 1,
-            silent_until: Duration::ZERO,
-            pause_ms: *Random::fork(seed, 6).pick(&PAUSES_MS),
-            many_per_mille: *Random::fork(seed, 7).pick(&MANY_PER_MILLE),
-            names: SharedNames {
-                topics: TOPICS.map(str::to_owned).to_vec(),
-                keys: KEYS.map(str::to_owned).to_vec(),
-            },
-        }
-    }
-
-    /// A client that does the same as the others, but may not, because of what it shows.
-    pub(crate) fn intruder(id: u64, proof: ClientProof, seed: u64, shared: &Shared) -> Client {
-        let client = Client::new(id, seed, Shared { proof, ..shared.clone() });
-        Client { pause_ms: INTRUDER_PAUSE_MS, many_per_mille: 0, ..client }
-    }
-
     /// Works until this virtual time.
     pub(crate) async fn work(mut self, until: Duration) {
-        while self.shared.recorder.now() < until {
+        let (names, ClientSettings { http, recorder, .. }) =
+            (names(), self.session.settings.clone());
+        let (mut replica, mut silent_until) = ((1, http_address(1)), Duration::ZERO);
+        while recorder.now() < until {
             if self.session.random.percent(60) {
-                self.choose_replica();
+                replica = self.session.random.pick(&http()).clone();
             }
-            let call = self.choose();
-            self.call(call, PATIENCE).await;
+            let now = recorder.now();
+            let call = self.session.choose_retry(now < silent_until).unwrap_or_else(|| {
+                if self.session.random.percent(1) {
+                    silent_until = now + SILENCE;
+                    self.silences.fetch_add(1, Ordering::Relaxed);
+                }
+                let mut call = self.session.choose(&MIX, &names, now < silent_until);
+                if let Call::Write(RouteCommand::Register(register)) = &mut call {
+                    self.enlarge_at_times(register);
+                }
+                call
+            });
+            self.session.call(&replica, call, PATIENCE).await;
             sleep(self.session.random.millis(0, self.pause_ms)).await;
         }
-    }
-
-    fn choose_replica(&mut self) {
-        self.replica = *self.session.random.pick(&self.shared.members.all());
     }
 
     /// Sends a new registration until it is acknowledged, then reads everything at every replica; returns
     /// whether it got both done by these virtual times.
     pub(crate) async fn audit(mut self, registered_by: Duration, read_by: Duration) -> bool {
-        let mut register = self.session.register(&self.names.topics, false);
+        let mut register = self.session.register(&names().topics, false);
         self.enlarge_at_times(&mut register);
-        let mut failures = 0;
-        loop {
-            if self.shared.recorder.now() >= registered_by {
-                return false;
-            }
-            self.choose_replica();
-            // Each try is the same write, which the name service does once.
-            let call = Call::Write(RouteCommand::Register(register.clone()));
-            // A replica that has nobody to ask is left soon, and slow ones get more time after that.
-            let patience = Duration::from_millis(300 * (failures + 1).min(3));
-            if self.call(call, patience).await.is_some() {
-                break;
-            }
-            failures += 1;
-            sleep(Duration::from_millis(10 * failures.min(10))).await;
-        }
-        for replica in self.shared.members.all() {
-            self.replica = replica;
-            for read in self.session.final_reads(&self.names) {
-                // A connection that a partition has stalled must be found out first.
-                while self.call(read.clone(), PATIENCE).await.is_none() {
-                    if self.shared.recorder.now() >= read_by {
-                        return false;
-                    }
-                }
-            }
-        }
-        true
-    }
-
-    /// Reads the list of brokers again and again until this virtual time.
-    pub(crate) async fn watch_brokers(mut self, until: Duration) {
-        while self.shared.recorder.now() < until {
-            self.choose_replica();
-            self.call(Call::Read(Read::linearizable(ReadTarget::Brokers)), PATIENCE).await;
-            sleep(LOOK_INTERVAL).await;
-        }
-    }
-
-    fn choose(&mut self) -> Call {
-        let now = self.shared.recorder.now();
-        if let Some(retry) = self.session.choose_retry(now < self.silent_until) {
-            return retry;
-        }
-        if self.session.random.percent(1) {
-            self.silent_until = now + SILENCE;
-            self.shared.silences.fetch_add(1, Ordering::Relaxed);
-        }
-        let mut call = self.session.choose(&MIX, &self.names, now < self.silent_until);
-        if let Call::Write(RouteCommand::Register(register)) = &mut call {
-            self.enlarge_at_times(register);
-        }
-        call
+        self.session.insist(RouteCommand::Register(register), backoff, registered_by).await
+            && self.session.audit(&names(), Duration::ZERO, read_by).await
     }
 
     /// Adds many topics to a few of the registrations.
@@ -228,8 +172,9 @@ impl Client {
             register.topics = own.chain(many.map(|topic| (topic, &queues))).collect();
         }
     }
+}
 
-    async fn call(&mut self, call: Call, patience: Duration) -> Option<Answer> {
-        self.session.call(self.replica, http_address(self.replica), call, patience).await
-    }
+/// A replica that has nobody to ask is left soon, and slow ones get more time after that.
+fn backoff(attempt: u32, _: &mut Random) -> (Duration, Duration) {
+    (Duration::from_millis(300) * attempt.min(3), Duration::from_millis(10) * attempt.min(10))
 }

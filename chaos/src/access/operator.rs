@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use hyper::Method;
 use ring::digest::{SHA256, digest};
-use serde::Serialize;
 use serde_json::json;
 use signpost_client::types::{
     AccessMode, AccessRole, NewProof, PutAccessMode, PutCredential, SigningKey,
 };
-use signpost_local::http::{Caller, Connect, Request};
+use signpost_local::http::{Caller, Request};
 use tokio::time::{Instant, sleep};
 
 use super::proofs::{BROKERS, FORMER_OPERATOR, OPERATORS, OTHER_BROKER, token_of};
+use crate::workload::settings::{Replica, ReplicaDialer};
 
 /// How long a replica may take to answer.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -21,18 +21,16 @@ const AGAIN: Duration = Duration::from_millis(50);
 
 /// An operator of a cluster. Each call is made at one replica after the other until it succeeds. All calls may
 /// be repeated.
-pub struct AccessOperator<C, R> {
-    caller: Caller<C>,
+pub struct AccessOperator<R> {
+    caller: Caller<ReplicaDialer>,
     /// Where the replicas serve HTTP now.
     replicas: R,
-    admin_token: String,
 }
 
-impl<C: Connect, R: Fn() -> Vec<String>> AccessOperator<C, R> {
-    /// An operator who shows this token.
-    pub fn new(connect: C, replicas: R, admin_token: &str) -> AccessOperator<C, R> {
-        let (caller, admin_token) = (Caller::new(connect), admin_token.to_owned());
-        AccessOperator { caller, replicas, admin_token }
+impl<R: Fn() -> Vec<Replica>> AccessOperator<R> {
+    /// An operator who shows the token of this dialer.
+    pub fn new(dialer: &ReplicaDialer, replicas: R) -> AccessOperator<R> {
+        AccessOperator { caller: dialer.caller(), replicas }
     }
 
     /// Creates the credentials of a run whose brokers belong to these RocketMQ clusters, and has access control enforced.
@@ -45,9 +43,8 @@ impl<C: Connect, R: Fn() -> Vec<String>> AccessOperator<C, R> {
     pub(crate) async fn wait_for_all_replicas(&mut self, within: Duration) -> Result<(), String> {
         let deadline = Instant::now() + within;
         // This read is linearizable.
-        let read = Request::new(Method::GET, "/v1/brokers", None);
-        let read = Request { token: Some(self.admin_token.clone()), ..read };
-        for replica in (self.replicas)() {
+        let read = Request::get("/v1/brokers");
+        for (_, replica) in (self.replicas)() {
             while let Err(why) = self.ask(replica.clone(), &read).await {
                 if Instant::now() >= deadline {
                     return Err(format!("{replica}: {why}"));
@@ -66,7 +63,6 @@ impl<C: Connect, R: Fn() -> Vec<String>> AccessOperator<C, R> {
     async fn insist(&mut self, requests: Vec<Request>, within: Duration) -> Result<(), String> {
         let deadline = Instant::now() + within;
         for request in requests {
-            let request = Request { token: Some(self.admin_token.clone()), ..request };
             while let Err(why) = self.ask_all(&request).await {
                 if Instant::now() >= deadline {
                     return Err(format!("{} {}: {why}", request.method, request.path));
@@ -80,7 +76,7 @@ impl<C: Connect, R: Fn() -> Vec<String>> AccessOperator<C, R> {
     /// Asks one replica after the other until one has done it.
     async fn ask_all(&mut self, request: &Request) -> Result<(), String> {
         let mut failure = "there is no replica".to_owned();
-        for replica in (self.replicas)() {
+        for (_, replica) in (self.replicas)() {
             match self.ask(replica, request).await {
                 Ok(()) => return Ok(()),
                 Err(why) => failure = why,
@@ -105,7 +101,8 @@ fn requests_to_enforce(clusters: &[&str]) -> Vec<Request> {
         (OTHER_BROKER, AccessRole::Broker, other_broker),
         (FORMER_OPERATOR, AccessRole::Admin, Vec::new()),
     ] {
-        requests.push(with_body(Method::PUT, path_of(name), &PutCredential { role, brokers }));
+        let credential = json!(PutCredential { role, brokers });
+        requests.push(Request::new(Method::PUT, path_of(name), Some(credential)));
         requests.push(request_for_proof(name, &NewProof::TokenSha256(sha256(&token_of(name)))));
     }
     let key = SigningKey { access_key: BROKERS.into(), secret_key: token_of(BROKERS).into() };
@@ -117,21 +114,17 @@ fn requests_to_enforce(clusters: &[&str]) -> Vec<Request> {
 }
 
 fn request_for_proof(credential: &str, proof: &NewProof) -> Request {
-    with_body(Method::POST, format!("{}/proofs", path_of(credential)), proof)
+    Request::new(Method::POST, format!("{}/proofs", path_of(credential)), Some(json!(proof)))
 }
 
 /// Some calls would be refused in any case, so the change is forced.
 fn request_for_mode(mode: AccessMode) -> Request {
     let change = PutAccessMode { mode, force: true, ..PutAccessMode::default() };
-    with_body(Method::PUT, "/v1/access/mode".to_owned(), &change)
+    Request::new(Method::PUT, "/v1/access/mode", Some(json!(change)))
 }
 
 fn path_of(credential: &str) -> String {
     format!("/v1/access/credentials/{credential}")
-}
-
-fn with_body(method: Method, path: String, body: &impl Serialize) -> Request {
-    Request::new(method, path, Some(json!(body)))
 }
 
 /// The SHA-256 of a text, in hexadecimal digits.

@@ -11,19 +11,7 @@ use signpost_raft::codec;
 use signpost_raft::machine::{Index, NodeId};
 use signpost_raft::store::journal::JournalRecord;
 
-use super::findings::Violation;
 use super::truth::Truth;
-
-const CHECK: &str = "agreement";
-
-/// The true sequence; None when there is none.
-#[must_use]
-pub fn check(journals: &BTreeMap<NodeId, Vec<JournalRecord>>) -> (Option<Truth>, Vec<Violation>) {
-    match union(journals).and_then(|union| replay(&union)) {
-        Ok(truth) => (Some(truth), Vec::new()),
-        Err(text) => (None, vec![Violation::new(CHECK, text)]),
-    }
-}
 
 /// Each applied command with the first replica that recorded it.
 type Union<'a> = BTreeMap<Index, (NodeId, &'a JournalRecord)>;
@@ -38,8 +26,8 @@ pub fn union(journals: &BTreeMap<NodeId, Vec<JournalRecord>>) -> Result<Union<'_
                 return Err(format!(
                     "at index {} replica {first} applied {}, and replica {node} {}",
                     record.index,
-                    told(known),
-                    told(record)
+                    describe(known),
+                    describe(record)
                 ));
             }
         }
@@ -47,25 +35,26 @@ pub fn union(journals: &BTreeMap<NodeId, Vec<JournalRecord>>) -> Result<Union<'_
     Ok(union)
 }
 
-fn replay(union: &Union<'_>) -> Result<Truth, String> {
+/// The true sequence, or why there is none.
+pub fn check(journals: &BTreeMap<NodeId, Vec<JournalRecord>>) -> Result<Truth, String> {
     let mut truth = Truth::default();
-    for (index, (node, record)) in union {
+    for (index, (node, record)) in union(journals)? {
         let unreadable = |error| format!("replica {node}'s record {index} is unreadable: {error}");
         let command: RouteCommand = codec::decode(&record.command).map_err(unreadable)?;
         let recorded: RouteOutcome = codec::decode(&record.outcome).map_err(unreadable)?;
-        let (outcome, digest) = truth.apply(*index, command);
+        let (outcome, digest) = truth.apply(index, command);
         if outcome != recorded || digest != record.digest {
             return Err(format!(
                 "at index {index} the replay gives {outcome:?} and digest {digest:032x}, replica \
                  {node} recorded {}",
-                told(record)
+                describe(record)
             ));
         }
     }
     Ok(truth)
 }
 
-fn told(record: &JournalRecord) -> String {
+fn describe(record: &JournalRecord) -> String {
     let command = codec::decode::<RouteCommand>(&record.command);
     let outcome = codec::decode::<RouteOutcome>(&record.outcome);
     format!("{command:?} -> {outcome:?}, digest {:032x}", record.digest)

@@ -5,15 +5,12 @@ use serde_json::{Value, json};
 use signpost_namesrv::routes::RouteTables;
 use signpost_namesrv::routes::command::{RouteCommand, RouteOutcome};
 
-use super::findings::Violation;
 use super::truth::Truth;
 use crate::history::{Answer, Operation, ReadTarget, is_same_write};
 
-const CHECK: &str = "answers";
-
 /// Every answer, against the tables at its index.
 #[must_use]
-pub fn check(truth: &Truth, operations: &[Operation]) -> Vec<Violation> {
+pub fn check(truth: &Truth, operations: &[Operation]) -> Vec<String> {
     let answered = operations.iter().filter_map(|one| Some((one.index()?, (one, one.answer()?))));
     let mut violations = Vec::new();
     truth.at_each(answered, |tables, (operation, answer)| {
@@ -23,7 +20,7 @@ pub fn check(truth: &Truth, operations: &[Operation]) -> Vec<Violation> {
             (None, None) => Ok(()),
         };
         if let Err(why) = judged {
-            violations.push(Violation::new(CHECK, format!("{why}:\n    {}", operation.line())));
+            violations.push(format!("{why}:\n    {}", operation.line()));
         }
     });
     violations
@@ -48,14 +45,13 @@ fn write(
     }
     // A retry: the log already had this write, and the registration that it made is still alive.
     if let RouteCommand::Register(register) = command {
-        let live = tables.registration(&register.key);
-        return match live {
+        return match tables.registration(&register.key) {
             Some(live)
-                if Some(live.claim) == register.claim && Some(live.epoch) == answer.epoch =>
+                if (register.claim, answer.epoch) == (Some(live.claim), Some(live.epoch)) =>
             {
                 Ok(())
             }
-            _ => Err(format!("neither in the log at its index nor alive there: {live:?}")),
+            live => Err(format!("neither in the log at its index nor alive there: {live:?}")),
         };
     }
     Err("not in the log at its index".into())
@@ -65,11 +61,8 @@ fn read(tables: &RouteTables, what: &ReadTarget, answer: &Answer) -> Result<(), 
     match what {
         ReadTarget::Route(topic) => route(tables, topic, answer),
         ReadTarget::Routes(topics) => {
-            let part = |topic: &String| {
-                let route = tables.route(topic, false);
-                let json = route.map_or_else(|| "null".into(), |route| text(&route));
-                format!("{}:{json}", text(topic))
-            };
+            let part =
+                |topic: &String| format!("{}:{}", text(topic), text(&tables.route(topic, false)));
             let parts: Vec<String> = topics.iter().map(part).collect();
             same(&format!("{{\"routes\":{{{}}}}}", parts.join(",")), answer)
         }
@@ -105,14 +98,8 @@ fn route(tables: &RouteTables, topic: &str, answer: &Answer) -> Result<(), Strin
 
 fn brokers(tables: &RouteTables, answer: &Answer) -> Result<(), String> {
     let told = serde_json::from_slice::<Value>(&answer.body).map_err(|error| error.to_string())?;
-    let told: Vec<Value> = told["brokers"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|broker| {
-            json!([broker["name"], broker["epoch"], broker["incarnation"], broker["seq"]])
-        })
-        .collect();
+    let fields = |one: &Value| json!([one["name"], one["epoch"], one["incarnation"], one["seq"]]);
+    let told: Vec<Value> = told["brokers"].as_array().into_iter().flatten().map(fields).collect();
     let live = tables
         .registrations()
         .map(|live| json!([live.key.name, live.epoch, live.claim.incarnation, live.claim.seq]));

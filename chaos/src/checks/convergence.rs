@@ -5,10 +5,6 @@ use std::time::Duration;
 
 use signpost_raft::machine::{Index, NodeId};
 
-use super::findings::Violation;
-
-const CHECK: &str = "convergence";
-
 /// The state of the replicas after faults had ended.
 #[derive(Debug, Clone)]
 pub struct Convergence {
@@ -38,17 +34,14 @@ pub struct ReplicaState {
 /// Whether all have the same leader, index and tables.
 #[must_use]
 pub fn is_uniform(replicas: &[ReplicaState]) -> bool {
-    let Some((first, others)) = replicas.split_first() else { return false };
-    first.leader.is_some()
-        && others.iter().all(|other| {
-            (other.leader, other.applied, other.digest)
-                == (first.leader, first.applied, first.digest)
-        })
+    let state = |replica: &ReplicaState| (replica.leader, replica.applied, replica.digest);
+    let Some(first) = replicas.first() else { return false };
+    first.leader.is_some() && replicas.iter().all(|other| state(other) == state(first))
 }
 
 /// Judges each time that the replicas had to converge.
 #[must_use]
-pub fn check(convergences: &[Convergence]) -> Vec<Violation> {
+pub fn check(convergences: &[Convergence]) -> Vec<String> {
     let failed = convergences.iter().filter_map(|rest| {
         let Convergence { when, failed, replicas, .. } = rest;
         let why = match failed {
@@ -56,7 +49,7 @@ pub fn check(convergences: &[Convergence]) -> Vec<Violation> {
             None if is_uniform(replicas) => return None,
             None => "the replicas differ",
         };
-        Some(Violation::new(CHECK, format!("{when}: {why}: {replicas:?}")))
+        Some(format!("{when}: {why}: {replicas:?}"))
     });
     failed.collect()
 }

@@ -5,41 +5,24 @@
 //! (An acknowledged write that another one displaced from its index is found by `agreement` or
 //! `answers`.)
 
-use super::convergence::Convergence;
-use super::findings::Violation;
+use super::convergence::{Convergence, ReplicaState};
 use super::truth::Truth;
 use crate::history::Operation;
 
-const CHECK: &str = "durability";
-
 /// Each replica at each moment of rest, against the replay and what had been acknowledged.
 #[must_use]
-pub fn check(
-    truth: &Truth,
-    operations: &[Operation],
-    convergences: &[Convergence],
-) -> Vec<Violation> {
+pub fn check(truth: &Truth, operations: &[Operation], convergences: &[Convergence]) -> Vec<String> {
     let mut violations = Vec::new();
-    for rest in convergences {
-        let before = operations.iter().filter(|operation| operation.ended <= rest.at);
-        let acknowledged = before.filter(|operation| operation.write().is_some());
-        let highest = acknowledged
-            .filter_map(|one| Some((one.index()?, one)))
-            .max_by_key(|(index, _)| *index);
-        for replica in &rest.replicas {
-            // While rest was not reached it may be on its way; that is `convergence`'s to judge.
-            if let Some((index, operation)) = highest
-                && replica.applied < index
-                && rest.failed.is_none()
-            {
-                let text = format!(
-                    "{}: replica {} has applied {} only, and this was acknowledged:\n    {}",
-                    rest.when,
-                    replica.node,
-                    replica.applied,
-                    operation.line()
-                );
-                violations.push(Violation::new(CHECK, text));
+    // While rest was not reached a write may be on its way; that is `convergence`'s to judge.
+    for Convergence { when, at, replicas, .. } in
+        convergences.iter().filter(|one| one.failed.is_none())
+    {
+        let written = operations.iter().filter(|one| one.ended <= *at && one.write().is_some());
+        let Some(highest) = written.max_by_key(|one| one.index()) else { continue };
+        for ReplicaState { node, applied, .. } in replicas {
+            if highest.index().is_some_and(|index| *applied < index) {
+                violations.push(format!(
+"{when}: replica {node} has applied {applied} only, and this was acknowledged:\n    {}", highest.line()));
             }
         }
     }
@@ -49,12 +32,11 @@ pub fn check(
     truth.at_each(replicas, |tables, (rest, replica)| {
         let digest = tables.digest();
         if replica.digest != digest {
-            let text = format!(
+            violations.push(format!(
                 "{}: replica {} at index {} holds tables of digest {:032x}, the replay's is \
                  {digest:032x}",
                 rest.when, replica.node, replica.applied, replica.digest
-            );
-            violations.push(Violation::new(CHECK, text));
+            ));
         }
     });
     violations

@@ -28,7 +28,7 @@ impl Violation {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Judged {
     /// What did not hold.
-    pub violations: Vec<Violation>,
+    pub violations: Vec<String>,
     /// How often there was something to judge.
     pub judged: u64,
 }
@@ -46,9 +46,13 @@ pub struct CheckResults {
 
 impl CheckResults {
     /// Adds what a check has found, and how often it had something to judge.
-    pub(crate) fn add(&mut self, check: &'static str, found: Judged) {
-        self.judged.insert(check, found.judged);
-        self.violations.extend(told(found.violations));
+    pub fn add(&mut self, check: &'static str, Judged { mut violations, judged }: Judged) {
+        self.judged.insert(check, judged);
+        if violations.len() > TOLD_MAX {
+            let more = violations.drain(TOLD_MAX..).count();
+            violations.push(format!("{more} more of this kind"));
+        }
+        self.violations.extend(violations.into_iter().map(|text| Violation::new(check, text)));
     }
 
     /// Notes why a check cannot be trusted to have held.
@@ -60,15 +64,4 @@ impl CheckResults {
     pub(crate) fn is_idle(&self, check: &str) -> bool {
         self.judged.get(check).is_none_or(|count| *count == 0)
     }
-}
-
-/// Keeps as many violations of one kind as are reported, and counts the others.
-#[must_use]
-pub fn told(mut found: Vec<Violation>) -> Vec<Violation> {
-    if found.len() > TOLD_MAX {
-        let (check, more) = (found[0].check.clone(), found.len() - TOLD_MAX);
-        found.truncate(TOLD_MAX);
-        found.push(Violation { check, text: format!("{more} more of this kind") });
-    }
-    found
 }

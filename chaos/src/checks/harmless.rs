@@ -3,13 +3,11 @@
 
 use std::time::Duration;
 
-use super::findings::{Judged, Violation};
+use super::findings::Judged;
 use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
 use crate::history::{Call, Operation, Read, ReadTarget};
 use crate::roles::RoleChange;
-
-const CHECK: &str = "calm";
 
 /// How long it may take until the next write goes through, on a busy machine.
 const GAP_MAX: Duration = Duration::from_secs(2);
@@ -49,8 +47,7 @@ pub fn check(
         }
         found.judged += 1;
         let mut complain = |what: String| {
-            let text = format!("{} from {from:?} until {until:?}: {what}", record.kind);
-            found.violations.push(Violation::new(CHECK, text));
+            found.violations.push(format!("{} from {from:?} until {until:?}: {what}", record.kind));
         };
         // The term must have begun during the fault; a slow replica may report an older one late.
         let known =

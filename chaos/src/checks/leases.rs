@@ -15,13 +15,9 @@ use signpost_client::types::BrokerList;
 use signpost_namesrv::routes::command::{BrokerKey, ExpiryCause, RouteCommand, RouteOutcome};
 use signpost_raft::machine::Index;
 
-use super::findings::{Judged, Violation};
-use super::moments::Moments;
+use super::findings::Judged;
 use super::truth::Truth;
 use crate::history::{Call, Operation, Outcome, ReadTarget};
-
-const EARLY: &str = "leases";
-const LATE: &str = "late";
 
 /// When a silent broker must be gone.
 #[derive(Debug, Clone)]
@@ -45,16 +41,12 @@ pub(super) type LeaseRenewals<'a> = BTreeMap<&'a BrokerKey, Vec<LeaseRenewal<'a>
 /// Claim 7. With a [`Truth`] the log's expiries are judged, too. A leader's clock may be too quick by so
 /// many percent: its leases are that much shorter.
 #[must_use]
-pub fn early(
-    operations: &[Operation],
-    truth: Option<&Truth>,
-    quick_percent: u32,
-) -> Vec<Violation> {
+pub fn early(operations: &[Operation], truth: Option<&Truth>, quick_percent: u32) -> Vec<String> {
     let renewals = renewals(operations, quick_percent);
     let mut violations =
         truth.map(|truth| expired(truth, operations, &renewals)).unwrap_or_default();
     let may_have_left = may_have_left(operations);
-    violations.extend(missing(EARLY, operations, &renewals, |key, renewal, read| {
+    violations.extend(missing(operations, &renewals, |key, renewal, read| {
         renewal.epoch.is_some() && may_have_left.get(key).is_none_or(|since| read.ended < *since)
     }));
     violations
@@ -62,11 +54,10 @@ pub fn early(
 
 /// Lists that lack a broker, although it had a lease until after the read, and was `expected` with that.
 pub(super) fn missing(
-    check: &str,
     operations: &[Operation],
     renewals: &LeaseRenewals<'_>,
     expected: impl Fn(&BrokerKey, &LeaseRenewal<'_>, &Operation) -> bool,
-) -> Vec<Violation> {
+) -> Vec<String> {
     let mut violations = Vec::new();
     for (read, list) in lists(operations) {
         for (key, renewals) in renewals {
@@ -74,7 +65,7 @@ pub(super) fn missing(
                 && let Some(renewal) = held(renewals, read.began, read.ended)
                 && expected(key, renewal, read)
             {
-                violations.push(told(check, "it is missing", renewal, read));
+                violations.push(ended_early("it is missing", renewal, read));
             }
         }
     }
@@ -135,12 +126,11 @@ pub fn late(operations: &[Operation], lateness: &ExpiryBounds) -> Judged {
             }
             if list.brokers.iter().any(|entry| is_of(key, entry)) {
                 let (cluster, name, id) = (&key.cluster, &key.name, key.id);
-                let text = format!(
+                late.violations.push(format!(
                     "{cluster}/{name}/{id} was silent since {silent_since:?}, should have gone by \
                      {gone_by:?}, and is listed:\n    {}",
                     read.line()
-                );
-                late.violations.push(Violation::new(LATE, text));
+                ));
             }
         }
     }
@@ -212,11 +202,7 @@ fn may_have_left(operations: &[Operation]) -> BTreeMap<&BrokerKey, Duration> {
 }
 
 /// Expiries that a client saw applied while the lease was still valid.
-fn expired(
-    truth: &Truth,
-    operations: &[Operation],
-    renewals: &LeaseRenewals<'_>,
-) -> Vec<Violation> {
+fn expired(truth: &Truth, operations: &[Operation], renewals: &LeaseRenewals<'_>) -> Vec<String> {
     let moments = Moments::new(operations);
     let mut violations = Vec::new();
     for (index, entry) in truth.entries() {
@@ -231,7 +217,7 @@ fn expired(
             && seen.ended < renewal.until
         {
             let what = format!("it expired at index {index}, seen by");
-            violations.push(told(EARLY, &what, renewal, seen));
+            violations.push(ended_early(&what, renewal, seen));
         }
     }
     violations
@@ -260,17 +246,60 @@ pub(super) fn is_of(key: &BrokerKey, entry: &signpost_client::types::BrokerEntry
     (&entry.cluster, &entry.name, entry.id) == (&key.cluster, &key.name, key.id)
 }
 
-pub(super) fn told(
-    check: &str,
-    what: &str,
-    renewal: &LeaseRenewal<'_>,
-    seen: &Operation,
-) -> Violation {
-    let text = format!(
+pub(super) fn ended_early(what: &str, renewal: &LeaseRenewal<'_>, seen: &Operation) -> String {
+    format!(
         "a lease that holds until {:?} ended early: {what}\n    {}\n    {}",
         renewal.until,
         renewal.operation.line(),
         seen.line()
-    );
-    Violation::new(check, text)
+    )
+}
+
+/// Between which moments each index was applied.
+pub(super) struct Moments<'a> {
+    /// By index: the latest beginning of a linearizable read that saw no higher one.
+    not_yet: BTreeMap<Index, Duration>,
+    /// By index: the call that saw it, or a higher one, and ended first.
+    seen: BTreeMap<Index, &'a Operation>,
+}
+
+impl<'a> Moments<'a> {
+    pub(super) fn new(operations: &'a [Operation]) -> Moments<'a> {
+        let mut not_yet: BTreeMap<Index, Duration> = BTreeMap::new();
+        let mut seen: BTreeMap<Index, &Operation> = BTreeMap::new();
+        for operation in operations {
+            let Some(index) = operation.index() else { continue };
+            if operation.is_linearizable_read() {
+                let latest = not_yet.entry(index).or_default();
+                *latest = operation.began.max(*latest);
+            }
+            let first = seen.entry(index).or_insert(operation);
+            if operation.ended < first.ended {
+                *first = operation;
+            }
+        }
+        let mut latest = Duration::ZERO;
+        for moment in not_yet.values_mut() {
+            latest = latest.max(*moment);
+            *moment = latest;
+        }
+        let mut higher: Option<&Operation> = None;
+        for first in seen.values_mut().rev() {
+            if let Some(higher) = higher.filter(|higher| higher.ended < first.ended) {
+                *first = higher;
+            }
+            higher = Some(*first);
+        }
+        Moments { not_yet, seen }
+    }
+
+    /// When an index had not been applied yet: the latest such moment that is known.
+    pub(super) fn not_yet(&self, index: Index) -> Option<Duration> {
+        self.not_yet.range(..index).next_back().map(|(_, moment)| *moment)
+    }
+
+    /// The first call to end that showed that an index had been applied.
+    pub(super) fn seen(&self, index: Index) -> Option<&'a Operation> {
+        self.seen.range(index..).next().map(|(_, operation)| *operation)
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::findings::{Judged, Violation};
+use super::findings::Judged;
 use crate::messages::events::{Entry, Event, Logs, Place, Record};
 
 /// A consumer group, a broker and a queue.
@@ -13,11 +13,11 @@ fn group_queue<'a>(group: &'a str, place: &'a Place) -> GroupQueue<'a> {
 }
 
 /// Each item is one thing that was judged, with what is wrong with it.
-fn judged(check: &str, items: impl Iterator<Item = Option<String>>) -> Judged {
+fn judged(items: impl Iterator<Item = Option<String>>) -> Judged {
     let mut all = Judged::default();
     for wrong in items {
         all.judged += 1;
-        all.violations.extend(wrong.map(|text| Violation::new(check, text)));
+        all.violations.extend(wrong);
     }
     all
 }
@@ -67,10 +67,9 @@ pub fn kept(history: &[Entry], logs: &Logs) -> Judged {
         }
         _ => None,
     });
-    let mut found = judged("kept", sends);
+    let mut found = judged(sends);
     for (id, holder) in holders {
-        let text = format!("{holder} has {id}, which nobody sent");
-        found.violations.push(Violation::new("kept", text));
+        found.violations.push(format!("{holder} has {id}, which nobody sent"));
     }
     found
 }
@@ -79,26 +78,24 @@ pub fn kept(history: &[Entry], logs: &Logs) -> Judged {
 #[must_use]
 pub fn once(logs: &Logs) -> Judged {
     let mut first: BTreeMap<&str, &Record> = BTreeMap::new();
-    let all = records(logs).map(|(process, record)| {
+    judged(records(logs).map(|(process, record)| {
         let Record { id, place, position } = record;
         let first = *first.entry(id).or_insert(record);
         (first != record).then(|| {
             format!("{id} is at {}, and {process} has it at {place} (byte {position})", first.place)
         })
-    });
-    judged("once", all)
+    }))
 }
 
 /// Every message that a consumer has seen is still at the place where it was seen.
 #[must_use]
 pub fn seen(history: &[Entry], logs: &Logs) -> Judged {
     let absence = absence(logs);
-    let deliveries = history.iter().filter_map(|Entry { at_ms, event }| {
+    judged(history.iter().filter_map(|Entry { at_ms, event }| {
         let Event::Handled { group, id, place } = event else { return None };
         let said = |why| format!("{group} saw {id} at {place} by {at_ms} ms, and {why}");
         Some(absence(id, place).map(said))
-    });
-    judged("seen", deliveries)
+    }))
 }
 
 /// The members of a group hold the same messages at the same positions.
@@ -112,7 +109,7 @@ pub fn copies(logs: &Logs) -> Judged {
             if let Some(at) = (0..longest).find(|at| ones.get(*at) != others.get(*at)) {
                 let (ones, others) = (ones.get(at), others.get(at));
                 let text = format!("message {at} is {ones:?} at {one}, and {others:?} at {other}");
-                found.violations.push(Violation::new("copies", text));
+                found.violations.push(text);
             }
         }
     }
@@ -127,11 +124,10 @@ pub fn handled(history: &[Entry], by: &str) -> Judged {
         _ => None,
     });
     let done: BTreeSet<&String> = done.collect();
-    let acknowledged = history.iter().filter_map(|entry| {
+    judged(history.iter().filter_map(|entry| {
         let Event::Acknowledged { id, place } = &entry.event else { return None };
         Some((!done.contains(id)).then(|| format!("{by} has never handled {id} at {place}")))
-    });
-    judged("handled", acknowledged)
+    }))
 }
 
 /// Whenever a broker tells a group's progress, the group has handled every message before it. It does not help that
@@ -140,7 +136,7 @@ pub fn handled(history: &[Entry], by: &str) -> Judged {
 pub fn skips(history: &[Entry]) -> Judged {
     // Of each queue: the first offset that is not handled, and the handled ones after it.
     let mut queues: BTreeMap<GroupQueue<'_>, (i64, BTreeSet<i64>)> = BTreeMap::new();
-    let told = history.iter().filter_map(|Entry { at_ms, event }| match event {
+    judged(history.iter().filter_map(|Entry { at_ms, event }| match event {
         Event::Handled { group, place, .. } => {
             let (open, after) = queues.entry(group_queue(group, place)).or_default();
             after.insert(place.offset);
@@ -156,15 +152,14 @@ pub fn skips(history: &[Entry]) -> Judged {
             }))
         }
         _ => None,
-    });
-    judged("skips", told)
+    }))
 }
 
 /// A broker tells no less progress than it has acknowledged last, unless a commit without an answer has arrived late.
 #[must_use]
 pub fn progress(history: &[Entry]) -> Judged {
     let (mut acknowledged, mut unanswered) = (BTreeMap::new(), BTreeSet::new());
-    let told = history.iter().filter_map(|Entry { at_ms, event }| match event {
+    judged(history.iter().filter_map(|Entry { at_ms, event }| match event {
         Event::Committed { group, place } => {
             acknowledged.insert(group_queue(group, place), (place.offset, at_ms));
             None
@@ -183,6 +178,5 @@ pub fn progress(history: &[Entry]) -> Judged {
             }))
         }
         _ => None,
-    });
-    judged("progress", told)
+    }))
 }

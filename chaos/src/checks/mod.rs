@@ -17,7 +17,6 @@
 //! | [`access`] | while access control is enforced, nobody changes anything who may not, and nobody else is refused |
 //! | [`harmless`] | faults that must neither cost the leader its place nor delay clients |
 //! | [`findings`] | what every checker reports |
-//! | `moments` | when an index was applied, as clients saw it |
 //! | [`convergence`] | claim 10: faults gone, one leader and equal tables soon |
 
 pub mod access;
@@ -31,7 +30,6 @@ pub mod leases;
 pub mod linearizable;
 pub mod messages;
 pub mod min_index;
-mod moments;
 pub mod order;
 pub mod outcomes;
 pub mod sends;
@@ -43,8 +41,7 @@ use std::collections::BTreeMap;
 use signpost_raft::machine::NodeId;
 use signpost_raft::store::journal::JournalRecord;
 
-pub use self::findings::told;
-use self::findings::{CheckResults, TOLD_MAX, Violation};
+use self::findings::{CheckResults, Judged, TOLD_MAX};
 use crate::history::{BrokerLifetime, Operation, identity};
 
 /// All that is known of a run.
@@ -66,53 +63,35 @@ pub struct Evidence {
 /// [`sends`] need more than that.
 #[must_use]
 pub fn all(evidence: &Evidence) -> CheckResults {
-    let operations = &evidence.operations;
-    let (truth, mut violations) = agreement::check(&evidence.journals);
-    // Without journals nothing is known of the log.
-    let truth = truth.filter(|_| !evidence.journals.is_empty());
-    let mut searched = linearizable::check(operations, linearizable::STEPS_MAX);
-    searched.unknown.truncate(TOLD_MAX);
-    let mut add = |found: Vec<Violation>| violations.extend(told(found));
-    add(order::check(operations));
-    add(min_index::check(operations));
-    add(searched.violations);
-    add(leases::early(operations, truth.as_ref(), evidence.clocks_quick_percent));
-    add(stock::early(operations, &evidence.lifetimes, truth.as_ref()));
-    add(convergence::check(&evidence.convergences));
-    let mut judged = searched.judged;
-    judged.extend(how_often(evidence, truth.is_some()));
-    if let Some(truth) = truth {
-        add(answers::check(&truth, operations));
-        add(outcomes::check(&truth, operations));
-        add(durability::check(&truth, operations, &evidence.convergences));
-        let access = access::check(&truth, operations);
-        add(access.violations);
-        judged.insert("access", access.judged);
-    }
-    CheckResults { violations, unknown: searched.unknown, judged }
-}
-
-/// How often each check had something to judge.
-fn how_often(evidence: &Evidence, has_replay: bool) -> [(&'static str, u64); 9] {
-    let count = |is: &dyn Fn(&Operation) -> bool| {
-        evidence.operations.iter().filter(|operation| is(operation)).count() as u64
+    let Evidence { operations, journals, convergences, lifetimes, clocks_quick_percent } = evidence;
+    let mut results = CheckResults::default();
+    let mut add = |check, violations, judged| results.add(check, Judged { violations, judged });
+    let answers = |is: fn(&Operation) -> bool| {
+        operations.iter().filter(|one| one.index().is_some() && is(one)).count() as u64
     };
-    let answered = |operation: &Operation| operation.index().is_some();
-    let has_min_index = |one: &Operation| one.read().is_some_and(|read| read.min_index.is_some());
-    let replayed: u64 = evidence.journals.values().map(|journal| journal.len() as u64).sum();
-    let at_rest: u64 = evidence.convergences.iter().map(|rest| rest.replicas.len() as u64).sum();
-    let (leases, live_brokers) = leases::count(&evidence.operations);
-    // Those that need a replay judge nothing without one.
-    let with_replay = |count: u64| if has_replay { count } else { 0 };
-    [
-        ("agreement", replayed),
-        ("answers", with_replay(count(&answered))),
-        ("order", count(&|one| answered(one) && one.read().is_none_or(|read| read.linearizable))),
-        ("min_index", count(&|one| answered(one) && has_min_index(one))),
-        ("outcomes", with_replay(count(&|one| one.write().and_then(identity).is_some()))),
-        ("durability", with_replay(at_rest)),
-        ("leases", leases),
-        ("live_brokers", live_brokers),
-        ("convergence", evidence.convergences.len() as u64),
-    ]
+    let replay = agreement::check(journals);
+    let replayed = journals.values().flatten().count() as u64;
+    add("agreement", Vec::from_iter(replay.as_ref().err().cloned()), replayed);
+    // Without journals nothing is known of the log.
+    let truth = replay.as_ref().ok().filter(|_| !journals.is_empty());
+    let ordered = answers(|one| one.read().is_none_or(|read| read.linearizable));
+    add("order", order::check(operations), ordered);
+    let with_min_index = answers(|one| one.read().is_some_and(|read| read.min_index.is_some()));
+    add("min_index", min_index::check(operations), with_min_index);
+    let (searched, cut_short) = linearizable::check(operations, linearizable::STEPS_MAX);
+    add("linearizable", searched.violations, searched.judged);
+    let (over_http, of_stock) = leases::count(operations);
+    add("leases", leases::early(operations, truth, *clocks_quick_percent), over_http);
+    add("live_brokers", stock::early(operations, lifetimes, truth), of_stock);
+    add("convergence", convergence::check(convergences), convergences.len() as u64);
+    if let Some(truth) = truth {
+        add("answers", answers::check(truth, operations), answers(|_| true));
+        let unique_writes = operations.iter().filter_map(|one| identity(one.write()?));
+        add("outcomes", outcomes::check(truth, operations), unique_writes.count() as u64);
+        let at_rest = convergences.iter().flat_map(|rest| &rest.replicas).count() as u64;
+        add("durability", durability::check(truth, operations, convergences), at_rest);
+        results.add("access", access::check(truth, operations));
+    }
+    cut_short.into_iter().take(TOLD_MAX).for_each(|why| results.doubt("linearizable", why));
+    results
 }

@@ -8,14 +8,11 @@
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_raft::machine::Index;
 
-use super::findings::Violation;
 use crate::history::{Call, Operation};
-
-const CHECK: &str = "order";
 
 /// Indices against real time.
 #[must_use]
-pub fn check(operations: &[Operation]) -> Vec<Violation> {
+pub fn check(operations: &[Operation]) -> Vec<String> {
     let mut answered: Vec<(&Operation, Index)> =
         operations.iter().filter_map(|operation| Some((operation, operation.index()?))).collect();
     let mut by_end = answered.clone();
@@ -37,10 +34,9 @@ pub fn check(operations: &[Operation]) -> Vec<Violation> {
         if !holds(operation, index, earlier_index) {
             let (gap, first, second) =
                 (operation.began - earlier.ended, earlier.line(), operation.line());
-            let text = format!(
+            violations.push(format!(
                 "index {index} follows index {earlier_index} by {gap:?}:\n    {first}\n    {second}"
-            );
-            violations.push(Violation::new(CHECK, text));
+            ));
         }
     }
     violations

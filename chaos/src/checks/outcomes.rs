@@ -7,15 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use signpost_raft::machine::Index;
 
-use super::findings::Violation;
 use super::truth::Truth;
 use crate::history::{Operation, Outcome, has_effect, identity};
 
-const CHECK: &str = "outcomes";
-
 /// Each write in the log, against those who asked for it.
 #[must_use]
-pub fn check(truth: &Truth, operations: &[Operation]) -> Vec<Violation> {
+pub fn check(truth: &Truth, operations: &[Operation]) -> Vec<String> {
     let mut effects: BTreeMap<String, Vec<Index>> = BTreeMap::new();
     for (index, entry) in truth.entries() {
         if let Some(identity) = identity(&entry.command).filter(|_| has_effect(&entry.outcome)) {
@@ -35,18 +32,15 @@ pub fn check(truth: &Truth, operations: &[Operation]) -> Vec<Violation> {
         let tries = tries.get(identity).map_or(&[][..], Vec::as_slice);
         let lines = || tries.iter().map(|one| format!("\n    {}", one.line())).collect::<String>();
         if at.len() > 1 {
-            let text = format!("{identity} took effect at each of {at:?}{}", lines());
-            violations.push(Violation::new(CHECK, text));
+            violations.push(format!("{identity} took effect at each of {at:?}{}", lines()));
         }
         let ours = identity.starts_with("put ") || owned.contains(owner(identity));
         if tries.is_empty() && ours {
-            let text = format!("{identity} took effect at {at:?}, and nobody asked for it");
-            violations.push(Violation::new(CHECK, text));
+            violations.push(format!("{identity} took effect at {at:?}, and nobody asked for it"));
         } else if !tries.is_empty()
             && tries.iter().all(|one| matches!(one.outcome, Outcome::Refused(_)))
         {
-            let text = format!("{identity} was refused and took effect at {at:?}{}", lines());
-            violations.push(Violation::new(CHECK, text));
+            violations.push(format!("{identity} was refused and took effect at {at:?}{}", lines()));
         }
     }
     violations

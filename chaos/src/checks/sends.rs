@@ -5,17 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::findings::Violation;
 use crate::history::{Call, Operation, Outcome};
-
-const CHECK: &str = "sends";
 
 /// Each send, against the ids of all messages that were read back, by the broker that had them.
 #[must_use]
-pub fn check(
-    operations: &[Operation],
-    stored: &BTreeMap<String, BTreeSet<String>>,
-) -> Vec<Violation> {
+pub fn check(operations: &[Operation], stored: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
     let mut violations = Vec::new();
     let mut sent = BTreeSet::new();
     for operation in operations {
@@ -34,13 +28,12 @@ pub fn check(
             Outcome::Unknown(_) => None,
         };
         if let Some(wrong) = wrong {
-            violations.push(Violation::new(CHECK, format!("{wrong}:\n    {}", operation.line())));
+            violations.push(format!("{wrong}:\n    {}", operation.line()));
         }
     }
     for (broker, ids) in stored {
         for id in ids.iter().filter(|id| !sent.contains(id.as_str())) {
-            let text = format!("{id} is in {broker}'s log, and nobody sent it");
-            violations.push(Violation::new(CHECK, text));
+            violations.push(format!("{id} is in {broker}'s log, and nobody sent it"));
         }
     }
     violations

@@ -14,16 +14,13 @@ use std::time::Duration;
 
 use signpost_namesrv::routes::command::{BrokerKey, RouteCommand, RouteOutcome};
 
-use super::findings::Violation;
+use super::findings::Judged;
 use super::leases::{
-    LeaseRenewal, LeaseRenewals, held, is_of, lists, missing, renewals, steady_time_of, told,
+    LeaseRenewal, LeaseRenewals, Moments, ended_early, held, is_of, lists, missing, renewals,
+    steady_time_of,
 };
-use super::moments::Moments;
 use super::truth::Truth;
-use crate::history::{BrokerLifetime, Call, Operation, Outcome};
-
-const EARLY: &str = "live_brokers";
-const LATE: &str = "dead_brokers";
+use crate::history::{BrokerLifetime, Operation, Outcome};
 
 /// When a broker whose process has ended must be gone.
 #[derive(Debug, Clone)]
@@ -38,24 +35,13 @@ pub struct RemovalBounds {
     pub silent: Duration,
 }
 
-/// What [`late`] found.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LateRemovals {
-    /// Brokers that were listed when they should have been gone.
-    pub violations: Vec<Violation>,
-    /// How many ends of processes were followed by a read in time.
-    pub judged: u64,
-    /// How long each of these brokers was still to be seen, at most; none whose end was not in steady times.
-    pub took: Vec<Duration>,
-}
-
 /// Claim 7. With a [`Truth`] the log's expiries are judged, too.
 #[must_use]
 pub fn early(
     operations: &[Operation],
     lifetimes: &[BrokerLifetime],
     truth: Option<&Truth>,
-) -> Vec<Violation> {
+) -> Vec<String> {
     let renewals = renewals(operations, 0);
     // Whether the process that renewed a lease of a stock broker lived until the end of this call.
     let lived = |key: &BrokerKey, renewal: &LeaseRenewal<'_>, seen: &Operation| {
@@ -67,7 +53,7 @@ pub fn early(
                     && (life.may_be_dialled || !gave_up(operations, key, renewal.operation, seen))
             })
     };
-    let mut violations = missing(EARLY, operations, &renewals, lived);
+    let mut violations = missing(operations, &renewals, lived);
     let Some(truth) = truth else { return violations };
     let moments = Moments::new(operations);
     for (index, entry) in truth.entries() {
@@ -81,7 +67,7 @@ pub fn early(
         {
             let cause = expire.cause;
             let what = format!("it expired ({cause:?}) at index {index} after {from:?}, seen by");
-            violations.push(told(EARLY, &what, renewal, seen));
+            violations.push(ended_early(&what, renewal, seen));
         }
     }
     violations
@@ -90,22 +76,23 @@ pub fn early(
 /// Whether a registration of this broker got no answer between these two calls. It closes that connection then.
 fn gave_up(operations: &[Operation], key: &BrokerKey, from: &Operation, to: &Operation) -> bool {
     operations.iter().any(|call| {
-        matches!(&call.call, Call::Renewal(renewal) if renewal.key == *key)
+        call.stock_broker() == Some(key)
             && matches!(call.outcome, Outcome::Unknown(_))
             && (from.began..=to.ended).contains(&call.ended)
     })
 }
 
-/// Claim 8.
+/// Claim 8. It counts the ends of processes that a read has followed in time. For each end in steady times, it also
+/// returns how long that broker was still to be seen, at most.
 #[must_use]
 pub fn late(
     operations: &[Operation],
     lifetimes: &[BrokerLifetime],
     bounds: &RemovalBounds,
-) -> LateRemovals {
+) -> (Judged, Vec<Duration>) {
     let lists: Vec<_> = lists(operations).collect();
     let renewals = renewals(operations, 0);
-    let mut late = LateRemovals::default();
+    let (mut late, mut took) = (Judged::default(), Vec::new());
     for (at, life) in lifetimes.iter().enumerate() {
         let Some((closing, closed)) = life.ended else { continue };
         let mut after = lifetimes[at + 1..].iter().filter(|next| next.key == life.key);
@@ -133,20 +120,19 @@ pub fn late(
             }
             judged = true;
             if listed {
-                let text = format!(
+                late.violations.push(format!(
                     "{}'s process had ended by {closed:?}, it should have gone by {gone_by:?}, and is \
                      listed:\n    {}",
                     life.key.name,
                     read.line()
-                );
-                late.violations.push(Violation::new(LATE, text));
+                ));
                 break;
             }
         }
         late.judged += u64::from(judged || gone_at.is_some());
-        late.took.extend(gone_at.map(|at| at - closed));
+        took.extend(gone_at.map(|at| at - closed));
     }
-    late
+    (late, took)
 }
 
 /// Whether some replica knows this broker's host at this time. After a stop of all replicas, that needs an acknowledged

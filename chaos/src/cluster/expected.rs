@@ -1,21 +1,15 @@
 //! What a run expects of its replicas: which of them are members, and which may end.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use signpost_local::lock;
 use signpost_raft::machine::NodeId;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
-use crate::lock;
-
 /// What the run expects of each replica.
 #[derive(Debug, Default)]
-pub(crate) struct Expectations {
-    replicas: Mutex<BTreeMap<NodeId, Expected>>,
-    /// How often a replica has moved to other ports.
-    moves: AtomicU64,
-}
+pub(crate) struct Expectations(Mutex<BTreeMap<NodeId, Expected>>);
 
 /// What the run expects of a replica.
 #[derive(Debug, Default)]
@@ -24,8 +18,8 @@ struct Expected {
     ends_allowed: u32,
     /// Whether it was removed from the cluster, or is about to be.
     removed: bool,
-    /// How many moves of replicas there had been when it was last started.
-    moves_known: u64,
+    /// Whether a replica has moved to other ports since this one was last started.
+    is_outdated: bool,
     /// Held while it is started, killed or stopped. Without it one fault could start a replica whose former process
     /// another one is still ending, and which has its ports until then.
     changing: Arc<AsyncMutex<()>>,
@@ -33,23 +27,23 @@ struct Expected {
 
 impl Expectations {
     fn change(&self, id: NodeId, change: impl FnOnce(&mut Expected)) {
-        if let Some(replica) = lock(&self.replicas).get_mut(&id) {
+        if let Some(replica) = lock(&self.0).get_mut(&id) {
             change(replica);
         }
     }
 
     fn those(&self, holds: impl Fn(&Expected) -> bool) -> Vec<NodeId> {
-        lock(&self.replicas).iter().filter(|(_, one)| holds(one)).map(|(id, _)| *id).collect()
+        lock(&self.0).iter().filter(|(_, one)| holds(one)).map(|(id, _)| *id).collect()
     }
 
     /// A further member.
     pub(super) fn add(&self, id: NodeId) {
-        lock(&self.replicas).insert(id, Expected::default());
+        lock(&self.0).insert(id, Expected::default());
     }
 
     /// Waits until nobody else starts or ends this replica.
     pub(super) async fn lock(&self, id: NodeId) -> OwnedMutexGuard<()> {
-        let changing = Arc::clone(&lock(&self.replicas).entry(id).or_default().changing);
+        let changing = Arc::clone(&lock(&self.0).entry(id).or_default().changing);
         changing.lock_owned().await
     }
 
@@ -65,19 +59,17 @@ impl Expectations {
 
     /// The members that were started before another one moved.
     pub(super) fn outdated(&self) -> Vec<NodeId> {
-        let moves = self.moves.load(Ordering::Relaxed);
-        self.those(|one| one.moves_known < moves && !one.removed)
+        self.those(|one| one.is_outdated && !one.removed)
     }
 
     /// A replica starts, and is told where all members are.
     pub(super) fn starts(&self, id: NodeId) {
-        let moves = self.moves.load(Ordering::Relaxed);
-        self.change(id, |replica| replica.moves_known = moves);
+        self.change(id, |replica| replica.is_outdated = false);
     }
 
     /// A replica has moved to other ports.
     pub(super) fn moved(&self) {
-        self.moves.fetch_add(1, Ordering::Relaxed);
+        lock(&self.0).values_mut().for_each(|replica| replica.is_outdated = true);
     }
 
     /// A fault has begun that may end this replica. [`Expectations::forbid_end`] is called as often, because several

@@ -1,31 +1,43 @@
 //! The cluster of a run: replicas and embedded brokers behind a network that faults can disturb. Starting and
 //! stopping processes is [`signpost_local`]'s; what is added here is the network, which replicas may end
-//! (`expected.rs`), and access control (`access.rs`).
+//! (`expected.rs`), and access control.
 
-mod access;
 mod expected;
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use signpost_client::Secret;
+use signpost_client::types::AccessMode;
+use signpost_client::{Client, Options, Secret};
 use signpost_local::Error;
-use signpost_local::cluster::{LocalCluster, START_TIMEOUT};
+use signpost_local::cluster::{BROKER_CLUSTER, LocalCluster, START_TIMEOUT};
 use signpost_local::log::{LogOutput, tail};
-use signpost_local::plan::{Membership, ReplicaPlan, options};
+use signpost_local::plan::{CommandOptions, Membership, ReplicaPlan, options};
 use signpost_local::process::describe_exit;
 use signpost_namesrv::http::{ADMIN_TOKEN_FILE, admin_token};
 use signpost_raft::machine::NodeId;
 
 use self::expected::Expectations;
+use crate::access::operator::AccessOperator;
+use crate::access::proofs::{BROKERS, OPERATORS, SECRETS_KEY, token_of};
 use crate::network::{Network, namespaces};
-use crate::request::RunRequest;
+use crate::scenario::RunRequest;
+use crate::workload::names::{Names, OWN_PREFIX};
+use crate::workload::settings::{Replica, ReplicaDialer};
 
 /// The size of a replica's disk, where disks are to be filled up.
 const SMALL_DISK_MEBIBYTES: u64 = 96;
+
+/// The file with the key that encrypts signing secrets.
+const SECRETS_KEY_FILE: &str = "secrets.key";
+/// The file with the token of all embedded brokers.
+const TOKEN_FILE: &str = "brokers-token";
+/// How long a change of the mode may take, other faults included.
+const MODE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// A running cluster. Its processes end with it.
 #[derive(Debug)]
@@ -62,7 +74,7 @@ impl Cluster {
         let enforces_access = scenario.enforces_access(*seed);
         fs::create_dir_all(dir)?;
         if enforces_access {
-            options.extend(access::prepare(dir, network.range())?);
+            options.extend(prepare_access(dir, network.range())?);
         }
         let local = LocalCluster::new(program, dir, options)?;
         admin_token(dir)?;
@@ -127,11 +139,7 @@ impl Cluster {
 
     /// Waits until this replica is ready. If it ended instead, it can be started again.
     pub(crate) async fn until_ready(&self, id: NodeId, within: Duration) -> Result<(), Error> {
-        let ready = self.local.until_ready(id, within).await;
-        if ready.is_err() {
-            self.end_of(id);
-        }
-        ready
+        self.local.until_ready(id, within).await.inspect_err(|_| drop(self.end_of(id)))
     }
 
     /// The replicas that are meant to be members.
@@ -145,8 +153,8 @@ impl Cluster {
     }
 
     /// Where the members serve HTTP.
-    pub(crate) fn http_addresses(&self) -> Vec<(NodeId, SocketAddr)> {
-        self.plans().map(|(id, plan)| (id, plan.http)).collect()
+    pub(crate) fn http(&self) -> Vec<Replica> {
+        self.plans().map(|(id, plan)| (id, plan.http.to_string())).collect()
     }
 
     /// The same addresses, as clients take them.
@@ -155,8 +163,8 @@ impl Cluster {
     }
 
     /// Where the members accept stock programs.
-    pub(crate) fn remoting(&self) -> Vec<(NodeId, SocketAddr)> {
-        self.plans().map(|(id, plan)| (id, plan.remoting)).collect()
+    pub(crate) fn remoting(&self) -> Vec<Replica> {
+        self.plans().map(|(id, plan)| (id, plan.remoting.to_string())).collect()
     }
 
     /// The address of a replica's peers' port, as the others connect to it.
@@ -186,7 +194,7 @@ impl Cluster {
         let peers: Vec<String> = peers.iter().map(|(id, peer)| format!("{id}={peer}")).collect();
         plan.options.insert("peers".to_owned(), peers.join(","));
         self.expected.starts(id);
-        self.network.open(id).await?;
+        self.network.open(id, &plan).await?;
         let Some(ahead) = clock_ahead_s else {
             return Ok(self.local.start_replica_as(id, &plan)?);
         };
@@ -278,9 +286,43 @@ impl Cluster {
         if self.local.exit_status(name).is_some() {
             self.local.take(name);
         }
-        let mut options = self.broker_access();
-        options.insert("namesrv".to_owned(), self.http_hosts().join(","));
+        let mut options = options([("namesrv", self.http_hosts().join(","))]);
+        if self.enforces_access {
+            options.insert("token-file".into(), self.dir.join(TOKEN_FILE).display().to_string());
+        }
         Ok(self.local.start_broker(name, self.brokers[name], options)?)
+    }
+
+    /// Has access control enforced, if this run is to have it.
+    async fn enforce_access(&self) -> Result<(), Error> {
+        if !self.enforces_access {
+            return Ok(());
+        }
+        let own = Names::new(OWN_PREFIX).cluster;
+        let failed = |why| Error::new(format!("access control is not enforced: {why}"));
+        let mut operator = self.access_operator();
+        operator.enforce(&[&own, BROKER_CLUSTER], START_TIMEOUT).await.map_err(failed)?;
+        operator.wait_for_all_replicas(START_TIMEOUT).await.map_err(failed)
+    }
+
+    /// Says what happens to calls that are not allowed.
+    pub(crate) async fn set_access_mode(&self, mode: AccessMode) -> Result<(), Error> {
+        self.access_operator().set_mode(mode, MODE_TIMEOUT).await.map_err(Error::new)
+    }
+
+    fn access_operator(&self) -> AccessOperator<impl Fn() -> Vec<Replica>> {
+        let dialer = ReplicaDialer { token: Some(self.token.clone()), ..ReplicaDialer::default() };
+        AccessOperator::new(&dialer, || self.http())
+    }
+
+    /// A client of all members. It shows the credential of a broker, and that of an operator where a call needs one.
+    pub(crate) fn client(&self) -> Result<Client, Error> {
+        let own_token = |name| self.enforces_access.then(|| Secret::from(token_of(name)));
+        let admin_token = own_token(OPERATORS).unwrap_or_else(|| self.token.clone());
+        let options = Options { admin_token: Some(admin_token), ..Options::default() };
+        let client = Client::new(self.http_hosts(), options).map_err(Error::new)?;
+        client.set_token(own_token(BROKERS));
+        Ok(client)
     }
 
     /// Stops everything, brokers first, because they unregister.
@@ -292,4 +334,12 @@ impl Cluster {
             }
         }
     }
+}
+
+/// Writes the files that processes need. Returns options with which replicas believe signatures from this network.
+fn prepare_access(dir: &Path, network: &str) -> io::Result<CommandOptions> {
+    let key_file = dir.join(SECRETS_KEY_FILE);
+    fs::write(&key_file, SECRETS_KEY)?;
+    fs::write(dir.join(TOKEN_FILE), token_of(BROKERS))?;
+    Ok(options([("secrets-key-file", &*key_file.to_string_lossy()), ("trusted-networks", network)]))
 }

@@ -5,14 +5,10 @@ use std::time::Duration;
 
 use signpost_local::Error;
 
-use super::active::ActiveFault;
+use super::ActiveFault;
 use super::kind::FaultKind;
-use crate::workload::{large, storm};
+use crate::workload::crowds;
 
-/// How long the brokers of a storm try to register, and then to unregister.
-const STORM_TIMEOUT: Duration = Duration::from_secs(12);
-/// How long a large registration may take, and then the end of its broker.
-const LARGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a stock broker that has died is looked for: longer than its lease.
 const GONE_TIMEOUT: Duration = Duration::from_secs(12);
 
@@ -43,28 +39,27 @@ async fn churn(fault: &ActiveFault<'_>) -> Result<(), Error> {
 /// One in four is back at once; of the others it is seen how long they stay in the routes.
 async fn crash(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (stock, choice) = (&fault.testbed.stock, fault.planned.choice);
-    let number = choice as usize % stock.count();
-    let name = stock.key(number).name;
-    stock.kill(number).await;
+    let process = &stock[choice as usize % stock.len()];
+    let name = &process.broker.key.name;
+    process.kill().await;
     let what = if (choice >> 32).is_multiple_of(4) {
         format!("{name} killed, and back at once")
     } else {
-        match stock.until_gone(number, GONE_TIMEOUT).await {
+        match process.until_gone(GONE_TIMEOUT).await {
             Some(took) => format!("{name} killed, gone after {:.1} s", took.as_secs_f64()),
             None => format!("{name} killed, and not seen to be gone"),
         }
     };
     fault.lasts([], what).await;
-    stock.start(number).await
+    process.start().await
 }
 
 async fn register_much(fault: &ActiveFault<'_>) -> Result<(), Error> {
-    let testbed = fault.testbed;
-    let (clients, replicas) = (&testbed.clients, testbed.cluster.remoting());
-    let (number, bytes) = (testbed.next_storm(), testbed.large_bytes);
+    let (testbed, clients) = (fault.testbed, &fault.testbed.clients);
+    let (number, bytes) = (testbed.next_storm(), testbed.scenario.large_bytes);
     let serves_at = testbed.cluster.network.own_address()?;
-    let readers = large::start_readers(clients, number, bytes);
-    let what = large::register(clients, number, serves_at, &replicas, bytes, LARGE_TIMEOUT).await;
+    let readers = crowds::start_readers(clients, number, bytes);
+    let what = crowds::register_large(clients, number, serves_at, bytes).await;
     readers.finish().await;
     fault.lasts([], what?).await;
     Ok(())
@@ -74,12 +69,12 @@ async fn kill_leader_in_storm(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let testbed = fault.testbed;
     let (leader, _) = testbed.leader_and_others(fault.planned.choice)?;
     testbed.cluster.kill(leader).await;
-    let (number, count) = (testbed.next_storm(), testbed.storm_brokers);
+    let (number, count) = (testbed.next_storm(), testbed.scenario.storm_brokers);
     let restart = async {
         fault.lasts([leader], format!("replica {leader} killed")).await;
         testbed.cluster.start_replica(leader, None).await
     };
-    let storm = storm::register_at_once(&testbed.clients, number, count, STORM_TIMEOUT);
+    let storm = crowds::register_at_once(&testbed.clients, number, count);
     let (restarted, what) = tokio::join!(restart, storm);
     restarted?;
     fault.add_note(&what);

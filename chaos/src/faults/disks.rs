@@ -1,7 +1,8 @@
 //! Faults of disks: full file systems, and files damaged while their replica was down.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{Seek as _, SeekFrom, Write as _};
+use std::io::{ErrorKind, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,10 +11,9 @@ use signpost_local::{Error, http};
 use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::active::ActiveFault;
 use super::kind::FaultKind;
-use super::members;
 use super::testbed::Testbed;
+use super::{ActiveFault, members};
 use crate::random::Random;
 
 /// What fills the disk up, beside the replica's own files.
@@ -30,8 +30,8 @@ const STARTS_IN_VAIN: usize = 2;
 /// Between two looks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// How much of a file is damaged: places, and bytes at each.
-const SCARS: u64 = 24;
-const SCAR_BYTES: usize = 512;
+const PLACES: u64 = 24;
+const PLACE_BYTES: usize = 512;
 
 pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
     match fault.planned.kind {
@@ -55,13 +55,13 @@ async fn fill(fault: &ActiveFault<'_>) -> Result<(), Error> {
 
     let mut ends = Vec::new();
     while ends.len() < STARTS_IN_VAIN
-        && let Some(end) = end_at_last(testbed, node).await
+        && let Some(end) = await_end(testbed, node).await
     {
         ends.push(end);
         cluster.start_replica(node, None).await?;
     }
     fs::remove_file(filler)?;
-    ends.extend(end_at_last(testbed, node).await);
+    ends.extend(await_end(testbed, node).await);
     cluster.start_replica(node, None).await?;
     cluster.expected.forbid_end(node);
     fault.add_note(&match &ends[..] {
@@ -74,17 +74,17 @@ async fn fill(fault: &ActiveFault<'_>) -> Result<(), Error> {
 fn fill_up(path: &Path) -> Result<u64, Error> {
     let mut file = File::create(path)?;
     loop {
-        if let Err(error) = file.write_all(&BLOCK) {
-            if error.kind() == std::io::ErrorKind::StorageFull {
+        match file.write_all(&BLOCK) {
+            Err(error) if error.kind() == ErrorKind::StorageFull => {
                 return Ok(file.metadata()?.len());
             }
-            return Err(error.into());
+            written => written?,
         }
     }
 }
 
 /// How it ended, unless it is well, or another fault has taken it away.
-async fn end_at_last(testbed: &Testbed, node: NodeId) -> Option<String> {
+async fn await_end(testbed: &Testbed, node: NodeId) -> Option<String> {
     let begun = Instant::now();
     let mut well_since = None;
     while begun.elapsed() < SHOW_TIMEOUT {
@@ -114,10 +114,10 @@ async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
     cluster.expected.allow_end(node);
     cluster.kill(node).await;
     let dir = cluster.local.data_dir(node).join("raft");
-    let damaged = tokio::task::spawn_blocking(move || scar(&dir, choice)).await;
+    let damaged = tokio::task::spawn_blocking(move || overwrite(&dir, choice)).await;
     let (file, bytes) = damaged.map_err(Error::new)??;
     cluster.start_replica(node, None).await?;
-    let said = match end_at_last(testbed, node).await {
+    let said = match await_end(testbed, node).await {
         Some(end) => {
             let words = tail(&cluster.local.log_path(node));
             format!("it noticed and stopped ({end}): {}", words.lines().last().unwrap_or_default())
@@ -135,7 +135,7 @@ async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
 }
 
 /// Overwrites places of the largest file; answers which, and how many bytes.
-fn scar(dir: &Path, choice: u64) -> Result<(PathBuf, u64), Error> {
+fn overwrite(dir: &Path, choice: u64) -> Result<(PathBuf, u64), Error> {
     let mut largest: Option<(u64, PathBuf)> = None;
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -145,16 +145,14 @@ fn scar(dir: &Path, choice: u64) -> Result<(PathBuf, u64), Error> {
         }
     }
     let (length, path) = largest.ok_or_else(|| Error::new("there are no files to damage"))?;
-    let mut file = OpenOptions::new().write(true).open(&path)?;
+    let file = OpenOptions::new().write(true).open(&path)?;
     let mut random = Random::fork(choice, 3);
-    for _ in 0..SCARS {
-        let at = random.below(length.saturating_sub(SCAR_BYTES as u64));
-        file.seek(SeekFrom::Start(at))?;
-        let byte = random.below(256) as u8;
-        file.write_all(&[byte; SCAR_BYTES])?;
+    for _ in 0..PLACES {
+        let at = random.below(length.saturating_sub(PLACE_BYTES as u64));
+        file.write_all_at(&[random.below(256) as u8; PLACE_BYTES], at)?;
     }
     file.sync_all()?;
-    Ok((path, SCARS * SCAR_BYTES as u64))
+    Ok((path, PLACES * PLACE_BYTES as u64))
 }
 
 #[cfg(test)]
@@ -166,7 +164,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         fs::write(dir.path().join("small"), [0; 10]).expect("written");
         fs::write(dir.path().join("large"), vec![0; 100_000]).expect("written");
-        let (path, _) = scar(dir.path(), 1).expect("damaged");
+        let (path, _) = overwrite(dir.path(), 1).expect("damaged");
         assert!(path.ends_with("large"));
         let read = fs::read(path).expect("read");
         assert_eq!(read.len(), 100_000);

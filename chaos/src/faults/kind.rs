@@ -1,13 +1,13 @@
 //! The kinds of faults. "The leader" is any voter while nobody leads.
 
-use std::fmt;
-
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $name:literal in $group:ident, $lane:ident, $from:literal .. $to:literal;)*) => {
         /// A kind of fault.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display, Serialize, Deserialize)]
+        #[display("{}", self.name())]
         #[serde(rename_all = "kebab-case")]
         pub enum FaultKind {
             $($(#[$doc])* $kind,)*
@@ -124,34 +124,21 @@ kinds! {
     AccessMode = "access-mode" in Access, Access, 200 .. 2000;
 }
 
-/// Kinds that one asks for together.
+/// Kinds that one asks for together. The list above says which belong to each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Group {
-    /// kill -9 of some.
     Kill,
-    /// All at once, or one after the other.
     Restart,
-    /// Leader transfer.
     Transfer,
-    /// SIGSTOP and SIGCONT.
     Pause,
-    /// Partitions, slow and lossy links.
     Network,
-    /// Full and damaged disks.
     Disk,
-    /// Membership changes.
     Members,
-    /// Snapshots sent under load.
     Snapshot,
-    /// Jumps of the monotonic clock.
     Clock,
-    /// Brokers that die, storms of registrations, and large ones.
     Brokers,
-    /// Logs that cannot be written.
     Logs,
-    /// Replicas that come back elsewhere.
     Addresses,
-    /// Changes of access control.
     Access,
 }
 
@@ -222,12 +209,6 @@ impl FaultKind {
              consumers and broker-failover are runs of their own",
             kinds.join(", ")
         ))
-    }
-}
-
-impl fmt::Display for FaultKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
     }
 }
 

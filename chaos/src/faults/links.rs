@@ -4,7 +4,7 @@ use signpost_local::Error;
 use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::active::ActiveFault;
+use super::ActiveFault;
 use super::kind::FaultKind;
 use crate::network::shapes::{between, bridge, from, isolated, ring, to, trouble};
 use crate::network::{Link, Trouble};

@@ -7,7 +7,7 @@ use signpost_local::log::LogOutput;
 use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::active::ActiveFault;
+use super::ActiveFault;
 use super::kind::FaultKind;
 use super::testbed::Testbed;
 
@@ -60,7 +60,7 @@ pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
 async fn leads(testbed: &Testbed, node: NodeId) -> bool {
     let begun = Instant::now();
     while begun.elapsed() < LEAD_TIMEOUT {
-        if testbed.leader().is_some_and(|(_, leader)| leader == node) {
+        if testbed.watch.leader().is_some_and(|(_, leader)| leader == node) {
             return true;
         }
         if let Ok(client) = testbed.cluster.client() {

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use signpost_client::types::{ClusterStatus, Member};
+use signpost_client::types::Member;
 use signpost_client::{CallError, Client, ReadMode};
-use signpost_local::Error;
 use signpost_local::cluster::leader_of;
+use signpost_local::{Error, retry};
 use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::active::ActiveFault;
+use super::ActiveFault;
 use super::kind::FaultKind;
 use super::testbed::Testbed;
 
@@ -99,10 +99,13 @@ async fn add(testbed: &Testbed) -> Result<NodeId, Error> {
 /// again with all addresses (docs/GUARANTEES.md, "An address is no identity"). Then members are removed that
 /// were given up, and every replica is added and promoted that should be a voter and is none: it would never be ready.
 pub(crate) async fn finish_changes(testbed: &Testbed) -> Result<(), Error> {
-    if !has_quorum(testbed).await? {
+    let client = testbed.cluster.client()?;
+    if retry(QUORUM_TIMEOUT, AGAIN, || client.brokers(ReadMode::Linearizable)).await.is_err() {
         testbed.cluster.restart_with_new_peers().await?;
     }
-    let (members, wanted) = (members(testbed).await?, testbed.cluster.nodes());
+    let nobody = || Error::new(format!("nobody led within {LEADER_TIMEOUT:?}"));
+    let ask = || async { members(testbed).await.ok_or_else(nobody) };
+    let (members, wanted) = (retry(LEADER_TIMEOUT, AGAIN, ask).await?, testbed.cluster.nodes());
     for member in members.iter().filter(|member| !wanted.contains(&member.id)) {
         remove(testbed, member.id).await?;
     }
@@ -121,35 +124,10 @@ pub(crate) async fn finish_changes(testbed: &Testbed) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether a quorum confirms a read in time.
-async fn has_quorum(testbed: &Testbed) -> Result<bool, Error> {
-    let client = testbed.cluster.client()?;
-    let begun = Instant::now();
-    while begun.elapsed() < QUORUM_TIMEOUT {
-        if client.brokers(ReadMode::Linearizable).await.is_ok() {
-            return Ok(true);
-        }
-        sleep(AGAIN).await;
-    }
-    Ok(false)
-}
-
-/// The status of the leader. A replica that is to be removed may still lead.
-async fn leader_status(testbed: &Testbed) -> Option<ClusterStatus> {
+/// The members, as the leader knows them. A replica that is to be removed may still lead.
+async fn members(testbed: &Testbed) -> Option<Vec<Member>> {
     let mut statuses = testbed.cluster.local.statuses().await;
-    leader_of(&statuses).and_then(|(_, leader)| statuses.remove(&leader)?)
-}
-
-/// The members of the cluster, as the leader knows them.
-async fn members(testbed: &Testbed) -> Result<Vec<Member>, Error> {
-    let begun = Instant::now();
-    while begun.elapsed() < LEADER_TIMEOUT {
-        if let Some(status) = leader_status(testbed).await {
-            return Ok(status.members);
-        }
-        sleep(AGAIN).await;
-    }
-    Err(Error::new(format!("nobody led within {LEADER_TIMEOUT:?}")))
+    leader_of(&statuses).and_then(|(_, leader)| Some(statuses.remove(&leader)??.members))
 }
 
 /// Removes a replica for good and stops it.
@@ -197,7 +175,7 @@ async fn until(testbed: &Testbed, step: &Step) -> Result<(), Error> {
         if let Err(error) = step.ask(&client).await {
             last = error.to_string();
         }
-        if leader_status(testbed).await.is_some_and(|status| step.is_done(&status.members)) {
+        if members(testbed).await.is_some_and(|members| step.is_done(&members)) {
             return Ok(());
         }
         sleep(AGAIN).await;

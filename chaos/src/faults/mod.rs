@@ -5,16 +5,13 @@
 //! | [`kind`] | the kinds of faults, and their names on the command line |
 //! | `schedule` | which fault when, from the seed alone (pure) |
 //! | `testbed` | the cluster and everything around it that faults act upon |
-//! | `lanes`, `active` | makes the faults of each lane, one after the other; the fault that goes on |
-//! | `processes`, `links`, `disks`, `logs`, `members`, `brokers`, `access` | the faults, by what they affect: how each begins and ends |
+//! | this file | makes the faults of each lane, one after the other; the fault that goes on |
+//! | `processes`, `links`, `disks`, `logs`, `members`, `brokers` | the faults, by what they affect: how each begins and ends |
 //! | [`record`] | which fault affected which replicas, and when |
 
-mod access;
-mod active;
 mod brokers;
 mod disks;
 pub mod kind;
-pub(crate) mod lanes;
 mod links;
 mod logs;
 pub(crate) mod members;
@@ -22,3 +19,112 @@ mod processes;
 pub mod record;
 pub(crate) mod schedule;
 pub(crate) mod testbed;
+
+use std::time::Duration;
+
+use signpost_client::types::AccessMode;
+use signpost_local::{Error, lock};
+use signpost_raft::machine::NodeId;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use self::kind::Group;
+use self::record::FaultRecord;
+use self::schedule::PlannedFault;
+use self::testbed::Testbed;
+
+/// A fault whose beginning and end take longer together is given up, and recorded as failed.
+const INJECTION_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A fault that goes on, as the code that makes it sees it.
+struct ActiveFault<'a> {
+    testbed: &'a Testbed,
+    planned: PlannedFault,
+    /// The place of its record.
+    record: usize,
+    /// Ends it before its time.
+    stop: &'a CancellationToken,
+}
+
+impl ActiveFault<'_> {
+    fn change_record(&self, change: impl FnOnce(&mut FaultRecord)) {
+        change(&mut lock(&self.testbed.clients.recorder.faults)[self.record]);
+    }
+
+    /// Records which replicas it affects, and what happens.
+    fn begins(&self, nodes: impl Into<Vec<NodeId>>, what: impl AsRef<str>) {
+        self.change_record(|record| {
+            record.nodes = nodes.into();
+            record.note = what.as_ref().to_owned();
+        });
+    }
+
+    /// The same, and lets it last for its time.
+    async fn lasts(&self, nodes: impl Into<Vec<NodeId>>, what: impl AsRef<str>) {
+        self.begins(nodes, what);
+        self.stop.run_until_cancelled(sleep(self.planned.hold)).await;
+    }
+
+    fn add_note(&self, what: &str) {
+        self.change_record(|record| record.add_note(what));
+    }
+}
+
+/// Injects the planned faults, one after the other, until it is stopped; then ends the last one.
+pub(crate) async fn run_lane(
+    testbed: &Testbed,
+    schedule: impl Iterator<Item = PlannedFault>,
+    stop: CancellationToken,
+) {
+    for planned in schedule {
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => return,
+            () = sleep(planned.gap) => {}
+        }
+        let begun = FaultRecord::new(planned.kind, testbed.watch.leader(), testbed.now());
+        let record = {
+            let mut records = lock(&testbed.clients.recorder.faults);
+            records.push(begun);
+            records.len() - 1
+        };
+        let fault = ActiveFault { testbed, planned, record, stop: &stop };
+        let made = timeout(planned.hold + INJECTION_TIMEOUT, make(&fault)).await;
+        if let Err(error) = made.unwrap_or_else(|_| Err(Error::new("it took too long"))) {
+            fault.change_record(|record| record.failed = true);
+            fault.add_note(&error.to_string());
+        }
+        fault.change_record(|record| record.ended = Some(testbed.now()));
+    }
+}
+
+/// Makes a fault, from its beginning to its end.
+async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
+    match fault.planned.kind.group() {
+        Group::Network => links::make(fault).await,
+        Group::Disk => disks::make(fault).await,
+        Group::Members => members::make(fault).await,
+        Group::Brokers => brokers::make(fault).await,
+        Group::Logs => logs::make(fault).await,
+        Group::Access => relax_access(fault).await,
+        Group::Kill
+        | Group::Restart
+        | Group::Transfer
+        | Group::Pause
+        | Group::Snapshot
+        | Group::Clock
+        | Group::Addresses => processes::make(fault).await,
+    }
+}
+
+/// Access control is not enforced for a while. Meanwhile everybody may write, and the checkers know that from the log.
+async fn relax_access(fault: &ActiveFault<'_>) -> Result<(), Error> {
+    let cluster = &fault.testbed.cluster;
+    let mode = [AccessMode::Open, AccessMode::Observe][(fault.planned.choice % 2) as usize];
+    let relaxed = cluster.set_access_mode(mode).await;
+    if relaxed.is_ok() {
+        fault.lasts([], mode.to_string()).await;
+    }
+    // Without an answer the mode may have changed all the same.
+    cluster.set_access_mode(AccessMode::Enforced).await.and(relaxed)
+}

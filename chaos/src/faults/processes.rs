@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
-use signpost_local::{Error, http};
+use signpost_local::{Error, http, retry};
 use signpost_raft::machine::NodeId;
-use tokio::time::{Instant, sleep};
 
-use super::active::ActiveFault;
+use super::ActiveFault;
 use super::kind::FaultKind;
 use super::testbed::Testbed;
 
@@ -107,24 +106,19 @@ async fn starve(fault: &ActiveFault<'_>, follower: NodeId) -> Result<(), Error> 
     let had = testbed.watch.statuses().get(&follower).cloned().flatten().map(|said| said.applied);
     let had = had.ok_or_else(|| Error::new(format!("replica {follower} is not to be seen")))?;
     testbed.cluster.kill(follower).await;
-    let (begun, mut what) = (Instant::now(), "the log was not cut in time".to_owned());
-    while begun.elapsed() < STARVE_TIMEOUT {
-        if let Some((_, leader)) = testbed.leader()
-            && let Some(purged) = purged(testbed, leader).await
-            && purged > had
-        {
-            what = format!("replica {follower} has {had}, the log begins above {purged}");
-            break;
-        }
-        sleep(Duration::from_millis(100)).await;
-    }
+    let look = || async { purged(testbed).await.filter(|purged| *purged > had).ok_or(()) };
+    let what = match retry(STARVE_TIMEOUT, Duration::from_millis(100), look).await {
+        Ok(purged) => format!("replica {follower} has {had}, the log begins above {purged}"),
+        Err(()) => "the log was not cut in time".to_owned(),
+    };
     fault.lasts([follower], what).await;
     start(fault, &[follower]).await
 }
 
-/// The index up to which a replica's log is gone.
-async fn purged(testbed: &Testbed, node: NodeId) -> Option<u64> {
-    let address = testbed.cluster.local.plan(node)?.http;
+/// The index up to which the leader's log is gone.
+async fn purged(testbed: &Testbed) -> Option<u64> {
+    let (_, leader) = testbed.watch.leader()?;
+    let address = testbed.cluster.local.plan(leader)?.http;
     let metrics = http::get(address, "/metrics", METRICS_TIMEOUT).await.ok()?;
     metrics.metric("signpost_log_purged_index")
 }

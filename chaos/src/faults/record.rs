@@ -26,6 +26,13 @@ pub struct FaultRecord {
 }
 
 impl FaultRecord {
+    /// A fault that has just begun.
+    #[must_use]
+    pub fn new(kind: FaultKind, leader: Option<(Term, NodeId)>, began: Duration) -> FaultRecord {
+        let (nodes, note) = (Vec::new(), String::new());
+        FaultRecord { kind, nodes, leader, began, ended: None, note, failed: false }
+    }
+
     /// Whether it went on at this moment.
     pub(crate) fn covers(&self, moment: Duration) -> bool {
         self.began <= moment && self.ended.is_none_or(|ended| moment <= ended)

@@ -21,43 +21,23 @@ pub(crate) struct PlannedFault {
     pub(super) choice: u64,
 }
 
-/// The faults of one lane, without end.
-#[derive(Debug, Clone)]
-pub(crate) struct Schedule {
-    random: Random,
-    kinds: Vec<FaultKind>,
-    /// Kinds still to come before any comes again.
-    deck: Vec<FaultKind>,
+/// The faults of one lane, without end, of these kinds; one that is listed twice comes twice as often. So many
+/// milliseconds, from and to, lie between two of them.
+pub(crate) fn schedule(
+    seed: u64,
+    lane: Lane,
+    kinds: &[FaultKind],
     gap_ms: (u64, u64),
-}
-
-impl Schedule {
-    /// The faults of one lane, of these kinds; one that is listed twice comes twice as often. So many
-    /// milliseconds, from and to, lie between two of them.
-    pub(crate) fn new(seed: u64, lane: Lane, kinds: &[FaultKind], gap_ms: (u64, u64)) -> Schedule {
-        let random = Random::fork(seed, 10 + lane as u64);
-        let kinds: Vec<FaultKind> =
-            kinds.iter().copied().filter(|kind| kind.lane() == lane).collect();
-        let gaps = if lane == Lane::Access { ACCESS_GAPS } else { 1 };
-        let gap_ms = (gap_ms.0 * gaps, gap_ms.1 * gaps);
-        Schedule { random, kinds, deck: Vec::new(), gap_ms }
-    }
-}
-
-impl Iterator for Schedule {
-    type Item = PlannedFault;
-
-    fn next(&mut self) -> Option<PlannedFault> {
-        if self.deck.is_empty() {
-            self.deck.clone_from(&self.kinds);
-            self.random.shuffle(&mut self.deck);
-        }
-        let kind = self.deck.pop()?;
-        let gap = self.random.millis(self.gap_ms.0, self.gap_ms.1);
+) -> impl Iterator<Item = PlannedFault> + use<> {
+    let kinds: Vec<FaultKind> = kinds.iter().copied().filter(|kind| kind.lane() == lane).collect();
+    let (mut random, mut deck) = (Random::fork(seed, 10 + lane as u64), Vec::new());
+    let gaps = if lane == Lane::Access { ACCESS_GAPS } else { 1 };
+    std::iter::from_fn(move || {
+        let kind = random.deal(&mut deck, &kinds)?;
+        let gap = random.millis(gap_ms.0 * gaps, gap_ms.1 * gaps);
         let (from, to) = kind.hold_ms();
-        let hold = self.random.millis(from, to);
-        Some(PlannedFault { kind, gap, hold, choice: self.random.next() })
-    }
+        Some(PlannedFault { kind, gap, hold: random.millis(from, to), choice: random.next() })
+    })
 }
 
 #[cfg(test)]
@@ -69,7 +49,7 @@ mod tests {
     const GAP_MS: (u64, u64) = (100, 900);
 
     fn planned(seed: u64, lane: Lane, kinds: &[FaultKind], count: usize) -> Vec<PlannedFault> {
-        Schedule::new(seed, lane, kinds, GAP_MS).take(count).collect()
+        schedule(seed, lane, kinds, GAP_MS).take(count).collect()
     }
 
     fn kinds_of(lane: Lane) -> Vec<FaultKind> {
@@ -96,12 +76,12 @@ mod tests {
     fn lanes_do_not_move_each_other_and_an_empty_one_ends() {
         let of_brokers = |kinds: &[FaultKind]| planned(3, Lane::Brokers, kinds, 20);
         assert_eq!(of_brokers(FaultKind::ALL), of_brokers(&kinds_of(Lane::Brokers)));
-        assert_eq!(Schedule::new(3, Lane::Members, &[FaultKind::KillAll], GAP_MS).next(), None);
+        assert_eq!(schedule(3, Lane::Members, &[FaultKind::KillAll], GAP_MS).next(), None);
     }
 
     #[test]
     fn times_are_within_their_bounds() {
-        for planned in Schedule::new(9, Lane::Cluster, FaultKind::ALL, GAP_MS).take(500) {
+        for planned in schedule(9, Lane::Cluster, FaultKind::ALL, GAP_MS).take(500) {
             let (from, to) = planned.kind.hold_ms();
             let bounds = Duration::from_millis(from)..Duration::from_millis(to);
             assert!(bounds.contains(&planned.hold), "{planned:?}");

@@ -1,24 +1,22 @@
-//! Everything that faults act upon, and the record of what was done.
+//! Everything that faults act upon.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use signpost_local::Error;
 use signpost_local::cluster::leader_of;
-use signpost_raft::machine::{NodeId, Term};
+use signpost_local::{Error, lock};
+use signpost_raft::machine::NodeId;
 
-use super::kind::{FaultKind, Lane};
-use super::record::FaultRecord;
+use super::kind::Lane;
 use crate::cluster::Cluster;
-use crate::lock;
 use crate::network::balancer::Balancer;
 use crate::random::Random;
 use crate::scenario::Scenario;
 use crate::watch::Watch;
-use crate::workload::client::ClientSettings;
-use crate::workload::stock::StockBrokers;
+use crate::workload::settings::ClientSettings;
+use crate::workload::stock::StockProcess;
 
 /// The cluster of a run with everything around it.
 pub(crate) struct Testbed {
@@ -27,40 +25,32 @@ pub(crate) struct Testbed {
     pub(crate) watch: Watch,
     /// What clients need. Storms need it too, because they are a workload as well as a fault.
     pub(crate) clients: ClientSettings,
-    /// Stock brokers; some of them connect through the balancer.
-    pub(crate) stock: StockBrokers,
+    /// Stock brokers; every other one connects through the balancer.
+    pub(super) stock: Vec<StockProcess>,
     /// A load balancer before the replicas' port 9876.
     pub(super) balancer: Balancer,
-    /// How many brokers register in a storm.
-    pub(super) storm_brokers: u64,
-    pub(super) large_bytes: u64,
+    pub(super) scenario: Scenario,
     storms: AtomicU64,
-    records: Mutex<Vec<FaultRecord>>,
-    log_checks: Mutex<Vec<Result<(), String>>>,
+    pub(crate) log_checks: Mutex<Vec<Result<(), String>>>,
 }
 
 impl Testbed {
     /// A testbed without faults. Fails when there are no ports left.
     pub(crate) fn new(
-        cluster: &Arc<Cluster>,
+        cluster: Arc<Cluster>,
         watch: Watch,
-        clients: ClientSettings,
-        scenario: &Scenario,
-    ) -> Result<Testbed, Error> {
-        let behind = Arc::clone(cluster);
-        let (host, address) = (cluster.network.balancer_host(), cluster.network.own_address()?);
-        Ok(Testbed {
-            cluster: Arc::clone(cluster),
-            watch,
-            stock: StockBrokers::new(clients.clone()),
-            clients,
-            balancer: Balancer::new(address, host, Arc::new(move || behind.remoting())),
-            storm_brokers: scenario.storm_brokers,
-            large_bytes: scenario.large_bytes,
-            storms: AtomicU64::new(0),
-            records: Mutex::default(),
-            log_checks: Mutex::default(),
-        })
+        scenario: Scenario,
+    ) -> Result<Self, Error> {
+        let (network, clients) = (&cluster.network, watch.clients.clone());
+        let behind = Arc::clone(&clients.remoting);
+        let balancer = Balancer::new(network.own_address()?, network.balancer_host(), behind);
+        let mut stock = Vec::new();
+        for number in 0..scenario.stock_brokers {
+            let through = (number % 2 == 1).then_some(balancer.at);
+            stock.push(StockProcess::new(number, network.own_address()?, through, clients.clone()));
+        }
+        let (storms, log_checks) = Default::default();
+        Ok(Testbed { cluster, watch, clients, stock, balancer, scenario, storms, log_checks })
     }
 
     /// The time since the run began.
@@ -68,19 +58,11 @@ impl Testbed {
         self.clients.recorder.now()
     }
 
-    /// Starts the balancer and `count` stock brokers: every other one connects through it, the others to all
-    /// replicas.
-    pub(crate) async fn start_stock(&self, count: u64) -> Result<(), Error> {
-        if count == 0 {
-            return Ok(());
-        }
-        self.balancer.start().await?;
-        for number in 0..count {
-            let (cluster, balancer) = (Arc::clone(&self.cluster), self.balancer.at);
-            let balanced = number % 2 == 1;
-            let replicas = move || if balanced { vec![(0, balancer)] } else { cluster.remoting() };
-            let address = self.cluster.network.own_address()?;
-            self.stock.add(address, Arc::new(replicas), !balanced).await?;
+    /// Starts the stock brokers, and the balancer if there are any.
+    pub(crate) async fn start_stock(&self) -> Result<(), Error> {
+        for broker in &self.stock {
+            self.balancer.start().await?;
+            broker.start().await?;
         }
         Ok(())
     }
@@ -88,59 +70,12 @@ impl Testbed {
     /// Adds what a replica without a log was found to do, unless a change of members went on since that fault began:
     /// what another fault may have brought about is nobody's failure.
     pub(super) fn judge_log(&self, found: Result<(), String>) {
-        let records = self.records();
+        let records = lock(&self.clients.recorder.faults);
         let of_lane = |lane| records.iter().rev().filter(move |one| one.kind.lane() == lane);
         let began = of_lane(Lane::Cluster).next().map(|own| own.began);
         if of_lane(Lane::Members).all(|other| other.ended.is_some() && other.ended < began) {
             lock(&self.log_checks).push(found);
         }
-    }
-
-    pub(crate) fn log_checks(&self) -> Vec<Result<(), String>> {
-        lock(&self.log_checks).clone()
-    }
-
-    pub(crate) fn records(&self) -> Vec<FaultRecord> {
-        lock(&self.records).clone()
-    }
-
-    /// Records that a fault begins. Returns the record's place.
-    pub(super) fn open_record(&self, kind: FaultKind) -> usize {
-        let record = FaultRecord {
-            kind,
-            nodes: Vec::new(),
-            leader: self.leader(),
-            began: self.now(),
-            ended: None,
-            note: String::new(),
-            failed: false,
-        };
-        let mut records = lock(&self.records);
-        records.push(record);
-        records.len() - 1
-    }
-
-    pub(super) fn change_record(&self, at: usize, change: impl FnOnce(&mut FaultRecord)) {
-        if let Some(record) = lock(&self.records).get_mut(at) {
-            change(record);
-        }
-    }
-
-    /// Records that a fault has ended, or that it failed.
-    pub(super) fn close_record(&self, at: usize, made: Result<(), Error>) {
-        let now = self.now();
-        self.change_record(at, |record| {
-            record.ended = Some(now);
-            if let Err(error) = made {
-                record.failed = true;
-                record.add_note(&error.to_string());
-            }
-        });
-    }
-
-    /// Term and number of the leader, by its own latest status.
-    pub(super) fn leader(&self) -> Option<(Term, NodeId)> {
-        leader_of(&self.watch.statuses())
     }
 
     /// The voters, as the leader knows them, else all members that were started.
@@ -162,7 +97,7 @@ impl Testbed {
             return Err(Error::new("there are not two voters"));
         }
         Random::fork(choice, 1).shuffle(&mut voters);
-        let leader = self.leader().map(|(_, leader)| leader);
+        let leader = self.watch.leader().map(|(_, leader)| leader);
         let leader = leader.filter(|leader| voters.contains(leader)).unwrap_or(voters[0]);
         voters.retain(|node| *node != leader);
         Ok((leader, voters))

@@ -7,10 +7,11 @@ use signpost_mq::{Client, Error, MessageQueue, Options, Producer};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::consumer::{HandledFile, handled_event};
 use super::events::{Event, History, Place};
-use super::handled::{HandledFile, handled_event};
 use super::{GROUP, TOPIC};
-use crate::workload::sends::{SendFailure, send_one};
+use crate::history::Failure;
+use crate::workload::sends::send_one;
 
 const PULL_GROUP: &str = "chaos-pulls";
 /// Clients of a `namesrvAddr` have routes that are up to this old. So they go on using masters that were replaced.
@@ -36,8 +37,8 @@ pub(super) async fn send(
             Ok(sent) => {
                 Event::Acknowledged { id, place: Place::of(&sent.queue, sent.queue_offset) }
             }
-            Err(SendFailure::Refused(why)) => Event::Refused { id, why },
-            Err(SendFailure::Unknown(why)) => Event::Unknown { id, why },
+            Err(Failure::Refused(why)) => Event::Refused { id, why },
+            Err(Failure::Unknown(why)) => Event::Unknown { id, why },
         });
         sleep(SEND_PAUSE).await;
     }

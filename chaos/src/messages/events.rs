@@ -1,18 +1,18 @@
 //! What producers and consumers were told, and what the brokers' logs hold. The checkers know a run only from this.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
+use signpost_local::lock;
 use signpost_mq::MessageQueue;
 use tokio::time::Instant;
 
-use crate::lock;
-
 /// An offset in a queue of the run's topic.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Display, Serialize, Deserialize)]
+#[display("{broker}:{queue} offset {offset}")]
 pub struct Place {
     /// The broker's name, which all members of its group have.
     pub broker: String,
@@ -31,12 +31,6 @@ impl Place {
 
     pub(super) fn of(queue: &MessageQueue, offset: i64) -> Place {
         Place::new(&queue.broker_name, queue.queue_id, offset)
-    }
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{} offset {}", self.broker, self.queue, self.offset)
     }
 }
 
@@ -107,11 +101,7 @@ impl History {
         lock(&self.entries).push(Entry { at_ms, event });
     }
 
-    pub(super) fn look<T>(&self, look: impl FnOnce(&[Entry]) -> T) -> T {
-        look(&lock(&self.entries))
-    }
-
-    pub(super) fn take(&self) -> Vec<Entry> {
-        std::mem::take(&mut lock(&self.entries))
+    pub(super) fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
+        lock(&self.entries)
     }
 }

@@ -1,20 +1,18 @@
 //! The faults of a run that judges messages. Each process has a schedule of its own, so faults coincide in every
 //! combination: a master with its slave, with the leader, with a quorum.
 
-use std::fmt;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use derive_more::Display;
 use signpost_client::Client;
-use signpost_local::Error;
+use signpost_local::{Error, lock};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::MessageRunKind;
 use super::events::History;
 use super::processes::{Processes, Program, Target};
-use crate::checks::findings::Violation;
-use crate::lock;
+use crate::faults::kind::MessageRunKind::{BrokerFailover, Consumers};
 use crate::random::Random;
 
 /// How long the name cluster may take to say whether a broker is a master.
@@ -23,15 +21,22 @@ const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
 const CUT_BEFORE_KILL: Duration = Duration::from_millis(700);
 
 /// What is done to a process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
 enum Action {
+    #[display("killed")]
     Kill,
+    #[display("stopped")]
     Stop,
+    #[display("frozen")]
     Freeze,
+    #[display("cut off")]
     CutFromAll,
+    #[display("cut off from brokers")]
     CutFromBrokers,
+    #[display("cut off from name replicas")]
     CutFromReplicas,
     /// A master dies with messages that no slave has. If it has acknowledged them, they are lost.
+    #[display("cut off from brokers, then killed")]
     CutThenKill,
 }
 
@@ -47,22 +52,9 @@ const OF_MEMBERS: [Action; 8] = [
     Action::CutFromReplicas,
 ];
 
-impl Action {
-    fn done(self) -> &'static str {
-        match self {
-            Action::Kill => "killed",
-            Action::Stop => "stopped",
-            Action::Freeze => "frozen",
-            Action::CutFromAll => "cut off",
-            Action::CutFromBrokers => "cut off from brokers",
-            Action::CutFromReplicas => "cut off from name replicas",
-            Action::CutThenKill => "cut off from brokers, then killed",
-        }
-    }
-}
-
 /// A fault that was injected.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Display)]
+#[display("{:>6.1} s  {process}: {what}, for {:.1} s", began.as_secs_f64(), hold.as_secs_f64())]
 pub struct Struck {
     /// When it began, since the clients did.
     pub(crate) began: Duration,
@@ -73,22 +65,14 @@ pub struct Struck {
     pub(crate) what: String,
 }
 
-impl fmt::Display for Struck {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (began, hold) = (self.began.as_secs_f64(), self.hold.as_secs_f64());
-        write!(f, "{began:>6.1} s  {}: {}, for {hold:.1} s", self.process, self.what)
-    }
-}
-
 /// Injects faults, and keeps the record of them.
 pub(super) struct Injector<'a> {
-    pub(super) kind: MessageRunKind,
     pub(super) processes: &'a Processes,
     pub(super) names: &'a Client,
     pub(super) history: &'a History,
     pub(super) told: fn(&Struck),
     pub(super) struck: Mutex<Vec<Struck>>,
-    pub(super) violations: Mutex<Vec<Violation>>,
+    pub(super) violations: Mutex<Vec<String>>,
 }
 
 /// What can be done to a process, and the ranges of the milliseconds before a fault and of its length.
@@ -97,8 +81,7 @@ type Choices = (&'static [Action], (u64, u64), (u64, u64));
 impl Injector<'_> {
     fn choices(&self, target: &Target) -> Choices {
         use Action::{CutFromAll, Freeze, Kill, Stop};
-        use MessageRunKind::{BrokerFailover, Consumers};
-        match (&target.program, self.kind) {
+        match (&target.program, self.processes.kind) {
             (Program::Consumer(_), Consumers) => (&[Kill, Kill, Stop], (1000, 7000), (100, 2000)),
             (Program::Consumer(_), BrokerFailover) => (&[Kill], (5000, 25_000), (100, 2000)),
             (Program::Replica(_), Consumers) => (&[Kill], (1000, 12_000), (300, 3000)),
@@ -137,7 +120,7 @@ impl Injector<'_> {
                 round = actions.to_vec();
                 random.shuffle(&mut round);
             }
-            let what = format!("{} {}", self.role(target).await, action.done());
+            let what = format!("{} {action}", self.role(target).await);
             let (began, hold) = (self.history.now(), random.millis(hold.0, hold.1));
             let struck = Struck { began, hold, process: target.name.clone(), what };
             (self.told)(&struck);
@@ -184,7 +167,7 @@ impl Injector<'_> {
         let broker = match &target.program {
             Program::Replica(_) => return "name replica",
             Program::Consumer(_) => return "consumer",
-            Program::Broker(_) if self.kind == MessageRunKind::Consumers => return "broker",
+            Program::Broker(_) if self.processes.kind == Consumers => return "broker",
             Program::Broker(broker) => broker,
         };
         let Ok(Ok(told)) = timeout(ROLE_TIMEOUT, self.names.groups()).await else {

@@ -8,6 +8,7 @@ use crate::checks::findings::{CheckResults, Judged};
 use crate::checks::messages;
 use crate::claims::Row;
 use crate::judge::Judgement;
+use crate::verdict::Counters;
 
 const PROMISES: [Row; 8] = [
     (
@@ -67,7 +68,7 @@ pub fn judge(run: &MessageRun) -> Judgement {
         }
         MessageRunKind::BrokerFailover => {
             checks.push(("copies", messages::copies(logs)));
-            coverage.insert("elections of a master".to_owned(), run.elections);
+            coverage.add("elections of a master", run.elections);
             if run.elections == 0 {
                 results.doubt("recovery", "no master was replaced");
             }
@@ -88,13 +89,12 @@ pub fn judge(run: &MessageRun) -> Judgement {
     Judgement { coverage, ..Judgement::new(&PROMISES, results, &not_made) }
 }
 
-fn coverage(run: &MessageRun) -> BTreeMap<String, u64> {
-    let mut counts = BTreeMap::new();
-    let mut count = |what: &str| *counts.entry(what.to_owned()).or_default() += 1;
+fn coverage(run: &MessageRun) -> Counters {
+    let mut counts = Counters::default();
     let mut delivered = BTreeSet::new();
     for entry in &run.history {
-        count("operations");
-        count(match &entry.event {
+        counts.add("operations", 1);
+        let what = match &entry.event {
             Event::Acknowledged { .. } => "sends acknowledged",
             Event::Refused { .. } => "sends refused",
             Event::Unknown { .. } | Event::CommitUnknown { .. } => "unknown outcomes",
@@ -104,13 +104,13 @@ fn coverage(run: &MessageRun) -> BTreeMap<String, u64> {
             Event::Handled { .. } => "deliveries, repeated",
             Event::Progress { .. } => "offsets read",
             Event::Committed { .. } => "offsets committed",
-        });
+        };
+        counts.add(what, 1);
     }
     for (number, fault) in run.faults.iter().enumerate() {
-        count("faults");
-        count(&format!("fault: {}", fault.what));
+        counts.add_fault(&fault.what);
         if run.faults[..number].iter().rev().any(|other| other.began + other.hold > fault.began) {
-            count("faults that began during another one");
+            counts.add("faults that began during another one", 1);
         }
     }
     counts

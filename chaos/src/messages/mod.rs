@@ -7,8 +7,7 @@
 //! | `processes` | replicas, brokers and consumers: start, kill, cut off |
 //! | [`faults`] | which faults strike a process, and when |
 //! | `clients` | the producers, and the readers of progress |
-//! | [`consumer`] | the program of a consumer process |
-//! | `handled` | the file in which consumer processes write down what they have handled |
+//! | [`consumer`] | the program of a consumer process, and its file of handled messages |
 //! | `phases` | the run from its start to the last kill |
 //! | [`judge`] | its verdict |
 
@@ -16,7 +15,6 @@ mod clients;
 pub mod consumer;
 pub mod events;
 pub mod faults;
-mod handled;
 pub mod judge;
 mod phases;
 mod processes;
@@ -27,10 +25,8 @@ use tokio_util::sync::CancellationToken;
 use self::events::{Entry, Logs, Place, Record};
 use self::faults::Struck;
 use self::processes::Processes;
-use crate::checks::findings::Violation;
 use crate::faults::kind::MessageRunKind;
-use crate::request::RunRequest;
-use crate::scenario::Scenario;
+use crate::scenario::{RunRequest, Scenario};
 use crate::stored;
 
 /// The topic of all messages.
@@ -58,7 +54,7 @@ pub struct MessageRun {
     /// Elections of masters, without the first one of each group.
     elections: u64,
     /// What was found while it ran.
-    violations: Vec<Violation>,
+    violations: Vec<String>,
 }
 
 /// Makes a run, and calls `told` with each fault as it begins.

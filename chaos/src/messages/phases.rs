@@ -7,20 +7,18 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use signpost_client::Client;
 use signpost_client::types::{GroupEntry, GroupMember};
-use signpost_local::{Error, retry};
+use signpost_local::{Error, lock, retry};
 use signpost_mq::ProducerConfig;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::clients::{connect, pull, send, watch_group};
+use super::consumer::HandledFile;
 use super::events::{Entry, Event, History};
 use super::faults::{Injector, Struck};
-use super::handled::HandledFile;
 use super::processes::Processes;
 use super::{GROUP, MessageRun, MessageRunKind, TOPIC};
-use crate::checks::findings::Violation;
 use crate::checks::messages::handled;
-use crate::lock;
 use crate::random::Random;
 
 /// The topic's queues on each broker.
@@ -39,9 +37,9 @@ pub(super) async fn play(
     stop: &CancellationToken,
     run: &mut MessageRun,
 ) -> Result<(), Error> {
-    let (kind, names) = (run.kind, processes.cluster.client()?);
+    let names = processes.cluster.client()?;
     let file = HandledFile::create(&processes.handled)?;
-    let started = stop.run_until_cancelled(start(kind, processes, &names)).await;
+    let started = stop.run_until_cancelled(start(processes, &names)).await;
     let client = started.ok_or_else(|| Error::new("it was stopped before it had begun"))??;
     let queues = until(|| client.queues(TOPIC)).await.map_err(Error::new)?;
     let mut producers = Vec::new();
@@ -55,20 +53,20 @@ pub(super) async fn play(
     let history = History::new();
     let (struck, violations) = (Mutex::default(), Mutex::default());
     let injector =
-        Injector { kind, processes, names: &names, history: &history, told, struck, violations };
+        Injector { processes, names: &names, history: &history, told, struck, violations };
     let (sends_end, reads_end) = (CancellationToken::new(), CancellationToken::new());
     let senders = producers.iter().flat_map(|producer| [producer; SENDERS]).enumerate();
     let senders = join_all(senders.map(|(n, producer)| send(n, producer, &history, &sends_end)));
     let of_brokers = queues.chunk_by(|a, b| a.broker_name == b.broker_name);
     let pulls = join_all(of_brokers.map(|queues| pull(&client, queues, &history, &reads_end)));
-    let not_recovered = |why| lock(&injector.violations).push(Violation::new("recovery", why));
+    let not_recovered = |why| lock(&injector.violations).push(why);
     let faults_and_recovery = async {
         let _ends_senders = sends_end.clone().drop_guard();
         inject(&injector, run, stop).await?;
-        let healed = history.look(<[Entry]>::len);
+        let healed = history.entries().len();
         let recovered = until(|| async {
-            history.look(|all| all_acknowledge(processes, &all[healed..]))?;
-            in_sync(kind, processes, &names, |_, _| true).await
+            all_acknowledge(processes, &history.entries()[healed..])?;
+            in_sync(processes, &names, |_, _| true).await
         });
         recovered.await.map_err(not_recovered).ok();
         Ok::<_, Error>(())
@@ -77,7 +75,7 @@ pub(super) async fn play(
         let _ends_readers = reads_end.clone().drop_guard();
         tokio::join!(faults_and_recovery, senders).0?;
         let caught_up = until(|| async {
-            let missing = history.look(|all| handled(all, GROUP).violations.len());
+            let missing = handled(&history.entries(), GROUP).violations.len();
             if missing == 0 { Ok(()) } else { Err(missing) }
         });
         // The checker names what is missing.
@@ -101,22 +99,18 @@ pub(super) async fn play(
             member.heard_ms.is_some_and(|ms| u128::from(ms) < quiet.elapsed().as_millis());
         is_news && member.max_offset == group.members[0].max_offset
     };
-    match until(|| in_sync(kind, processes, &names, is_level)).await {
+    match until(|| in_sync(processes, &names, is_level)).await {
         Ok(elections) => run.elections = elections,
         Err(why) => not_recovered(why),
     }
     run.faults = std::mem::take(&mut lock(&injector.struck));
     run.violations = std::mem::take(&mut lock(&injector.violations));
-    run.history = history.take();
+    run.history = std::mem::take(&mut history.entries());
     Ok(())
 }
 
 /// Starts all processes, and creates the topic. Returns a client of the name cluster's HTTP API.
-async fn start(
-    kind: MessageRunKind,
-    processes: &Processes,
-    names: &Client,
-) -> Result<signpost_mq::Client, Error> {
+async fn start(processes: &Processes, names: &Client) -> Result<signpost_mq::Client, Error> {
     processes.cluster.start().await?;
     until(|| names.finish_upgrade()).await.map_err(Error::new)?;
     for target in processes.targets.iter().filter(|target| target.broker().is_some()) {
@@ -125,7 +119,7 @@ async fn start(
     let client = until(|| connect(&processes.addresses[0])).await.map_err(Error::new)?;
     let brokers: BTreeSet<&str> = processes.brokers().map(|(_, broker)| broker).collect();
     let ready = until(|| async {
-        in_sync(kind, processes, names, |_, _| true).await?;
+        in_sync(processes, names, |_, _| true).await?;
         client.create_topic(TOPIC, QUEUES).await.map_err(|error| error.to_string())?;
         let queues = client.queues(TOPIC).await.map_err(|error| error.to_string())?;
         let is_whole = queues.len() == brokers.len() * QUEUES as usize;
@@ -151,7 +145,7 @@ async fn inject(
         let history = injector.history;
         while !end.is_cancelled()
             && history.now() < run.scenario.duration()
-            && history.look(<[Entry]>::len) < run.scenario.operations_max
+            && history.entries().len() < run.scenario.operations_max
         {
             sleep(LOOK_INTERVAL).await;
         }
@@ -173,12 +167,11 @@ fn all_acknowledge(processes: &Processes, entries: &[Entry]) -> Result<(), Strin
 /// Whether all members of all groups are alive, in sync, and as `also` wants them. Returns the number of elections after
 /// the first ones.
 async fn in_sync(
-    kind: MessageRunKind,
     processes: &Processes,
     names: &Client,
     also: impl Fn(&GroupEntry, &GroupMember) -> bool,
 ) -> Result<u64, String> {
-    if kind == MessageRunKind::Consumers {
+    if processes.kind == MessageRunKind::Consumers {
         return Ok(0);
     }
     let groups = names.groups().await.map_err(|error| error.to_string())?.value.groups;

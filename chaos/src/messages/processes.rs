@@ -12,11 +12,10 @@ use signpost_raft::machine::NodeId;
 use tokio::sync::Mutex;
 
 use super::MessageRunKind;
-use crate::checks::findings::Violation;
 use crate::cluster::Cluster;
 use crate::network::shapes::{between, trouble};
 use crate::network::{Network, Trouble};
-use crate::request::RunRequest;
+use crate::scenario::RunRequest;
 
 /// Members of the consumer group.
 const CONSUMERS: usize = 3;
@@ -71,6 +70,7 @@ impl Target {
 /// All processes. They end with this.
 #[derive(Debug)]
 pub(super) struct Processes {
+    pub(super) kind: MessageRunKind,
     pub(super) cluster: Cluster,
     /// Replicas, then brokers, then consumers.
     pub(super) targets: Vec<Target>,
@@ -112,14 +112,15 @@ impl Processes {
                 node += 1;
             }
         }
-        let remoting: Vec<_> = cluster.remoting().iter().map(|(_, at)| at.to_string()).collect();
+        let remoting: Vec<_> = cluster.remoting().into_iter().map(|(_, at)| at).collect();
         let addresses = [cluster.local.namesrv(), remoting.join(";")];
         for (number, addresses) in (1..=CONSUMERS).zip(addresses.iter().cycle()) {
             let program = Program::Consumer(addresses.clone());
             targets.push(Target { name: format!("consumer-{number}"), program });
         }
         let (handled, program) = (dir.join("handled.jsonl"), program.clone());
-        Ok(Processes { cluster, targets, addresses, handled, program, cuts: Mutex::default() })
+        let cuts = Mutex::default();
+        Ok(Processes { kind, cluster, targets, addresses, handled, program, cuts })
     }
 
     /// The name of each broker process, and its name in routes.
@@ -170,13 +171,13 @@ impl Processes {
     }
 
     /// No process may end by itself. One that has is started again.
-    pub(super) async fn revive(&self, target: &Target) -> Result<Option<Violation>, Error> {
+    pub(super) async fn revive(&self, target: &Target) -> Result<Option<String>, Error> {
         let (local, name) = (&self.cluster.local, target.name.as_str());
         let Some(end) = local.exit_status(name).map(describe_exit) else { return Ok(None) };
         let text = format!("{name} has ended by itself: {end}:\n{}", tail(&local.log_path(name)));
         self.kill(target).await;
         self.start(target).await?;
-        Ok(Some(Violation::new("recovery", text)))
+        Ok(Some(text))
     }
 
     /// Cuts a process off from those that `from` chooses, in place of its former cut. Clients reach it all the time.
@@ -202,16 +203,12 @@ async fn broker(
 ) -> Result<BrokerPlan, Error> {
     // It gets the addresses that a replica would get at this node.
     let plan = cluster.network.add(node).await?;
-    let ha_listen = plan.http.to_string();
     let mut own = on_any_disk();
     own.insert("name".to_owned(), name.clone());
     if kind == MessageRunKind::BrokerFailover {
         // A silent master is given up after its lease, and a silent slave as soon.
-        own.extend(options([
-            ("replicate", "sync"),
-            ("ha-listen", &ha_listen),
-            ("slave-lag-max", "2s"),
-        ]));
+        own.extend(options([("replicate", "sync"), ("slave-lag-max", "2s")]));
+        own.insert("ha-listen".to_owned(), plan.http.to_string());
     }
     Ok(BrokerPlan { name, address: plan.remoting, node, launcher: plan.launcher, options: own })
 }

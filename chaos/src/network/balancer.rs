@@ -7,14 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use signpost_raft::machine::NodeId;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::workload::Replicas;
+use crate::workload::settings::{Replica, Replicas};
 
 /// How long a replica may take to accept a connection.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -42,9 +41,8 @@ impl Balancer {
         let mut running = self.running.lock().await;
         if running.is_empty() {
             let listener = TcpListener::bind(self.at).await?;
-            let (host, behind, turn) =
-                (self.host, Arc::clone(&self.behind), Arc::clone(&self.turn));
-            running.spawn(serve(listener, host, behind, turn));
+            let (behind, turn) = (Arc::clone(&self.behind), Arc::clone(&self.turn));
+            running.spawn(serve(listener, self.host, behind, turn));
         }
         Ok(())
     }
@@ -70,10 +68,10 @@ async fn serve(listener: TcpListener, host: IpAddr, behind: Replicas, turn: Arc<
 }
 
 /// The first that accepts, beginning with the one whose turn it is.
-async fn dial(behind: &[(NodeId, SocketAddr)], host: IpAddr, turn: usize) -> Option<TcpStream> {
+async fn dial(behind: &[Replica], host: IpAddr, turn: usize) -> Option<TcpStream> {
     for at in 0..behind.len() {
-        let (_, replica) = behind[(turn + at) % behind.len()];
-        if let Ok(Ok(stream)) = timeout(DIAL_TIMEOUT, from(host, replica)).await {
+        let (_, replica) = &behind[(turn + at) % behind.len()];
+        if let Ok(Ok(stream)) = timeout(DIAL_TIMEOUT, from(host, replica.parse().ok()?)).await {
             return Some(stream);
         }
     }
@@ -99,7 +97,7 @@ mod tests {
         let localhost = IpAddr::from([127, 0, 0, 1]);
         let replica = TcpListener::bind((localhost, 0)).await.expect("a port");
         let gone = TcpListener::bind((localhost, 0)).await.expect("a port");
-        let behind = [&gone, &replica].map(|at| (0, at.local_addr().expect("bound")));
+        let behind = [&gone, &replica].map(|at| (0, at.local_addr().expect("bound").to_string()));
         drop(gone);
         let free = TcpListener::bind((localhost, 0)).await.expect("a port");
         let at = free.local_addr().expect("bound");

@@ -15,18 +15,15 @@ pub mod shapes;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use signpost_local::Error;
 use signpost_local::plan::ReplicaPlan;
-use signpost_local::ports::Ports;
+use signpost_local::{Error, lock};
 use signpost_raft::machine::NodeId;
 
 use self::namespaces::Namespaces;
 use self::proxy::Proxies;
-use crate::lock;
 
 /// One direction between two replicas.
 pub type Link = (NodeId, NodeId);
@@ -59,15 +56,8 @@ pub enum NetworkKind {
 
 #[derive(Debug)]
 pub(crate) enum Network {
-    /// See [`namespaces`].
     Namespaces(Namespaces),
-    /// See [`proxy`].
-    Proxies {
-        /// One before each replica's peers' port.
-        proxies: Proxies,
-        /// The ports of all processes.
-        ports: Mutex<Ports>,
-    },
+    Proxies(Proxies),
 }
 
 impl Network {
@@ -87,7 +77,7 @@ impl Network {
                  nftables installed, or with the network `proxies`",
             )),
             NetworkKind::Auto | NetworkKind::Proxies => {
-                Ok(Network::Proxies { proxies: Proxies::new(round_trip), ports: Mutex::default() })
+                Ok(Network::Proxies(Proxies::new(round_trip)))
             }
         }
     }
@@ -95,17 +85,11 @@ impl Network {
     /// Connects a new replica, and returns where it listens and what starts it there.
     pub(crate) async fn add(&self, id: NodeId) -> Result<ReplicaPlan, Error> {
         match self {
-            Network::Namespaces(namespaces) => {
-                namespaces.add(id).await?;
-                Ok(namespaces::plan(id))
-            }
-            Network::Proxies { proxies, ports } => {
-                let (plan, listen) = {
-                    let mut ports = lock(ports);
-                    (ReplicaPlan::on_loopback(&mut ports)?, ports.take()?)
-                };
-                proxies.lay(id, plan.peer, listen).await;
-                Ok(ReplicaPlan { peer_listen: Some(listen), ..plan })
+            Network::Namespaces(namespaces) => namespaces.add(id).await,
+            Network::Proxies(proxies) => {
+                proxies.close(id).await;
+                let plan = ReplicaPlan::on_loopback(&mut lock(&proxies.ports))?;
+                Ok(ReplicaPlan { peer_listen: Some(self.own_address()?), ..plan })
             }
         }
     }
@@ -121,23 +105,23 @@ impl Network {
             Network::Namespaces(_) => {
                 ReplicaPlan::new(next(old.http), next(old.remoting), next(old.peer))
             }
-            Network::Proxies { .. } => self.add(id).await?,
+            Network::Proxies(_) => self.add(id).await?,
         };
         let ReplicaPlan { http, remoting, peer, peer_listen, .. } = new;
         Ok(ReplicaPlan { http, remoting, peer, peer_listen, ..old })
     }
 
     /// Lets the peers of a replica that starts reach it.
-    pub(crate) async fn open(&self, id: NodeId) -> Result<(), Error> {
-        if let Network::Proxies { proxies, .. } = self {
-            proxies.open(id).await?;
+    pub(crate) async fn open(&self, id: NodeId, plan: &ReplicaPlan) -> Result<(), Error> {
+        if let Network::Proxies(proxies) = self {
+            proxies.open(id, plan).await?;
         }
         Ok(())
     }
 
     /// Refuses the peers of a replica that has ended, as its own port does.
     pub(crate) async fn close(&self, id: NodeId) {
-        if let Network::Proxies { proxies, .. } = self {
+        if let Network::Proxies(proxies) = self {
             proxies.close(id).await;
         }
     }
@@ -146,7 +130,7 @@ impl Network {
     pub(crate) fn own_address(&self) -> Result<SocketAddr, Error> {
         match self {
             Network::Namespaces(made) => Ok((namespaces::HUB, made.next_port()).into()),
-            Network::Proxies { ports, .. } => Ok(lock(ports).take()?),
+            Network::Proxies(proxies) => Ok(lock(&proxies.ports).take()?),
         }
     }
 
@@ -154,7 +138,7 @@ impl Network {
     pub(crate) fn range(&self) -> &'static str {
         match self {
             Network::Namespaces(_) => namespaces::RANGE,
-            Network::Proxies { .. } => "127.0.0.0/8",
+            Network::Proxies(_) => "127.0.0.0/8",
         }
     }
 
@@ -162,26 +146,24 @@ impl Network {
     pub(crate) fn balancer_host(&self) -> IpAddr {
         match self {
             Network::Namespaces(_) => namespaces::BALANCER.into(),
-            Network::Proxies { .. } => [127, 0, 0, 2].into(),
+            Network::Proxies(_) => [127, 0, 0, 2].into(),
         }
     }
 
     /// From now on these links are in trouble, and all others are well.
     pub(crate) async fn set(&self, troubles: &BTreeMap<Link, Trouble>) -> Result<(), Error> {
         match self {
-            Network::Namespaces(namespaces) => namespaces.set(troubles).await,
-            Network::Proxies { proxies, .. } => {
-                proxies.set(troubles);
-                Ok(())
-            }
+            Network::Namespaces(namespaces) => namespaces.set(troubles).await?,
+            Network::Proxies(proxies) => proxies.set(troubles),
         }
+        Ok(())
     }
 
     /// A description for the report.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Network::Namespaces(_) => "network namespaces with nftables",
-            Network::Proxies { .. } => "proxies before the peers' ports",
+            Network::Proxies(_) => "proxies before the peers' ports",
         }
     }
 }

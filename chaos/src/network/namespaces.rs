@@ -5,7 +5,6 @@
 //! run ends. Root is not needed where users may make namespaces.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Stdio;
@@ -65,13 +64,6 @@ fn address(node: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(10, 66, 0, u8::try_from(node.min(NODE_MAX)).unwrap_or(u8::MAX))
 }
 
-/// How a replica is started in its namespace.
-pub(super) fn plan(node: NodeId) -> ReplicaPlan {
-    let [http, remoting, peer] = REPLICA_PORTS.map(|port| (address(node), port).into());
-    let launcher = ["ip", "netns", "exec", &namespace(node)].map(str::to_owned).to_vec();
-    ReplicaPlan { launcher, ..ReplicaPlan::new(http, remoting, peer) }
-}
-
 fn namespace(node: NodeId) -> String {
     format!("r{node}")
 }
@@ -107,41 +99,43 @@ impl Namespaces {
         self.ports.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Makes a replica's namespace and connects it.
-    pub(super) async fn add(&self, node: NodeId) -> Result<(), Error> {
+    /// Makes a replica's namespace and connects it. Returns how the replica is started there.
+    pub(super) async fn add(&self, node: NodeId) -> Result<ReplicaPlan, Error> {
         if node > NODE_MAX {
             return Err(Error::new(format!("there are no addresses above replica {NODE_MAX}")));
         }
-        let (name, wire) = (namespace(node), format!("h{node}"));
-        let address = format!("{}/24", address(node));
+        let (name, wire, host) = (namespace(node), format!("h{node}"), address(node));
         run("ip", ["netns", "add", &name]).await?;
         let veth = ["link", "add", &wire, "type", "veth", "peer", "name", "eth0", "netns", &name];
         run("ip", veth).await?;
         run("ip", ["link", "set", &wire, "master", "hub", "up"]).await?;
-        run("ip", ["-n", &name, "addr", "add", &address, "dev", "eth0"]).await?;
+        run("ip", ["-n", &name, "addr", "add", &format!("{host}/24"), "dev", "eth0"]).await?;
         run("ip", ["-n", &name, "link", "set", "eth0", "up"]).await?;
         run("ip", ["-n", &name, "link", "set", "lo", "up"]).await?;
         let table = "add table inet chaos\n\
             add chain inet chaos in { type filter hook input priority 0; }\n";
         nft(node, table).await?;
         self.state.lock().await.nodes.insert(node);
-        Ok(())
+        let [http, remoting, peer] = REPLICA_PORTS.map(|port| (host, port).into());
+        let launcher = ["ip", "netns", "exec", &name].map(str::to_owned).to_vec();
+        Ok(ReplicaPlan { launcher, ..ReplicaPlan::new(http, remoting, peer) })
     }
 
     /// From now on these links are in trouble, and no other.
     pub(super) async fn set(&self, troubles: &BTreeMap<Link, Trouble>) -> Result<(), Error> {
         let mut state = self.state.lock().await;
         // All at once: on a busy machine each call may take most of a second.
-        let is_changed = |node: &&NodeId| into(&state.troubles, **node) != into(troubles, **node);
+        let is_changed =
+            |node: &&NodeId| incoming(&state.troubles, **node) != incoming(troubles, **node);
         let changed: Vec<NodeId> = state.nodes.iter().filter(is_changed).copied().collect();
-        let apply = |node| async move { nft(node, &rules(&into(troubles, node))).await };
+        let apply = |node| async move { nft(node, &rules(&incoming(troubles, node))).await };
         try_join_all(changed.into_iter().map(apply)).await?;
         for node in state.nodes.clone() {
             let (was, is) = (is_slow(&state.troubles, node), is_slow(troubles, node));
             if is && !was {
-                let add = format!("-n {} qdisc add dev eth0 root", namespace(node));
-                if run("tc", words(&add, DELAYED)).await.is_err() {
-                    run("tc", words(&add, NARROW)).await?;
+                let add = ["-n", &namespace(node), "qdisc", "add", "dev", "eth0", "root"];
+                if run("tc", [&add, DELAYED].concat()).await.is_err() {
+                    run("tc", [&add, NARROW].concat()).await?;
                 }
             } else if was && !is {
                 run("tc", ["-n", &namespace(node), "qdisc", "del", "dev", "eth0", "root"]).await?;
@@ -153,7 +147,7 @@ impl Namespaces {
 }
 
 /// What disturbs the way to this replica, by who sends.
-fn into(troubles: &BTreeMap<Link, Trouble>, node: NodeId) -> BTreeMap<NodeId, Trouble> {
+fn incoming(troubles: &BTreeMap<Link, Trouble>, node: NodeId) -> BTreeMap<NodeId, Trouble> {
     let to = troubles.iter().filter(|((_, to), _)| *to == node);
     to.map(|((from, _), trouble)| (*from, *trouble)).collect()
 }
@@ -181,15 +175,7 @@ async fn nft(node: NodeId, rules: &str) -> Result<(), Error> {
     run("ip", ["netns", "exec", &namespace(node), "nft", rules]).await
 }
 
-fn words(first: &str, then: &[&str]) -> Vec<String> {
-    first.split(' ').chain(then.iter().copied()).map(str::to_owned).collect()
-}
-
-async fn run<I>(program: &str, arguments: I) -> Result<(), Error>
-where
-    I: IntoIterator,
-    I::Item: AsRef<OsStr>,
-{
+async fn run(program: &str, arguments: impl IntoIterator<Item = &str>) -> Result<(), Error> {
     let mut command = Command::new(program);
     let output = command.args(arguments).stdin(Stdio::null()).output().await;
     let output = output.map_err(|error| Error::new(format!("{program}: {error}")))?;
@@ -204,15 +190,13 @@ where
 /// namespace.
 pub(crate) async fn small_disk(at: &Path, mebibytes: u64) -> Result<(), Error> {
     let size = format!("size={mebibytes}m,mode=0700");
-    let at = at.to_string_lossy();
-    run("mount", ["-t", "tmpfs", "-o", &size, "none", &at]).await
+    run("mount", ["-t", "tmpfs", "-o", &size, "none", &at.to_string_lossy()]).await
 }
 
 /// Takes such a file system away again, so that its directory can be removed. It is gone at the latest
 /// with the mount namespace.
 pub(crate) async fn remove_disk(at: &Path) {
-    let at = at.to_string_lossy();
-    if let Err(error) = run("umount", ["-l", &at]).await {
+    if let Err(error) = run("umount", ["-l", &at.to_string_lossy()]).await {
         tracing::warn!(%error, "a small file system stays where it is");
     }
 }
@@ -228,12 +212,12 @@ mod tests {
             ((2, 1), Trouble::Lossy(30)),
             ((3, 2), Trouble::Slow),
         ]);
-        let cut = rules(&into(&troubles, 2));
+        let cut = rules(&incoming(&troubles, 2));
         assert_eq!(
             cut,
             "flush chain inet chaos in\nadd rule inet chaos in ip saddr 10.66.0.1 drop\n"
         );
-        let lossy = rules(&into(&troubles, 1));
+        let lossy = rules(&incoming(&troubles, 1));
         assert!(lossy.ends_with("10.66.0.2 numgen random mod 100 < 30 drop\n"), "{lossy}");
         assert!(is_slow(&troubles, 3) && !is_slow(&troubles, 2));
     }

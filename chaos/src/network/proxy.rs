@@ -10,17 +10,19 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use signpost_local::lock;
+use signpost_local::plan::ReplicaPlan;
+use signpost_local::ports::Ports;
 use signpost_raft::codec;
 use signpost_raft::machine::NodeId;
 use signpost_raft::peer::hello::Hello;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Link, Trouble};
-use crate::lock;
 
 /// The largest first frame that is looked into; the replicas' own limit.
 const HELLO_BYTES_MAX: usize = 64 * 1024;
@@ -39,88 +41,52 @@ const LOST: Duration = Duration::from_millis(200);
 
 type Troubles = Arc<BTreeMap<Link, Trouble>>;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Proxies {
     /// How long a message takes from one replica to another while the link works.
     one_way: Duration,
     troubles: watch::Sender<Troubles>,
-    proxies: Mutex<BTreeMap<NodeId, Proxy>>,
-    wires: Arc<Mutex<JoinSet<()>>>,
-}
-
-/// The proxy of one replica.
-#[derive(Debug)]
-struct Proxy {
-    at: SocketAddr,
-    before: SocketAddr,
-    /// None while the replica does not run: its port refuses, so this one must.
-    listening: Option<JoinHandle<()>>,
+    /// The ports of all processes.
+    pub(super) ports: Mutex<Ports>,
+    /// Only for replicas that run: the port of any other refuses, so its proxy must.
+    listening: Mutex<BTreeMap<NodeId, JoinSet<()>>>,
+    wires: Arc<Mutex<JoinSet<io::Result<()>>>>,
 }
 
 impl Proxies {
     /// Proxies before replicas that are so far from each other, there and back.
     pub(super) fn new(round_trip: Duration) -> Proxies {
-        let (troubles, _) = watch::channel(Troubles::default());
-        Proxies {
-            one_way: round_trip / 2,
-            troubles,
-            proxies: Mutex::default(),
-            wires: Arc::default(),
-        }
-    }
-
-    /// Sets where the proxy of this replica listens once it is opened, and where the replica does.
-    pub(super) async fn lay(&self, node: NodeId, at: SocketAddr, before: SocketAddr) {
-        self.close(node).await;
-        lock(&self.proxies).insert(node, Proxy { at, before, listening: None });
+        Proxies { one_way: round_trip / 2, ..Proxies::default() }
     }
 
     /// Refuses connections to a replica that has ended. Its open connections end by themselves.
     pub(super) async fn close(&self, node: NodeId) {
-        let listening = lock(&self.proxies).get_mut(&node).and_then(|proxy| proxy.listening.take());
-        if let Some(task) = listening {
-            task.abort();
-            // Until then the port is taken.
-            let _ = task.await;
-        }
+        let mut listening = lock(&self.listening).remove(&node).unwrap_or_default();
+        // Until then the port is taken.
+        listening.shutdown().await;
     }
 
     /// The replica starts: connections are passed on to it.
-    pub(super) async fn open(&self, node: NodeId) -> io::Result<()> {
+    pub(super) async fn open(&self, node: NodeId, plan: &ReplicaPlan) -> io::Result<()> {
         self.close(node).await;
-        let place = lock(&self.proxies).get(&node).map(|proxy| (proxy.at, proxy.before));
-        let Some((at, before)) = place else { return Ok(()) };
-        let listener = TcpListener::bind(at).await?;
+        let Some(behind) = plan.peer_listen else { return Ok(()) };
+        let listener = TcpListener::bind(plan.peer).await?;
         let (troubles, usual) = (self.troubles.subscribe(), self.one_way);
         let wires = Arc::clone(&self.wires);
-        let task = tokio::spawn(async move {
+        lock(&self.listening).entry(node).or_default().spawn(async move {
             while let Ok((from, _)) = listener.accept().await {
-                let troubles = troubles.clone();
                 let mut wires = lock(&wires);
-                wires.spawn(async move {
-                    // Whatever ends it, both ends learn of it when the wire is dropped.
-                    let _ = pass(node, from, before, troubles, usual).await;
-                });
+                // Whatever ends it, both ends learn of it when the wire is dropped.
+                wires.spawn(pass(node, from, behind, troubles.clone(), usual));
                 while wires.try_join_next().is_some() {}
             }
         });
-        if let Some(proxy) = lock(&self.proxies).get_mut(&node) {
-            proxy.listening = Some(task);
-        }
         Ok(())
     }
 
     /// From now on these links are in trouble, and no other.
     pub(super) fn set(&self, troubles: &BTreeMap<Link, Trouble>) {
         self.troubles.send_replace(Arc::new(troubles.clone()));
-    }
-}
-
-impl Drop for Proxies {
-    fn drop(&mut self) {
-        for task in lock(&self.proxies).values().filter_map(|proxy| proxy.listening.as_ref()) {
-            task.abort();
-        }
     }
 }
 
@@ -135,7 +101,7 @@ async fn pass(
     let (hello, who) = first_frame(&mut from).await?;
     // Dialling takes packets both ways.
     for link in [(who, node), (node, who)] {
-        whole(&mut troubles.clone(), link).await;
+        wait_while_cut(&mut troubles.clone(), link).await;
     }
     // A connection takes one way there and back before anything passes over it.
     let far = troubles.borrow().get(&(who, node)) == Some(&Trouble::Far);
@@ -202,17 +168,16 @@ async fn one_way(
     let writing = async move {
         while let Some((due, piece)) = take.recv().await {
             sleep_until(due).await;
-            whole(&mut troubles, link).await;
+            wait_while_cut(&mut troubles, link).await;
             to.write_all(&piece).await?;
         }
-        whole(&mut troubles, link).await;
+        wait_while_cut(&mut troubles, link).await;
         to.shutdown().await
     };
     tokio::try_join!(reading, writing).map(|_| ())
 }
 
-/// Waits while the link is cut.
-async fn whole(troubles: &mut watch::Receiver<Troubles>, link: Link) {
+async fn wait_while_cut(troubles: &mut watch::Receiver<Troubles>, link: Link) {
     let is_whole = |troubles: &Troubles| troubles.get(&link) != Some(&Trouble::Cut);
     if troubles.wait_for(is_whole).await.is_err() {
         // The run is over: nothing is to pass any more.

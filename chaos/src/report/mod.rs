@@ -15,7 +15,8 @@ mod timeline;
 
 use std::fmt::Write as _;
 
-use crate::checks::findings::Violation;
+use chrono::DateTime;
+
 use crate::judge::Judgement;
 use crate::messages::MessageRun;
 use crate::run::Run;
@@ -26,12 +27,10 @@ use crate::verdict::Verdict;
 #[must_use]
 pub fn page(run: &Run, judgement: &Judgement, command: &str) -> String {
     let mut page = head(judgement.verdict, &run.scenario.name);
-    let count = |what| judgement.count(what);
+    let count = |what| judgement.coverage.get(what);
     let lasted = run.struck.1.saturating_sub(run.struck.0);
-    let access = match run.scenario.enforces_access(run.seed) {
-        true => ", access control enforced",
-        false => "",
-    };
+    let access =
+        if run.scenario.enforces_access(run.seed) { ", access control enforced" } else { "" };
     let _ = write!(
         page,
         "<p class=dim>Scenario <b>{}</b>: {}. {} replicas, {}{access}; seed {}, begun {} UTC.</p>",
@@ -42,19 +41,16 @@ pub fn page(run: &Run, judgement: &Judgement, command: &str) -> String {
         run.seed,
         civil(run.started.as_secs()),
     );
-    let gap = timeline::longest_gap(&run.operations, run.struck);
-    overview(
-        &mut page,
-        &[
-            (count("faults").to_string(), format!("faults in {} s", lasted.as_secs())),
-            (count("operations").to_string(), "calls, every answer checked".to_owned()),
-            (count("unknown outcomes").to_string(), "calls with unknown outcome".to_owned()),
-            (millis(quantile(&judgement.failovers, 50)), "median failover".to_owned()),
-            (millis(gap), "longest time without a write".to_owned()),
-        ],
-        command,
-    );
-    findings(&mut page, &judgement.violations, &judgement.doubts);
+    let gap = timeline::longest_gap(&run.evidence.operations, run.struck);
+    let tiles = [
+        (count("faults").to_string(), format!("faults in {} s", lasted.as_secs())),
+        (count("operations").to_string(), "calls, every answer checked".to_owned()),
+        (count("unknown outcomes").to_string(), "calls with unknown outcome".to_owned()),
+        (millis(quantile(&judgement.failovers, 50)), "median failover".to_owned()),
+        (millis(gap), "longest time without a write".to_owned()),
+    ];
+    overview(&mut page, &tiles, command);
+    findings(&mut page, judgement);
     page += "<h2>What happened</h2>";
     timeline::draw(&mut page, run);
     charts::failovers(&mut page, &judgement.failovers);
@@ -84,9 +80,9 @@ pub fn messages(run: &MessageRun, judgement: &Judgement, command: &str) -> Strin
         run.seed,
     );
     let tiles = ["faults", "sends acknowledged", "unknown outcomes", "deliveries, repeated"];
-    let count = |what| judgement.count(what);
+    let count = |what| judgement.coverage.get(what);
     overview(&mut page, &tiles.map(|what| (count(what).to_string(), what.to_owned())), command);
-    findings(&mut page, &judgement.violations, &judgement.doubts);
+    findings(&mut page, judgement);
     tables::claims(&mut page, &judgement.claims);
     tables::counts(&mut page, &judgement.coverage, &[]);
     let faults: Vec<String> = run.faults.iter().map(ToString::to_string).collect();
@@ -98,31 +94,22 @@ pub fn messages(run: &MessageRun, judgement: &Judgement, command: &str) -> Strin
 #[must_use]
 pub fn summary(summary: &Summary, command: &str) -> String {
     let mut page = head(summary.verdict, &format!("{} runs", summary.runs.len()));
-    let count = |what: &str| summary.coverage.get(what).copied().unwrap_or(0);
+    let count = |what: &str| summary.coverage.get(what);
     let at = |percent| millis(quantile(&summary.failovers, percent));
-    overview(
-        &mut page,
-        &[
-            (summary.runs.len().to_string(), "runs".to_owned()),
-            (count("faults").to_string(), "faults".to_owned()),
-            (count("operations").to_string(), "calls, every answer checked".to_owned()),
-            (at(50), "median failover".to_owned()),
-            (at(99), "99 % of the failovers".to_owned()),
-        ],
-        command,
-    );
+    let tiles = [
+        (summary.runs.len().to_string(), "runs".to_owned()),
+        (count("faults").to_string(), "faults".to_owned()),
+        (count("operations").to_string(), "calls, every answer checked".to_owned()),
+        (at(50), "median failover".to_owned()),
+        (at(99), "99 % of the failovers".to_owned()),
+    ];
+    overview(&mut page, &tiles, command);
     for short in &summary.shortfalls {
-        let _ = write!(
-            page,
-            "<pre class=unknown>too little: {}: {} of at least {}</pre>",
-            escaped(&short.name),
-            short.counted,
-            short.least
-        );
+        let _ = write!(page, "<pre class=unknown>{}</pre>", escaped(&short.to_string()));
     }
     tables::runs(&mut page, &summary.runs);
     for run in &summary.runs {
-        findings(&mut page, &run.judgement.violations, &run.judgement.doubts);
+        findings(&mut page, &run.judgement);
     }
     charts::failovers(&mut page, &summary.failovers);
     tables::claims(&mut page, &summary.claims);
@@ -149,7 +136,7 @@ fn overview(page: &mut String, tiles: &[(String, String)], command: &str) {
     let _ = write!(page, "</div><h2>Run it again</h2><pre>{}</pre>", escaped(command));
 }
 
-fn findings(page: &mut String, violations: &[Violation], doubts: &[Violation]) {
+fn findings(page: &mut String, Judgement { violations, doubts, .. }: &Judgement) {
     for (class, found) in [("violation", violations), ("unknown", doubts)] {
         for one in found {
             let (check, text) = (escaped(&one.check), escaped(&one.text));
@@ -158,33 +145,15 @@ fn findings(page: &mut String, violations: &[Violation], doubts: &[Violation]) {
     }
 }
 
-/// Date and time of a moment, in UTC (Hinnant, "chrono-Compatible Low-Level Date Algorithms").
+/// Date and time of a moment, in UTC.
 fn civil(unix_s: u64) -> String {
-    let (days, second) = (unix_s / 86_400 + 719_468, unix_s % 86_400);
-    let (era, of_era) = (days / 146_097, days % 146_097);
-    let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let shifted = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
-    let year = year + era * 400 + u64::from(month <= 2);
-    let (hour, minute) = (second / 3_600, second / 60 % 60);
-    format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}")
+    let moment = DateTime::from_timestamp(unix_s.cast_signed(), 0).unwrap_or_default();
+    moment.format("%Y-%m-%d %H:%M").to_string()
 }
 
 fn escaped(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '&' => escaped += "&amp;",
-            '<' => escaped += "&lt;",
-            '>' => escaped += "&gt;",
-            '"' => escaped += "&quot;",
-            '\'' => escaped += "&#39;",
-            other => escaped.push(other),
-        }
-    }
-    escaped
+    let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    text.replace('"', "&quot;").replace('\'', "&#39;")
 }
 
 #[cfg(test)]

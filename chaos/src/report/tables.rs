@@ -1,6 +1,5 @@
 //! What can be counted and listed.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use super::escaped;
@@ -9,6 +8,7 @@ use crate::faults::kind::FaultKind;
 use crate::run::Run;
 use crate::series::FinishedRun;
 use crate::summary::{line, millis, quantile};
+use crate::verdict::Counters;
 
 /// Counters of kinds of faults begin so.
 const OF_KIND: &str = "fault: ";
@@ -40,20 +40,16 @@ pub(super) fn claims(page: &mut String, claims: &[Claim]) {
 }
 
 /// How often what happened.
-pub(super) fn counts(
-    page: &mut String,
-    coverage: &BTreeMap<String, u64>,
-    left_out: &[(FaultKind, String)],
-) {
+pub(super) fn counts(page: &mut String, coverage: &Counters, left_out: &[(FaultKind, String)]) {
     let of_kind = |what: &str| what.starts_with(OF_KIND);
     *page += "<h2>How often what happened</h2><div class=columns>";
-    for (what, count) in coverage.iter().filter(|(what, _)| !of_kind(what)) {
+    for (what, count) in coverage.0.iter().filter(|(what, _)| !of_kind(what)) {
         let _ = write!(page, "<div><b>{count}</b>{}</div>", escaped(what));
     }
     *page += "</div>";
-    if coverage.keys().any(|what| of_kind(what)) {
+    if coverage.0.keys().any(|what| of_kind(what)) {
         *page += "<h2>Faults by kind</h2><div class=columns>";
-        for (what, count) in coverage.iter().filter(|(what, _)| of_kind(what)) {
+        for (what, count) in coverage.0.iter().filter(|(what, _)| of_kind(what)) {
             let _ = write!(page, "<div><b>{count}</b>{}</div>", escaped(&what[OF_KIND.len()..]));
         }
         *page += "</div>";
@@ -93,7 +89,7 @@ pub(super) fn runs(page: &mut String, runs: &[FinishedRun]) {
     *page += "<h2>Runs</h2><table><tr><th>scenario<th class=n>seed<th>verdict<th class=n>faults<th \
         class=n>calls<th class=n>unknown<th class=n>median failover<th class=n>longest";
     for run in runs {
-        let count = |what| run.judgement.count(what);
+        let count = |what| run.judgement.coverage.get(what);
         let verdict = run.judgement.verdict;
         let at = |percent| millis(quantile(&run.judgement.failovers, percent));
         // Beside the summary, in a directory of its own.

@@ -95,8 +95,8 @@ pub(super) fn draw(page: &mut String, run: &Run) {
     faults(&mut picture, run);
     picture.y += SPACE;
     for (name, gaps) in [
-        ("no write", gaps(&run.operations, run.struck, |one| one.write().is_some())),
-        ("no read", gaps(&run.operations, run.struck, Operation::is_linearizable_read)),
+        ("no write", gaps(&run.evidence.operations, run.struck, |one| one.write().is_some())),
+        ("no read", gaps(&run.evidence.operations, run.struck, Operation::is_linearizable_read)),
     ] {
         picture.name(name);
         for (at, (from, to)) in gaps.iter().enumerate() {
@@ -216,7 +216,8 @@ fn latencies(picture: &mut Picture, run: &Run) {
             y + 4.0
         );
     }
-    let calls: Vec<&Operation> = run.operations.iter().filter(|one| !one.is_send()).collect();
+    let calls: Vec<&Operation> =
+        run.evidence.operations.iter().filter(|one| !one.is_send()).collect();
     let every = calls.len().div_ceil(DOTS_MAX).max(1);
     let unknown = calls.iter().filter(|one| matches!(one.outcome, Outcome::Unknown(_))).count();
     let every_unknown = unknown.div_ceil(DOTS_MAX).max(1);

@@ -1,6 +1,5 @@
 //! Chooses a client's next call, in chaos runs and in simulations. Each of them has its own [`Mix`] of calls.
 
-use signpost_local::http::Connect;
 use signpost_namesrv::routes::command::RouteCommand;
 
 use super::session::ClientSession;
@@ -54,7 +53,7 @@ pub struct SharedNames {
     pub keys: Vec<String>,
 }
 
-impl<C: Connect> ClientSession<C> {
+impl ClientSession {
     /// In half of the cases, repeats the registration whose outcome is unknown. A silent broker repeats nothing.
     pub fn choose_retry(&mut self, is_silent: bool) -> Option<Call> {
         let register = self.retry.take()?;
@@ -64,15 +63,10 @@ impl<C: Connect> ClientSession<C> {
 
     /// The next call. While the client's broker is silent, it is none that would renew the lease.
     pub fn choose(&mut self, mix: &Mix, names: &SharedNames, is_silent: bool) -> Call {
+        use CallKind::{Heartbeat, Patch, Register, SetWritePermission, Unregister};
         let kind = self.random.weighted(mix.calls);
-        let is_of_broker = !matches!(
-            kind,
-            CallKind::LinearizableRead
-                | CallKind::LocalRead
-                | CallKind::ListBrokers
-                | CallKind::WriteKey
-                | CallKind::DeleteTopic
-        );
+        let is_of_broker =
+            matches!(kind, Heartbeat | Patch | Register | SetWritePermission | Unregister);
         match (if is_of_broker && is_silent { mix.while_silent } else { kind }, self.epoch) {
             (CallKind::LinearizableRead, _) => Call::Read(self.choose_read(mix, names, true)),
             (CallKind::LocalRead, _) => Call::Read(self.choose_read(mix, names, false)),
@@ -82,11 +76,11 @@ impl<C: Connect> ClientSession<C> {
                 let topic = self.random.pick(&names.topics).clone();
                 Call::Write(RouteCommand::DeleteTopic { topic, cluster: None })
             }
-            (CallKind::SetWritePermission, Some(_)) => Call::Write(self.set_write_permission()),
-            (CallKind::Unregister, Some(epoch)) => Call::Write(self.unregister(epoch)),
-            (CallKind::Patch, Some(epoch)) => Call::Write(self.patch(epoch, &names.topics)),
-            (CallKind::Heartbeat, Some(epoch)) => self.heartbeat(epoch),
-            (CallKind::Register, _) | (_, None) => {
+            (SetWritePermission, Some(_)) => Call::Write(self.set_write_permission()),
+            (Unregister, Some(epoch)) => Call::Write(self.unregister(epoch)),
+            (Patch, Some(epoch)) => Call::Write(self.patch(epoch, &names.topics)),
+            (Heartbeat, Some(epoch)) => self.heartbeat(epoch),
+            (Register, _) | (_, None) => {
                 Call::Write(RouteCommand::Register(self.register(&names.topics, true)))
             }
         }
@@ -98,7 +92,7 @@ impl<C: Connect> ClientSession<C> {
             ReadKind::ThreeRoutes => ReadTarget::Routes(names.topics[..3].to_vec()),
             ReadKind::Key => {
                 let key = self.random.pick(&names.keys).clone();
-                ReadTarget::Kv(self.namespace().to_owned(), key)
+                ReadTarget::Kv(self.settings.names.namespace.clone(), key)
             }
             ReadKind::Brokers => ReadTarget::Brokers,
         };
@@ -108,15 +102,5 @@ impl<C: Connect> ClientSession<C> {
         let waits = may_wait && self.random.percent(mix.waiting_percent);
         let min_index = (has_min_index && !waits).then_some(self.seen);
         Read { what, linearizable, min_index, after: waits.then_some(self.seen) }
-    }
-
-    /// The reads with which a run ends: of every route, every key, and the list of brokers.
-    #[must_use]
-    pub fn final_reads(&self, names: &SharedNames) -> Vec<Call> {
-        let routes = names.topics.iter().cloned().map(ReadTarget::Route);
-        let keys =
-            names.keys.iter().map(|key| ReadTarget::Kv(self.namespace().into(), key.clone()));
-        let all = routes.chain(keys).chain([ReadTarget::Brokers]);
-        all.map(|what| Call::Read(Read::linearizable(what))).collect()
     }
 }

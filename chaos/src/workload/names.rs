@@ -20,40 +20,34 @@ const PERIOD: Duration = Duration::from_secs(3);
 /// What the names of a run begin with that has a cluster of its own.
 pub(crate) const OWN_PREFIX: &str = "chaos";
 
+/// The names of a run.
 #[derive(Debug, Clone)]
-pub(crate) struct Names {
-    pub(crate) prefix: String,
+pub struct Names {
+    /// What those of brokers and topics begin with.
+    pub prefix: String,
+    /// The RocketMQ cluster of all brokers that exist in the name service alone.
+    pub cluster: String,
+    /// The namespace of all keys.
+    pub namespace: String,
 }
 
 impl Names {
-    /// The RocketMQ cluster of all brokers that exist in the name service alone.
-    pub(crate) fn cluster(&self) -> String {
-        format!("{}-cluster", self.prefix)
+    /// Names that all begin with this prefix.
+    pub(crate) fn new(prefix: &str) -> Names {
+        let (cluster, namespace) = (format!("{prefix}-cluster"), format!("{prefix}-kv"));
+        Names { prefix: prefix.to_owned(), cluster, namespace }
     }
 
-    /// One of these brokers.
     pub(crate) fn broker(&self, name: impl Display) -> BrokerKey {
-        BrokerKey { cluster: self.cluster(), name: format!("{}-{name}", self.prefix), id: 0 }
+        BrokerKey { cluster: self.cluster.clone(), name: format!("{}-{name}", self.prefix), id: 0 }
     }
 
-    /// The namespace of all keys.
-    pub(crate) fn namespace(&self) -> String {
-        format!("{}-kv", self.prefix)
-    }
-
-    /// The period at a moment of the run.
-    pub(crate) fn period(moment: Duration) -> u64 {
-        moment.as_secs() / PERIOD.as_secs()
-    }
-
-    pub(crate) fn topics(&self, period: u64) -> Vec<String> {
-        (0..TOPICS).map(|topic| format!("{}-topic-{period}-{topic}", self.prefix)).collect()
-    }
-
-    /// The topics and keys of a period.
-    pub(crate) fn shared(&self, period: u64) -> SharedNames {
-        let keys = (0..KEYS).map(|key| format!("key-{period}-{key}")).collect();
-        SharedNames { topics: self.topics(period), keys }
+    /// The topics and keys that clients use at this moment of the run.
+    pub(crate) fn shared(&self, moment: Duration) -> SharedNames {
+        let period = moment.as_secs() / PERIOD.as_secs();
+        let topics = (0..TOPICS).map(|topic| format!("{}-topic-{period}-{topic}", self.prefix));
+        let keys = (0..KEYS).map(|key| format!("key-{period}-{key}"));
+        SharedNames { topics: topics.collect(), keys: keys.collect() }
     }
 
     /// Where the producers send.

@@ -3,11 +3,12 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use signpost_local::lock;
 use signpost_raft::machine::NodeId;
 use tokio::time::Instant;
 
-use crate::history::{Call, Operation, Outcome};
-use crate::lock;
+use crate::faults::record::FaultRecord;
+use crate::history::{BrokerLifetime, Call, Operation, Outcome};
 
 /// How many more operations are kept: those that are under way when a run ends because its history is full.
 /// Without them it would seem that nobody had asked for some writes in the log.
@@ -19,6 +20,10 @@ pub struct Recorder {
     begun: Instant,
     history: Arc<Mutex<Recorded>>,
     operations_max: usize,
+    /// The processes of stock brokers, in the order of their starts.
+    pub lifetimes: Arc<Mutex<Vec<BrokerLifetime>>>,
+    /// The faults of a chaos run, in the order of their beginnings.
+    pub faults: Arc<Mutex<Vec<FaultRecord>>>,
 }
 
 #[derive(Debug, Default)]
@@ -33,7 +38,8 @@ impl Recorder {
     /// An empty history; the run begins now. It is full with `operations_max` operations.
     #[must_use]
     pub fn new(operations_max: usize) -> Recorder {
-        Recorder { begun: Instant::now(), history: Arc::default(), operations_max }
+        let (history, lifetimes, faults) = Default::default();
+        Recorder { begun: Instant::now(), history, operations_max, lifetimes, faults }
     }
 
     /// The time since the run began. No two calls get the same time: in a simulation, many things happen in one
@@ -54,11 +60,7 @@ impl Recorder {
         call: Call,
         outcome: Outcome,
     ) {
-        self.add(Operation { client, replica, began, ended: self.now(), call, outcome });
-    }
-
-    /// Adds an operation.
-    pub fn add(&self, operation: Operation) {
+        let operation = Operation { client, replica, began, ended: self.now(), call, outcome };
         let mut history = lock(&self.history);
         if history.operations.len() < self.operations_max.saturating_add(UNDER_WAY) {
             history.operations.push(operation);

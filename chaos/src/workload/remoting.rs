@@ -1,55 +1,37 @@
 //! One connection of a stock broker, as plain as can be: it closes at the moment when it is dropped, as
 //! that of a process which is killed.
 
-use std::fmt;
 use std::io;
 use std::time::Duration;
 
 use futures_util::{SinkExt as _, StreamExt as _};
-use signpost_local::http::Connect;
+use signpost_client::BoxedStream;
 use signpost_remoting::{FrameCodec, FrameLimits, RemotingCommand, response};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::codec::Framed;
 
+use super::settings::ClientSettings;
+use crate::history::Failure;
+
+/// How long a connection may take to come up, unless its request has less time.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest registration that a replica takes, and its header.
 const FRAME_BYTES_MAX: usize = 65 << 20;
 
-/// A connection to a replica, or to a load balancer before it.
-pub struct RemotingConnection<S> {
-    frames: Framed<S, FrameCodec>,
+/// A connection to a replica, or to a load balancer before it. A request opens it, and a failure closes it.
+pub struct RemotingConnection<'a> {
+    clients: &'a ClientSettings,
+    address: String,
+    open: Option<Framed<BoxedStream, FrameCodec>>,
+    /// The number of the latest request.
     last: i32,
 }
 
-/// Why a request was not done, as far as is known.
-pub enum Failure {
-    /// It was never sent.
-    NotSent(String),
-    /// It may have arrived.
-    Lost(String),
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Failure::NotSent(why) => write!(formatter, "not sent: {why}"),
-            Failure::Lost(why) => formatter.write_str(why),
-        }
-    }
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> RemotingConnection<S> {
-    /// Connects to a replica, or to a load balancer before it.
-    pub async fn connect<C: Connect<Stream = S>>(
-        connect: &C,
-        address: &str,
-        within: Duration,
-    ) -> Result<RemotingConnection<S>, Failure> {
-        let connected = timeout(within, connect.connect(address)).await;
-        let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        let stream = connected.map_err(|error| Failure::NotSent(error.to_string()))?;
-        let limits = FrameLimits { max_frame_bytes: FRAME_BYTES_MAX, ..FrameLimits::default() };
-        Ok(RemotingConnection { frames: Framed::new(stream, FrameCodec::new(limits)), last: 0 })
+impl RemotingConnection<'_> {
+    /// A connection that dials and signs as these clients do.
+    #[must_use]
+    pub fn new(clients: &ClientSettings, address: String) -> RemotingConnection<'_> {
+        RemotingConnection { clients, address, open: None, last: 0 }
     }
 
     /// Sends a request and waits for its answer, which must be a success.
@@ -58,13 +40,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemotingConnection<S> {
         request: RemotingCommand,
         within: Duration,
     ) -> Result<(), Failure> {
-        let answer = self.exchange(request, within).await?;
-        match answer.code {
-            response::SUCCESS => Ok(()),
-            code => {
-                Err(Failure::Lost(format!("code {code}: {}", answer.remark.unwrap_or_default())))
-            }
+        let RemotingCommand { code, remark, .. } = self.exchange(request, within).await?;
+        if code == response::SUCCESS {
+            return Ok(());
         }
+        self.open = None;
+        Err(Failure::Unknown(format!("code {code}: {}", remark.unwrap_or_default())))
     }
 
     /// Sends a request and waits for its answer.
@@ -73,28 +54,45 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RemotingConnection<S> {
         mut request: RemotingCommand,
         within: Duration,
     ) -> Result<RemotingCommand, Failure> {
+        let not_sent = |error| Failure::Refused(format!("not sent: {error}"));
+        let mut frames = match self.open.take() {
+            Some(frames) => frames,
+            None => self.connect(within.min(DIAL_TIMEOUT)).await.map_err(not_sent)?,
+        };
+        self.clients.proof.sign(&mut request);
         self.last += 1;
         request.opaque = self.last;
-        let exchange = async {
-            self.frames.send(request).await.map_err(|error| error.to_string())?;
-            loop {
-                match self.frames.next().await {
-                    Some(Ok(answer)) if answer.is_response() && answer.opaque == self.last => {
-                        return Ok(answer);
-                    }
-                    // Requests of the name server to the broker are ignored.
-                    Some(Ok(_)) => {}
-                    Some(Err(error)) => return Err(error.to_string()),
-                    None => return Err("the connection was closed".to_owned()),
+        let exchange = async move {
+            frames.send(request).await.map_err(|error| error.to_string())?;
+            while let Some(frame) = frames.next().await {
+                let frame = frame.map_err(|error| error.to_string())?;
+                // Requests of the name server to the broker are ignored.
+                if frame.is_response() && frame.opaque == self.last {
+                    self.open = Some(frames);
+                    return Ok(frame);
                 }
             }
+            Err("the connection was closed".to_owned())
         };
         let answered = timeout(within, exchange).await;
-        answered.unwrap_or_else(|_| Err("no answer in time".to_owned())).map_err(Failure::Lost)
+        answered.unwrap_or_else(|_| Err("no answer in time".to_owned())).map_err(Failure::Unknown)
     }
 
-    /// Waits until the other end has closed it.
-    pub(super) async fn closed(&mut self) {
-        while let Some(Ok(_)) = self.frames.next().await {}
+    async fn connect(&mut self, within: Duration) -> io::Result<Framed<BoxedStream, FrameCodec>> {
+        let stream = timeout(within, self.clients.dialer.dial.dial(&self.address)).await??;
+        let limits = FrameLimits { max_frame_bytes: FRAME_BYTES_MAX, ..FrameLimits::default() };
+        Ok(Framed::new(stream, FrameCodec::new(limits)))
+    }
+
+    /// Waits until this time. The connection is closed meanwhile if the other end does so, or if `closed` ends.
+    pub(super) async fn idle(&mut self, until: Instant, closed: impl Future<Output = ()>) {
+        if let Some(frames) = &mut self.open {
+            tokio::select! {
+                () = async { while let Some(Ok(_)) = frames.next().await {} } => self.open = None,
+                () = closed => self.open = None,
+                () = sleep_until(until) => {}
+            }
+        }
+        sleep_until(until).await;
     }
 }

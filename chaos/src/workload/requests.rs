@@ -20,14 +20,10 @@ pub fn of(call: &Call) -> Option<Request> {
         Call::Read(wanted) => Some(Request::get(read(wanted))),
         Call::Heartbeat(beat) => {
             let body = json!({ "incarnation": beat.incarnation, "epoch": beat.epoch });
-            request(Method::POST, format!("{}/heartbeat", broker(&beat.key)), Some(body))
+            Some(Request::new(Method::POST, format!("{}/heartbeat", broker(&beat.key)), Some(body)))
         }
         Call::Send(_) | Call::Renewal(_) => None,
     }
-}
-
-fn request(method: Method, path: String, body: Option<Value>) -> Option<Request> {
-    Some(Request::new(method, path, body))
 }
 
 fn broker(key: &BrokerKey) -> String {
@@ -35,13 +31,11 @@ fn broker(key: &BrokerKey) -> String {
 }
 
 fn read(read: &Read) -> String {
-    let (path, mut query) = match &read.what {
-        ReadTarget::Route(topic) => (format!("/v1/routes/{topic}"), String::new()),
-        ReadTarget::Routes(topics) => {
-            ("/v1/routes".into(), format!("topics={}&", topics.join(",")))
-        }
-        ReadTarget::Kv(namespace, key) => (format!("/v1/kv/{namespace}/{key}"), String::new()),
-        ReadTarget::Brokers => ("/v1/brokers".into(), String::new()),
+    let mut query = match &read.what {
+        ReadTarget::Route(topic) => format!("/v1/routes/{topic}?"),
+        ReadTarget::Routes(topics) => format!("/v1/routes?topics={}&", topics.join(",")),
+        ReadTarget::Kv(namespace, key) => format!("/v1/kv/{namespace}/{key}?"),
+        ReadTarget::Brokers => "/v1/brokers?".to_owned(),
     };
     query += if read.linearizable { "consistency=linearizable" } else { "consistency=local" };
     if let Some(min_index) = read.min_index {
@@ -50,11 +44,11 @@ fn read(read: &Read) -> String {
     if let Some(after) = read.after {
         query += &format!("&index={after}&wait=500ms");
     }
-    format!("{path}?{query}")
+    query
 }
 
 fn write(command: &RouteCommand) -> Option<Request> {
-    match command {
+    let (method, path, body) = match command {
         RouteCommand::Register(register) => {
             let topics: BTreeMap<_, _> =
                 register.topics.iter().map(|(topic, of)| (topic, queues(of))).collect();
@@ -68,7 +62,7 @@ fn write(command: &RouteCommand) -> Option<Request> {
                 body["seq"] = claim.seq.into();
             }
             let takeover = if register.takeover { "?takeover=true" } else { "" };
-            request(Method::PUT, format!("{}{takeover}", broker(&register.key)), Some(body))
+            (Method::PUT, format!("{}{takeover}", broker(&register.key)), Some(body))
         }
         RouteCommand::Patch(patch) => {
             let topics: BTreeMap<_, _> =
@@ -79,7 +73,7 @@ fn write(command: &RouteCommand) -> Option<Request> {
                 "epoch": patch.epoch,
                 "topics": topics,
             });
-            request(Method::PATCH, format!("{}/topics", broker(&patch.key)), Some(body))
+            (Method::PATCH, format!("{}/topics", broker(&patch.key)), Some(body))
         }
         RouteCommand::Unregister(unregister) => {
             let claim = unregister
@@ -88,32 +82,26 @@ fn write(command: &RouteCommand) -> Option<Request> {
             let epoch = unregister.epoch.map(|epoch| format!("epoch={epoch}"));
             let query: Vec<String> = claim.into_iter().chain(epoch).collect();
             let path = format!("{}?{}", broker(&unregister.key), query.join("&"));
-            request(Method::DELETE, path.trim_end_matches('?').to_owned(), None)
+            (Method::DELETE, path.trim_end_matches('?').to_owned(), None)
         }
         RouteCommand::SetWritePermission { cluster, broker_name, writable } => {
             let cluster = cluster.as_deref()?;
             let path = format!("/v1/brokers/{cluster}/{broker_name}/write-permission");
-            request(Method::POST, path, Some(json!({ "writable": writable })))
+            (Method::POST, path, Some(json!({ "writable": writable })))
         }
         RouteCommand::DeleteTopic { topic, .. } => {
-            request(Method::DELETE, format!("/v1/topics/{topic}"), None)
+            (Method::DELETE, format!("/v1/topics/{topic}"), None)
         }
         RouteCommand::PutKv { namespace, key, value, if_index } => {
-            request(Method::PUT, kv(namespace, key, *if_index), Some(json!({ "value": value })))
+            (Method::PUT, kv(namespace, key, *if_index), Some(json!({ "value": value })))
         }
         RouteCommand::DeleteKv { namespace, key, if_index } => {
-            request(Method::DELETE, kv(namespace, key, *if_index), None)
+            (Method::DELETE, kv(namespace, key, *if_index), None)
         }
-        // No client of a run creates topics by hand.
-        RouteCommand::PutTopic { .. }
-        | RouteCommand::Expire(_)
-        | RouteCommand::ExpireAt { .. }
-        | RouteCommand::ChangeDrain { .. }
-        | RouteCommand::ChangeGroup { .. }
-        | RouteCommand::SetClusterVersion(_)
-        | RouteCommand::ChangeAccess(_)
-        | RouteCommand::By { .. } => None,
-    }
+        // No client of a run makes other writes.
+        _ => return None,
+    };
+    Some(Request::new(method, path, body))
 }
 
 fn kv(namespace: &str, key: &str, if_index: Option<Index>) -> String {

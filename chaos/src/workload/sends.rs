@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::recorder::Recorder;
-use crate::history::{self, Answer, Call, Outcome};
+use crate::history::{self, Answer, Call, Failure, Outcome};
 
 /// Clients of the name service have numbers below.
 const FIRST_PRODUCER: u64 = 1_000_000;
@@ -28,8 +28,8 @@ pub async fn send(
                 let (attempts, body) = (sent.attempts, sent.queue.broker_name.into_bytes());
                 Outcome::Answered(Answer { found: true, body, attempts, ..Answer::default() })
             }
-            Err(SendFailure::Refused(why)) => Outcome::Refused(why),
-            Err(SendFailure::Unknown(why)) => Outcome::Unknown(why),
+            Err(Failure::Refused(why)) => Outcome::Refused(why),
+            Err(Failure::Unknown(why)) => Outcome::Unknown(why),
         };
         let call = Call::Send(history::Message { topic: topic.to_owned(), id });
         recorder.record(FIRST_PRODUCER + number, 0, began, call, outcome);
@@ -37,24 +37,12 @@ pub async fn send(
     }
 }
 
-/// Why a message does not count as acknowledged.
-pub(crate) enum SendFailure {
-    /// It surely was not stored.
-    Refused(String),
-    /// It may have been stored.
-    Unknown(String),
-}
-
 /// Sends a message whose body is `id`. Only `SEND_OK` acknowledges it.
-pub(crate) async fn send_one(
-    producer: &Producer,
-    topic: &str,
-    id: &str,
-) -> Result<Sent, SendFailure> {
+pub(crate) async fn send_one(producer: &Producer, topic: &str, id: &str) -> Result<Sent, Failure> {
     match producer.send(&Message::new(topic, id.to_owned())).await {
         Ok(sent) if sent.status == SendStatus::Ok => Ok(sent),
-        Ok(sent) => Err(SendFailure::Unknown(format!("{:?}", sent.status))),
-        Err(error @ SendError::Unknown { .. }) => Err(SendFailure::Unknown(error.to_string())),
-        Err(error) => Err(SendFailure::Refused(error.to_string())),
+        Ok(sent) => Err(Failure::Unknown(format!("{:?}", sent.status))),
+        Err(error @ SendError::Unknown { .. }) => Err(Failure::Unknown(error.to_string())),
+        Err(error) => Err(Failure::Refused(error.to_string())),
     }
 }

@@ -2,45 +2,34 @@
 //! calls, records what came of them, and remembers what its next calls need.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::time::Duration;
 
-use signpost_local::http::{Caller, Connect, Request};
+use signpost_local::http::{Caller, Request};
 use signpost_namesrv::routes::command::{
     BrokerKey, Claim, DataVersion, Patch, Protocol, QueueConfig, Register, RouteCommand, Unregister,
 };
-use signpost_raft::machine::{Index, NodeId};
+use signpost_raft::machine::Index;
+use tokio::time::sleep;
 
-use super::recorder::Recorder;
+use super::mix::SharedNames;
 use super::requests;
+use super::settings::{ClientSettings, Replica, ReplicaDialer};
 use crate::access::proofs::ClientProof;
-use crate::history::{Answer, Call, Heartbeat, Operation, Outcome, Read, ReadTarget};
+use crate::history::{Answer, Call, FIRST_INTRUDER, Heartbeat, Outcome, Read, ReadTarget};
 use crate::random::Random;
 
+/// How long a replica may take to answer.
+pub const PATIENCE: Duration = Duration::from_secs(1);
 /// How many keys a client remembers.
 const KEYS_MAX: usize = 64;
 
-/// Who a client is.
-#[derive(Debug, Clone)]
-pub struct ClientIdentity {
-    /// Its number.
-    pub id: u64,
-    /// The broker that it owns.
-    pub broker: BrokerKey,
-    /// The lease of that broker.
-    pub lease_ttl: Duration,
-    /// The namespace of the keys that it writes.
-    pub namespace: String,
-    /// What it shows with its calls.
-    pub proof: ClientProof,
-}
-
 /// A client, and what it remembers.
-pub struct ClientSession<C> {
-    identity: ClientIdentity,
-    caller: Caller<C>,
-    /// The history of the run.
-    pub recorder: Recorder,
+pub struct ClientSession {
+    id: u64,
+    broker: BrokerKey,
+    caller: Caller<ReplicaDialer>,
+    /// What it shares with the other clients.
+    pub settings: ClientSettings,
     /// All its choices come from here.
     pub random: Random,
     /// The broker's claim, as of its latest write.
@@ -56,28 +45,30 @@ pub struct ClientSession<C> {
     values: u64,
 }
 
-impl<C: Connect> ClientSession<C> {
-    /// A client that has made no call. `incarnation` must be above that of any former run against this cluster.
+impl ClientSession {
+    /// A client that has made no call. Its number and the seed determine its choices.
     #[must_use]
-    pub fn new(
-        identity: ClientIdentity,
-        caller: Caller<C>,
-        recorder: Recorder,
-        random: Random,
-        incarnation: u64,
-    ) -> ClientSession<C> {
+    pub fn new(id: u64, seed: u64, settings: &ClientSettings) -> ClientSession {
         ClientSession {
-            identity,
-            caller,
-            recorder,
-            random,
-            claim: Claim { incarnation, seq: 0 },
+            id,
+            broker: settings.names.broker(id),
+            caller: settings.dialer.caller(),
+            settings: settings.clone(),
+            random: Random::fork(seed, 100 + id),
+            claim: Claim { incarnation: settings.incarnation, seq: 0 },
             epoch: None,
             retry: None,
             seen: 0,
             modified: BTreeMap::new(),
             values: 0,
         }
+    }
+
+    /// Clients that may not do what they try, because they show the wrong credentials.
+    pub fn intruders(seed: u64, settings: &ClientSettings) -> impl Iterator<Item = ClientSession> {
+        (FIRST_INTRUDER..).zip(ClientProof::OF_INTRUDERS).map(move |(id, proof)| {
+            ClientSession::new(id, seed, &ClientSettings { proof, ..settings.clone() })
+        })
     }
 
     /// A new registration with some of these topics. One in five is by a new process of the broker, if
@@ -93,7 +84,7 @@ impl<C: Connect> ClientSession<C> {
                 chosen.insert(topic.clone(), self.queues());
             }
         }
-        registration(self.identity.broker.clone(), claim, self.identity.lease_ttl, chosen)
+        registration(self.broker.clone(), claim, self.settings.lease_ttl, chosen)
     }
 
     /// A change of one of these topics, or its removal from the broker.
@@ -101,26 +92,26 @@ impl<C: Connect> ClientSession<C> {
         let claim = self.next_claim();
         let topic = self.random.pick(topics).clone();
         let queues = self.random.percent(75).then(|| self.queues());
-        let (key, topics) = (self.identity.broker.clone(), BTreeMap::from([(topic, queues)]));
+        let (key, topics) = (self.broker.clone(), BTreeMap::from([(topic, queues)]));
         RouteCommand::Patch(Patch { key, claim, epoch, data_version: None, topics })
     }
 
     /// The end of the broker's registration.
     pub(super) fn unregister(&mut self, epoch: Index) -> RouteCommand {
-        let (key, claim) = (self.identity.broker.clone(), Some(self.next_claim()));
+        let (key, claim) = (self.broker.clone(), Some(self.next_claim()));
         RouteCommand::Unregister(Unregister { key, claim, epoch: Some(epoch) })
     }
 
     /// A change of the broker's write permission.
     pub(super) fn set_write_permission(&mut self) -> RouteCommand {
-        let BrokerKey { cluster, name, .. } = self.identity.broker.clone();
+        let BrokerKey { cluster, name, .. } = self.broker.clone();
         let writable = self.random.percent(50);
         RouteCommand::SetWritePermission { cluster: Some(cluster), broker_name: name, writable }
     }
 
     /// A heartbeat of the broker.
     pub(super) fn heartbeat(&self, epoch: Index) -> Call {
-        let (key, incarnation) = (self.identity.broker.clone(), self.claim.incarnation);
+        let (key, incarnation) = (self.broker.clone(), self.claim.incarnation);
         Call::Heartbeat(Heartbeat { key, incarnation, epoch })
     }
 
@@ -129,18 +120,13 @@ impl<C: Connect> ClientSession<C> {
         let key = self.random.pick(keys).clone();
         let known = self.modified.get(&key).copied();
         let if_index = known.filter(|_| self.random.percent(50));
-        let namespace = self.identity.namespace.clone();
+        let namespace = self.settings.names.namespace.clone();
         if self.random.percent(15) {
             return RouteCommand::DeleteKv { namespace, key, if_index };
         }
         self.values += 1;
-        let value = format!("{}-{}", self.identity.id, self.values);
+        let value = format!("{}-{}", self.id, self.values);
         RouteCommand::PutKv { namespace, key, value, if_index }
-    }
-
-    /// The namespace of the keys that the client writes.
-    pub(super) fn namespace(&self) -> &str {
-        &self.identity.namespace
     }
 
     fn next_claim(&mut self) -> Claim {
@@ -156,30 +142,87 @@ impl<C: Connect> ClientSession<C> {
     }
 
     /// Makes a call at a replica and records what came of it. Returns the answer, if the call was done.
-    pub async fn call(
-        &mut self,
-        replica: NodeId,
-        address: impl Display + Send,
-        call: Call,
-        patience: Duration,
-    ) -> Option<Answer> {
-        let request = requests::of(&call)?;
-        let request = Request { token: self.identity.proof.token(&call), ..request };
-        let began = self.recorder.now();
-        let reply = self.caller.ask(address, &request, patience).await;
-        let outcome = requests::outcome(&call, reply);
-        let ended = self.recorder.now();
-        let operation =
-            Operation { client: self.identity.id, replica, began, ended, call, outcome };
-        self.learn(&operation);
-        let answer = operation.answer().cloned();
-        self.recorder.add(operation);
-        answer
+    pub async fn call(&mut self, at: &Replica, call: Call, patience: Duration) -> Option<Answer> {
+        let request = Request { token: self.settings.proof.token(&call), ..requests::of(&call)? };
+        let ((node, address), began) = (at, self.settings.recorder.now());
+        let outcome = requests::outcome(&call, self.caller.ask(address, &request, patience).await);
+        self.learn(&call, &outcome);
+        self.settings.recorder.record(self.id, *node, began, call, outcome.clone());
+        if let Outcome::Answered(answer) = outcome { Some(answer) } else { None }
     }
 
-    fn learn(&mut self, operation: &Operation) {
-        self.seen = self.seen.max(operation.index().unwrap_or(0));
-        match (&operation.call, &operation.outcome) {
+    /// The same at any replica.
+    pub(super) async fn call_any(&mut self, call: Call, patience: Duration) -> Option<Answer> {
+        let replicas = (self.settings.http)();
+        let replica = replicas.get(self.random.below(replicas.len() as u64) as usize)?;
+        self.call(replica, call, patience).await
+    }
+
+    /// Makes the same write again and again, which the name service does once. Returns whether it was done in time.
+    /// `backoff` says for each attempt, from 1, how long it may take and how long the pause after it is.
+    pub async fn insist(
+        &mut self,
+        command: RouteCommand,
+        backoff: fn(u32, &mut Random) -> (Duration, Duration),
+        deadline: Duration,
+    ) -> bool {
+        let mut attempt = 0;
+        while self.settings.recorder.now() < deadline {
+            attempt += 1;
+            let (patience, pause) = backoff(attempt, &mut self.random);
+            if self.call_any(Call::Write(command.clone()), patience).await.is_some() {
+                return true;
+            }
+            sleep(pause).await;
+        }
+        false
+    }
+
+    /// Reads every route, every key and the list of brokers at every replica, with a pause after each failure. Returns
+    /// whether all was answered in time.
+    pub async fn audit(mut self, names: &SharedNames, pause: Duration, deadline: Duration) -> bool {
+        let routes = names.topics.iter().cloned().map(ReadTarget::Route);
+        let namespace = &self.settings.names.namespace;
+        let keys = names.keys.iter().map(|key| ReadTarget::Kv(namespace.clone(), key.clone()));
+        let all = routes.chain(keys).chain([ReadTarget::Brokers]);
+        let reads: Vec<Call> = all.map(|what| Call::Read(Read::linearizable(what))).collect();
+        for replica in (self.settings.http)() {
+            for read in &reads {
+                // A connection that a partition has stalled must be found out first.
+                while self.call(&replica, read.clone(), PATIENCE).await.is_none() {
+                    if self.settings.recorder.now() >= deadline {
+                        return false;
+                    }
+                    sleep(pause).await;
+                }
+            }
+        }
+        true
+    }
+
+    /// Reads the list of brokers again and again. Returns whether an answer was the awaited one before time was up.
+    pub async fn watch_brokers(
+        mut self,
+        is_awaited: impl Fn(Answer) -> bool,
+        pause: Duration,
+        deadline: Duration,
+    ) -> bool {
+        while self.settings.recorder.now() < deadline {
+            let look = Call::Read(Read::linearizable(ReadTarget::Brokers));
+            if self.call_any(look, PATIENCE).await.is_some_and(&is_awaited) {
+                return true;
+            }
+            sleep(pause).await;
+        }
+        false
+    }
+
+    fn learn(&mut self, call: &Call, outcome: &Outcome) {
+        use RouteCommand::{DeleteKv, PutKv};
+        if let (Call::Write(_) | Call::Read(_), Outcome::Answered(answer)) = (call, outcome) {
+            self.seen = self.seen.max(answer.index);
+        }
+        match (call, outcome) {
             (Call::Write(RouteCommand::Register(_)), Outcome::Answered(answer)) => {
                 self.epoch = answer.epoch;
             }
@@ -192,13 +235,10 @@ impl<C: Connect> ClientSession<C> {
             {
                 self.epoch = None;
             }
-            (Call::Write(RouteCommand::PutKv { key, .. }), Outcome::Answered(answer)) => {
+            (Call::Write(PutKv { key, .. }), Outcome::Answered(answer)) => {
                 self.modified.insert(key.clone(), answer.index);
             }
-            (
-                Call::Write(RouteCommand::PutKv { key, .. } | RouteCommand::DeleteKv { key, .. }),
-                _,
-            ) => {
+            (Call::Write(PutKv { key, .. } | DeleteKv { key, .. }), _) => {
                 self.modified.remove(key);
             }
             (Call::Read(Read { what: ReadTarget::Kv(_, key), .. }), Outcome::Answered(answer)) => {

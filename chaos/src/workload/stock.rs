@@ -6,141 +6,191 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::future::pending;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use signpost_local::Error;
-use signpost_local::http::{Connect, Tcp};
+use signpost_client::types::BrokerList;
+use signpost_local::{Error, lock};
 use signpost_namesrv::routes::command::BrokerKey;
 use signpost_raft::machine::NodeId;
 use signpost_remoting::body::{RegisterBody, TopicConfig};
 use signpost_remoting::namesrv::RegisterBrokerHeader;
 use signpost_remoting::{RemotingCommand, request};
 use tokio::net::TcpListener;
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep};
 
-use super::Replicas;
-use super::client::{Client, ClientSettings};
-use super::recorder::Recorder;
-use super::remoting::{Failure, RemotingConnection};
+use super::remoting::RemotingConnection;
+use super::session::ClientSession;
+use super::settings::ClientSettings;
 use crate::access::proofs::ClientProof;
-use crate::history::{Answer, BrokerLifetime, Call, Outcome, Renewal};
-use crate::lock;
+use crate::history::{Answer, BrokerLifetime, Call, FIRST_INTRUDER, Failure, Outcome, Renewal};
 
 /// How long a lease of theirs lasts: longer than any grace for closed connections, so that only the rule for
 /// these can take a broker away soon.
-pub const LEASE_TTL: Duration = Duration::from_secs(6);
+const LEASE_TTL: Duration = Duration::from_secs(6);
 /// Between two registrations: longer than such a grace, too, as the 30 s of RocketMQ's.
 const INTERVAL: Duration = Duration::from_millis(1_500);
 /// How long a connection, and how long an answer may take.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Clients of other kinds have other numbers.
 const FIRST_BROKER: u64 = 3_000_000;
-const FIRST_LOOKER: u64 = 4_000_000;
+const FIRST_WATCHER: u64 = 4_000_000;
+const INTRUDER: u64 = FIRST_INTRUDER + 1_000;
+/// The intruder's pause after a registration at each replica.
+const INTRUDER_PAUSE: Duration = Duration::from_secs(1);
+/// Between two looks at the list of brokers.
+const LOOK_INTERVAL: Duration = Duration::from_millis(25);
 /// The protocol version of RocketMQ 4.9.8.
 const VERSION: i32 = 409;
 
-pub(crate) struct StockBrokers {
-    clients: ClientSettings,
-    brokers: Mutex<Vec<StockBroker>>,
-    lifetimes: Mutex<Vec<BrokerLifetime>>,
+/// A stock broker, in a chaos run or in a simulation.
+#[derive(Clone)]
+pub struct StockBroker {
+    /// The number that stands for it in the history.
+    pub client: u64,
+    /// Who it is.
+    pub key: BrokerKey,
+    /// Where it says that it serves.
+    pub address: SocketAddr,
+    /// What it registers.
+    pub topics: [String; 2],
+    /// Where it finds the replicas, and how it signs.
+    pub clients: ClientSettings,
 }
 
-/// One broker, whether its process runs or not. Its place is its number.
-struct StockBroker {
-    address: SocketAddr,
-    /// Where the replicas that it connects to accept stock programs now.
-    replicas: Replicas,
-    may_be_dialled: bool,
-    process: Option<JoinSet<()>>,
-}
-
-impl StockBrokers {
-    pub(crate) fn new(clients: ClientSettings) -> StockBrokers {
-        StockBrokers { clients, brokers: Mutex::default(), lifetimes: Mutex::default() }
-    }
-
-    /// Every process that there was, in the order of their starts.
-    pub(crate) fn lifetimes(&self) -> Vec<BrokerLifetime> {
-        lock(&self.lifetimes).clone()
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        lock(&self.brokers).len()
-    }
-
-    pub(crate) fn key(&self, number: usize) -> BrokerKey {
-        self.clients.names.broker(format!("stock-{number}"))
-    }
-
-    /// Starts a further broker, which serves at this address. `may_be_dialled`: its connections come to the replicas
-    /// from the host of that address.
-    pub(crate) async fn add(
-        &self,
-        address: SocketAddr,
-        replicas: Replicas,
-        may_be_dialled: bool,
-    ) -> Result<(), Error> {
-        let broker = StockBroker { address, replicas, may_be_dialled, process: None };
-        let number = {
-            let mut brokers = lock(&self.brokers);
-            brokers.push(broker);
-            brokers.len() - 1
-        };
-        self.start(number).await
-    }
-
-    /// Starts a broker's process, unless it runs.
-    pub(crate) async fn start(&self, number: usize) -> Result<(), Error> {
-        let (address, replicas, may_be_dialled) = match &lock(&self.brokers)[number] {
-            broker if broker.process.is_some() => return Ok(()),
-            broker => (broker.address, Arc::clone(&broker.replicas), broker.may_be_dialled),
-        };
-        let listener = TcpListener::bind(address).await?;
-        let (key, began) = (self.key(number), self.clients.recorder.now());
-        let life = BrokerLifetime {
-            key: key.clone(),
-            began,
-            ended: None,
-            may_be_dialled,
-            lease_ttl: LEASE_TTL,
-        };
-        lock(&self.lifetimes).push(life);
-        let mut process = JoinSet::new();
-        process.spawn(accept(listener));
+impl StockBroker {
+    fn new(client: u64, key: BrokerKey, address: SocketAddr, clients: ClientSettings) -> Self {
         let topics = [0, 1].map(|topic| format!("{}-topic-{topic}", key.name));
-        let (recorder, proof) = (self.clients.recorder.clone(), self.clients.proof);
-        let new_connection = move || {
-            let (client, key) = (FIRST_BROKER + number as u64, key.clone());
-            BrokerConnection::new(client, key, address, &topics, recorder.clone(), Tcp)
-                .signed_with(proof)
-        };
-        process.spawn(register(new_connection, replicas));
-        lock(&self.brokers)[number].process = Some(process);
-        Ok(())
+        StockBroker { client, key, address, topics, clients }
     }
 
-    /// Ends a broker's process: its port and all its connections close at once.
-    pub(crate) async fn kill(&self, number: usize) {
-        let process = lock(&self.brokers)[number].process.take();
-        let Some(mut process) = process else { return };
-        let closing = self.clients.recorder.now();
-        process.shutdown().await;
-        let (key, ended) = (self.key(number), Some((closing, self.clients.recorder.now())));
-        if let Some(life) = lock(&self.lifetimes).iter_mut().rev().find(|life| life.key == key) {
-            life.ended = ended;
+    /// Records that a process of this broker has begun to listen.
+    pub fn record_start(&self, may_be_dialled: bool) {
+        let (key, began) = (self.key.clone(), self.clients.recorder.now());
+        let life = BrokerLifetime { key, began, ended: None, may_be_dialled, lease_ttl: LEASE_TTL };
+        lock(&self.clients.recorder.lifetimes).push(life);
+    }
+
+    /// Records that all sockets of that process are closed. They began to close at `closing`.
+    pub fn record_end(&self, closing: Duration) {
+        let recorder = &self.clients.recorder;
+        if let Some(life) = lock(&recorder.lifetimes).iter_mut().rfind(|one| one.key == self.key) {
+            life.ended.get_or_insert((closing, recorder.now()));
         }
     }
 
-    /// Looks at the routes until a broker is gone from them, or time is up; answers how long it took.
-    pub(crate) async fn until_gone(&self, number: usize, within: Duration) -> Option<Duration> {
-        let (began, seed) = (self.clients.recorder.now(), number as u64);
-        let looker = Client::new(FIRST_LOOKER + seed, seed, self.clients.clone());
-        let gone = looker.until_gone(&self.key(number), began + within).await;
-        gone.then(|| self.clients.recorder.now() - began)
+    /// Registers at a replica, and waits for the time of the next registration. `closed` ends when something else
+    /// closes the connection.
+    pub async fn register(
+        &self,
+        replica: NodeId,
+        connection: &mut RemotingConnection<'_>,
+        closed: impl Future<Output = ()>,
+    ) {
+        let (next, began) = (Instant::now() + INTERVAL, self.clients.recorder.now());
+        let request = registration(&self.key, self.address, &self.topics);
+        let outcome = match connection.ask(request, PATIENCE).await {
+            Ok(()) => Outcome::Answered(Answer { found: true, ..Answer::default() }),
+            Err(Failure::Refused(why)) => Outcome::Refused(why),
+            Err(Failure::Unknown(why)) => Outcome::Unknown(why),
+        };
+        let lease_ttl_ms = LEASE_TTL.as_millis() as u64;
+        let call = Call::Renewal(Renewal { key: self.key.clone(), lease_ttl_ms });
+        self.clients.recorder.record(self.client, replica, began, call, outcome);
+        connection.idle(next, closed).await;
+    }
+
+    /// Keeps a connection to each replica, and registers over each again and again. All in one task: when that is
+    /// dropped, everything has closed.
+    async fn keep_registering(self) {
+        let (broker, replicas) = (&self, &self.clients.remoting);
+        let (mut connected, mut running) = (BTreeSet::new(), FuturesUnordered::new());
+        loop {
+            for replica in replicas().into_iter().filter(|one| connected.insert(one.clone())) {
+                let mut connection = RemotingConnection::new(&self.clients, replica.1.clone());
+                running.push(async move {
+                    while replicas().contains(&replica) {
+                        broker.register(replica.0, &mut connection, pending()).await;
+                    }
+                    replica
+                });
+            }
+            tokio::select! {
+                Some(left) = running.next() => drop(connected.remove(&left)),
+                () = sleep(INTERVAL) => {}
+            }
+        }
+    }
+}
+
+/// Registers this broker at one replica after the other, and signs with a key that no credential has. It goes on until it
+/// is dropped. Nothing listens at the `address` of the broker.
+pub async fn intrude(key: BrokerKey, address: SocketAddr, clients: ClientSettings) {
+    let clients = ClientSettings { proof: ClientProof::Unknown, ..clients };
+    let broker = StockBroker::new(INTRUDER, key, address, clients);
+    loop {
+        for (node, replica) in (broker.clients.remoting)() {
+            let mut connection = RemotingConnection::new(&broker.clients, replica);
+            broker.register(node, &mut connection, pending()).await;
+        }
+        sleep(INTRUDER_PAUSE).await;
+    }
+}
+
+/// The process of a stock broker in a chaos run, whether it runs or not.
+pub(crate) struct StockProcess {
+    pub(crate) broker: StockBroker,
+    may_be_dialled: bool,
+    tasks: Mutex<JoinSet<()>>,
+}
+
+impl StockProcess {
+    /// A broker that serves at `address`. It connects to the load balancer if one is given, else to all replicas.
+    pub(crate) fn new(
+        number: u64,
+        address: SocketAddr,
+        balancer: Option<SocketAddr>,
+        mut clients: ClientSettings,
+    ) -> StockProcess {
+        if let Some(balancer) = balancer {
+            clients.remoting = Arc::new(move || vec![(0, balancer.to_string())]);
+        }
+        let key = clients.names.broker(format!("stock-{number}"));
+        let broker = StockBroker::new(FIRST_BROKER + number, key, address, clients);
+        StockProcess { broker, may_be_dialled: balancer.is_none(), tasks: Mutex::default() }
+    }
+
+    /// Starts it, unless it runs.
+    pub(crate) async fn start(&self) -> Result<(), Error> {
+        let mut tasks = self.tasks.lock().await;
+        if tasks.is_empty() {
+            tasks.spawn(accept(TcpListener::bind(self.broker.address).await?));
+            self.broker.record_start(self.may_be_dialled);
+            tasks.spawn(self.broker.clone().keep_registering());
+        }
+        Ok(())
+    }
+
+    /// Ends it: its port and all its connections close at once.
+    pub(crate) async fn kill(&self) {
+        let closing = self.broker.clients.recorder.now();
+        self.tasks.lock().await.shutdown().await;
+        self.broker.record_end(closing);
+    }
+
+    /// Waits until the broker is gone from the routes, or time is up. Returns how long it took.
+    pub(crate) async fn until_gone(&self, within: Duration) -> Option<Duration> {
+        let StockBroker { client, key, clients, .. } = &self.broker;
+        let (began, number) = (clients.recorder.now(), client - FIRST_BROKER);
+        let lacks_it = |list: BrokerList| list.brokers.iter().all(|one| one.name != key.name);
+        let is_gone = |answer: Answer| serde_json::from_slice(&answer.body).is_ok_and(lacks_it);
+        let watcher = ClientSession::new(FIRST_WATCHER + number, number, clients);
+        let gone = watcher.watch_brokers(is_gone, LOOK_INTERVAL, began + within).await;
+        gone.then(|| clients.recorder.now() - began)
     }
 }
 
@@ -153,105 +203,6 @@ async fn accept(listener: TcpListener) {
         if kept.len() > KEPT {
             kept.pop_front();
         }
-    }
-}
-
-/// Keeps a connection to each replica, and registers over each again and again. All in one task: when that is
-/// dropped, everything has closed.
-async fn register(new_connection: impl Fn() -> BrokerConnection<Tcp>, replicas: Replicas) {
-    let mut connected = BTreeSet::new();
-    let mut running = FuturesUnordered::new();
-    loop {
-        for (node, address) in replicas() {
-            if connected.insert(address) {
-                let (mut connection, replicas) = (new_connection(), Arc::clone(&replicas));
-                running.push(async move {
-                    while replicas().contains(&(node, address)) {
-                        connection.register(node, &address.to_string(), pending()).await;
-                    }
-                    address
-                });
-            }
-        }
-        tokio::select! {
-            Some(left) = running.next() => drop(connected.remove(&left)),
-            () = tokio::time::sleep(INTERVAL) => {}
-        }
-    }
-}
-
-/// A stock broker's connection to one replica.
-pub struct BrokerConnection<C: Connect> {
-    client: u64,
-    key: BrokerKey,
-    request: RemotingCommand,
-    recorder: Recorder,
-    connect: C,
-    open: Option<RemotingConnection<C::Stream>>,
-}
-
-impl<C: Connect> BrokerConnection<C> {
-    /// A connection of the broker `key`, which serves at `address` and has these topics. It is opened by the first
-    /// registration. `client` stands for the broker in the history.
-    #[must_use]
-    pub fn new(
-        client: u64,
-        key: BrokerKey,
-        address: SocketAddr,
-        topics: &[String],
-        recorder: Recorder,
-        connect: C,
-    ) -> BrokerConnection<C> {
-        let request = registration(&key, address, topics);
-        BrokerConnection { client, key, request, recorder, connect, open: None }
-    }
-
-    /// Signs its registrations, unless access control is open.
-    #[must_use]
-    pub fn signed_with(mut self, proof: ClientProof) -> BrokerConnection<C> {
-        proof.sign(&mut self.request);
-        self
-    }
-
-    /// Registers at a replica, and waits for the time of the next registration. A connection that was lost is
-    /// opened again then, as stock brokers do. `closed` ends when something else closes the connection.
-    pub async fn register(
-        &mut self,
-        replica: NodeId,
-        address: &str,
-        closed: impl Future<Output = ()>,
-    ) {
-        let (next, began) = (Instant::now() + INTERVAL, self.recorder.now());
-        let outcome = match self.ask(address).await {
-            Ok(()) => Outcome::Answered(Answer { found: true, ..Answer::default() }),
-            Err(Failure::NotSent(why)) => Outcome::Refused(format!("not sent: {why}")),
-            Err(Failure::Lost(why)) => Outcome::Unknown(why),
-        };
-        if !matches!(outcome, Outcome::Answered(_)) {
-            self.open = None;
-        }
-        let lease_ttl_ms = LEASE_TTL.as_millis() as u64;
-        let call = Call::Renewal(Renewal { key: self.key.clone(), lease_ttl_ms });
-        self.recorder.record(self.client, replica, began, call, outcome);
-        if let Some(open) = &mut self.open {
-            tokio::select! {
-                () = open.closed() => self.open = None,
-                () = closed => self.open = None,
-                () = sleep_until(next) => {}
-            }
-        }
-        sleep_until(next).await;
-    }
-
-    async fn ask(&mut self, address: &str) -> Result<(), Failure> {
-        let open = match &mut self.open {
-            Some(open) => open,
-            None => {
-                let connected = RemotingConnection::connect(&self.connect, address, PATIENCE).await;
-                self.open.insert(connected?)
-            }
-        };
-        open.ask(self.request.clone(), PATIENCE).await
     }
 }
 

@@ -1,17 +1,11 @@
 use std::collections::BTreeMap;
 
+use signpost_chaos::checks::agreement::check;
 use signpost_namesrv::routes::command::RouteOutcome;
 use signpost_raft::codec;
 use signpost_raft::store::journal::JournalRecord;
 
 use crate::story::{journal, put};
-use signpost_chaos::checks::agreement::check;
-use signpost_chaos::checks::findings::Violation;
-
-fn found(journals: [Vec<JournalRecord>; 2]) -> Vec<Violation> {
-    let [one, two] = journals;
-    check(&BTreeMap::from([(1, one), (2, two)])).1
-}
 
 fn whole() -> Vec<JournalRecord> {
     journal(&[(2, put("k", "a")), (3, put("k", "b")), (5, put("l", "c"))])
@@ -19,44 +13,28 @@ fn whole() -> Vec<JournalRecord> {
 
 #[test]
 fn gaps_and_repeats_are_fine() {
-    let mut restarted = whole();
-    restarted.extend(whole().split_off(1));
+    let restarted = [whole(), whole().split_off(1)].concat();
     let mut after_a_snapshot = whole();
     after_a_snapshot.remove(1);
-    assert_eq!(found([restarted, after_a_snapshot]), []);
+    check(&BTreeMap::from([(1, restarted), (2, after_a_snapshot)])).expect("one sequence");
 }
 
 #[test]
-fn another_command_at_one_index_is_caught() {
+fn journals_that_differ_from_each_other_or_from_the_replay_are_caught() {
     let other = journal(&[(2, put("k", "a")), (3, put("k", "x"))]);
-    assert_eq!(found([whole(), other]).len(), 1);
-}
-
-#[test]
-fn a_replica_that_took_back_what_it_applied_is_caught() {
-    let mut lost = whole();
-    lost.extend(journal(&[(2, put("k", "a")), (3, put("k", "y"))]).split_off(1));
-    assert_eq!(found([lost, whole()]).len(), 1);
-}
-
-#[test]
-fn tables_that_drift_are_caught_though_the_commands_agree() {
-    let mut drifted = whole();
+    let taken_back = [&whole(), &other[1..]].concat();
+    let (mut drifted, mut skipped, mut wrong) = (whole(), whole(), whole());
     drifted[2].digest ^= 1;
-    assert_eq!(found([whole(), drifted.clone()]).len(), 1, "against another replica");
-    assert_eq!(found([drifted, Vec::new()]).len(), 1, "against the replay");
-}
-
-#[test]
-fn an_entry_that_nobody_recorded_shows_in_the_next_digest() {
-    let mut skipped = whole();
     skipped.remove(1);
-    assert_eq!(found([skipped.clone(), skipped]).len(), 1);
-}
-
-#[test]
-fn an_outcome_that_the_tables_do_not_give_is_caught() {
-    let mut wrong = whole();
     wrong[1].outcome = codec::encode(&RouteOutcome::Expired).expect("small").into();
-    assert_eq!(found([wrong.clone(), wrong]).len(), 1);
+    for (case, one, two) in [
+        ("another command at one index", whole(), other),
+        ("a replica took back what it had applied", taken_back, whole()),
+        ("tables drift from those of another replica", whole(), drifted.clone()),
+        ("tables drift from the replay", drifted, Vec::new()),
+        ("an entry that nobody recorded shows in the next digest", skipped.clone(), skipped),
+        ("an outcome that the tables do not give", wrong.clone(), wrong),
+    ] {
+        assert!(check(&BTreeMap::from([(1, one), (2, two)])).is_err(), "{case}");
+    }
 }

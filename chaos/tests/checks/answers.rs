@@ -1,9 +1,9 @@
-use signpost_namesrv::routes::command::RouteCommand;
-
-use crate::story::{put, read, register, saw, truth, wrote};
 use signpost_chaos::checks::answers::check;
 use signpost_chaos::checks::truth::Truth;
 use signpost_chaos::history::{Operation, ReadTarget};
+use signpost_namesrv::routes::command::RouteCommand;
+
+use crate::story::{NOTHING, put, read, register, saw, truth, wrote};
 
 fn true_sequence() -> Truth {
     truth(&[(2, put("k", "a")), (3, register("b", 1)), (5, put("k", "c"))])
@@ -23,7 +23,7 @@ fn answers_from_the_replay_are_fine() {
         read(Some(("a", 2)), 4, 0, 1),
         read(Some(("c", 5)), 9, 0, 1),
     ];
-    assert_eq!(check(&true_sequence(), &history), []);
+    assert_eq!(check(&true_sequence(), &history), NOTHING);
 }
 
 #[test]

@@ -2,7 +2,7 @@ use signpost_chaos::checks::leases::{ExpiryBounds, early, late};
 use signpost_chaos::history::{Answer, Call, Heartbeat, Operation, Outcome};
 use signpost_namesrv::routes::command::ExpiryCause;
 
-use crate::story::{self, expired, key, ms, operation, register, seen, unregister, wrote};
+use crate::story::{self, NOTHING, expired, key, ms, operation, register, seen, unregister, wrote};
 
 /// Registered at 0 ms, index and epoch 3, with a ttl of 1 s.
 fn registered() -> Operation {
@@ -25,11 +25,19 @@ fn gone(cause: ExpiryCause, history: &[Operation]) -> usize {
 
 #[test]
 fn leases_that_last_are_fine() {
-    assert_eq!(early(&[registered(), listed(true, 500, 600)], None, 0), []);
-    assert_eq!(early(&[registered(), listed(false, 950, 1_001)], None, 0), [], "it may have ended");
-    assert_eq!(early(&[listed(false, 5, 7), registered()], None, 0), [], "not yet acknowledged");
+    assert_eq!(early(&[registered(), listed(true, 500, 600)], None, 0), NOTHING);
+    assert_eq!(
+        early(&[registered(), listed(false, 950, 1_001)], None, 0),
+        NOTHING,
+        "it may have ended"
+    );
+    assert_eq!(
+        early(&[listed(false, 5, 7), registered()], None, 0),
+        NOTHING,
+        "not yet acknowledged"
+    );
     let history = [registered(), wrote(unregister(2), 4, 100, 110), listed(false, 200, 210)];
-    assert_eq!(early(&history, None, 0), []);
+    assert_eq!(early(&history, None, 0), NOTHING);
     // An expiry after the ttl; one of another epoch; one that nobody saw in time.
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(1_100)]), 0);
     assert_eq!(gone(ExpiryCause::Silent, &[registered()]), 0);
@@ -39,17 +47,15 @@ fn leases_that_last_are_fine() {
 #[test]
 fn a_quick_clock_may_end_a_lease_by_so_much_earlier() {
     let history = |at| [registered(), listed(false, at - 10, at)];
-    assert_eq!(early(&history(950), None, 10), []);
+    assert_eq!(early(&history(950), None, 10), NOTHING);
     assert_eq!(early(&history(900), None, 10).len(), 1);
 }
 
 #[test]
 fn leases_that_end_early_are_caught() {
     assert_eq!(early(&[registered(), listed(false, 500, 600)], None, 0).len(), 1);
-    assert_eq!(
-        early(&[registered(), beat(800, 810), listed(false, 1_500, 1_600)], None, 0).len(),
-        1
-    );
+    let renewed = [registered(), beat(800, 810), listed(false, 1_500, 1_600)];
+    assert_eq!(early(&renewed, None, 0).len(), 1);
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(900)]), 1);
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), beat(500, 510), seen(1_300)]), 1);
     // Acknowledged after the expiry had been applied, even: nobody may be told so.

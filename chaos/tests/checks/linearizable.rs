@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use signpost_chaos::checks::linearizable::search::{Found, Model, Timed, search};
+use signpost_chaos::checks::linearizable::search::{Found, Timed, search};
 use signpost_chaos::checks::linearizable::{STEPS_MAX, check};
 use signpost_chaos::history::{Operation, ReadTarget};
 use signpost_chaos::random::Random;
@@ -9,8 +9,8 @@ use signpost_namesrv::routes::command::RouteCommand;
 use crate::story::{self, put, read, register, saw, unknown, unregister, wrote};
 
 fn found(history: &[Operation]) -> (usize, usize) {
-    let judged = check(history, STEPS_MAX);
-    (judged.violations.len(), judged.unknown.len())
+    let (judged, cut_short) = check(history, STEPS_MAX);
+    (judged.violations.len(), cut_short.len())
 }
 
 fn listed(seq: Option<u64>, began: u64, ended: u64) -> Operation {
@@ -85,18 +85,19 @@ fn broken_histories_of_a_key_are_caught() {
 
 #[test]
 fn good_histories_of_a_broker_pass() {
+    let first = || wrote(register("b", 1), 3, 0, 10);
     let histories = [
-        vec![wrote(register("b", 1), 3, 0, 10), listed(Some(1), 11, 12), routed(11, 12)],
-        vec![wrote(register("b", 1), 3, 0, 10), wrote(register("b", 1), 3, 11, 12)],
+        vec![first(), listed(Some(1), 11, 12), routed(11, 12)],
+        vec![first(), wrote(register("b", 1), 3, 11, 12)],
         // A lease may end.
-        vec![wrote(register("b", 1), 3, 0, 10), listed(None, 11, 12), listed(None, 13, 14)],
+        vec![first(), listed(None, 11, 12), listed(None, 13, 14)],
         vec![
-            wrote(register("b", 1), 3, 0, 10),
+            first(),
             listed(None, 11, 12),
             wrote(register("b", 2), 5, 13, 14),
             listed(Some(2), 15, 16),
         ],
-        vec![wrote(register("b", 1), 3, 0, 10), unregistered(2, 11, 12), listed(None, 13, 14)],
+        vec![first(), unregistered(2, 11, 12), listed(None, 13, 14)],
         vec![unknown(register("b", 1)), listed(None, 2, 3), listed(Some(1), 4, 5)],
     ];
     for history in histories {
@@ -130,13 +131,9 @@ fn broken_histories_of_a_broker_are_caught() {
 #[test]
 fn a_search_cut_short_is_unknown_not_a_pass() {
     let writes = (0..20).map(|n| wrote(put("k", &n.to_string()), n + 1, 0, 100));
-    let judged = check(&writes.collect::<Vec<_>>(), 5);
-    assert_eq!((judged.violations.len(), judged.unknown.len()), (0, 1));
+    let (judged, cut_short) = check(&writes.collect::<Vec<_>>(), 5);
+    assert_eq!((judged.violations.len(), cut_short.len()), (0, 1));
 }
-
-/// A register of numbers: reads answer the latest write.
-#[derive(Debug)]
-struct Register;
 
 #[derive(Debug, Clone, Copy)]
 enum RegisterCall {
@@ -144,15 +141,11 @@ enum RegisterCall {
     Read(u64),
 }
 
-impl Model for Register {
-    type State = u64;
-    type Call = RegisterCall;
-
-    fn step(state: &u64, call: &RegisterCall) -> Option<u64> {
-        match *call {
-            RegisterCall::Write(value) => Some(value),
-            RegisterCall::Read(value) => (value == *state).then_some(value),
-        }
+/// A register of numbers: reads answer the latest write.
+fn step(state: &u64, call: &RegisterCall) -> Option<u64> {
+    match *call {
+        RegisterCall::Write(value) => Some(value),
+        RegisterCall::Read(value) => (value == *state).then_some(value),
     }
 }
 
@@ -188,7 +181,7 @@ fn what_a_true_object_answers_always_has_an_order_and_what_is_changed_mostly_has
     let (mut changed, mut caught) = (0, 0);
     for _ in 0..500 {
         let mut calls = generated(&mut random, 60);
-        assert_eq!(search::<Register>(&calls, STEPS_MAX), Found::Order, "{calls:?}");
+        assert_eq!(search(&calls, step, STEPS_MAX), Found::Order, "{calls:?}");
         let reads: Vec<usize> = (0..calls.len())
             .filter(|place| matches!(calls[*place].call, RegisterCall::Read(_)))
             .collect();
@@ -198,7 +191,7 @@ fn what_a_true_object_answers_always_has_an_order_and_what_is_changed_mostly_has
         let other = (told + 1 + random.below(59)) % 60;
         calls[place].call = RegisterCall::Read(other);
         changed += 1;
-        let found = search::<Register>(&calls, STEPS_MAX);
+        let found = search(&calls, step, STEPS_MAX);
         assert_ne!(found, Found::CutShort);
         caught += u64::from(found != Found::Order);
     }

@@ -3,6 +3,8 @@ use std::collections::BTreeMap;
 use signpost_chaos::checks::messages::{copies, handled, kept, once, progress, seen, skips};
 use signpost_chaos::messages::events::{Entry, Event, Logs, Place, Record};
 
+use crate::story::NOTHING;
+
 fn at(offset: i64) -> Place {
     Place::new("a", 0, offset)
 }
@@ -64,7 +66,7 @@ fn a_send_ends_as_its_producer_was_told() {
 
 #[test]
 fn a_message_that_is_stored_twice_is_caught() {
-    assert_eq!(once(&logs(&["xy", "xy"])).violations, [], "copies are no duplicates");
+    assert_eq!(once(&logs(&["xy", "xy"])).violations, NOTHING, "copies are no duplicates");
     assert_eq!(once(&logs(&["xyx"])).violations.len(), 1);
     let mut two = logs(&["xy"]);
     two.insert("b".into(), BTreeMap::from([("b-1".to_owned(), log("b", "x"))]));

@@ -1,6 +1,6 @@
 use signpost_chaos::checks::order::check;
 
-use crate::story::{local, put, read, wrote};
+use crate::story::{NOTHING, local, put, read, wrote};
 
 #[test]
 fn indices_that_follow_time_are_fine() {
@@ -10,7 +10,7 @@ fn indices_that_follow_time_are_fine() {
         read(Some(("a", 2)), 3, 20, 40),
         wrote(put("k", "b"), 4, 41, 50),
     ];
-    assert_eq!(check(&history), []);
+    assert_eq!(check(&history), NOTHING);
 }
 
 #[test]

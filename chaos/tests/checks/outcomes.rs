@@ -1,5 +1,6 @@
-use crate::story::{put, refused, register, truth, unknown, wrote};
 use signpost_chaos::checks::outcomes::check;
+
+use crate::story::{NOTHING, put, refused, register, truth, unknown, wrote};
 
 #[test]
 fn each_outcome_as_it_should_be() {
@@ -10,42 +11,23 @@ fn each_outcome_as_it_should_be() {
         unknown(put("k", "never")),
         refused(put("k", "no")),
     ];
-    assert_eq!(check(&truth, &history), []);
+    assert_eq!(check(&truth, &history), NOTHING);
 }
 
 #[test]
-fn a_refused_write_that_happened_is_caught() {
-    let truth = truth(&[(2, put("k", "a"))]);
-    assert_eq!(check(&truth, &[refused(put("k", "a"))]).len(), 1);
-}
-
-#[test]
-fn a_refused_retry_of_an_unknown_write_is_fine() {
-    let truth = truth(&[(2, register("b", 1))]);
-    assert_eq!(check(&truth, &[unknown(register("b", 1)), refused(register("b", 1))]), []);
-}
-
-#[test]
-fn a_write_that_happened_twice_is_caught() {
-    let truth = truth(&[(2, put("k", "a")), (3, put("k", "b")), (4, put("k", "a"))]);
-    let history = [unknown(put("k", "a")), wrote(put("k", "b"), 3, 0, 1)];
-    assert_eq!(check(&truth, &history).len(), 1);
-}
-
-#[test]
-fn a_repeat_without_effect_is_fine() {
-    let truth = truth(&[(2, put("k", "a")), (3, put("k", "a"))]);
-    assert_eq!(check(&truth, &[unknown(put("k", "a"))]), []);
-}
-
-#[test]
-fn a_write_that_nobody_made_is_caught() {
-    assert_eq!(check(&truth(&[(2, put("k", "a"))]), &[]).len(), 1);
-}
-
-#[test]
-fn a_broker_that_no_client_wrote_as_is_somebody_elses() {
-    let truth = truth(&[(2, register("b", 1)), (3, register("b", 2))]);
-    assert_eq!(check(&truth, &[]), []);
-    assert_eq!(check(&truth, &[unknown(register("b", 1))]).len(), 1, "but one of ours is not");
+fn each_write_in_the_log_is_judged_against_its_tries() {
+    let (a, b) = (|| put("k", "a"), || put("k", "b"));
+    let (first, second) = (|| register("b", 1), || register("b", 2));
+    for (case, log, history, found) in [
+        ("a refused write happened", vec![a()], vec![refused(a())], 1),
+        ("only a retry was refused", vec![first()], vec![unknown(first()), refused(first())], 0),
+        ("a write happened twice", vec![a(), b(), a()], vec![unknown(a()), wrote(b(), 3, 0, 1)], 1),
+        ("a repeat had no effect", vec![a(), a()], vec![unknown(a())], 0),
+        ("nobody made this write", vec![a()], vec![], 1),
+        ("no client wrote as this broker", vec![first(), second()], vec![], 0),
+        ("this broker is one of ours", vec![first(), second()], vec![unknown(first())], 1),
+    ] {
+        let log: Vec<_> = (2..).zip(log).collect();
+        assert_eq!(check(&truth(&log), &history).len(), found, "{case}");
+    }
 }

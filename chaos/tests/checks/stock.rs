@@ -4,7 +4,7 @@ use signpost_chaos::checks::stock::{RemovalBounds, early, late};
 use signpost_chaos::history::{Answer, BrokerLifetime, Call, Operation, Outcome, Renewal};
 use signpost_namesrv::routes::command::ExpiryCause::Closed;
 
-use crate::story::{self, expired, key, ms, operation, seen};
+use crate::story::{self, NOTHING, expired, key, ms, operation, seen};
 
 /// Registered, with a ttl of 1 s.
 fn renewed(began: u64) -> Operation {
@@ -26,14 +26,11 @@ fn life(began: u64, ended: Option<u64>) -> BrokerLifetime {
 #[test]
 fn brokers_that_live_and_stay_or_die_and_go_are_fine() {
     let lifetimes = [life(0, None)];
-    assert_eq!(early(&[renewed(0), listed(true, 3, 500)], &lifetimes, None), []);
-    assert_eq!(
-        early(&[renewed(0), listed(false, 4, 1_100)], &lifetimes, None),
-        [],
-        "it was silent"
-    );
+    assert_eq!(early(&[renewed(0), listed(true, 3, 500)], &lifetimes, None), NOTHING);
+    let silent = [renewed(0), listed(false, 4, 1_100)];
+    assert_eq!(early(&silent, &lifetimes, None), NOTHING, "it was silent");
     let died = [life(0, Some(100))];
-    assert_eq!(early(&[renewed(0), listed(false, 4, 500)], &died, None), []);
+    assert_eq!(early(&[renewed(0), listed(false, 4, 500)], &died, None), NOTHING);
     // It may have been applied before the acknowledgement, or after the ttl.
     let truth = expired(Closed);
     for history in [
@@ -41,10 +38,10 @@ fn brokers_that_live_and_stay_or_die_and_go_are_fine() {
         vec![renewed(0), listed(true, 3, 500), seen(1_200)],
         vec![renewed(0), seen(500)],
     ] {
-        assert_eq!(early(&history, &lifetimes, Some(&truth)), []);
+        assert_eq!(early(&history, &lifetimes, Some(&truth)), NOTHING);
     }
     let history = [renewed(0), listed(true, 3, 50), seen(500)];
-    assert_eq!(early(&history, &died, Some(&truth)), []);
+    assert_eq!(early(&history, &died, Some(&truth)), NOTHING);
 }
 
 #[test]
@@ -77,8 +74,8 @@ fn found(
     lifetimes: &[BrokerLifetime],
     bounds: &RemovalBounds,
 ) -> (usize, u64, Vec<Duration>) {
-    let late = late(history, lifetimes, bounds);
-    (late.violations.len(), late.judged, late.took)
+    let (late, took) = late(history, lifetimes, bounds);
+    (late.violations.len(), late.judged, took)
 }
 
 #[test]

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use signpost_chaos::checks::truth::Truth;
+use signpost_chaos::history::{Answer, Call, Operation, Outcome, Read, ReadTarget};
+use signpost_chaos::workload::session::registration;
 use signpost_namesrv::routes::command::{
     BrokerKey, Claim, Expire, ExpiryCause, RouteCommand, Unregister,
 };
@@ -10,9 +13,8 @@ use signpost_raft::codec;
 use signpost_raft::machine::Index;
 use signpost_raft::store::journal::JournalRecord;
 
-use signpost_chaos::checks::truth::Truth;
-use signpost_chaos::history::{Answer, Call, Operation, Outcome, Read, ReadTarget};
-use signpost_chaos::workload::session::registration;
+/// What a checker finds in a true history.
+pub(crate) const NOTHING: [&str; 0] = [];
 
 pub(crate) fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
@@ -125,8 +127,7 @@ pub(crate) fn listed(seq: Option<u64>, index: Index, began: u64, ended: u64) -> 
             "seq": seq, "leaseTtlMs": 1_000,
         })
     });
-    let entries: Vec<serde_json::Value> = entry.into_iter().collect();
-    let body = serde_json::json!({ "brokers": entries }).to_string();
+    let body = serde_json::json!({ "brokers": entry.as_slice() }).to_string();
     saw(ReadTarget::Brokers, Some(body), index, began, ended)
 }
 

@@ -1,18 +1,33 @@
 //! One HTTP request to one replica, and what came of it. `signpost-client` would repeat a failed request at
 //! another replica; here the caller sees each outcome, and knows which replica gave it.
 //!
-//! Errors are sentences. The functions of this file open a connection for each request; a [`Caller`] keeps its own.
+//! Errors are sentences. The free functions open a connection for each request; a [`Caller`] keeps its own.
 
-mod caller;
 mod message;
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::io;
 use std::time::Duration;
 
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Bytes;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
+use signpost_client::Secret;
 use signpost_client::types::ClusterStatus;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
-pub use self::caller::{Caller, Connect, Tcp};
 pub use self::message::{Answer, Reply, Request};
+
+/// How long a connection may take to come up, when its request has a deadline of its own.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// How much longer than the deadline of its request a caller waits for the answer.
+const DEADLINE_GRACE: Duration = Duration::from_millis(300);
+/// No answer that is asked for here is longer.
+const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// Makes one request over a connection of its own.
 pub async fn send(
@@ -37,18 +52,201 @@ pub async fn is_ready(address: impl Display + Send, within: Duration) -> bool {
     get(address, "/readyz", within).await.is_ok_and(|answer| answer.status == 200)
 }
 
-/// Asks a replica for its status.
-pub async fn status(
-    address: impl Display + Send,
-    within: Duration,
-) -> Result<ClusterStatus, String> {
-    read_status(&get(address, "/v1/cluster", within).await?)
-}
-
 /// Reads the status in an answer to `GET /v1/cluster`.
 pub fn read_status(answer: &Answer) -> Result<ClusterStatus, String> {
     match answer.status {
         200 => serde_json::from_slice(&answer.body).map_err(|error| error.to_string()),
         status => Err(format!("status {status}: {}", answer.text())),
+    }
+}
+
+/// Opens connections: over TCP, or over a simulated network.
+pub trait Connect {
+    /// A connection.
+    type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
+
+    /// Connects to `host:port`.
+    fn connect(&self, address: &str) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+}
+
+/// Connects over TCP.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Tcp;
+
+impl Connect for Tcp {
+    type Stream = TcpStream;
+
+    async fn connect(&self, address: &str) -> io::Result<TcpStream> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    }
+}
+
+/// Makes requests over connections that it keeps, one for each replica.
+#[derive(Debug, Default)]
+pub struct Caller<C = Tcp> {
+    connect: C,
+    token: Option<Secret>,
+    open: BTreeMap<String, SendRequest<Full<Bytes>>>,
+}
+
+impl<C: Connect> Caller<C> {
+    /// A caller whose connections are opened by `connect`.
+    #[must_use]
+    pub fn new(connect: C) -> Caller<C> {
+        Caller { connect, token: None, open: BTreeMap::new() }
+    }
+
+    /// The same caller, which shows this token with requests that have none of their own.
+    #[must_use]
+    pub fn with_token(self, token: Option<Secret>) -> Caller<C> {
+        Caller { token, ..self }
+    }
+
+    /// Makes a request, which the replica must answer within `deadline`.
+    pub async fn ask(
+        &mut self,
+        address: impl Display + Send,
+        request: &Request,
+        deadline: Duration,
+    ) -> Reply {
+        let address = address.to_string();
+        let built = match request.build(&address, Some(deadline), self.token.as_ref()) {
+            Ok(built) => built,
+            Err(why) => return Reply::NotSent(why),
+        };
+        let connection = timeout(CONNECT_TIMEOUT, self.connection(&address)).await;
+        let mut sender = match connection.unwrap_or_else(|_| Err("no connection in time".into())) {
+            Ok(sender) => sender,
+            Err(why) => return Reply::NotSent(why),
+        };
+        match timeout(deadline + DEADLINE_GRACE, exchange(&mut sender, built)).await {
+            Ok(Ok(answer)) => {
+                self.open.insert(address, sender);
+                Reply::Answered(answer)
+            }
+            Ok(Err(why)) => Reply::Lost(why),
+            Err(_elapsed) => Reply::Lost("no answer in time".into()),
+        }
+    }
+
+    /// Reads `path`. A connection that was kept may have been closed meanwhile; then the request is made once
+    /// more, over a new one.
+    pub async fn get(
+        &mut self,
+        address: impl Display + Send,
+        path: &str,
+        within: Duration,
+    ) -> Result<Answer, String> {
+        self.send(address, &Request::get(path), within).await
+    }
+
+    /// Asks a replica for its status.
+    pub async fn status(&mut self, host: &str, within: Duration) -> Result<ClusterStatus, String> {
+        read_status(&self.get(host, "/v1/cluster", within).await?)
+    }
+
+    /// Makes a request as [`Caller::get`] does. It must be one that may arrive twice.
+    pub async fn send(
+        &mut self,
+        address: impl Display + Send,
+        request: &Request,
+        within: Duration,
+    ) -> Result<Answer, String> {
+        let address = address.to_string();
+        let exchanges = async {
+            loop {
+                let is_new = !self.open.contains_key(&address);
+                let mut sender = self.connection(&address).await?;
+                let built = request.build(&address, None, self.token.as_ref())?;
+                match exchange(&mut sender, built).await {
+                    Ok(answer) => {
+                        self.open.insert(address.clone(), sender);
+                        return Ok(answer);
+                    }
+                    Err(why) if is_new => return Err(why),
+                    Err(_closed_meanwhile) => {}
+                }
+            }
+        };
+        let answered = timeout(within, exchanges).await;
+        answered.unwrap_or_else(|_| Err(format!("no answer within {within:?}")))
+    }
+
+    /// Takes the kept connection, or opens one.
+    async fn connection(&mut self, address: &str) -> Result<SendRequest<Full<Bytes>>, String> {
+        if let Some(mut sender) = self.open.remove(address)
+            && sender.ready().await.is_ok()
+        {
+            return Ok(sender);
+        }
+        let stream = self.connect.connect(address).await.map_err(|error| error.to_string())?;
+        let (sender, connection) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
+        // This task ends with the connection. Whoever waits for an answer is told by then.
+        tokio::spawn(connection);
+        Ok(sender)
+    }
+}
+
+async fn exchange(
+    sender: &mut SendRequest<Full<Bytes>>,
+    request: hyper::Request<Full<Bytes>>,
+) -> Result<Answer, String> {
+    let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
+    let (head, body) = response.into_parts();
+    let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
+    let body = body.map_err(|error| error.to_string())?.to_bytes();
+    Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn reads_go_over_one_connection_until_that_ends() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let serving = tokio::spawn(async move {
+            for _connection in 0..2 {
+                let (mut stream, _) = listener.accept().await.expect("a connection");
+                // The first connection serves three requests, the second one.
+                for _request in 0..3 {
+                    let mut request = [0; 1024];
+                    if stream.read(&mut request).await.expect("a request") == 0 {
+                        break;
+                    }
+                    let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
+                    stream.write_all(answer).await.expect("answered");
+                }
+            }
+        });
+        let mut caller = Caller::new(Tcp);
+        for _ in 0..4 {
+            let answer = caller.get(address, "/readyz", Duration::from_secs(20)).await;
+            assert_eq!(answer.expect("an answer").text(), "ok");
+        }
+        drop(caller);
+        serving.await.expect("two connections, no more");
+    }
+
+    #[tokio::test]
+    async fn a_request_that_was_not_sent_is_told_from_one_that_may_have_arrived() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let (mut caller, request) = (Caller::new(Tcp), Request::get("/"));
+        let silent = caller.ask(address, &request, Duration::from_millis(1)).await;
+        assert!(matches!(silent, Reply::Lost(_)), "{silent:?}");
+        // A port that is bound and does not listen refuses, and no other test can get it.
+        let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
+        closed.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        let address = closed.local_addr().expect("an address");
+        let refused = caller.ask(address, &request, Duration::from_secs(1)).await;
+        assert!(matches!(refused, Reply::NotSent(_)), "{refused:?}");
     }
 }

@@ -36,7 +36,7 @@ impl Clocks {
         Clocks { random, next: first, wrong: None, jumped: None }
     }
 
-    pub(super) fn step(&mut self, targets: &mut Targets<'_>) {
+    pub(super) fn step(&mut self, targets: &mut Targets) {
         let now = targets.world.now();
         if self.wrong.is_some_and(|(_, until)| until <= now) {
             self.heal(targets);
@@ -63,7 +63,7 @@ impl Clocks {
         self.wrong.is_some() || self.jumped.is_some_and(|at| now < at + SEEN_WITHIN)
     }
 
-    pub(super) fn heal(&mut self, targets: &mut Targets<'_>) {
+    pub(super) fn heal(&mut self, targets: &mut Targets) {
         if let Some((node, _)) = self.wrong.take() {
             targets.world.set_rate(node, USUAL);
         }

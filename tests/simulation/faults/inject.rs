@@ -8,7 +8,7 @@ use signpost_raft::disk::simulated::Loss;
 use signpost_raft::machine::{NodeId, Term};
 
 use super::kind::FaultKind;
-use super::{FaultCourse, Faults, Recovery, Targets};
+use super::{Course, Faults, Targets};
 use crate::operator;
 use crate::workload::CLIENTS_HOST;
 use crate::world::net::{HostId, Link};
@@ -20,10 +20,11 @@ impl Faults {
         &mut self,
         kind: FaultKind,
         leader: Option<(Term, NodeId)>,
-        targets: &mut Targets<'_>,
-    ) -> (FaultCourse, Recovery) {
+        targets: &mut Targets,
+    ) -> Course {
         let Targets { world, cluster, clients, .. } = targets;
         let mut others = cluster.present();
+        let all_links = between(&others, &others);
         self.random.shuffle(&mut others);
         let leader = leader.map_or(others[0], |(_, leader)| leader);
         others.retain(|node| *node != leader);
@@ -31,7 +32,7 @@ impl Faults {
         let all: Vec<NodeId> = [leader].into_iter().chain(others).collect();
         let majority = all[..all.len() / 2 + 1].to_vec();
         let victim = if self.random.percent(50) { leader } else { follower };
-        let recovery = match kind {
+        match kind {
             FaultKind::LeaderKilled => self.kill(targets, vec![leader]),
             FaultKind::FollowerKilled | FaultKind::FollowerAway => {
                 self.kill(targets, vec![follower])
@@ -41,16 +42,15 @@ impl Faults {
                 self.power_cuts.push(world.now());
                 let all = cluster.present();
                 all.iter().for_each(|id| cluster.crash(world, *id, Death::PowerCut, Loss::Lost));
-                Recovery::Start(all)
+                Course::Killed(all)
             }
             FaultKind::RollingRestart => {
-                let (left, next) = (cluster.present(), world.now());
-                return (FaultCourse::Rolls { left, stopping: None, next }, Recovery::Nothing);
+                Course::Rolling { left: cluster.present(), stopping: None, next: world.now() }
             }
             FaultKind::Transfer => {
                 let work = operator::transfer((*clients).clone(), leader, follower);
                 world.spawn(CLIENTS_HOST, work);
-                Recovery::Nothing
+                Course::Nothing
             }
             FaultKind::LeaderPaused | FaultKind::LeaderPausedShortly => freeze(world, vec![leader]),
             FaultKind::FollowerPaused => freeze(world, vec![follower]),
@@ -63,24 +63,20 @@ impl Faults {
             FaultKind::LeaderDeaf => cut(world, to(leader, &all)),
             FaultKind::FollowerDeaf => cut(world, to(follower, &all)),
             FaultKind::FollowerRefused => {
-                world.net().refuse(leader, follower);
-                Recovery::RepairLinks
+                world.net.refuse(leader, follower);
+                Course::BadLinks
             }
             FaultKind::Bridge => cut(world, between(&[leader], &[follower])),
             FaultKind::Flapping => {
-                let next = world.now();
-                return (
-                    FaultCourse::Flaps { links: isolated(leader, &all), cut: false, next },
-                    Recovery::RepairLinks,
-                );
+                Course::Flapping { links: isolated(leader, &all), cut: false, next: world.now() }
             }
             FaultKind::SlowLinks => {
                 let most_ms = *self.random.pick(&[50, 150, 300]);
-                self.on_all_links(targets, |link| link.latency_us = (10_000, most_ms * 1000))
+                change(world, all_links, |link| link.latency_us = (10_000, most_ms * 1000))
             }
             FaultKind::LossyLinks => {
                 let percent = *self.random.pick(&[2, 5, 20]);
-                self.on_all_links(targets, |link| link.loss_percent = percent)
+                change(world, all_links, |link| link.loss_percent = percent)
             }
             FaultKind::ClientsCut => {
                 let (asking, answering) = ((CLIENTS_HOST, leader), (leader, CLIENTS_HOST));
@@ -89,7 +85,7 @@ impl Faults {
             FaultKind::SlowDisk => {
                 let latency = Duration::from_millis(50)..=Duration::from_millis(400);
                 cluster.tamper(victim, |disk| disk.set_sync_latency(Some(latency)));
-                Recovery::Heal(victim, Loss::Kept)
+                Course::BadDisk(victim, Loss::Kept)
             }
             FaultKind::FailingWrite | FaultKind::FailingSync | FaultKind::DiskFull => {
                 let nth = 1 + self.random.below(20);
@@ -100,10 +96,9 @@ impl Faults {
                 });
                 // What a failed sync was to save is lost, so nothing written after it may be kept.
                 let lost = kind == FaultKind::FailingSync;
-                Recovery::Heal(victim, if lost { Loss::Lost } else { self.loss() })
+                Course::BadDisk(victim, if lost { Loss::Lost } else { self.loss() })
             }
-        };
-        (FaultCourse::Holds, recovery)
+        }
     }
 
     /// Those that keep what a disk promises: a prefix of what was written.
@@ -111,34 +106,28 @@ impl Faults {
         *self.random.pick(&[Loss::Lost, Loss::Kept, Loss::Prefix])
     }
 
-    fn kill(&mut self, targets: &mut Targets<'_>, nodes: Vec<NodeId>) -> Recovery {
+    fn kill(&mut self, targets: &mut Targets, nodes: Vec<NodeId>) -> Course {
         let death = *self.random.pick(&[Death::Killed, Death::PowerCut]);
         for node in &nodes {
             let loss = self.loss();
-            targets.cluster.crash(targets.world, *node, death, loss);
+            targets.cluster.crash(&mut targets.world, *node, death, loss);
         }
-        Recovery::Start(nodes)
-    }
-
-    fn on_all_links(&self, targets: &Targets<'_>, change: impl Fn(&mut Link)) -> Recovery {
-        let nodes = targets.cluster.present();
-        for from in &nodes {
-            for to in nodes.iter().filter(|to| *to != from) {
-                targets.world.net().set_link(*from, *to, &change);
-            }
-        }
-        Recovery::RepairLinks
+        Course::Killed(nodes)
     }
 }
 
-fn freeze(world: &mut World, nodes: Vec<NodeId>) -> Recovery {
+fn freeze(world: &mut World, nodes: Vec<NodeId>) -> Course {
     // One that is down at this moment has nothing to freeze.
     let nodes: Vec<NodeId> = nodes.into_iter().filter(|node| world.is_alive(*node)).collect();
     nodes.iter().for_each(|node| world.freeze(*node));
-    Recovery::Thaw(nodes)
+    Course::Frozen(nodes)
 }
 
-fn cut(world: &World, links: Vec<(HostId, HostId)>) -> Recovery {
-    links.into_iter().for_each(|(from, to)| world.net().set_link(from, to, |link| link.cut = true));
-    Recovery::RepairLinks
+fn change(world: &World, links: Vec<(HostId, HostId)>, how: impl Fn(&mut Link)) -> Course {
+    links.into_iter().for_each(|(from, to)| world.net.set_link(from, to, &how));
+    Course::BadLinks
+}
+
+fn cut(world: &World, links: Vec<(HostId, HostId)>) -> Course {
+    change(world, links, |link| link.cut = true)
 }

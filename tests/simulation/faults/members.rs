@@ -9,9 +9,8 @@ use signpost_raft::machine::NodeId;
 use tokio::task::JoinHandle;
 
 use super::Targets;
-use crate::logs;
-use crate::operator;
 use crate::world::Death;
+use crate::{logs, operator};
 
 /// So many of a hundred runs have one.
 const RUNS_PERCENT: u64 = 50;
@@ -23,7 +22,7 @@ const BEGINS_MS: (u64, u64) = (4_000, 40_000);
 const OPENING: Duration = Duration::from_millis(100);
 
 /// The change of members of a run.
-pub(super) struct Replacement {
+pub(crate) struct Replacement {
     random: Random,
     progress: Progress,
 }
@@ -57,19 +56,18 @@ impl Replacement {
         matches!(self.progress, Progress::Opening { .. } | Progress::Working { .. })
     }
 
-    pub(super) fn step(&mut self, targets: &mut Targets<'_>, may_begin: bool) {
+    /// Goes on with the change that is under way, and begins one if that is due and wanted.
+    pub(crate) fn step(&mut self, targets: &mut Targets, may_begin: bool) {
         let now = targets.world.now();
-        match &self.progress {
-            Progress::Due(at) if *at <= now && may_begin => self.begin(targets),
-            Progress::Opening { old, until } if *until <= now => {
-                let old = *old;
+        match self.progress {
+            Progress::Due(at) if at <= now && may_begin => self.begin(targets),
+            Progress::Opening { old, until } if until <= now => {
                 // Whether it has noticed or not: nobody trusts that disk again.
-                targets.cluster.bury(targets.world, old, Death::Killed);
+                targets.cluster.bury(&mut targets.world, old, Death::Killed);
                 self.work(targets, old, true);
             }
-            Progress::Working { old, lost, operator } if operator.is_finished() => {
-                let (old, lost) = (*old, *lost);
-                targets.cluster.bury(targets.world, old, Death::Killed);
+            Progress::Working { old, lost, ref operator } if operator.is_finished() => {
+                targets.cluster.bury(&mut targets.world, old, Death::Killed);
                 targets.cluster.forget(old);
                 self.progress = Progress::Over;
                 let done = if lost { "lost members replaced" } else { "live members replaced" };
@@ -79,18 +77,18 @@ impl Replacement {
         }
     }
 
-    fn begin(&mut self, targets: &mut Targets<'_>) {
+    fn begin(&mut self, targets: &mut Targets) {
         let old = targets.victim(&mut self.random, 40);
         let began = match self.random.below(3) {
             0 => {
-                targets.cluster.bury(targets.world, old, Death::PowerCut);
+                targets.cluster.bury(&mut targets.world, old, Death::PowerCut);
                 self.work(targets, old, true);
                 "member lost"
             }
             1 => {
                 logs::excuse(old);
-                targets.cluster.crash(targets.world, old, Death::PowerCut, Loss::Torn);
-                targets.cluster.restart(targets.world, old);
+                targets.cluster.crash(&mut targets.world, old, Death::PowerCut, Loss::Torn);
+                targets.cluster.restart(&mut targets.world, old);
                 let until = targets.world.now() + OPENING;
                 self.progress = Progress::Opening { old, until };
                 "torn disk"
@@ -104,8 +102,8 @@ impl Replacement {
         targets.counters.add_fault(began);
     }
 
-    fn work(&mut self, targets: &mut Targets<'_>, old: NodeId, lost: bool) {
-        let new = targets.cluster.join(targets.world);
+    fn work(&mut self, targets: &mut Targets, old: NodeId, lost: bool) {
+        let new = targets.cluster.join(&mut targets.world);
         let operator = targets.spawn(operator::replace(targets.clients.clone(), old, new));
         self.progress = Progress::Working { old, lost, operator };
     }

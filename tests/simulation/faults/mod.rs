@@ -9,9 +9,7 @@
 //! | [`clocks`] | clocks that are quick, slow, or jump |
 //! | [`stock`] | stock brokers die, and their connections close |
 //! | [`members`] | a replica is lost, or sent away, and another takes its place |
-//! | [`access`] | access control is not enforced for a while |
 
-mod access;
 mod clocks;
 mod inject;
 mod kind;
@@ -20,21 +18,19 @@ mod stock;
 
 use std::time::Duration;
 
-use signpost_chaos::history::BrokerLifetime;
 use signpost_chaos::random::Random;
+use signpost_chaos::verdict::Counters;
 use signpost_raft::disk::simulated::Loss;
 use signpost_raft::machine::{NodeId, Term};
-use signpost_testkit::lock;
 use tokio::task::JoinHandle;
 
-use self::access::ModeChanges;
 use self::clocks::Clocks;
 pub(crate) use self::clocks::QUICK_PERCENT as CLOCKS_QUICK_PERCENT;
 use self::kind::FaultKind;
 use self::members::Replacement;
 use self::stock::StockBrokers;
+use crate::access::ModeChanges;
 use crate::cluster::Cluster;
-use crate::counters::Counters;
 use crate::group::BrokerGroup;
 use crate::workload::{CLIENTS_HOST, Shared};
 use crate::world::net::HostId;
@@ -42,6 +38,10 @@ use crate::world::{Death, World};
 
 /// Between two faults; short enough, at times, to begin before the cluster has recovered.
 const GAP_MS: (u64, u64) = (50, 1_200);
+
+/// These kinds come twice as often as the others.
+const TWICE: &[FaultKind] =
+    &[FaultKind::LeaderKilled, FaultKind::LeaderIsolated, FaultKind::LeaderPaused];
 
 const GENTLE_EVERY: u64 = 8;
 const GENTLE_GAP_MS: (u64, u64) = (4_000, 9_000);
@@ -67,16 +67,19 @@ pub(crate) fn is_gentle(seed: u64) -> bool {
 }
 
 /// What faults happen to, and where they and their effects are counted.
-pub(crate) struct Targets<'a> {
-    pub(crate) world: &'a mut World,
-    pub(crate) cluster: &'a mut Cluster,
-    pub(crate) clients: &'a Shared,
-    pub(crate) counters: &'a mut Counters,
+pub(crate) struct Targets {
+    pub(crate) world: World,
+    pub(crate) cluster: Cluster,
+    pub(crate) clients: Shared,
+    pub(crate) counters: Counters,
 }
 
-impl Targets<'_> {
+impl Targets {
     /// Runs something on the clients' host.
-    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
         self.world.spawn(CLIENTS_HOST, work)
     }
 
@@ -88,26 +91,21 @@ impl Targets<'_> {
     }
 }
 
-/// What ends a fault.
-enum Recovery {
+/// What a fault does while it lasts. At its end that is undone.
+enum Course {
     Nothing,
-    Start(Vec<NodeId>),
-    Thaw(Vec<NodeId>),
-    RepairLinks,
-    Heal(NodeId, Loss),
-}
-
-/// What a fault does while it lasts.
-enum FaultCourse {
-    Holds,
+    Killed(Vec<NodeId>),
+    Frozen(Vec<NodeId>),
+    BadLinks,
+    BadDisk(NodeId, Loss),
     /// These links are cut and repaired in turn.
-    Flaps {
+    Flapping {
         links: Vec<(HostId, HostId)>,
         cut: bool,
         next: Duration,
     },
     /// These are still to be restarted; one of them is stopping since.
-    Rolls {
+    Rolling {
         left: Vec<NodeId>,
         stopping: Option<(NodeId, Duration)>,
         next: Duration,
@@ -117,8 +115,7 @@ enum FaultCourse {
 struct Active {
     kind: FaultKind,
     until: Duration,
-    course: FaultCourse,
-    recovery: Recovery,
+    course: Course,
     /// Term and number of the leader when it began.
     leader: Option<(Term, NodeId)>,
 }
@@ -137,7 +134,7 @@ pub(crate) struct Faults {
     clocks: Clocks,
     stock: StockBrokers,
     pub(crate) group: Option<BrokerGroup>,
-    replacement: Replacement,
+    pub(crate) replacement: Replacement,
     modes: ModeChanges,
 }
 
@@ -161,21 +158,16 @@ impl Faults {
         }
     }
 
-    /// The processes of stock brokers.
-    pub(crate) fn lifetimes(&self) -> Vec<BrokerLifetime> {
-        lock(&self.stock.lifetimes).clone()
-    }
-
     /// Begins and ends what is due.
-    pub(crate) fn step(&mut self, targets: &mut Targets<'_>) {
+    pub(crate) fn step(&mut self, targets: &mut Targets) {
         let now = targets.world.now();
         self.go_on(targets);
         if self.active.as_ref().is_some_and(|active| active.until <= now) {
             self.end(targets);
         }
         if self.active.is_none() && self.next <= now {
-            let kind = self.draw();
-            self.inject(kind, targets);
+            let kind = self.random.deal(&mut self.deck, &[FaultKind::ALL, TWICE].concat());
+            self.inject(kind.expect("there are kinds"), targets);
         }
         self.clocks.step(targets);
         self.stock.step(targets);
@@ -183,12 +175,7 @@ impl Faults {
             group.step(targets);
         }
         self.modes.step(targets);
-        self.step_members(targets, true);
-    }
-
-    /// Goes on with the change of members that is under way, and begins one if that is due and wanted.
-    pub(crate) fn step_members(&mut self, targets: &mut Targets<'_>, may_begin: bool) {
-        self.replacement.step(targets, may_begin);
+        self.replacement.step(targets, true);
     }
 
     /// Whether no operator is changing members or access control.
@@ -211,13 +198,13 @@ impl Faults {
     }
 
     /// Cuts the power of all, until [`Faults::heal`].
-    pub(crate) fn cut_power(&mut self, targets: &mut Targets<'_>) {
+    pub(crate) fn cut_power(&mut self, targets: &mut Targets) {
         self.end(targets);
         self.inject(FaultKind::PowerCut, targets);
     }
 
     /// Ends the faults that there are, but for changes that operators make.
-    pub(crate) fn heal(&mut self, targets: &mut Targets<'_>) {
+    pub(crate) fn heal(&mut self, targets: &mut Targets) {
         self.end(targets);
         self.clocks.heal(targets);
         self.stock.start(targets, Duration::MAX);
@@ -226,33 +213,20 @@ impl Faults {
         }
     }
 
-    fn draw(&mut self) -> FaultKind {
-        if self.deck.is_empty() {
-            self.deck.extend(FaultKind::ALL);
-            self.deck.extend([
-                FaultKind::LeaderKilled,
-                FaultKind::LeaderIsolated,
-                FaultKind::LeaderPaused,
-            ]);
-            self.random.shuffle(&mut self.deck);
-        }
-        self.deck.pop().expect("just filled")
-    }
-
-    fn inject(&mut self, kind: FaultKind, targets: &mut Targets<'_>) {
+    fn inject(&mut self, kind: FaultKind, targets: &mut Targets) {
         let now = targets.world.now();
         let leader = targets.cluster.leader();
-        let (course, recovery) = self.begin(kind, leader, targets);
+        let course = self.begin(kind, leader, targets);
         let (from, to) = kind.holds_ms();
         let until = now + self.random.millis(from, to);
         targets.counters.add_fault(kind.name());
-        self.active = Some(Active { kind, until, course, recovery, leader });
+        self.active = Some(Active { kind, until, course, leader });
         tracing::info!(fault = kind.name(), ?leader, "fault begins");
     }
 
     /// Ends the fault that there is, if there is one.
-    fn end(&mut self, targets: &mut Targets<'_>) {
-        let Some(Active { kind, course, recovery, leader, .. }) = self.active.take() else {
+    fn end(&mut self, targets: &mut Targets) {
+        let Some(Active { kind, course, leader, .. }) = self.active.take() else {
             return;
         };
         let Targets { world, cluster, counters, .. } = targets;
@@ -265,18 +239,16 @@ impl Faults {
         if let Some(effect) = effect(kind, leader.is_some(), deposed) {
             counters.add(effect, 1);
         }
-        if let FaultCourse::Rolls { stopping: Some((id, _)), .. } = course {
-            world.kill(id, Death::Killed);
-            cluster.restart(world, id);
-        }
-        match recovery {
-            Recovery::Nothing => {}
-            Recovery::Start(nodes) => {
-                nodes.into_iter().for_each(|node| cluster.restart(world, node))
+        match course {
+            Course::Rolling { stopping: Some((id, _)), .. } => {
+                world.kill(id, Death::Killed);
+                cluster.restart(world, id);
             }
-            Recovery::Thaw(nodes) => nodes.into_iter().for_each(|node| world.thaw(node)),
-            Recovery::RepairLinks => world.net().repair(),
-            Recovery::Heal(node, loss) => {
+            Course::Nothing | Course::Rolling { .. } => {}
+            Course::Killed(nodes) => nodes.into_iter().for_each(|id| cluster.restart(world, id)),
+            Course::Frozen(nodes) => nodes.into_iter().for_each(|node| world.thaw(node)),
+            Course::BadLinks | Course::Flapping { .. } => world.net.repair(),
+            Course::BadDisk(node, loss) => {
                 if cluster.heal(world, node, loss) || kind == FaultKind::SlowDisk {
                     counters.add("disk faults that struck", 1);
                 }
@@ -286,20 +258,19 @@ impl Faults {
     }
 
     /// Does what the fault that there is does while it lasts.
-    fn go_on(&mut self, targets: &mut Targets<'_>) {
+    fn go_on(&mut self, targets: &mut Targets) {
         let Some(active) = &mut self.active else { return };
         let Targets { world, cluster, .. } = targets;
         let now = world.now();
         match &mut active.course {
-            FaultCourse::Flaps { links, cut, next } if *next <= now => {
+            Course::Flapping { links, cut, next } if *next <= now => {
                 *cut = !*cut;
                 *next = now + self.random.millis(FLAP_MS.0, FLAP_MS.1);
                 for (from, to) in links {
-                    world.net().set_link(*from, *to, |link| link.cut = *cut);
+                    world.net.set_link(*from, *to, |link| link.cut = *cut);
                 }
             }
-            FaultCourse::Holds | FaultCourse::Flaps { .. } => {}
-            FaultCourse::Rolls { left, stopping, next } => match stopping {
+            Course::Rolling { left, stopping, next } => match stopping {
                 Some((id, since)) => {
                     if now > *since + STOP_WITHIN {
                         world.kill(*id, Death::Killed);
@@ -319,6 +290,7 @@ impl Faults {
                 },
                 None => {}
             },
+            _ => {}
         }
     }
 }

@@ -1,53 +1,67 @@
-//! Stock brokers die and come back, and their connections close although they live.
+//! Stock brokers: tasks on the clients' host, each with a port of its own. They die and come back, and their connections
+//! close although they live.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use signpost_chaos::random::Random;
+use signpost_chaos::workload::remoting::RemotingConnection;
+use signpost_chaos::workload::stock::StockBroker;
+use signpost_namesrv::routes::command::BrokerKey;
+use tokio::sync::watch;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Targets;
-use crate::stock::{BROKERS, Handle, Lifetimes, process};
-use crate::workload::Client;
+use crate::workload::{CLUSTER, Shared};
 
-/// Between two of these.
+const BROKERS: u64 = 3;
+const FIRST_PORT: u16 = 10_911;
+
+/// Between two faults.
 const GAP_MS: (u64, u64) = (500, 4_000);
 
 /// How long a broker is away: not long enough to be missed, or longer than its lease.
 const AWAY_MS: [(u64, u64); 2] = [(10, 500), (1_500, 9_000)];
 
-/// How long the list of brokers is read after a broker's death.
+/// How long the list of brokers is read after a broker's death, and how often.
 const WATCHED: Duration = Duration::from_secs(3);
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// Clients of other kinds have other numbers.
+const FIRST_CLIENT: u64 = 1_000;
 const WATCHERS: u64 = 2_000;
+
+/// A broker's process, which ends when this is dropped.
+struct Handle {
+    _kill: DropGuard,
+    /// Closes all its connections, as a load balancer or firewall does. The broker lives on.
+    close: watch::Sender<()>,
+}
 
 /// The stock brokers of a run.
 pub(super) struct StockBrokers {
-    seed: u64,
     random: Random,
     killed: u64,
     next: Duration,
     running: BTreeMap<u64, Handle>,
     /// Who is away, and until when.
     away: BTreeMap<u64, Duration>,
-    pub(super) lifetimes: Lifetimes,
 }
 
 impl StockBrokers {
     /// They start when the first fault may begin.
     pub(super) fn new(seed: u64, first: Duration) -> StockBrokers {
         StockBrokers {
-            seed,
             random: Random::fork(seed, 8),
             killed: 0,
             next: first + Duration::from_secs(2),
             running: BTreeMap::new(),
             away: (0..BROKERS).map(|number| (number, first)).collect(),
-            lifetimes: Lifetimes::default(),
         }
     }
 
     /// Does what is due.
-    pub(super) fn step(&mut self, targets: &mut Targets<'_>) {
+    pub(super) fn step(&mut self, targets: &mut Targets) {
         let now = targets.world.now();
         self.start(targets, now);
         if now < self.next || self.running.is_empty() {
@@ -57,29 +71,58 @@ impl StockBrokers {
         let numbers: Vec<u64> = self.running.keys().copied().collect();
         let number = *self.random.pick(&numbers);
         if self.random.percent(40) {
-            self.running[&number].close_connections();
+            self.running[&number].close.send_replace(());
             return targets.counters.add_fault("broker's connections closed");
         }
-        if let Some(handle) = self.running.remove(&number) {
-            handle.kill();
-        }
+        self.running.remove(&number);
         self.killed += 1;
-        let watcher = Client::new(WATCHERS + self.killed, self.seed, targets.clients.clone());
-        targets.spawn(watcher.watch_brokers(now + WATCHED));
+        let watcher = targets.clients.client(WATCHERS + self.killed).session;
+        targets.spawn(watcher.watch_brokers(|_| false, LOOK_INTERVAL, now + WATCHED));
         let (from, to) = *self.random.pick(&AWAY_MS);
         self.away.insert(number, now + self.random.millis(from, to));
         targets.counters.add_fault("broker killed");
     }
 
     /// Starts those whose time away is over by then.
-    pub(super) fn start(&mut self, targets: &mut Targets<'_>, by: Duration) {
+    pub(super) fn start(&mut self, targets: &mut Targets, by: Duration) {
         let (back, away): (BTreeMap<_, _>, _) =
             std::mem::take(&mut self.away).into_iter().partition(|(_, until)| *until <= by);
         self.away = away;
         for number in back.into_keys() {
-            let (handle, run) = process(number, targets.clients.clone(), self.lifetimes.clone());
-            targets.spawn(run);
-            self.running.insert(number, handle);
+            let (kill, (close, closings)) = (CancellationToken::new(), watch::channel(()));
+            targets.spawn(run(number, targets.clients.clone(), kill.clone(), closings));
+            self.running.insert(number, Handle { _kill: kill.drop_guard(), close });
         }
     }
+}
+
+/// Registers at every replica again and again. When it is killed, its connections close and its port refuses.
+async fn run(number: u64, shared: Shared, kill: CancellationToken, closings: watch::Receiver<()>) {
+    let key = BrokerKey { cluster: CLUSTER.into(), name: format!("stock-{number}"), id: 0 };
+    let topics = [0, 1].map(|topic| format!("topic-{topic}-of-{}", key.name));
+    let listener = shared.nic.bind(FIRST_PORT + number as u16);
+    let (client, address) = (FIRST_CLIENT + number, listener.address());
+    let broker = &StockBroker { client, key, address, topics, clients: shared.settings };
+    broker.record_start(true);
+    let keep_registering = |(node, address)| {
+        let mut connection = RemotingConnection::new(&broker.clients, address);
+        let mut closings = closings.clone();
+        async move {
+            loop {
+                let closed = async {
+                    if closings.changed().await.is_err() {
+                        std::future::pending::<()>().await;
+                    }
+                };
+                broker.register(node, &mut connection, closed).await;
+            }
+        }
+    };
+    tokio::select! {
+        _ = join_all((broker.clients.remoting)().into_iter().map(keep_registering)) => {}
+        () = async { while listener.accept().await.is_ok() {} } => {}
+        () = kill.cancelled() => {}
+    }
+    drop(listener);
+    broker.record_end(broker.clients.recorder.now());
 }

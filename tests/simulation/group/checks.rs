@@ -1,16 +1,16 @@
 //! What must hold of a group (docs/GROUPS.md): in the tables at each log index, and in the members' logs. The functions
 //! are pure.
 
-use signpost_chaos::checks::findings::Violation;
+use signpost_chaos::checks::findings::Judged;
 use signpost_chaos::checks::truth::Truth;
+use signpost_chaos::verdict::Counters;
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_namesrv::routes::group::Group;
 
 use super::{Logs, NAME};
-use crate::counters::Counters;
 
 /// Returns the violations, and counts the elections by their causes.
-pub(crate) fn check(truth: &Truth, logs: &Logs, counters: &mut Counters) -> Vec<Violation> {
+pub(crate) fn check(truth: &Truth, logs: &Logs, counters: &mut Counters) -> Judged {
     let mut wrong = of_messages(logs);
     let entries = truth.entries();
     let changes =
@@ -25,7 +25,7 @@ pub(crate) fn check(truth: &Truth, logs: &Logs, counters: &mut Counters) -> Vec<
         }
         before = Some(Group::clone(after));
     });
-    wrong.into_iter().map(|why| Violation::new("groups", why)).collect()
+    Judged { violations: wrong, judged: logs.count() }
 }
 
 fn of_change(before: &Group, after: &Group) -> Option<&'static str> {

@@ -65,7 +65,7 @@ impl BrokerGroup {
     }
 
     /// Does what is due.
-    pub(crate) fn step(&mut self, targets: &mut Targets<'_>) {
+    pub(crate) fn step(&mut self, targets: &mut Targets) {
         let now = targets.world.now();
         self.heal(targets, now);
         if now < self.next {
@@ -101,7 +101,7 @@ impl BrokerGroup {
     }
 
     /// Ends the faults whose time is over by then.
-    pub(crate) fn heal(&mut self, targets: &mut Targets<'_>, by: Duration) {
+    pub(crate) fn heal(&mut self, targets: &mut Targets, by: Duration) {
         for number in 0..MEMBERS {
             if self.until[number].take_if(|until| *until <= by).is_none() {
                 continue;
@@ -115,11 +115,8 @@ impl BrokerGroup {
                 targets.spawn(operator::finish_upgrade(targets.clients.clone()));
             }
             self.starts += 1;
-            let process = MemberProcess {
-                number,
-                logs: Arc::clone(&self.logs),
-                shared: targets.clients.clone(),
-            };
+            let (logs, shared) = (Arc::clone(&self.logs), targets.clients.clone());
+            let process = MemberProcess { number, logs, shared };
             let run = process.run(Random::fork(self.seed, FIRST_STREAM + self.starts));
             let kill = CancellationToken::new();
             self.processes[number] = Some(kill.clone().drop_guard());

@@ -17,7 +17,6 @@ use super::NAME;
 use super::logs::Logs;
 use crate::network::remoting_address;
 use crate::workload::{CLUSTER, Shared};
-use crate::world::stream::Stream;
 
 const FIRST_PORT: u16 = 10_931;
 const WRITE_INTERVAL: Duration = Duration::from_millis(50);
@@ -28,8 +27,6 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// The highest number that a replica can have in a run. Replicas that join get heartbeats too.
 const REPLICAS_MAX: NodeId = 4;
 
-type Connection = Option<RemotingConnection<Stream>>;
-
 pub(super) struct MemberProcess {
     pub(super) number: usize,
     pub(super) logs: Arc<Mutex<Logs>>,
@@ -37,10 +34,9 @@ pub(super) struct MemberProcess {
 }
 
 /// The replica that a process asks. After a failure it takes another one.
-struct Controller {
+struct Controller<'a> {
     random: Random,
-    replica: NodeId,
-    connection: Connection,
+    connection: RemotingConnection<'a>,
 }
 
 impl MemberProcess {
@@ -48,7 +44,7 @@ impl MemberProcess {
         let listener = self.shared.nic.bind(FIRST_PORT + self.number as u16);
         let accepting = async { while listener.accept().await.is_ok() {} };
         let working = async {
-            let mut controller = Controller { random, replica: 1, connection: None };
+            let mut controller = Controller { random, connection: self.connection(1) };
             self.register(&mut controller).await;
             let heartbeats = join_all((1..=REPLICAS_MAX).map(|replica| self.beat(replica)));
             tokio::join!(heartbeats, self.write(), self.follow(&mut controller));
@@ -56,7 +52,7 @@ impl MemberProcess {
         tokio::join!(accepting, working);
     }
 
-    async fn register(&self, controller: &mut Controller) {
+    async fn register<'a>(&'a self, controller: &mut Controller<'a>) {
         let mut claim = None;
         while lock(&self.logs).members[self.number].id.is_none() {
             let Some(id) = claim else {
@@ -82,7 +78,7 @@ impl MemberProcess {
         }
     }
 
-    async fn follow(&self, controller: &mut Controller) {
+    async fn follow<'a>(&'a self, controller: &mut Controller<'a>) {
         loop {
             let (epoch, wanted) = {
                 let mut logs = lock(&self.logs);
@@ -117,7 +113,7 @@ impl MemberProcess {
     }
 
     async fn beat(&self, replica: NodeId) {
-        let mut connection = None;
+        let mut connection = self.connection(replica);
         loop {
             if self.shared.members.all().contains(&replica) {
                 let last = lock(&self.logs).members[self.number].log.last().copied();
@@ -126,46 +122,34 @@ impl MemberProcess {
                 heartbeat.ext.insert("epoch", epoch.to_string());
                 heartbeat.ext.insert("maxOffset", offset.to_string());
                 heartbeat.ext.insert("heartbeatTimeoutMills", HEARTBEAT_TIMEOUT_MS.to_string());
-                self.exchange(&mut connection, replica, heartbeat).await;
+                let _ = connection.exchange(heartbeat, PATIENCE).await;
             }
             self.pause(HEARTBEAT_INTERVAL).await;
         }
     }
 
     /// Asks until a replica that has a leader answers. A member that was frozen meanwhile acts on an old answer.
-    async fn ask(&self, controller: &mut Controller, asked: RemotingCommand) -> RemotingCommand {
+    async fn ask<'a>(
+        &'a self,
+        controller: &mut Controller<'a>,
+        asked: RemotingCommand,
+    ) -> RemotingCommand {
         let undecided =
             [response::SYSTEM_ERROR, signpost_remoting::controller::response::NOT_LEADER];
         loop {
             self.pause(controller.random.millis(ASK_INTERVAL_MS.0, ASK_INTERVAL_MS.1)).await;
-            let answer =
-                self.exchange(&mut controller.connection, controller.replica, asked.clone()).await;
+            let answer = controller.connection.exchange(asked.clone(), PATIENCE).await.ok();
             self.pause(Duration::ZERO).await;
             if let Some(answer) = answer.filter(|answer| !undecided.contains(&answer.code)) {
                 return answer;
             }
-            controller.replica = *controller.random.pick(&self.shared.members.all());
-            controller.connection = None;
+            let replica = *controller.random.pick(&self.shared.members.all());
+            controller.connection = self.connection(replica);
         }
     }
 
-    async fn exchange(
-        &self,
-        connection: &mut Connection,
-        replica: NodeId,
-        mut asked: RemotingCommand,
-    ) -> Option<RemotingCommand> {
-        let mut open = match connection.take() {
-            Some(open) => open,
-            None => {
-                let address = remoting_address(replica);
-                RemotingConnection::connect(&self.shared.nic, &address, PATIENCE).await.ok()?
-            }
-        };
-        self.shared.proof.sign(&mut asked);
-        let answer = open.exchange(asked, PATIENCE).await.ok()?;
-        *connection = Some(open);
-        Some(answer)
+    fn connection(&self, replica: NodeId) -> RemotingConnection<'_> {
+        RemotingConnection::new(&self.shared.settings, remoting_address(replica))
     }
 
     /// Waits so long, and then for as long as this member is frozen.

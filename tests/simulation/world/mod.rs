@@ -8,8 +8,8 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | [`host`] | a host: runtime, clock, lives |
-//! | [`net`], `pipes` | the network as hosts use it, and what is on its way |
+//! | [`host`] | a host's process: runtime and clock |
+//! | [`net`], `pipes` | the network with its faults, and what is on its way |
 //! | [`proof`] | tests of this world |
 //! | [`stream`] | what a program sees of it: streams, listeners, dialling |
 
@@ -23,11 +23,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use host::Host;
-use net::{HostId, Net};
 use signpost_chaos::random::Random;
-use stream::Nic;
 use tokio::task::JoinHandle;
+
+use self::host::Process;
+use self::net::{HostId, Net};
+use self::stream::Nic;
 
 /// The host that runs now. The log names it.
 static RUNNING: AtomicU64 = AtomicU64::new(0);
@@ -53,8 +54,9 @@ pub(crate) type Ended = Result<(), String>;
 pub(crate) struct World {
     now: Duration,
     tick: Duration,
-    hosts: BTreeMap<HostId, Host>,
-    net: Net,
+    /// The hosts that live.
+    hosts: BTreeMap<HostId, Process>,
+    pub(crate) net: Net,
     random: Random,
 }
 
@@ -70,23 +72,15 @@ impl World {
         self.now
     }
 
-    pub(crate) fn net(&self) -> &Net {
-        &self.net
-    }
-
-    fn host(&mut self, id: HostId) -> &mut Host {
-        self.hosts.get_mut(&id).expect("a host that was booted")
-    }
-
     /// Begins a life of a host, which is made if there is none of this number.
     pub(crate) fn boot<F>(&mut self, id: HostId, name: &str, program: impl FnOnce(Nic) -> F)
     where
         F: Future<Output = Ended> + 'static,
     {
         let nic = self.net.power_on(id, name);
-        let host = self.hosts.entry(id).or_insert_with(|| Host::new(id));
+        assert!(!self.is_alive(id), "host {id} lives");
         RUNNING.store(id, Ordering::Relaxed);
-        host.boot(program(nic));
+        self.hosts.insert(id, Process::start(program(nic)));
         RUNNING.store(0, Ordering::Relaxed);
     }
 
@@ -96,17 +90,18 @@ impl World {
         id: HostId,
         work: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
-        self.hosts[&id].spawn(work)
+        self.hosts[&id].runtime.spawn(work)
     }
 
     /// Ends a host's life, if it has one.
     pub(crate) fn kill(&mut self, id: HostId, death: Death) {
-        let Some(host) = self.hosts.get_mut(&id) else { return };
         RUNNING.store(id, Ordering::Relaxed);
         if death == Death::PowerCut {
             self.net.power_off(id);
         }
-        host.kill();
+        if let Some(process) = self.hosts.remove(&id) {
+            process.kill();
+        }
         if death == Death::Killed {
             self.net.end_life(id);
         }
@@ -114,30 +109,30 @@ impl World {
     }
 
     pub(crate) fn is_alive(&self, id: HostId) -> bool {
-        self.hosts.get(&id).is_some_and(Host::is_alive)
+        self.hosts.contains_key(&id)
     }
 
     /// Stops a host, as SIGSTOP does.
     pub(crate) fn freeze(&mut self, id: HostId) {
         self.net.freeze(id);
-        self.host(id).freeze();
+        self.hosts.entry(id).and_modify(|host| host.frozen = true);
     }
 
     /// Lets it go on.
     pub(crate) fn thaw(&mut self, id: HostId) {
         let timers_first = self.random.percent(50);
         let woken = self.net.thaw(id);
-        self.host(id).thaw(woken, timers_first);
+        self.hosts.entry(id).and_modify(|host| host.thaw(woken, timers_first));
     }
 
     /// Sets the rate of its clock, in thousandths of the world's.
     pub(crate) fn set_rate(&mut self, id: HostId, permille: u64) {
-        self.host(id).set_rate(permille);
+        self.hosts.entry(id).and_modify(|host| host.rate_permille = permille);
     }
 
     /// Its clock jumps ahead.
     pub(crate) fn jump(&mut self, id: HostId, by: Duration) {
-        self.host(id).jump(by);
+        self.hosts.entry(id).and_modify(|host| host.clock_us += by.as_micros() as u64);
     }
 
     /// One tick. Returns whose programs ended by themselves in it.

@@ -101,6 +101,7 @@ pub(super) enum Due {
     GivingUp(PipeId),
 }
 
+#[derive(Default)]
 pub(super) struct NetworkState {
     pub(super) now: Duration,
     pub(super) random: Random,
@@ -147,12 +148,9 @@ impl NetworkState {
         ports.iter().filter_map(|port| self.backlogs.remove(port)).collect()
     }
 
-    pub(super) fn usual_link(&self) -> Link {
-        Link { latency_us: self.latency, loss_percent: 0, cut: false, refuses: false }
-    }
-
-    fn link(&self, from: HostId, to: HostId) -> Link {
-        self.links.get(&(from, to)).copied().unwrap_or_else(|| self.usual_link())
+    pub(super) fn link(&mut self, from: HostId, to: HostId) -> &mut Link {
+        let usual = Link { latency_us: self.latency, loss_percent: 0, cut: false, refuses: false };
+        self.links.entry((from, to)).or_insert(usual)
     }
 
     fn schedule(&mut self, at: Duration, due: Due) {
@@ -169,7 +167,7 @@ impl NetworkState {
     }
 
     fn takes(&mut self, from: HostId, to: HostId) -> Duration {
-        let Link { latency_us: (least, most), loss_percent, .. } = self.link(from, to);
+        let Link { latency_us: (least, most), loss_percent, .. } = *self.link(from, to);
         let mut takes = Duration::from_micros(least + self.random.below(most - least + 1));
         if loss_percent > 0 && self.random.percent(loss_percent) {
             takes += self.random.millis(RETRANSMISSION_MS.0, RETRANSMISSION_MS.1);
@@ -180,9 +178,8 @@ impl NetworkState {
     pub(super) fn send(&mut self, number: PipeId, item: Item) {
         let Some(pipe) = self.pipes.get(&number) else { return };
         let takes = self.takes(pipe.from, pipe.to);
-        let now = self.now;
         let Some(pipe) = self.pipes.get_mut(&number) else { return };
-        let arrives = pipe.last.max(now + takes);
+        let arrives = pipe.last.max(self.now + takes);
         pipe.last = arrives;
         pipe.pending.push_back((arrives, item));
         self.schedule(arrives, Due::Arrival(number));
@@ -190,10 +187,9 @@ impl NetworkState {
 
     pub(super) fn deliver(&mut self, number: PipeId, net: &Net) {
         loop {
-            let now = self.now;
             let Some(pipe) = self.pipes.get(&number) else { return };
-            let is_due = pipe.pending.front().is_some_and(|(arrives, _)| *arrives <= now);
-            if !is_due || now < pipe.not_before {
+            let is_due = pipe.pending.front().is_some_and(|(arrives, _)| *arrives <= self.now);
+            if !is_due || self.now < pipe.not_before {
                 return;
             }
             let (from, to) = (pipe.from, pipe.to);
@@ -202,7 +198,7 @@ impl NetworkState {
                 return;
             }
             if !self.hosts.get(&to).is_some_and(|host| host.powered) {
-                self.schedule(now + RETRY, Due::Arrival(number));
+                self.schedule(self.now + RETRY, Due::Arrival(number));
                 return;
             }
             let Some(pipe) = self.pipes.get_mut(&number) else { return };

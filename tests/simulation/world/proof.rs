@@ -150,7 +150,7 @@ fn frozen(seed: u64) -> Result<(), String> {
 fn cut(seed: u64) -> Result<(), String> {
     let (mut world, served, heard) = pair(seed);
     run(&mut world, 100)?;
-    world.net().set_link(SERVER, CLIENT, |link| link.cut = true);
+    world.net.set_link(SERVER, CLIENT, |link| link.cut = true);
     run(&mut world, 20)?;
     heard.take();
     // Less than the shortest time after which a stalled connection is given up.
@@ -158,7 +158,7 @@ fn cut(seed: u64) -> Result<(), String> {
     let (there, back) = (served.take(), heard.take());
     expect(there.len() > 15 && numbers_are_in_order(&there, 0), &there)?;
     expect(back.is_empty(), &back)?;
-    world.net().repair();
+    world.net.repair();
     run(&mut world, 250)?;
     let back = heard.take();
     expect(back.len() > 30 && back.windows(2).all(|pair| pair[0].0 < pair[1].0), &back)
@@ -168,7 +168,7 @@ fn refused(seed: u64) -> Result<(), String> {
     let (mut world, _, heard) = pair(seed);
     run(&mut world, 50)?;
     heard.take();
-    world.net().refuse(SERVER, CLIENT);
+    world.net.refuse(SERVER, CLIENT);
     run(&mut world, 20)?;
     let told = heard.take();
     expect(told.iter().any(|(what, _)| what.contains("connection reset")), &told)?;
@@ -188,7 +188,7 @@ fn refused(seed: u64) -> Result<(), String> {
     run(&mut world, 100)?;
     let told = dials.take();
     expect(!told.is_empty() && told.iter().all(|(what, _)| what == "connection refused"), &told)?;
-    world.net().repair();
+    world.net.repair();
     run(&mut world, 100)?;
     let told = dials.take();
     expect(told.last().is_some_and(|(what, _)| what == "accepted"), &told)

@@ -1,16 +1,20 @@
 //! What a program sees of the network: streams, listeners, dialling.
 
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
-use signpost_local::http::Connect;
+use bytes::Bytes;
+use signpost_client::{BoxedStream, Dial, Dialing};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::net::{HostId, Net};
-use super::pipes::PipeId;
+use super::pipes::{Backlog, Item, Pipe, PipeId};
+
+/// Bytes on their way and unread, at most, in a pipe.
+const WINDOW: usize = 64 * 1024;
 
 /// A process's way into the network.
 #[derive(Clone)]
@@ -21,9 +25,11 @@ pub(crate) struct Nic {
 }
 
 impl Nic {
-    /// Listens on a port.
+    /// Listens on a port, in place of an earlier listener.
     pub(crate) fn bind(&self, port: u16) -> Listener {
-        self.net.bind(self, port);
+        let backlog = Backlog { life: self.life, ..Backlog::default() };
+        let former = self.net.state().backlogs.insert((self.host, port), backlog);
+        drop(former);
         Listener { nic: self.clone(), port }
     }
 
@@ -36,18 +42,27 @@ impl Nic {
     pub(crate) async fn dial(&self, address: &str) -> io::Result<Stream> {
         let ends = address.rsplit_once(':');
         let parsed = ends.and_then(|(name, port)| Some((name, port.parse::<u16>().ok()?)));
-        let (name, port) = parsed.ok_or(io::ErrorKind::InvalidInput)?;
-        let stream = self.net.dial(self, name, port)?;
-        poll_fn(|context| self.net.connected(stream.incoming, context.waker())).await?;
+        let (name, port) = parsed.ok_or(ErrorKind::InvalidInput)?;
+        let stream = self.send_syn(name, port)?;
+        poll_fn(|context| stream.poll_accepted(context)).await?;
         Ok(stream)
+    }
+
+    fn send_syn(&self, name: &str, port: u16) -> io::Result<Stream> {
+        let mut state = self.net.state();
+        let unknown = || io::Error::new(ErrorKind::NotFound, format!("no host {name}"));
+        let to = state.names.get(name).copied().ok_or_else(unknown)?;
+        let (there, back) = (state.next_number(), state.next_number());
+        state.pipes.insert(there, Pipe::new(self.host, to, back));
+        state.pipes.insert(back, Pipe::new(to, self.host, there));
+        state.send(there, Item::Syn(port));
+        Ok(Stream { nic: self.clone(), incoming: back, outgoing: there })
     }
 }
 
-impl Connect for Nic {
-    type Stream = Stream;
-
-    async fn connect(&self, address: &str) -> io::Result<Stream> {
-        self.dial(address).await
+impl Dial for Nic {
+    fn dial<'a>(&'a self, address: &'a str) -> Dialing<'a> {
+        Box::pin(async move { Ok(Box::new(Nic::dial(self, address).await?) as BoxedStream) })
     }
 }
 
@@ -58,17 +73,31 @@ pub(crate) struct Listener {
 }
 
 impl Drop for Listener {
+    /// Whoever dials it is refused from now on.
     fn drop(&mut self) {
-        self.nic.net.unbind(&self.nic, self.port);
+        let Listener { nic: Nic { host, life, .. }, port } = *self;
+        let mut state = self.nic.net.state();
+        let own = state.backlogs.get(&(host, port)).is_some_and(|backlog| backlog.life == life);
+        let backlog = if own { state.backlogs.remove(&(host, port)) } else { None };
+        drop(state);
+        drop(backlog);
     }
 }
 
 impl Listener {
     pub(crate) async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
-        let accepted =
-            poll_fn(|context| self.nic.net.accept(&self.nic, self.port, context.waker()));
-        let (stream, from) = accepted.await?;
-        Ok((stream, address(from, 0)))
+        poll_fn(|context| {
+            let mut state = self.nic.net.state();
+            let backlog = state.backlogs.get_mut(&(self.nic.host, self.port));
+            let backlog =
+                backlog.filter(|own| own.life == self.nic.life).ok_or(ErrorKind::NotConnected)?;
+            let Some((stream, from)) = backlog.streams.pop_front() else {
+                backlog.waker = Some(context.waker().clone());
+                return Poll::Pending;
+            };
+            Poll::Ready(Ok((stream, address(from, 0))))
+        })
+        .await
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -87,15 +116,51 @@ pub(crate) struct Stream {
     pub(super) outgoing: PipeId,
 }
 
+impl Stream {
+    /// Whether the other end has taken the connection.
+    fn poll_accepted(&self, context: &Context<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.nic.net.state();
+        let pipe = state.pipes.get_mut(&self.incoming).ok_or(ErrorKind::NotConnected)?;
+        match (pipe.accepted, pipe.reset) {
+            (_, true) => Poll::Ready(Err(ErrorKind::ConnectionRefused.into())),
+            (true, _) => Poll::Ready(Ok(())),
+            _ => {
+                pipe.reader = Some(context.waker().clone());
+                Poll::Pending
+            }
+        }
+    }
+}
+
 impl AsyncRead for Stream {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let read = self.nic.net.read(self.incoming, buffer.remaining(), context.waker());
-        buffer.put_slice(&ready!(read)?);
-        Poll::Ready(Ok(()))
+        self.nic.net.change(|state| {
+            let pipe = state.pipes.get_mut(&self.incoming).ok_or(ErrorKind::NotConnected)?;
+            if pipe.reset {
+                return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
+            }
+            let Some(first) = pipe.ready.front_mut() else {
+                if pipe.fin {
+                    return Poll::Ready(Ok(()));
+                }
+                pipe.reader = Some(context.waker().clone());
+                return Poll::Pending;
+            };
+            let taken = if first.len() > buffer.remaining() {
+                first.split_to(buffer.remaining())
+            } else {
+                pipe.ready.pop_front().unwrap_or_default()
+            };
+            pipe.bytes -= taken.len();
+            let (from, writer) = (pipe.from, pipe.writer.take());
+            state.wake(from, writer);
+            buffer.put_slice(&taken);
+            Poll::Ready(Ok(()))
+        })
     }
 }
 
@@ -105,7 +170,21 @@ impl AsyncWrite for Stream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.nic.net.write(&self, bytes, context.waker())
+        let mut state = self.nic.net.state();
+        let reset = state.pipes.get(&self.incoming).is_none_or(|pipe| pipe.reset);
+        let pipe = state.pipes.get_mut(&self.outgoing).filter(|pipe| !pipe.writer_gone && !reset);
+        let pipe = pipe.ok_or(ErrorKind::BrokenPipe)?;
+        if pipe.bytes >= WINDOW {
+            pipe.writer = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        let taken = bytes.len().min(WINDOW - pipe.bytes);
+        if taken == 0 {
+            return Poll::Ready(Ok(0));
+        }
+        pipe.bytes += taken;
+        state.send(self.outgoing, Item::Data(Bytes::copy_from_slice(&bytes[..taken])));
+        Poll::Ready(Ok(taken))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -113,13 +192,32 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.nic.net.shut(self.outgoing);
+        let mut state = self.nic.net.state();
+        if state.pipes.get(&self.outgoing).is_some_and(|pipe| !pipe.writer_gone) {
+            state.send(self.outgoing, Item::Fin);
+            state.close(self.outgoing, |pipe| pipe.writer_gone = true);
+        }
         Poll::Ready(Ok(()))
     }
 }
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        self.nic.net.close(&self.nic, self.incoming, self.outgoing);
+        let mut state = self.nic.net.state();
+        if state.hosts.get(&self.nic.host).is_none_or(|host| host.life != self.nic.life) {
+            return;
+        }
+        let unread = state.pipes.get(&self.incoming).is_some_and(|pipe| !pipe.ready.is_empty());
+        let shut = state.pipes.get(&self.outgoing).is_none_or(|pipe| pipe.writer_gone);
+        match (unread, shut) {
+            (true, _) => state.send(self.outgoing, Item::Reset),
+            (false, false) => state.send(self.outgoing, Item::Fin),
+            (false, true) => {}
+        }
+        state.close(self.outgoing, |pipe| pipe.writer_gone = true);
+        state.close(self.incoming, |pipe| {
+            pipe.reader_gone = true;
+            pipe.ready.clear();
+        });
     }
 }

@@ -10,8 +10,7 @@ use serde_json::Value;
 use signpost_client::types::{BrokerEntry, BrokerList};
 use signpost_namesrv::routes::command::{BrokerKey, Claim, RouteCommand};
 
-use super::Calls;
-use super::search::{Model, Timed};
+use super::{Calls, timed};
 use crate::history::{Call, Operation, Outcome, ReadTarget};
 
 /// The highest claim, and whether it is alive.
@@ -33,44 +32,36 @@ pub(super) enum BrokerCall {
     Routed,
 }
 
-#[derive(Debug)]
-pub(super) struct Broker;
-
-impl Model for Broker {
-    type State = BrokerState;
-    type Call = BrokerCall;
-
-    fn step(now: &BrokerState, call: &BrokerCall) -> Option<BrokerState> {
-        let order = |claim: &Claim| Some((claim.incarnation, claim.seq));
-        let alive = |claim| Some(BrokerState { highest: order(claim), alive: true });
-        match call {
-            BrokerCall::Register(claim) if order(claim) > now.highest => alive(claim),
-            // A retry, or a patch sent again.
-            BrokerCall::Register(claim) | BrokerCall::Patch(claim)
-                if now.alive && order(claim) == now.highest =>
-            {
-                alive(claim)
-            }
-            BrokerCall::Patch(claim) if now.alive && order(claim) > now.highest => alive(claim),
-            BrokerCall::Register(_) | BrokerCall::Patch(_) => None,
-            BrokerCall::Unregister(claim) => {
-                let claim = claim.as_ref().and_then(order);
-                Some(BrokerState { highest: now.highest.max(claim), alive: false })
-            }
-            BrokerCall::Listed(None) => Some(BrokerState { alive: false, ..now.clone() }),
-            BrokerCall::Listed(Some(claim)) => {
-                (now.alive && order(claim) == now.highest).then(|| now.clone())
-            }
-            BrokerCall::Routed => now.alive.then(|| now.clone()),
+pub(super) fn step(now: &BrokerState, call: &BrokerCall) -> Option<BrokerState> {
+    let order = |claim: &Claim| Some((claim.incarnation, claim.seq));
+    let alive = |claim| Some(BrokerState { highest: order(claim), alive: true });
+    match call {
+        BrokerCall::Register(claim) if order(claim) > now.highest => alive(claim),
+        // A retry, or a patch sent again.
+        BrokerCall::Register(claim) | BrokerCall::Patch(claim)
+            if now.alive && order(claim) == now.highest =>
+        {
+            alive(claim)
         }
+        BrokerCall::Patch(claim) if now.alive && order(claim) > now.highest => alive(claim),
+        BrokerCall::Register(_) | BrokerCall::Patch(_) => None,
+        BrokerCall::Unregister(claim) => {
+            let claim = claim.as_ref().and_then(order);
+            Some(BrokerState { highest: now.highest.max(claim), alive: false })
+        }
+        BrokerCall::Listed(None) => Some(BrokerState { alive: false, ..now.clone() }),
+        BrokerCall::Listed(Some(claim)) => {
+            (now.alive && order(claim) == now.highest).then(|| now.clone())
+        }
+        BrokerCall::Routed => now.alive.then(|| now.clone()),
     }
 }
 
 /// Writes and linearizable reads, broker by broker: of those whose writes all carry a claim.
-pub(super) fn by_key(operations: &[Operation]) -> BTreeMap<BrokerKey, Calls<BrokerCall>> {
-    let mut brokers: BTreeMap<BrokerKey, Calls<BrokerCall>> = BTreeMap::new();
+pub(super) fn by_key(operations: &[Operation]) -> BTreeMap<BrokerKey, Calls<'_, BrokerCall>> {
+    let mut brokers: BTreeMap<BrokerKey, Calls<'_, BrokerCall>> = BTreeMap::new();
     let mut by_hand = Vec::new();
-    for (place, operation) in operations.iter().enumerate() {
+    for operation in operations {
         let Call::Write(command) = &operation.call else { continue };
         let (key, call) = match command {
             RouteCommand::Register(write) => match write.claim {
@@ -84,34 +75,26 @@ pub(super) fn by_key(operations: &[Operation]) -> BTreeMap<BrokerKey, Calls<Brok
             RouteCommand::Unregister(write) => (&write.key, BrokerCall::Unregister(write.claim)),
             _ => continue,
         };
-        let ended = match operation.outcome {
-            Outcome::Answered(_) => Some(operation.ended),
-            Outcome::Unknown(_) => None,
-            Outcome::Refused(_) => continue,
-        };
-        let (calls, places) = brokers.entry(key.clone()).or_default();
-        calls.push(Timed { began: operation.began, ended, call });
-        places.push(place);
+        if !matches!(operation.outcome, Outcome::Refused(_)) {
+            brokers.entry(key.clone()).or_default().push(timed(call, operation));
+        }
     }
     brokers.retain(|key, _| !by_hand.contains(&key));
-    for (place, operation) in operations.iter().enumerate() {
+    for operation in operations {
         let Some(read) = operation.read().filter(|read| read.linearizable) else { continue };
         let Some(answer) = operation.answer() else { continue };
-        let (began, ended) = (operation.began, Some(operation.ended));
         match &read.what {
             ReadTarget::Brokers => {
                 let mut listed = listed(&answer.body);
-                for (key, (calls, places)) in &mut brokers {
+                for (key, calls) in &mut brokers {
                     let call = listed.remove(key).unwrap_or(BrokerCall::Listed(None));
-                    calls.push(Timed { began, ended, call });
-                    places.push(place);
+                    calls.push(timed(call, operation));
                 }
             }
             ReadTarget::Route(_) | ReadTarget::Routes(_) => {
                 for key in routed(&answer.body) {
-                    if let Some((calls, places)) = brokers.get_mut(&key) {
-                        calls.push(Timed { began, ended, call: BrokerCall::Routed });
-                        places.push(place);
+                    if let Some(calls) = brokers.get_mut(&key) {
+                        calls.push(timed(BrokerCall::Routed, operation));
                     }
                 }
             }

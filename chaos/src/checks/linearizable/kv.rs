@@ -9,9 +9,8 @@ use serde_json::Value;
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_raft::machine::Index;
 
-use super::Calls;
-use super::search::{Model, Timed};
-use crate::history::{Answer, Call, Operation, Outcome, ReadTarget};
+use super::{Calls, timed};
+use crate::history::{Answer, Call, Operation, Outcome, Read, ReadTarget};
 
 /// A namespace and a key.
 pub(super) type Key = (String, String);
@@ -30,40 +29,29 @@ pub(super) enum KvCall {
     Read(Held),
 }
 
-#[derive(Debug)]
-pub(super) struct Kv;
-
-impl Model for Kv {
-    type State = Held;
-    type Call = KvCall;
-
-    fn step(held: &Held, call: &KvCall) -> Option<Held> {
-        match call {
-            KvCall::Set { from: Some(from), .. } if from != held => None,
-            KvCall::Set { to, .. } => Some(to.clone()),
-            KvCall::Read(told) => (told == held).then(|| held.clone()),
-        }
+pub(super) fn step(held: &Held, call: &KvCall) -> Option<Held> {
+    match call {
+        KvCall::Set { from: Some(from), .. } if from != held => None,
+        KvCall::Set { to, .. } => Some(to.clone()),
+        KvCall::Read(told) => (told == held).then(|| held.clone()),
     }
 }
 
 /// Writes and linearizable reads, key by key. Unknown writes of values that nobody ever saw are left
 /// out: with or without them the same orders explain the answers.
-pub(super) fn by_key(operations: &[Operation]) -> BTreeMap<Key, Calls<KvCall>> {
+pub(super) fn by_key(operations: &[Operation]) -> BTreeMap<Key, Calls<'_, KvCall>> {
     let versions = versions(operations);
     let seen: BTreeSet<&Held> = versions.values().collect();
-    let mut keys: BTreeMap<Key, Calls<KvCall>> = BTreeMap::new();
-    for (place, operation) in operations.iter().enumerate() {
+    let mut keys: BTreeMap<Key, Calls<'_, KvCall>> = BTreeMap::new();
+    for operation in operations {
         let Some((key, call)) = call_of(operation, &versions) else { continue };
-        let ended = match (&operation.outcome, &call) {
-            (Outcome::Answered(_), _) => Some(operation.ended),
-            (Outcome::Unknown(_), KvCall::Set { to, .. }) if to.is_none() || seen.contains(to) => {
-                None
-            }
-            _ => continue,
+        let may_matter = match (&operation.outcome, &call) {
+            (Outcome::Unknown(_), KvCall::Set { to, .. }) => to.is_none() || seen.contains(to),
+            _ => operation.answer().is_some(),
         };
-        let (calls, places) = keys.entry(key).or_default();
-        calls.push(Timed { began: operation.began, ended, call });
-        places.push(place);
+        if may_matter {
+            keys.entry(key).or_default().push(timed(call, operation));
+        }
     }
     keys
 }
@@ -78,10 +66,8 @@ fn versions(operations: &[Operation]) -> BTreeMap<(Key, Index), Held> {
                 let key = (namespace.clone(), key.clone());
                 versions.insert((key, answer.index), Some(value.clone()));
             }
-            Call::Read(read) => {
-                if let ReadTarget::Kv(namespace, key) = &read.what
-                    && let (Some(value), Some(modified)) = told(answer)
-                {
+            Call::Read(Read { what: ReadTarget::Kv(namespace, key), .. }) => {
+                if let (Some(value), Some(modified)) = told(answer) {
                     versions.insert(((namespace.clone(), key.clone()), modified), Some(value));
                 }
             }
@@ -121,13 +107,10 @@ fn call_of(
         Call::Write(RouteCommand::DeleteKv { namespace, key, if_index }) => {
             set(namespace, key, None, if_index)
         }
-        Call::Read(read) if read.linearizable => match &read.what {
-            ReadTarget::Kv(namespace, key) => {
-                let (held, _) = told(operation.answer()?);
-                Some(((namespace.clone(), key.clone()), KvCall::Read(held)))
-            }
-            _ => None,
-        },
+        Call::Read(Read { what: ReadTarget::Kv(namespace, key), linearizable: true, .. }) => {
+            let (held, _) = told(operation.answer()?);
+            Some(((namespace.clone(), key.clone()), KvCall::Read(held)))
+        }
         _ => None,
     }
 }

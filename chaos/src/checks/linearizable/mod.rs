@@ -15,57 +15,49 @@ mod broker;
 mod kv;
 pub mod search;
 
-use self::broker::Broker;
-use self::kv::Kv;
-use self::search::{Found, Model, Timed, search};
-use super::findings::{CheckResults, Violation};
+use self::search::{Found, Timed, search};
+use super::findings::Judged;
 use crate::history::Operation;
-
-const CHECK: &str = "linearizable";
 
 /// Enough for tens of thousands of calls to one object, with some unknown outcomes among them.
 pub const STEPS_MAX: u64 = 5_000_000;
 
-/// The calls of one object, and the place of each in the history.
-type Calls<C> = (Vec<Timed<C>>, Vec<usize>);
+/// The calls of one object, each with the operation that it stands for.
+type Calls<'a, C> = Vec<Timed<(C, &'a Operation)>>;
 
-/// Every KV key and every broker, each in at most so many steps.
-#[must_use]
-pub fn check(operations: &[Operation], steps_max: u64) -> CheckResults {
-    let mut judged = CheckResults::default();
-    for ((namespace, key), calls) in kv::by_key(operations) {
-        let name = format!("key {namespace}/{key}");
-        judge::<Kv>(&name, &calls, operations, steps_max, &mut judged);
-    }
-    for (key, calls) in broker::by_key(operations) {
-        let name = format!("broker {}/{}/{}", key.cluster, key.name, key.id);
-        judge::<Broker>(&name, &calls, operations, steps_max, &mut judged);
-    }
-    judged
+/// A call at the time of its operation. Without an answer it has no end.
+fn timed<C>(call: C, operation: &Operation) -> Timed<(C, &Operation)> {
+    let ended = operation.answer().map(|_| operation.ended);
+    Timed { began: operation.began, ended, call: (call, operation) }
 }
 
-fn judge<M: Model>(
-    name: &str,
-    (calls, places): &Calls<M::Call>,
-    operations: &[Operation],
-    steps_max: u64,
-    judged: &mut CheckResults,
-) {
-    *judged.judged.entry(CHECK).or_default() += calls.len() as u64;
-    match search::<M>(calls, steps_max) {
-        Found::Order => {}
-        Found::CutShort => {
-            let text = format!("{name}: no order in {steps_max} steps, of {} calls", calls.len());
-            judged.doubt(CHECK, text);
+/// Every KV key and every broker, each in at most so many steps. Also returns the searches that were cut short.
+#[must_use]
+pub fn check(operations: &[Operation], steps_max: u64) -> (Judged, Vec<String>) {
+    let (mut judged, mut cut_short) = (Judged::default(), Vec::new());
+    let mut add = |name: String, found, calls: Vec<&Operation>| {
+        let count = calls.len();
+        judged.judged += count as u64;
+        match found {
+            Found::Order => {}
+            Found::CutShort => {
+                cut_short.push(format!("{name}: no order in {steps_max} steps, of {count} calls"));
+            }
+            Found::NoOrder { stuck_at } => judged.violations.push(format!(
+                "{name}: no order of its {count} calls explains all answers; the longest ends \
+                 before\n    {}",
+                calls[stuck_at].line()
+            )),
         }
-        Found::NoOrder { stuck_at } => {
-            let line = operations[places[stuck_at]].line();
-            let text = format!(
-                "{name}: no order of its {} calls explains all answers; the longest ends before\n    \
-                 {line}",
-                calls.len()
-            );
-            judged.violations.push(Violation::new(CHECK, text));
-        }
+    };
+    for ((namespace, key), calls) in kv::by_key(operations) {
+        let found = search(&calls, |held, (call, _)| kv::step(held, call), steps_max);
+        add(format!("key {namespace}/{key}"), found, calls.iter().map(|one| one.call.1).collect());
     }
+    for (key, calls) in broker::by_key(operations) {
+        let found = search(&calls, |state, (call, _)| broker::step(state, call), steps_max);
+        let name = format!("broker {}/{}/{}", key.cluster, key.name, key.id);
+        add(name, found, calls.iter().map(|one| one.call.1).collect());
+    }
+    (judged, cut_short)
 }

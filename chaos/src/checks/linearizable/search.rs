@@ -10,16 +10,6 @@ use std::time::Duration;
 
 use crate::random::Random;
 
-/// What one object does when it is called.
-pub trait Model {
-    /// The object. Before its first call it is the default.
-    type State: Clone + Default + Eq + Hash;
-    /// A call, with what it was answered.
-    type Call;
-    /// The object after this call; None when it would not have answered so.
-    fn step(state: &Self::State, call: &Self::Call) -> Option<Self::State>;
-}
-
 /// One call of a history.
 #[derive(Debug, Clone)]
 pub struct Timed<C> {
@@ -45,39 +35,43 @@ pub enum Found {
     CutShort,
 }
 
-/// Looks for an order, in at most so many steps.
-pub fn search<M: Model>(calls: &[Timed<M::Call>], steps_max: u64) -> Found {
+/// Looks for an order, in at most so many steps. The object begins in its default state. `step` returns its state after
+/// a call, or `None` when it would not have answered so.
+pub fn search<S: Clone + Default + Eq + Hash, C>(
+    calls: &[Timed<C>],
+    step: impl Fn(&S, &C) -> Option<S>,
+    steps_max: u64,
+) -> Found {
     let mut list = Events::new(calls);
-    let mut state = M::State::default();
-    let mut tried: HashSet<(u128, M::State)> = HashSet::new();
+    let mut state = S::default();
+    let mut tried: HashSet<(u128, S)> = HashSet::new();
     let mut sum: u128 = 0;
     // What was taken, to be taken back: the call, and the state before it.
-    let mut taken: Vec<(usize, M::State)> = Vec::new();
+    let mut taken: Vec<(usize, S)> = Vec::new();
     let mut answers_left = calls.iter().filter(|call| call.ended.is_some()).count();
     let mut furthest = (usize::MAX, 0);
-    let mut at = list.first();
+    let mut at = list.next[HEAD];
     for _ in 0..steps_max {
         if answers_left == 0 {
             return Found::Order;
         }
-        if let CallEvent::Begin(call) = list.event(at) {
-            if let Some(next) = M::step(&state, &calls[call].call)
+        let call = at.saturating_sub(1) / 2;
+        if at == begin_of(call) {
+            if let Some(next) = step(&state, &calls[call].call)
                 && tried.insert((sum ^ mark(call), next.clone()))
             {
                 sum ^= mark(call);
                 taken.push((call, std::mem::replace(&mut state, next)));
                 answers_left -= usize::from(calls[call].ended.is_some());
                 list.take(call);
-                at = list.first();
+                at = list.next[HEAD];
             } else {
-                at = list.next(at);
+                at = list.next[at];
             }
             continue;
         }
         // An answer, or the end, before which nothing more can be taken: take the latest back.
-        if let CallEvent::End(call) = list.event(at)
-            && answers_left < furthest.0
-        {
+        if at != HEAD && answers_left < furthest.0 {
             furthest = (answers_left, call);
         }
         let Some((call, before)) = taken.pop() else {
@@ -87,7 +81,7 @@ pub fn search<M: Model>(calls: &[Timed<M::Call>], steps_max: u64) -> Found {
         sum ^= mark(call);
         answers_left += usize::from(calls[call].ended.is_some());
         list.put_back(call);
-        at = list.next(list.begin_of[call]);
+        at = list.next[begin_of(call)];
     }
     if answers_left == 0 { Found::Order } else { Found::CutShort }
 }
@@ -98,21 +92,19 @@ fn mark(call: usize) -> u128 {
     u128::from(random.next()) << 64 | u128::from(random.next())
 }
 
-#[derive(Debug, Clone, Copy)]
-enum CallEvent {
-    Begin(usize),
-    End(usize),
-    /// Behind all others.
-    Last,
+/// The place in [`Events`] that is before the first event and behind the last one.
+const HEAD: usize = 0;
+
+/// The place of a call's begin. Its answer has the next one.
+fn begin_of(call: usize) -> usize {
+    2 * call + 1
 }
 
-/// Begins and answers in the order of time, as a doubly linked list without the calls taken.
+/// Begins and answers in the order of time, as a doubly linked ring without the calls taken. The place of an answer
+/// that never came is linked only to itself.
 struct Events {
-    events: Vec<CallEvent>,
     next: Vec<usize>,
     previous: Vec<usize>,
-    begin_of: Vec<usize>,
-    end_of: Vec<Option<usize>>,
 }
 
 impl Events {
@@ -120,70 +112,31 @@ impl Events {
         // At one time begins come first: such calls overlap.
         let mut order: Vec<(Duration, u8, usize)> = Vec::new();
         for (number, call) in calls.iter().enumerate() {
-            order.push((call.began, 0, number));
-            order.extend(call.ended.map(|ended| (ended, 1, number)));
+            order.push((call.began, 0, begin_of(number)));
+            order.extend(call.ended.map(|ended| (ended, 1, begin_of(number) + 1)));
         }
         order.sort_unstable();
-        let mut list = Events {
-            events: vec![CallEvent::Last],
-            next: Vec::new(),
-            previous: Vec::new(),
-            begin_of: vec![0; calls.len()],
-            end_of: vec![None; calls.len()],
-        };
-        // Place 0 is head and end at once: the list is a ring.
-        for (_, kind, call) in order {
-            let place = list.events.len();
-            if kind == 0 {
-                list.begin_of[call] = place;
-                list.events.push(CallEvent::Begin(call));
-            } else {
-                list.end_of[call] = Some(place);
-                list.events.push(CallEvent::End(call));
-            }
+        let mut next: Vec<usize> = (0..=2 * calls.len()).collect();
+        let (mut previous, mut last) = (next.clone(), HEAD);
+        for place in order.into_iter().map(|(_, _, place)| place).chain([HEAD]) {
+            (next[last], previous[place]) = (place, last);
+            last = place;
         }
-        let length = list.events.len();
-        list.next = (0..length).map(|place| (place + 1) % length).collect();
-        list.previous = (0..length).map(|place| (place + length - 1) % length).collect();
-        list
-    }
-
-    fn event(&self, place: usize) -> CallEvent {
-        self.events[place]
-    }
-
-    fn first(&self) -> usize {
-        self.next[0]
-    }
-
-    fn next(&self, place: usize) -> usize {
-        self.next[place]
+        Events { next, previous }
     }
 
     fn take(&mut self, call: usize) {
-        self.unlink(self.begin_of[call]);
-        if let Some(end) = self.end_of[call] {
-            self.unlink(end);
+        for place in [begin_of(call), begin_of(call) + 1] {
+            let (previous, next) = (self.previous[place], self.next[place]);
+            (self.next[previous], self.previous[next]) = (next, previous);
         }
     }
 
     /// Undoes the latest `take`: each place still knows its neighbours.
     fn put_back(&mut self, call: usize) {
-        if let Some(end) = self.end_of[call] {
-            self.link(end);
+        for place in [begin_of(call) + 1, begin_of(call)] {
+            let (previous, next) = (self.previous[place], self.next[place]);
+            (self.next[previous], self.previous[next]) = (place, place);
         }
-        self.link(self.begin_of[call]);
-    }
-
-    fn unlink(&mut self, place: usize) {
-        let (previous, next) = (self.previous[place], self.next[place]);
-        self.next[previous] = next;
-        self.previous[next] = previous;
-    }
-
-    fn link(&mut self, place: usize) {
-        let (previous, next) = (self.previous[place], self.next[place]);
-        self.next[previous] = place;
-        self.previous[next] = place;
     }
 }

@@ -1,0 +1,93 @@
+//! What all clients of a run share: where the replicas are, how they are reached, and the history.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use signpost_client::{BoxedStream, Dial, Secret, TcpDialer};
+use signpost_local::http::{Caller, Connect};
+use signpost_raft::machine::NodeId;
+
+use super::mix::SharedNames;
+use super::names::Names;
+use super::recorder::Recorder;
+use crate::access::proofs::ClientProof;
+use crate::scenario::Scenario;
+
+/// The number of a replica, and one of its ports as `host:port`.
+pub type Replica = (NodeId, String);
+/// Returns the replicas that there are now.
+pub type Replicas = Arc<dyn Fn() -> Vec<Replica> + Send + Sync>;
+
+/// What all clients of a run share.
+#[derive(Clone)]
+pub struct ClientSettings {
+    /// Where the replicas serve HTTP.
+    pub http: Replicas,
+    /// Where they accept stock programs.
+    pub remoting: Replicas,
+    /// How they are reached.
+    pub dialer: ReplicaDialer,
+    /// The history of the run, and its clock.
+    pub recorder: Recorder,
+    /// What the clients call things.
+    pub names: Names,
+    /// What they show with their calls.
+    pub proof: ClientProof,
+    /// The lease of each client's broker.
+    pub lease_ttl: Duration,
+    /// The first incarnation of that broker. It must be above those of any former run against this cluster.
+    pub incarnation: u64,
+}
+
+impl ClientSettings {
+    /// Those of a run that begins now, without credentials and stock brokers. All names begin with `prefix`.
+    pub(crate) fn new(scenario: &Scenario, http: Replicas, prefix: &str) -> ClientSettings {
+        ClientSettings {
+            http,
+            remoting: Arc::new(Vec::new),
+            dialer: ReplicaDialer::default(),
+            recorder: Recorder::new(scenario.operations_max),
+            names: Names::new(prefix),
+            proof: ClientProof::Nothing,
+            lease_ttl: scenario.lease_ttl(),
+            incarnation: UNIX_EPOCH.elapsed().map_or(1, |since| since.as_millis() as u64),
+        }
+    }
+
+    /// The topics and keys that clients use at this moment.
+    pub(crate) fn shared_names(&self) -> SharedNames {
+        self.names.shared(self.recorder.now())
+    }
+}
+
+/// Connects to replicas. By default it speaks plain text and has no token, as a run's own cluster needs it.
+#[derive(Clone)]
+pub struct ReplicaDialer {
+    /// TCP, TLS, or a simulated network.
+    pub dial: Arc<dyn Dial>,
+    /// It is shown with all calls that have none of their own.
+    pub token: Option<Secret>,
+}
+
+impl Default for ReplicaDialer {
+    fn default() -> Self {
+        Self { dial: Arc::new(TcpDialer), token: None }
+    }
+}
+
+impl ReplicaDialer {
+    /// A caller that asks one replica at a time.
+    #[must_use]
+    pub fn caller(&self) -> Caller<ReplicaDialer> {
+        Caller::new(self.clone()).with_token(self.token.clone())
+    }
+}
+
+impl Connect for ReplicaDialer {
+    type Stream = BoxedStream;
+
+    async fn connect(&self, address: &str) -> io::Result<BoxedStream> {
+        self.dial.dial(address).await
+    }
+}

@@ -1,0 +1,338 @@
+//! Replicas of the name service and brokers on this machine: start, kill, pause and stop them. All methods take `&self`,
+//! so that tasks can share a cluster.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::fs;
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use signpost_client::types::ClusterStatus;
+use signpost_client::{Client, Options, ReadMode};
+use tokio::sync::Mutex as AsyncMutex;
+use tokio::time::{Instant, sleep};
+
+use crate::http::{Answer, Caller, read_status};
+use crate::log::{LogOutput, tail};
+use crate::plan::{CommandOptions, ProcessName, ReplicaPlan, arguments, options, replica_args};
+use crate::process::{Process, describe_exit, signpost};
+use crate::{Error, lock};
+
+/// How long a replica or broker may take to come up.
+pub const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a process may take to stop after SIGTERM.
+pub const STOP_GRACE: Duration = Duration::from_secs(8);
+/// The RocketMQ cluster of all embedded brokers, under RocketMQ's own default name.
+pub const BROKER_CLUSTER: &str = "DefaultCluster";
+
+/// Between two looks at something that is awaited.
+const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How long one replica may take to tell its status.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A cluster whose processes are children of this one, and end with it.
+#[derive(Debug)]
+pub struct LocalCluster {
+    program: PathBuf,
+    dir: PathBuf,
+    /// The options of every replica.
+    options: CommandOptions,
+    replicas: Mutex<BTreeMap<u64, ReplicaPlan>>,
+    processes: Mutex<BTreeMap<ProcessName, Process>>,
+    /// Kept connections for status requests. Each closed connection would occupy a port for a minute.
+    callers: Mutex<BTreeMap<u64, Arc<AsyncMutex<Caller>>>>,
+}
+
+impl LocalCluster {
+    /// A cluster without replicas. Its processes run `program` with these options, and write below `dir`.
+    pub fn new(program: &Path, dir: &Path, options: CommandOptions) -> io::Result<LocalCluster> {
+        fs::create_dir_all(dir.join("logs"))?;
+        Ok(LocalCluster {
+            program: program.to_owned(),
+            dir: dir.to_owned(),
+            options,
+            replicas: Mutex::default(),
+            processes: Mutex::default(),
+            callers: Mutex::default(),
+        })
+    }
+
+    /// Adds a replica, or changes how one is started from its next start on.
+    pub fn plan_replica(&self, id: u64, plan: ReplicaPlan) {
+        lock(&self.replicas).insert(id, plan);
+    }
+
+    /// How a replica is started.
+    #[must_use]
+    pub fn plan(&self, id: u64) -> Option<ReplicaPlan> {
+        lock(&self.replicas).get(&id).cloned()
+    }
+
+    /// Kills a replica and forgets it.
+    pub async fn discard(&self, id: u64) {
+        self.kill(id).await;
+        lock(&self.replicas).remove(&id);
+    }
+
+    /// All replicas, running or not.
+    #[must_use]
+    pub fn ids(&self) -> Vec<u64> {
+        lock(&self.replicas).keys().copied().collect()
+    }
+
+    /// The data directory of a process.
+    #[must_use]
+    pub fn data_dir(&self, process: impl Into<ProcessName>) -> PathBuf {
+        self.dir.join(process.into().0)
+    }
+
+    /// The file with all logs of a process.
+    #[must_use]
+    pub fn log_path(&self, process: impl Into<ProcessName>) -> PathBuf {
+        self.dir.join("logs").join(format!("{}.log", process.into().0))
+    }
+
+    /// All replicas, as `--namesrv` takes them.
+    #[must_use]
+    pub fn namesrv(&self) -> String {
+        let replicas = lock(&self.replicas);
+        let urls = replicas.values().map(|replica| format!("http://{}", replica.http));
+        urls.collect::<Vec<_>>().join(",")
+    }
+
+    /// A client of all replicas that knows nothing yet.
+    pub fn client(&self, options: Options) -> Result<Client, Error> {
+        Client::new(self.namesrv().split(','), options).map_err(Error::new)
+    }
+
+    /// Starts a replica, unless its process is there already.
+    pub fn start_replica(&self, id: u64) -> io::Result<()> {
+        let unknown = || io::Error::other(format!("there is no replica {id}"));
+        self.start_replica_as(id, &self.plan(id).ok_or_else(unknown)?)
+    }
+
+    /// Starts a replica by another plan than its own, this time only.
+    pub fn start_replica_as(&self, id: u64, plan: &ReplicaPlan) -> io::Result<()> {
+        let mut command = signpost(&self.program, &plan.launcher, &self.replica_args(id, plan));
+        command.envs(&plan.environment);
+        self.start(id.into(), command, plan.output)
+    }
+
+    /// The arguments with which a replica is started by this plan: `namesrv`, and its options.
+    #[must_use]
+    pub fn replica_args(&self, id: u64, plan: &ReplicaPlan) -> Vec<String> {
+        replica_args(id, &lock(&self.replicas), plan, &self.data_dir(id), &self.options)
+    }
+
+    /// Starts a broker that serves at `address`, unless its process is there already.
+    pub fn start_broker(
+        &self,
+        name: &str,
+        address: SocketAddr,
+        more: CommandOptions,
+    ) -> io::Result<()> {
+        self.start_broker_with_launcher(&[], name, address, more)
+    }
+
+    /// The same, with words before its command, such as `ip netns exec NAME`. `name` names the process, and the broker
+    /// too unless `more` has the option `name`.
+    pub fn start_broker_with_launcher(
+        &self,
+        launcher: &[String],
+        name: &str,
+        address: SocketAddr,
+        more: CommandOptions,
+    ) -> io::Result<()> {
+        let mut own = options([
+            ("namesrv", self.namesrv()),
+            ("cluster", BROKER_CLUSTER.to_owned()),
+            ("name", name.to_owned()),
+            ("listen", address.to_string()),
+            ("advertise", address.to_string()),
+            ("data-dir", self.data_dir(name).display().to_string()),
+            ("segment-size", "64MiB".to_owned()),
+        ]);
+        own.extend(more);
+        let command = signpost(&self.program, launcher, &arguments("broker", own));
+        self.start(name.into(), command, LogOutput::File)
+    }
+
+    fn start(&self, name: ProcessName, command: Command, output: LogOutput) -> io::Result<()> {
+        let log = self.log_path(name.clone());
+        if let Entry::Vacant(vacant) = lock(&self.processes).entry(name) {
+            let process = Process::start_with_output(&vacant.key().0, command, &log, output)?;
+            vacant.insert(process);
+        }
+        Ok(())
+    }
+
+    /// Starts all replicas that have no process, and waits until all are ready.
+    pub async fn start_replicas(&self) -> Result<(), Error> {
+        for id in self.ids() {
+            self.start_replica(id)?;
+        }
+        for id in self.ids() {
+            self.until_ready(id, START_TIMEOUT).await?;
+        }
+        Ok(())
+    }
+
+    /// Calls `look` with a process, if it was started and neither killed nor stopped since.
+    pub fn process<T>(
+        &self,
+        process: impl Into<ProcessName>,
+        look: impl FnOnce(&mut Process) -> T,
+    ) -> Option<T> {
+        lock(&self.processes).get_mut(&process.into()).map(look)
+    }
+
+    /// Hands out a process. The cluster knows nothing of it from then on.
+    pub fn take(&self, process: impl Into<ProcessName>) -> Option<Process> {
+        lock(&self.processes).remove(&process.into())
+    }
+
+    /// Puts back a process that was taken.
+    pub fn put_back(&self, process: Process) {
+        lock(&self.processes).insert(process.name().into(), process);
+    }
+
+    /// The process id, if the process was started and neither killed nor stopped since.
+    #[must_use]
+    pub fn pid(&self, process: impl Into<ProcessName>) -> Option<u32> {
+        self.process(process, |process| process.pid())
+    }
+
+    /// How a process ended by itself, if it has.
+    #[must_use]
+    pub fn exit_status(&self, process: impl Into<ProcessName>) -> Option<ExitStatus> {
+        self.process(process, Process::exit_status).flatten()
+    }
+
+    /// Whether a process was started, and neither killed, stopped nor paused since.
+    #[must_use]
+    pub fn is_up(&self, process: impl Into<ProcessName>) -> bool {
+        self.process(process, |process| !process.is_paused).unwrap_or(false)
+    }
+
+    /// Kills a process with SIGKILL. Returns whether there was one.
+    pub async fn kill(&self, process: impl Into<ProcessName>) -> bool {
+        let Some(mut process) = self.take(process) else { return false };
+        process.kill().await;
+        true
+    }
+
+    /// Stops a process with SIGTERM, or SIGKILL if it takes too long. Returns how it ended.
+    pub async fn stop(&self, process: impl Into<ProcessName>) -> Option<ExitStatus> {
+        let taken = self.take(process);
+        taken?.stop(STOP_GRACE).await
+    }
+
+    /// Stops all processes, brokers first, because they unregister.
+    pub async fn stop_all(&self) {
+        let replicas: Vec<ProcessName> = self.ids().into_iter().map(ProcessName::from).collect();
+        let mut brokers = std::mem::take(&mut *lock(&self.processes));
+        let mut namesrvs: Vec<Process> =
+            replicas.iter().filter_map(|replica| brokers.remove(replica)).collect();
+        join_all(brokers.values_mut().map(|process| process.stop(STOP_GRACE))).await;
+        join_all(namesrvs.iter_mut().map(|process| process.stop(STOP_GRACE))).await;
+    }
+
+    /// Pauses a process with SIGSTOP, and waits until all its threads have stopped. Returns whether there was
+    /// one.
+    pub async fn pause(&self, process: impl Into<ProcessName>) -> io::Result<bool> {
+        let name = process.into();
+        let Some(paused) = self.process(name.clone(), Process::pause) else { return Ok(false) };
+        paused?;
+        // Somebody else may let it go on meanwhile.
+        let is_stopping = |process: &mut Process| process.is_paused && !process.is_stopped();
+        while self.process(name.clone(), is_stopping) == Some(true) {
+            sleep(LOOK_INTERVAL).await;
+        }
+        Ok(true)
+    }
+
+    /// Lets a paused process go on.
+    pub fn resume(&self, process: impl Into<ProcessName>) -> io::Result<()> {
+        let resume =
+            |process: &mut Process| if process.is_paused { process.resume() } else { Ok(()) };
+        self.process(process, resume).unwrap_or(Ok(()))
+    }
+
+    /// Waits until a replica is ready. Fails when it ends, or time is up.
+    pub async fn until_ready(&self, id: u64, within: Duration) -> Result<(), Error> {
+        let begun = Instant::now();
+        loop {
+            let why = match self.get(id, "/readyz").await {
+                Ok(answer) if answer.status == 200 => return Ok(()),
+                Ok(answer) => answer.text(),
+                Err(why) => why,
+            };
+            let missing = format!("replica {id} is not ready ({why})");
+            self.keep_waiting(id.into(), begun + within, &missing).await?;
+        }
+    }
+
+    /// Waits until a broker is registered. Fails when it ends, or time is up.
+    pub async fn until_registered(&self, name: &str, within: Duration) -> Result<(), Error> {
+        let (begun, client) = (Instant::now(), self.client(Options::default())?);
+        loop {
+            let listed = client.brokers(ReadMode::Linearizable).await;
+            if listed.is_ok_and(|listed| listed.value.brokers.iter().any(|b| b.name == name)) {
+                return Ok(());
+            }
+            let missing = format!("{name} is not registered");
+            self.keep_waiting(name.into(), begun + within, &missing).await?;
+        }
+    }
+
+    /// Waits a moment for something that a process is to do, unless it has ended or time is up.
+    /// The error begins with `missing`, and shows the end of the process's log.
+    pub async fn keep_waiting(
+        &self,
+        name: ProcessName,
+        deadline: Instant,
+        missing: &str,
+    ) -> Result<(), Error> {
+        let ended = self.exit_status(name.clone()).map(describe_exit);
+        if ended.is_some() || Instant::now() > deadline {
+            let how = ended.unwrap_or_else(|| "time is up".to_owned());
+            let tail = tail(&self.log_path(name.clone()));
+            let message = format!("{missing}: {}: {how}; the end of its log:\n{tail}", name.0);
+            return Err(Error::new(message));
+        }
+        sleep(LOOK_INTERVAL).await;
+        Ok(())
+    }
+
+    /// The status of a replica.
+    pub async fn status(&self, id: u64) -> Result<ClusterStatus, String> {
+        read_status(&self.get(id, "/v1/cluster").await?)
+    }
+
+    async fn get(&self, id: u64, path: &str) -> Result<Answer, String> {
+        let replica = self.plan(id).ok_or_else(|| format!("there is no replica {id}"))?;
+        let caller = Arc::clone(lock(&self.callers).entry(id).or_default());
+        let mut caller = caller.lock().await;
+        caller.get(replica.http, path, STATUS_TIMEOUT).await
+    }
+
+    /// The status of each replica; `None` for those that do not answer.
+    pub async fn statuses(&self) -> BTreeMap<u64, Option<ClusterStatus>> {
+        let asked =
+            self.ids().into_iter().map(|id| async move { (id, self.status(id).await.ok()) });
+        join_all(asked).await.into_iter().collect()
+    }
+}
+
+/// Term and number of the leader: of the replicas that say that they lead, the one with the highest term.
+#[must_use]
+pub fn leader_of(statuses: &BTreeMap<u64, Option<ClusterStatus>>) -> Option<(u64, u64)> {
+    let leading = statuses.values().flatten().filter(|status| status.role == "leader");
+    leading.map(|status| (status.term, status.node_id)).max()
+}
