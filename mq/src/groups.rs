@@ -12,8 +12,7 @@ use signpost_remoting::body::group::AllGroups;
 use signpost_remoting::body::stats::Progress;
 use signpost_remoting::{RemotingCommand, request, response};
 
-use crate::bodies::offset_table;
-use crate::brokers::{Brokers, about_group};
+use crate::brokers::{Brokers, about_group, offset_table};
 use crate::client::Client;
 use crate::error::{Error, check_group};
 

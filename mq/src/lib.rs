@@ -8,7 +8,7 @@
 //! | [`producer`] | the crate `signpost-producer` |
 //! | `topics.rs`, [`GroupStatus`] (`groups.rs`) | creates, lists and deletes topics; members and lag of consumer groups |
 //! | `name_servers.rs` | asks stock name servers, and polls their routes |
-//! | `brokers.rs`, `bodies.rs` | the requests to brokers; reads their tables of offsets (pure) |
+//! | `brokers.rs` | the requests to brokers; reads their tables of offsets |
 //! | [`Error`] (`error.rs`) | why a call has failed |
 //!
 //! `docs/CONSUMER.md` in the repository says what is promised.
@@ -42,7 +42,6 @@
 //! }
 //! ```
 
-mod bodies;
 mod brokers;
 mod client;
 mod consumer;

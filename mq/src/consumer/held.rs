@@ -11,9 +11,9 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::builder::{Settings, unix_ms};
 use super::marks::Marks;
 use super::progress_file::ProgressFile;
-use super::settings::{Settings, unix_ms};
 use super::window::{Ticket, Window};
 use super::{Received, StartFrom, lock};
 use crate::brokers::{Brokers, QueueCalls};
@@ -52,7 +52,12 @@ impl Shared {
     }
 
     pub(super) fn status(&self) -> Vec<QueueStatus> {
-        self.queues().iter().map(|held| held.status()).collect()
+        let status = |held: &Arc<HeldQueue>| {
+            let (queue, progress) = (MessageQueue::clone(&held.queue), held.progress());
+            let state = lock(&held.state);
+            QueueStatus { queue, progress, end: state.end, problem: state.problem.clone() }
+        };
+        self.queues().iter().map(status).collect()
     }
 }
 
@@ -117,6 +122,7 @@ pub(super) enum Awaited {
     EmptyHands,
 }
 
+#[derive(Default)]
 pub(super) struct State {
     pub(super) window: Window<Received>,
     /// Whether the window has an offset. It has none at first, and after another member has had the lock.
@@ -157,20 +163,6 @@ impl State {
 impl HeldQueue {
     pub(super) fn new(shared: &Arc<Shared>, queue: MessageQueue, start_from: StartFrom) -> Self {
         let marks = lock(&shared.left).remove(&queue);
-        let state = State {
-            window: Window::new(),
-            has_offset: false,
-            is_current: false,
-            marks,
-            has_looked_back: false,
-            locked_until: None,
-            request: CancellationToken::new(),
-            awaited: None,
-            end: None,
-            problem: None,
-            address: None,
-            is_in_inbox: false,
-        };
         Self {
             shared: Arc::clone(shared),
             queue: Arc::new(queue),
@@ -179,7 +171,7 @@ impl HeldQueue {
             tried: CancellationToken::new(),
             wake: Notify::new(),
             relock: Notify::new(),
-            state: Mutex::new(state),
+            state: Mutex::new(State { marks, ..State::default() }),
         }
     }
 
@@ -247,12 +239,6 @@ impl HeldQueue {
     pub(super) fn progress(&self) -> Option<i64> {
         let state = lock(&self.state);
         (state.is_current && self.is_ours(&state)).then(|| state.window.progress())
-    }
-
-    fn status(&self) -> QueueStatus {
-        let (queue, progress) = (MessageQueue::clone(&self.queue), self.progress());
-        let state = lock(&self.state);
-        QueueStatus { queue, progress, end: state.end, problem: state.problem.clone() }
     }
 
     /// Notes how a request has ended. Only the first of a row of failures is logged.

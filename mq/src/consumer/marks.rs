@@ -4,13 +4,16 @@
 //! Brokers do not tell that. So the consumer remembers messages that it has read, and asks for the first offset that was
 //! stored later. If that is not behind the message, it is where the new messages begin.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_remoting::message::StoredMessage;
 use signpost_remoting::response;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
-use crate::brokers::QueueCalls;
+use super::held::HeldQueue;
+use crate::brokers::{Pulled, QueueCalls};
 use crate::error::Error;
 
 /// Where the order matters, messages are delivered only if the marks were checked within this time. Elsewhere it is
@@ -50,7 +53,7 @@ pub(super) struct Marks {
     checked: Mark,
     latest: Mark,
     /// The connection of the last check. A log loses its end only when its broker is restarted or replaced.
-    pub(super) connection: u64,
+    connection: u64,
     checked_at: Instant,
 }
 
@@ -67,14 +70,9 @@ impl Marks {
         self.checked_at.elapsed() > TRUSTED
     }
 
-    /// The marks as they were `before` have passed a check, which began at this time on this connection.
-    pub(super) fn passed(&mut self, before: Self, connection: u64, checked_at: Instant) {
-        *self = Self { checked: before.latest, connection, checked_at, ..*self };
-    }
-
     /// `None` means that the queue still has its messages. Otherwise the offset at which those begin that have replaced
     /// them.
-    pub(super) async fn replaced_from(
+    async fn replaced_from(
         self,
         calls: &QueueCalls<'_>,
         connection: u64,
@@ -89,5 +87,80 @@ impl Marks {
             Err(error) if error.code().is_some_and(|code| for_good.contains(&code)) => Ok(None),
             other => other,
         }
+    }
+}
+
+impl HeldQueue {
+    /// Checks the marks. `false` means that the messages were replaced, and the queue is read again from the first new
+    /// one.
+    pub(super) async fn is_unchanged(self: &Arc<Self>) -> Result<bool, Error> {
+        let (marks, request) = self.with(|state| (state.marks, state.request.clone()));
+        let Some(marks) = marks else { return Ok(true) };
+        let (calls, checked_at) = (self.calls()?, Instant::now());
+        let connection = calls.connection().await?;
+        let Some(from) = marks.replaced_from(&calls, connection).await? else {
+            self.with(|state| {
+                if let Some(now) = state.marks.as_mut().filter(|_| !request.is_cancelled()) {
+                    *now = Marks { checked: marks.latest, connection, checked_at, ..*now };
+                }
+            });
+            return Ok(true);
+        };
+        if let Some(progress) = self.progress().filter(|_| !request.is_cancelled()) {
+            let to = from.min(progress);
+            // The marks are forgotten only when the stored progress no longer depends on them.
+            if !self.shared.settings.is_pull {
+                self.store(to).await?;
+            }
+            tracing::warn!(queue = %self.queue, from = progress, to, "the queue has other messages than before");
+            self.with(|state| {
+                if !request.is_cancelled() {
+                    state.seek(to);
+                }
+            });
+        }
+        Ok(false)
+    }
+
+    /// Stores a progress, unless the messages that it has passed were replaced. Returns whether it has.
+    pub(super) async fn store_checked(self: &Arc<Self>, progress: i64) -> Result<bool, Error> {
+        match self.is_unchanged().await {
+            Ok(false) => Ok(false),
+            Err(error) if self.shared.file.is_none() => Err(error),
+            // A file is written while the broker is away, too.
+            _ => self.store(progress).await.map(|()| true),
+        }
+    }
+
+    /// Prepares a pull from offset `from` on this connection. `false` means that the offset may have changed.
+    pub(super) async fn may_pull(
+        self: &Arc<Self>,
+        from: i64,
+        connection: u64,
+        request: &CancellationToken,
+    ) -> Result<bool, Error> {
+        match self.with(|state| (state.marks, state.has_looked_back)) {
+            (Some(marks), _) if marks.connection != connection => return self.is_unchanged().await,
+            (None, false) if from > 0 => {}
+            _ => return Ok(true),
+        }
+        // A queue in which nothing arrives needs a mark too.
+        let before = match self.calls()?.peek(from - 1).await {
+            Err(Error::Malformed { .. }) => None,
+            other => Some(other?),
+        };
+        self.with(|state| {
+            if request.is_cancelled() {
+                return;
+            }
+            state.has_looked_back = true;
+            let Some(Pulled { records, offsets, is_moved }) = before else { return };
+            state.marks = records.first().map(|one| Marks::with(None, Mark::of(one), connection));
+            // A broker tells only one pull that the group's offset was reset.
+            if is_moved && (offsets.min_offset..=offsets.max_offset).contains(&(from - 1)) {
+                state.seek(offsets.next_begin_offset);
+            }
+        });
+        Ok(false)
     }
 }

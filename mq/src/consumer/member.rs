@@ -18,10 +18,10 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep};
 
+use super::builder::Settings;
 use super::held::Shared;
 use super::notices::Notices;
 use super::received::RETRY_PREFIX;
-use super::settings::Settings;
 use super::{StartFrom, lock, reader};
 use crate::brokers::{about_group, command};
 use crate::error::Error;
@@ -187,10 +187,8 @@ impl Member {
                 held.stop.cancel();
             }
         }
-        let delay = match has_company && !settings.needs_locks() {
-            true => TAKEOVER_DELAY,
-            false => Duration::ZERO,
-        };
+        let waits = has_company && !settings.needs_locks();
+        let delay = if waits { TAKEOVER_DELAY } else { Duration::ZERO };
         for queue in ours {
             // All messages of a queue that is younger than this consumer are new to it.
             let is_new = settings.start_from == StartFrom::Last && !self.at_start.contains(&queue);

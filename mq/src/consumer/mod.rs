@@ -2,7 +2,7 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `builder.rs`, `settings.rs` | [`ConsumerBuilder`] and the start; the settings, their defaults and their check |
+//! | `builder.rs` | [`ConsumerBuilder`] and the start; the settings, their defaults and their check |
 //! | `group.rs`, `pull.rs` | the two consumers |
 //! | `workers.rs` | the tasks that run a handler |
 //! | `delivery.rs`, `received.rs` | a message that waits for its outcome, retries and dead letters; its content (pure) |
@@ -10,7 +10,7 @@
 //! | `allocation.rs` | which queues a member reads (pure) |
 //! | `held.rs`, `reader.rs` | the state of one queue of this consumer; its task, which locks, pulls and stores progress |
 //! | `window.rs` | which messages are open, what the progress is, and whether there is room for more (pure) |
-//! | `marks.rs`, `mark_checks.rs` | notices that a queue's messages were replaced by others with the same offsets; when that is checked |
+//! | `marks.rs` | notices that a queue's messages were replaced by others with the same offsets; when that is checked |
 //! | `progress_file.rs` | the progress of a broadcasting consumer |
 //!
 //! Sources: RocketMQ `DefaultMQPushConsumerImpl`, `RebalanceImpl`, `RebalancePushImpl`, `ProcessQueue`,
@@ -21,7 +21,6 @@ mod builder;
 mod delivery;
 mod group;
 mod held;
-mod mark_checks;
 mod marks;
 mod member;
 mod notices;
@@ -29,18 +28,16 @@ mod progress_file;
 mod pull;
 mod reader;
 mod received;
-mod settings;
 mod window;
 mod workers;
 
 pub use allocation::{Allocation, AllocationFn};
-pub use builder::ConsumerBuilder;
+pub use builder::{ConsumerBuilder, StartFrom};
 pub use delivery::Delivery;
 pub use group::Consumer;
 pub use held::QueueStatus;
 pub use pull::PullConsumer;
 pub use received::Received;
-pub use settings::StartFrom;
 
 /// Locks a mutex. Nothing that runs under these locks leaves its data half changed.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::held::Shared;
 use super::lock;
-use crate::bodies::offset_table;
+use crate::brokers::offset_table;
 
 #[derive(Default)]
 pub(super) struct Notices {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use signpost_producer::MessageQueue;
 use signpost_remoting::body::Subscription;
 use signpost_remoting::response;
@@ -57,9 +58,7 @@ pub(super) fn hold(
             is_idle
         };
         // These two are never cancelled within a request, which could otherwise overtake the last ones.
-        let keeping = async {
-            tokio::join!(keep_lock(&held, &is_given_up), keep_progress(&held, &is_given_up))
-        };
+        let keeping = join(keep_lock(&held, &is_given_up), keep_progress(&held, &is_given_up));
         let following = is_given_up.run_until_cancelled(follow_master(&held));
         let (is_idle, ..) = tokio::join!(reading, keeping, following);
         let outcome = give_up(&held, is_idle).await;
@@ -101,11 +100,8 @@ async fn follow_master(held: &Arc<HeldQueue>) {
     while changes.changed().await.is_ok() {
         let Some(master) = held.shared.master(&held.queue) else { continue };
         if known.replace(master.clone()).is_some_and(|former| former != master) {
-            held.with(if held.shared.settings.needs_locks() {
-                doubt_lock
-            } else {
-                State::interrupt
-            });
+            let needs_locks = held.shared.settings.needs_locks();
+            held.with(if needs_locks { doubt_lock } else { State::interrupt });
             held.relock.notify_one();
         }
     }

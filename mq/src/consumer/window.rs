@@ -37,13 +37,15 @@ pub(super) struct Window<T> {
     in_hand: usize,
 }
 
-impl<T> Window<T> {
-    pub(super) fn new() -> Self {
+impl<T> Default for Window<T> {
+    fn default() -> Self {
         let (entries, waiting) = Default::default();
         let unfinished = Amount { messages: 0, bytes: 0 };
         Self { next: 0, entries, first: 0, waiting, unfinished, in_hand: 0 }
     }
+}
 
+impl<T> Window<T> {
     /// The offset of the next pull.
     pub(super) fn next(&self) -> i64 {
         self.next
@@ -61,7 +63,7 @@ impl<T> Window<T> {
     /// Forgets all messages, and goes on from an offset.
     pub(super) fn restart(&mut self, offset: i64) {
         let first = self.first + self.entries.len() as Ticket;
-        *self = Self { next: offset, first, in_hand: self.in_hand, ..Self::new() };
+        *self = Self { next: offset, first, in_hand: self.in_hand, ..Self::default() };
     }
 
     /// Follows the answer PULL_OFFSET_MOVED, which has three causes.
@@ -162,7 +164,7 @@ mod tests {
         for _ in 0..300 {
             let in_order = random.one_in(2);
             let limit = Amount { messages: 1 + random.below(20), bytes: 1 + random.below(200) };
-            let mut window = Window::new();
+            let mut window = Window::default();
             let (mut hand, mut resting) = (Vec::new(), Vec::new());
             let (mut processed, mut steps) = (BTreeSet::new(), 0);
             while window.progress() < END {
@@ -221,7 +223,7 @@ mod tests {
             (70, 0, 90, (70, 70, false)),
             (2, 0, 90, (2, 2, false)),
         ] {
-            let mut window = Window::new();
+            let mut window = Window::default();
             window.add([(10, 1, ())], 20);
             let answer = PullResponse { min_offset, max_offset, ..PullResponse::default() };
             window.moved(PullResponse { next_begin_offset: to, ..answer });
