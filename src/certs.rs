@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use clap::{Args, Subcommand};
 use serde::Serialize;
 use signpost_tls::issue::Authority;
 use signpost_tls::replica_name;
 
-use crate::cli::certs::{CertsAction, CertsArgs, Issue};
 use crate::failure::{Failure, OK, about};
 use crate::output::{self, Format};
 use crate::secrets::{Readers, SECRETS_KEY_FILE, random_bytes, write_new};
@@ -26,6 +26,70 @@ const AUTHORITY_DAYS: u32 = 3650;
 /// No certificate is larger.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
+/// Makes certificates and keys for a cluster of one's own
+///
+/// `init` makes an authority. With it the other commands make a directory each: copy that to the host
+/// of the replica, broker or client, and name it there in --tls-dir. Files that exist are never
+/// overwritten. Nothing is sent anywhere.
+#[derive(Debug, Subcommand)]
+pub(crate) enum CertsAction {
+    /// Makes the authority, and the key with which replicas encrypt the secrets of others
+    Init {
+        /// Directory for them. Whoever can read it can pass for any replica: keep it off the hosts of
+        /// the cluster
+        dir: PathBuf,
+    },
+    /// Makes the certificate of a replica
+    Replica {
+        /// Its number, as in --node-id
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        id: u64,
+        #[command(flatten)]
+        hosts: Hosts,
+        #[command(flatten)]
+        issue: Issue,
+    },
+    /// Makes the certificate of a broker, RocketMQ's own ones included
+    Broker {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        hosts: Hosts,
+        #[command(flatten)]
+        issue: Issue,
+    },
+    /// Makes the certificate of a client: a program or a person
+    Client {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        issue: Issue,
+    },
+}
+
+/// Where others reach a server.
+#[derive(Debug, Args)]
+pub(crate) struct Hosts {
+    /// Names and IP addresses under which others reach it
+    #[arg(long = "host", value_name = "HOST,…", value_delimiter = ',', required = true)]
+    pub(crate) hosts: Vec<String>,
+}
+
+/// How a certificate is made.
+#[derive(Debug, Args)]
+pub(crate) struct Issue {
+    /// Directory of the authority, which `init` has made
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    pub(crate) authority: PathBuf,
+    /// New directory for the files [default: one in --authority, such as replica-1]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) out: Option<PathBuf>,
+    /// How long the certificate is valid, in days
+    #[arg(long, value_name = "N", default_value = "825",
+          value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) days: u16,
+}
+
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct MadeFiles {
@@ -40,8 +104,8 @@ pub(crate) struct MadeFiles {
 }
 
 /// Makes what was asked for, and says what to do with it.
-pub(crate) fn run(options: &CertsArgs, format: Format) -> Result<u8, Failure> {
-    let made = make_files(&options.action)?;
+pub(crate) fn run(action: &CertsAction, format: Format) -> Result<u8, Failure> {
+    let made = make_files(action)?;
     output::answer(format, &made, || for_people(&made))?;
     Ok(OK)
 }
@@ -80,21 +144,16 @@ fn init(dir: &Path) -> Result<MadeFiles, Failure> {
     let secrets_key = STANDARD.encode(random_bytes()?) + "\n";
     let (_, own) = Authority::create("Signpost", DAY * AUTHORITY_DAYS).map_err(Failure::failed)?;
     let files = [
-        ("ca.key", &own.key, Readers::Owner),
+        ("ca.key", &*own.key, Readers::Owner),
         ("ca.crt", &own.certificate, Readers::Everybody),
         (SECRETS_KEY_FILE, &secrets_key, Readers::Owner),
     ];
-    write_all(dir, &files)?;
     let shown = dir.display();
-    Ok(MadeFiles {
-        dir: dir.to_owned(),
-        files: files.map(|(file, ..)| file).to_vec(),
-        certificate_name: None,
-        advice: format!(
-            "ca.key makes certificates that the whole cluster trusts: keep it here, and a copy in a safe place\n\
+    let advice = format!(
+        "ca.key makes certificates that the whole cluster trusts: keep it here, and a copy in a safe place\n\
              next, for each replica:\n  signpost certs replica 1 --host name-1.example --authority {shown}\n"
-        ),
-    })
+    );
+    Ok(MadeFiles { advice, ..write_all(dir, &files)? })
 }
 
 /// Makes a directory with a certificate for this name and these hosts.
@@ -123,24 +182,18 @@ fn make(
 
     let dir = issue.out.clone().unwrap_or_else(|| issue.authority.join(directory));
     let mut files = vec![
-        ("tls.key", &own.key, Readers::Owner),
+        ("tls.key", &*own.key, Readers::Owner),
         ("tls.crt", &own.certificate, Readers::Everybody),
         ("ca.crt", &ca, Readers::Everybody),
     ];
     if is_replica {
         files.push((SECRETS_KEY_FILE, &secrets_key, Readers::Owner));
     }
-    write_all(&dir, &files)?;
-    Ok(MadeFiles {
-        dir,
-        files: files.into_iter().map(|(file, ..)| file).collect(),
-        certificate_name: Some(name),
-        advice: String::new(),
-    })
+    Ok(MadeFiles { certificate_name: Some(name), ..write_all(&dir, &files)? })
 }
 
 /// Writes all of these files, or none if one of them is there already.
-fn write_all(dir: &Path, files: &[(&'static str, &String, Readers)]) -> Result<(), Failure> {
+fn write_all(dir: &Path, files: &[(&'static str, &str, Readers)]) -> Result<MadeFiles, Failure> {
     fs::create_dir_all(dir).map_err(|error| about(dir, error))?;
     let mut paths = files.iter().map(|(file, ..)| dir.join(file));
     if let Some(path) = paths.find(|path| path.exists()) {
@@ -152,7 +205,8 @@ fn write_all(dir: &Path, files: &[(&'static str, &String, Readers)]) -> Result<(
     for (file, text, readers) in files {
         write_new(&dir.join(file), text, *readers)?;
     }
-    Ok(())
+    let files = files.iter().map(|(file, ..)| *file).collect();
+    Ok(MadeFiles { dir: dir.to_owned(), files, certificate_name: None, advice: String::new() })
 }
 
 /// What the certificate of a broker or client says of its owner.

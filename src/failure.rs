@@ -1,8 +1,7 @@
 //! How a command ends: exit codes, and the sentence that goes with each failure.
 
-use std::fmt;
-use std::io;
 use std::path::Path;
+use std::{fmt, io};
 
 use signpost_client::CallError;
 
@@ -21,7 +20,8 @@ pub(crate) const USAGE: u8 = 64;
 pub(crate) const CUT_SHORT: u8 = 130;
 
 /// A command that did not succeed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{message}")]
 pub(crate) struct Failure {
     /// The process' exit code.
     pub(crate) code: u8,
@@ -46,12 +46,6 @@ impl Failure {
 /// A failure that is about this file or directory.
 pub(crate) fn about(path: &Path, why: impl fmt::Display) -> Failure {
     Failure::failed(format!("{}: {why}", path.display()))
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
 }
 
 impl From<io::Error> for Failure {

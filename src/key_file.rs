@@ -115,10 +115,7 @@ fn read_line(line: &str, pairs: &mut Vec<Pair>) -> Result<(), String> {
     let at = match name.trim() {
         "accessKey" => 0,
         "secretKey" => 1,
-        BROKERS_OWN_KEY => {
-            pairs.push(pair_in_json(value)?);
-            return Ok(());
-        }
+        BROKERS_OWN_KEY => return pair_in_json(value).map(|pair| pairs.push(pair)),
         _ => return Ok(()),
     };
     let value = scalar(value.trim())?;
@@ -157,9 +154,7 @@ fn scalar(text: &str) -> Result<String, String> {
         }
         _ => None,
     };
-    value
-        .filter(|value| !value.is_empty())
-        .ok_or_else(|| "expected a value on this line".to_owned())
+    value.filter(|value| !value.is_empty()).ok_or("expected a value on this line".to_owned())
 }
 
 #[cfg(test)]

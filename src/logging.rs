@@ -4,22 +4,21 @@
 //! panic's words and the last ones of the process. Other commands write to stderr themselves.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::fmt;
 use std::io::{self, IsTerminal as _, Write};
 use std::panic::PanicHookInfo;
 use std::sync::{Arc, OnceLock};
-use std::thread;
 use std::time::Duration;
+use std::{fmt, thread};
 
 use clap::ValueEnum;
 use serde_json::json;
 use tracing::Level;
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
 use self::queue::LogQueue;
+use crate::cli::Cli;
 use crate::failure::Failure;
 use crate::output;
 
@@ -73,43 +72,22 @@ pub(crate) fn parse_filter(text: &str) -> Result<String, String> {
     }
 }
 
-/// Starts logging. `filter` wins over `RUST_LOG`, which wins over `default`.
-pub(crate) fn start(
-    filter: Option<&str>,
-    default: &str,
-    format: LogFormat,
-    is_service: bool,
-) -> Result<(), String> {
-    let from_environment = std::env::var("RUST_LOG").ok().filter(|text| !text.trim().is_empty());
-    let mut ignored = None;
-    let filter = match (filter.filter(|text| !text.is_empty()), from_environment) {
-        (Some(text), _) => filter::read(text)?,
-        // It may be meant for other programs.
-        (None, Some(text)) => filter::read(&text).or_else(|why| {
-            ignored = Some(why);
-            filter::read(default)
-        })?,
-        (None, None) => filter::read(default)?,
+/// Starts logging. `--log` wins over `RUST_LOG`, which wins over the command's default.
+pub(crate) fn start(cli: &Cli) -> Result<(), String> {
+    let (default, format) = (cli.command.default_log_filter(), cli.global.log_format);
+    let given = cli.global.log.as_deref().filter(|text| !text.is_empty());
+    let variable = std::env::var("RUST_LOG").ok().filter(|text| !text.trim().is_empty());
+    let of_variable = variable.map(|text| filter::read(&text));
+    let (filter, ignored) = match (given, of_variable) {
+        (Some(text), _) => (filter::read(text)?, None),
+        (None, Some(Ok(filter))) => (filter, None),
+        // A variable that cannot be read may be meant for other programs.
+        (None, other) => (filter::read(default)?, other.and_then(Result::err)),
     };
-    if is_service {
-        subscribe(filter, format, start_queue(format).map_err(cannot_start)?)?;
-    } else {
-        subscribe(filter, format, io::stderr)?;
-    }
-    if let Some(why) = ignored {
-        tracing::warn!("RUST_LOG is ignored: {why}");
-    }
-    Ok(())
-}
-
-fn cannot_start(error: impl fmt::Display) -> String {
-    format!("logging cannot start: {error}")
-}
-
-fn subscribe<W>(filter: EnvFilter, format: LogFormat, writer: W) -> Result<(), String>
-where
-    W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
-{
+    let writer = match cli.command.is_service() {
+        true => BoxMakeWriter::new(start_queue(format).map_err(cannot_start)?),
+        false => BoxMakeWriter::new(io::stderr),
+    };
     let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -121,7 +99,15 @@ where
         LogFormat::Text => logs.try_init(),
         LogFormat::Json => logs.json().try_init(),
     };
-    started.map_err(cannot_start)
+    started.map_err(cannot_start)?;
+    if let Some(why) = ignored {
+        tracing::warn!("RUST_LOG is ignored: {why}");
+    }
+    Ok(())
+}
+
+fn cannot_start(error: impl fmt::Display) -> String {
+    format!("logging cannot start: {error}")
 }
 
 fn start_queue(format: LogFormat) -> io::Result<Arc<LogQueue>> {

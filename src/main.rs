@@ -2,7 +2,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`cli`] | the commands and their options, one file each; the short commands whole |
+//! | [`cli`] | the list of commands, and options that several share; the short commands whole |
 //! | [`settings`] | where options come from: flags, environment, file, defaults |
 //! | [`serve`] | the services: a replica of the name service, a broker |
 //! | [`access`] | who may do what in the name cluster |
@@ -16,7 +16,6 @@
 //! | [`chaos`] | faults and proof, by the crate `signpost-chaos` |
 //! | [`check`] | would a service start with this file? |
 //! | [`probe`] | one request to one replica |
-//! | [`latency`] | a histogram |
 //! | [`units`] | durations, ranges, sizes, peers, lists of addresses as one writes them |
 //! | [`text`] | files as people's programs save them |
 //! | [`key_file`] | signing keys in RocketMQ's files |
@@ -36,7 +35,6 @@ mod demo;
 mod dev;
 mod failure;
 mod key_file;
-mod latency;
 mod local;
 mod logging;
 mod migrate;
@@ -87,13 +85,12 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: Cli) -> Result<u8, Failure> {
-    let default = cli.command.default_log_filter();
-    let is_service = cli.command.is_service();
-    logging::start(cli.global.log.as_deref(), default, cli.global.log_format, is_service)
-        .map_err(Failure::usage)?;
+    logging::start(&cli).map_err(Failure::usage)?;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    if let Some(threads) = cli.command.worker_threads() {
-        builder.worker_threads(threads);
+    if let Command::Namesrv(options) = &cli.command
+        && let Some(threads) = options.worker_threads
+    {
+        builder.worker_threads(threads.into());
     }
     let runtime = builder.thread_keep_alive(IDLE_THREAD_LIFE).enable_all().build()?;
     for doubt in settings::doubtful_variables(std::env::vars_os()) {

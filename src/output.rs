@@ -26,11 +26,7 @@ pub(crate) fn answer<T: Serialize + ?Sized>(
 ) -> io::Result<()> {
     match format {
         Format::Table => text(&for_people()),
-        Format::Json => {
-            let mut line = serde_json::to_string(value).map_err(io::Error::other)?;
-            line.push('\n');
-            text(&line)
-        }
+        Format::Json => text(&(serde_json::to_string(value)? + "\n")),
     }
 }
 
@@ -60,22 +56,19 @@ pub(crate) fn complain(line: impl fmt::Display) {
 }
 
 /// Columns, aligned to the left, two blanks between them.
-#[derive(Debug, Default)]
-pub(crate) struct Table {
-    rows: Vec<Vec<String>>,
+pub(crate) struct Table<const N: usize> {
+    rows: Vec<[String; N]>,
 }
 
-impl Table {
-    pub(crate) fn new<const N: usize>(headers: [&str; N]) -> Self {
-        Self { rows: vec![headers.map(str::to_owned).to_vec()] }
+impl<const N: usize> Table<N> {
+    pub(crate) fn new(headers: [&str; N]) -> Self {
+        Self { rows: vec![headers.map(str::to_owned)] }
     }
 
     /// Adds a row; an empty cell is shown as `-`.
-    pub(crate) fn row<const N: usize>(&mut self, cells: [&dyn fmt::Display; N]) {
-        let cells = cells
-            .map(ToString::to_string)
-            .map(|cell| if cell.is_empty() { "-".to_owned() } else { cell });
-        self.rows.push(cells.to_vec());
+    pub(crate) fn row(&mut self, cells: [&dyn fmt::Display; N]) {
+        let cells = cells.map(ToString::to_string);
+        self.rows.push(cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell }));
     }
 }
 
@@ -84,19 +77,13 @@ pub(crate) fn cell(value: Option<impl fmt::Display>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }
 
-impl fmt::Display for Table {
+impl<const N: usize> fmt::Display for Table<N> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
-        let width = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
-        };
-        let widths: Vec<usize> = (0..columns).map(width).collect();
+        let width = |column: usize| self.rows.iter().map(|row| row[column].chars().count()).max();
+        let widths: Vec<usize> = (0..N).filter_map(width).collect();
         for row in &self.rows {
-            let mut line = String::new();
-            for (cell, width) in row.iter().zip(&widths) {
-                line.push_str(&format!("{cell:<width$}  "));
-            }
+            let cells = row.iter().zip(&widths);
+            let line: String = cells.map(|(cell, width)| format!("{cell:<width$}  ")).collect();
             writeln!(f, "{}", line.trim_end())?;
         }
         Ok(())

@@ -16,29 +16,18 @@ use crate::failure::Failure;
 /// Between two looks at a process that is to end.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The file of this process, until it ends.
-#[derive(Debug)]
-pub(crate) struct PidFile {
-    _locked: File,
-}
-
-impl PidFile {
-    /// Writes this process's id into the file.
-    pub(crate) fn take(path: &Path) -> Result<Self, Failure> {
-        let failed = |why: &dyn std::fmt::Display| {
-            Failure::failed(format!("--pid-file {}: {why}", path.display()))
-        };
-        let opened = OpenOptions::new().write(true).create(true).truncate(false).open(path);
-        let mut file = opened.map_err(|error| failed(&error))?;
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => {}
-            Err(Errno::WOULDBLOCK) => return Err(failed(&"the process in it is still running")),
-            Err(error) => return Err(failed(&error)),
-        }
-        let written = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
-        written.map_err(|error| failed(&error))?;
-        Ok(Self { _locked: file })
-    }
+/// Writes this process's id into the file, which is locked until it is dropped.
+pub(crate) fn take(path: &Path) -> Result<File, Failure> {
+    let taken = || {
+        let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
+        flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(|error| match error {
+            Errno::WOULDBLOCK => io::Error::other("the process in it is still running"),
+            other => other.into(),
+        })?;
+        file.set_len(0)?;
+        writeln!(file, "{}", std::process::id()).map(|()| file)
+    };
+    taken().map_err(|why| Failure::failed(format!("--pid-file {}: {why}", path.display())))
 }
 
 /// Stops the process that has the file, if one runs: SIGTERM, and SIGKILL after `grace`.
@@ -83,13 +72,13 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory of the test's own");
         let path = dir.path().join("pid");
         stop_holder(&path, Duration::ZERO).await.expect("there is none");
-        let taken = PidFile::take(&path).expect("free");
+        let taken = take(&path).expect("free");
         let own = i32::try_from(std::process::id()).ok().and_then(Pid::from_raw);
         assert_eq!(holder(&path).expect("read"), own);
-        let said = PidFile::take(&path).expect_err("taken").to_string();
+        let said = take(&path).expect_err("taken").to_string();
         assert!(said.contains("still running"), "{said}");
         drop(taken);
         assert_eq!(holder(&path).expect("read"), None, "its id may be another process's by now");
-        PidFile::take(&path).expect("free again");
+        take(&path).expect("free again");
     }
 }

@@ -4,9 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_client::types::{Alarm, Alarms, ClusterStatus, Probe};
+use serde::de::DeserializeOwned;
+use signpost_client::types::ClusterStatus;
 use signpost_client::{BoxedStream, Dial, Secret};
-use signpost_local::http::{Answer, Caller, Connect, Request, read_status};
+use signpost_local::http::{Answer, Caller, Connect, read_status};
 use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request};
 
 use crate::units::{host_of, is_loopback, port_of};
@@ -20,47 +21,34 @@ const REMOTING_ABOVE_HTTP: u16 = 1000;
 /// Asks single replicas over the same connections as the client.
 #[derive(Clone)]
 pub(crate) struct Prober {
-    dialer: Arc<dyn Dial>,
-    token: Option<Secret>,
+    pub(crate) dialer: Arc<dyn Dial>,
+    pub(crate) token: Option<Secret>,
+    pub(crate) timeout: Duration,
 }
 
 /// Lets `signpost-local` make its requests over these connections.
-struct Connector(Arc<dyn Dial>);
-
-impl Connect for Connector {
+impl Connect for &Prober {
     type Stream = BoxedStream;
 
     async fn connect(&self, address: &str) -> io::Result<BoxedStream> {
-        self.0.dial(address).await
+        self.dialer.dial(address).await
     }
 }
 
 impl Prober {
-    pub(crate) fn new(dialer: Arc<dyn Dial>, token: Option<Secret>) -> Self {
-        Self { dialer, token }
+    /// One without a token, for [`Self::wrong_ports`].
+    pub(crate) fn anonymous(dialer: Arc<dyn Dial>) -> Self {
+        Self { dialer, token: None, timeout: PROTOCOL_PATIENCE }
     }
 
     /// The replica's own view of the cluster.
-    pub(crate) async fn status(
-        &self,
-        replica: &str,
-        within: Duration,
-    ) -> Result<ClusterStatus, String> {
-        read_status(&self.get(replica, "/v1/cluster", within).await?)
+    pub(crate) async fn status(&self, replica: &str) -> Result<ClusterStatus, String> {
+        read_status(&self.get(replica, "/v1/cluster", self.timeout).await?)
     }
 
-    /// What this replica says is wrong with it, whether or not it is ready.
-    pub(crate) async fn reasons(&self, replica: &str, within: Duration) -> Vec<String> {
-        let answered = self.get(replica, "/readyz", within).await;
-        let probe = answered.ok().and_then(|answered| serde_json::from_slice(&answered.body).ok());
-        probe.map_or_else(Vec::new, |probe: Probe| probe.reasons)
-    }
-
-    /// The alarms that this replica knows of: its leader's, if there is one.
-    pub(crate) async fn alarms(&self, replica: &str, within: Duration) -> Vec<Alarm> {
-        let answered = self.get(replica, "/v1/alarms", within).await;
-        let alarms = answered.ok().and_then(|answered| serde_json::from_slice(&answered.body).ok());
-        alarms.map_or_else(Vec::new, |alarms: Alarms| alarms.alarms)
+    /// The JSON that this replica answers, whatever its status is.
+    pub(crate) async fn json<T: DeserializeOwned>(&self, replica: &str, path: &str) -> Option<T> {
+        serde_json::from_slice(&self.get(replica, path, self.timeout).await.ok()?.body).ok()
     }
 
     /// What is to be said of addresses `host:port` that speak RocketMQ's own protocol instead of HTTP: their
@@ -96,10 +84,8 @@ impl Prober {
         // Only a cluster that anonymous callers may not read asks for a token here. That is not worth showing it to
         // whoever listens.
         let is_safe = self.dialer.is_encrypted() || is_loopback(host_of(replica));
-        let token = self.token.as_ref().filter(|_| is_safe);
-        let token = token.map(|token| token.reveal().to_owned());
-        let mut caller = Caller::new(Connector(Arc::clone(&self.dialer)));
-        caller.send(replica, &Request { token, ..Request::get(path) }, within).await
+        let token = self.token.clone().filter(|_| is_safe);
+        Caller::new(self).with_token(token).get(replica, path, within).await
     }
 }
 
@@ -152,7 +138,7 @@ mod tests {
         let mute = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let silent = mute.local_addr().expect("an address").to_string();
         let rocketmq = rocketmq().await;
-        let prober = Prober::new(Arc::new(TcpDialer), None);
+        let prober = Prober::anonymous(Arc::new(TcpDialer));
         let said = prober.wrong_ports(&[silent, rocketmq.clone()], true).await;
         assert_eq!(said.len(), 1, "{said:?}");
         assert!(said[0].starts_with(&rocketmq) && said[0].contains("HTTP is needed"), "{said:?}");

@@ -13,11 +13,11 @@ pub(crate) const SECRETS_KEY_FILE: &str = "secrets.key";
 
 const SECRET_BYTES: usize = 32;
 
-/// Who may read a file.
+/// Who may read a file, and its mode for that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Readers {
-    Everybody,
-    Owner,
+    Everybody = 0o644,
+    Owner = 0o600,
 }
 
 /// Random bytes that nobody can guess.
@@ -30,10 +30,7 @@ pub(crate) fn random_bytes() -> io::Result<[u8; SECRET_BYTES]> {
 
 /// Writes a new file. One that is there already stays as it is.
 pub(crate) fn write_new(path: &Path, text: &str, readers: Readers) -> io::Result<()> {
-    let mode = match readers {
-        Readers::Everybody => 0o644,
-        Readers::Owner => 0o600,
-    };
+    let mode = readers as u32;
     let written = || {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
         file.write_all(text.as_bytes())?;

@@ -183,14 +183,10 @@ fn values_of(
     settings: &[Setting],
 ) -> Vec<OptionValue> {
     let tree = Cli::command();
-    let (mut command, mut level) = (&tree, matches);
-    let mut args: Vec<&Arg> = Vec::new();
-    for name in command_path {
-        let (Some(next), Some(below)) =
-            (command.find_subcommand(name), level.subcommand_matches(name))
-        else {
-            break;
-        };
+    let (mut command, mut level, mut args) = (&tree, matches, Vec::new());
+    while let Some((name, below)) = level.subcommand()
+        && let Some(next) = command.find_subcommand(name)
+    {
         (command, level) = (next, below);
         args.extend(command.get_opts());
     }

@@ -59,21 +59,35 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
     let (encoding, mark) = Encoding::of(bytes);
     let bytes = &bytes[mark..];
     if encoding == Encoding::Utf8 {
-        return match std::str::from_utf8(bytes) {
-            Ok(text) => Ok(text.to_owned()),
-            Err(error) => {
-                let line = 1 + bytes[..error.valid_up_to()].iter().filter(|b| **b == b'\n').count();
-                Err(format!(
-                    "line {line} has a letter that is not in UTF-8: save the file as UTF-8"
-                ))
-            }
-        };
+        return std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
+            let line = 1 + bytes[..error.valid_up_to()].iter().filter(|b| **b == b'\n').count();
+            format!("line {line} has a letter that is not in UTF-8: save the file as UTF-8")
+        });
     }
     let (pairs, rest) = bytes.as_chunks::<2>();
     let units: Vec<u16> = pairs.iter().map(|pair| encoding.unit(*pair)).collect();
     match String::from_utf16(&units) {
         Ok(text) if rest.is_empty() => Ok(text),
         _ => Err("it begins as UTF-16 and is damaged: save the file as UTF-8".to_owned()),
+    }
+}
+
+/// The text with an escape sequence for each of the letters that are unsafe to show.
+pub(crate) fn escaped(text: &str, is_unsafe: impl Fn(char) -> bool) -> String {
+    let mut shown = String::with_capacity(text.len() + 1);
+    for letter in text.chars() {
+        if is_unsafe(letter) { shown.extend(letter.escape_default()) } else { shown.push(letter) }
+    }
+    shown
+}
+
+/// The first ten items, each on a new line, and how many more there are. `None` means that there are none.
+pub(crate) fn short_list(items: impl IntoIterator<Item = String>) -> Option<String> {
+    let mut items = items.into_iter().fuse();
+    let shown: String = items.by_ref().take(10).map(|item| format!("\n  {item}")).collect();
+    match items.count() {
+        0 => (!shown.is_empty()).then_some(shown),
+        more => Some(format!("{shown}\n  … and {more} more")),
     }
 }
 

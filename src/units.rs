@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
+use chrono::{DateTime, SecondsFormat, Utc};
 use signpost_options::{parse_duration, parse_host_port};
 
 /// The shortest form that [`parse_duration`] reads back: `1500ms` rather than `1.5s`.
@@ -35,21 +36,8 @@ pub(crate) fn readable_duration(duration: Duration) -> String {
 
 /// A time in ms since 1970 as RFC 3339 has it, in UTC: `2026-02-28T23:59:59.999Z`.
 pub(crate) fn utc_time(since_1970_ms: i64) -> String {
-    const MS_PER_DAY: i64 = 24 * 3_600_000;
-    let (day, ms) = (since_1970_ms.div_euclid(MS_PER_DAY), since_1970_ms.rem_euclid(MS_PER_DAY));
-    // Years that begin in March end with the leap day: 153 days are five months from there on.
-    const DAYS_PER_400_YEARS: i64 = 146_097;
-    let day = day + 719_468;
-    let (era, day) = (day.div_euclid(DAYS_PER_400_YEARS), day.rem_euclid(DAYS_PER_400_YEARS));
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (month, next_year) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    let year = era * 400 + year + next_year;
-    let (seconds, ms) = (ms / 1000, ms % 1000);
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
+    let time = DateTime::from_timestamp_millis(since_1970_ms).unwrap_or(DateTime::<Utc>::MAX_UTC);
+    time.to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
 /// `MIN..MAX`, such as `150ms..250ms`.

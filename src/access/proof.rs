@@ -8,7 +8,7 @@ use serde::Serialize;
 use signpost_client::CallError;
 use signpost_client::types::{CredentialEntry, NewProof, ProofAdded, Secret, SigningKey};
 
-use crate::cli::access::{ProofOptions, SecretKind};
+use super::{ProofOptions, SecretKind};
 use crate::failure::Failure;
 use crate::key_file;
 use crate::secrets::{Readers, random_bytes, write_new};
@@ -123,10 +123,8 @@ impl PreparedProof {
         let is_definite = error.is_definite();
         let mut failure = Failure::from(error);
         match &self.file {
-            Some(file) if is_definite => {
-                // It is useless, but does no harm.
-                let _ = fs::remove_file(file);
-            }
+            // If it cannot be removed, it does no harm.
+            Some(file) if is_definite => drop(fs::remove_file(file)),
             Some(file) => {
                 let kept = format!("\n{} is kept, for its secret may be valid", file.display());
                 failure.message.push_str(&kept);

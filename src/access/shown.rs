@@ -75,22 +75,15 @@ pub(super) fn refusals(refusals: &Refusals) -> String {
 
 #[cfg(test)]
 mod tests {
-    use signpost_client::types::AccessRole;
-
     use super::*;
+    use crate::access::tests::credential;
 
     #[test]
     fn each_proof_has_a_line_and_a_credential_without_any_is_seen() {
-        let entry = |name: &str, labels: &[&str]| CredentialEntry {
-            name: name.to_owned(),
-            role: AccessRole::Broker,
-            brokers: vec!["C/a".to_owned(), "C/b".to_owned()],
-            proofs: (7..)
-                .zip(labels)
-                .map(|(added, label)| ProofEntry { label: (*label).to_owned(), added })
-                .collect(),
-        };
-        let shown = credentials(&[entry("one", &["key:ak", "cert:b.example"]), entry("none", &[])]);
+        let shown = credentials(&[
+            credential("one", &["key:ak", "cert:b.example"]),
+            credential("none", &[]),
+        ]);
         let lines: Vec<Vec<&str>> =
             shown.lines().map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(lines[1], ["one", "broker", "C/a,C/b", "key:ak", "7"]);
@@ -102,12 +95,7 @@ mod tests {
     fn the_way_to_a_closed_cluster_is_shown_step_by_step() {
         let mut now = AccessStatus { anonymous_reads: true, ..AccessStatus::default() };
         assert!(status(&now).ends_with("next: `signpost access add`\n"));
-        now.credentials.push(CredentialEntry {
-            name: "ops".to_owned(),
-            role: AccessRole::Admin,
-            brokers: Vec::new(),
-            proofs: Vec::new(),
-        });
+        now.credentials.push(credential("ops", &[]));
         assert!(status(&now).ends_with("mode observe`\n"));
         now.mode = AccessMode::Enforced;
         now.anonymous_reads = false;

@@ -67,20 +67,18 @@ impl Stage {
     }
 }
 
+/// A credential of two brokers, whose proofs were added from index 7 on.
+pub(super) fn credential(name: &str, labels: &[&str]) -> CredentialEntry {
+    let proof = |(added, label): (_, &&str)| ProofEntry { label: (*label).to_owned(), added };
+    let proofs = (7..).zip(labels).map(proof).collect();
+    let brokers = vec!["C/a".to_owned(), "C/b".to_owned()];
+    CredentialEntry { name: name.to_owned(), role: AccessRole::Broker, brokers, proofs }
+}
+
 /// The answer to `GET /v1/access`.
 fn status(credentials: &[(&str, &[&str])]) -> (u16, Value) {
-    let entry = |(name, labels): &(&str, &[&str])| CredentialEntry {
-        name: (*name).to_owned(),
-        role: AccessRole::Admin,
-        brokers: Vec::new(),
-        proofs: labels
-            .iter()
-            .map(|label| ProofEntry { label: (*label).to_owned(), added: 3 })
-            .collect(),
-    };
-    let credentials = credentials.iter().map(entry).collect();
-    let status = AccessStatus { credentials, ..AccessStatus::default() };
-    (200, serde_json::to_value(status).expect("JSON"))
+    let credentials = credentials.iter().map(|(name, labels)| credential(name, labels));
+    (200, json!(AccessStatus { credentials: credentials.collect(), ..AccessStatus::default() }))
 }
 
 fn written() -> (u16, Value) {

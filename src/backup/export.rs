@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{BufWriter, Write as _};
-use std::marker::PhantomData;
 
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -11,9 +10,8 @@ use serde_json::json;
 use signpost_client::types::TopicSettings;
 use signpost_namesrv::routes::RouteTables;
 
-use super::file::{self, NewFile};
-use super::kind::FileKind;
-use crate::cli::backup::Export;
+use super::Export;
+use super::file::{self, FileKind, NewFile};
 use crate::failure::{Failure, about};
 use crate::output::{self, Format};
 
@@ -39,31 +37,28 @@ pub(super) struct ByName<T>(pub(super) BTreeMap<String, T>);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for ByName<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(ByNameVisitor(PhantomData))
+        deserializer.deserialize_map(Self(BTreeMap::new()))
     }
 }
 
-struct ByNameVisitor<T>(PhantomData<T>);
-
-impl<'de, T: Deserialize<'de>> Visitor<'de> for ByNameVisitor<T> {
+impl<'de, T: Deserialize<'de>> Visitor<'de> for ByName<T> {
     type Value = ByName<T>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<ByName<T>, A::Error> {
-        let mut by_name = BTreeMap::new();
+    fn visit_map<A: MapAccess<'de>>(mut self, mut object: A) -> Result<ByName<T>, A::Error> {
         while let Some(name) = object.next_key::<String>()? {
             if name.is_empty() {
                 return Err(A::Error::custom("a name is empty"));
             }
-            if by_name.contains_key(&name) {
+            if self.0.contains_key(&name) {
                 return Err(A::Error::custom(format!("`{name}` is given twice")));
             }
-            by_name.insert(name, object.next_value()?);
+            self.0.insert(name, object.next_value()?);
         }
-        Ok(ByName(by_name))
+        Ok(self)
     }
 }
 
@@ -112,7 +107,7 @@ pub(super) async fn run(options: &Export, format: Format) -> Result<(), Failure>
         }
     };
     let document = Document::of(&backup.tables);
-    let mut writer = BufWriter::new(&mut out);
+    let mut writer = BufWriter::new(&mut out.unfinished);
     serde_json::to_writer_pretty(&mut writer, &document).map_err(Failure::failed)?;
     writer.write_all(b"\n")?;
     writer.flush()?;

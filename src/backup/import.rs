@@ -9,9 +9,9 @@ use serde::Serialize;
 use signpost_client::types::{MissingBroker, TopicSettings};
 use signpost_client::{CallError, Client, ReadMode};
 
+use super::Import;
 use super::export::{Document, FORMAT};
-use super::kind::FileKind;
-use crate::cli::backup::Import;
+use super::file::FileKind;
 use crate::failure::{Failure, about};
 use crate::output::{self, Format};
 use crate::text;
@@ -24,9 +24,6 @@ const WRITES_AT_ONCE: usize = 16;
 
 /// So many routes are read in one call. Their names fit into a query, however long they are.
 const ROUTES_AT_ONCE: usize = 40;
-
-/// The most topics that a refusal names.
-const TOPICS_SHOWN: usize = 10;
 
 /// One call.
 enum Change<'d> {
@@ -168,21 +165,15 @@ async fn check_queues(client: &Client, document: &Document) -> Result<(), Failur
                 let (broker, now) = (&queues.broker_name, queues.read_queue_nums);
                 let then = wanted.get(&topic).and_then(|on| on.0.get(broker)?.read_queue_nums);
                 if let Some(then) = then.filter(|then| *then < now) {
-                    shrinking.push(format!("\n  {topic:?} on {broker:?}: {then} instead of {now}"));
+                    shrinking.push(format!("{topic:?} on {broker:?}: {then} instead of {now}"));
                 }
             }
         }
     }
-    let more = match shrinking.len() {
-        0 => return Ok(()),
-        count if count <= TOPICS_SHOWN => String::new(),
-        count => format!("\n  … and {} more", count - TOPICS_SHOWN),
-    };
-    shrinking.truncate(TOPICS_SHOWN);
+    let Some(shrinking) = text::short_list(shrinking) else { return Ok(()) };
     Err(Failure::failed(format!(
         "nothing is imported, because topics would have fewer queues to read, and nobody would read the messages in \
-         the others. Change the file, or add --force:{}{more}",
-        shrinking.concat()
+         the others. Change the file, or add --force:{shrinking}"
     )))
 }
 

@@ -2,9 +2,8 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | this file | `save`, `inspect`, `verify` |
-//! | `file` | reads and downloads backups; writes files whole or not at all |
-//! | `kind` | what a file is that was given to the wrong command |
+//! | this file | the options; `save`, `inspect`, `verify` |
+//! | `file` | reads and downloads backups; writes files whole or not at all; tells what a file is that was given to the wrong command |
 //! | `directory` | reads, prepares and replaces the data of a replica that does not run |
 //! | `restore` | `restore` and `force-new-cluster` |
 //! | `export`, `import` | KV configuration and topics as JSON |
@@ -13,25 +12,164 @@ mod directory;
 mod export;
 mod file;
 mod import;
-mod kind;
 mod restore;
 
+use std::ffi::OsString;
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use clap::builder::{PathBufValueParser, TypedValueParser};
+use clap::{Args, Subcommand};
 use serde::Serialize;
 use signpost_namesrv::backup::{Backup, Header, Origin, Source};
+use signpost_options::parse_duration;
+use uuid::Uuid;
 
 use self::directory::StoppedDirectory;
+pub(crate) use self::file::FileKind;
 use self::file::NewFile;
-pub(crate) use self::kind::FileKind;
-use crate::cli::backup::{BackupAction, BackupArgs, Save};
+use crate::cli::target::{Freshness, Target};
 use crate::failure::{Failure, OK};
 use crate::output::{self, Format};
 use crate::units::utc_time;
 
-pub(crate) async fn run(options: &BackupArgs, format: Format) -> Result<u8, Failure> {
-    match &options.action {
+/// Saves, checks and restores backups; begins anew after the loss of a majority
+#[derive(Debug, Subcommand)]
+pub(crate) enum BackupAction {
+    Save(Save),
+    /// Checks a backup, and shows where it comes from and what it holds
+    Inspect {
+        /// The backup
+        file: PathBuf,
+    },
+    /// Checks every byte of a backup, and that this release can restore it
+    Verify {
+        /// The backup
+        file: PathBuf,
+    },
+    Restore(Restore),
+    ForceNewCluster(ForceNewCluster),
+    Export(Export),
+    Import(Import),
+}
+
+/// Saves all tables, at one log index, to a file
+///
+/// A running cluster gives them to administrators only.
+#[derive(Debug, Args)]
+pub(crate) struct Save {
+    #[command(flatten)]
+    out: OutputFile,
+    /// Read this data directory of a stopped replica instead of asking the cluster
+    #[arg(long, value_name = "DIR")]
+    from_dir: Option<PathBuf>,
+    #[command(flatten)]
+    freshness: Freshness,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+/// Makes a new cluster from a backup
+///
+/// Start all replicas but one with empty data directories, run this on the machine of the last
+/// one, and then start that one, too. The cluster gets a new uuid.
+#[derive(Debug, Args)]
+pub(crate) struct Restore {
+    /// The backup
+    file: PathBuf,
+    #[command(flatten)]
+    first: FirstReplica,
+}
+
+/// Makes a new cluster from the disk of one replica, when those of a majority are lost for good
+///
+/// Stop this replica, start all others with empty data directories, run this, and start this
+/// replica again. Without --confirm it only says what the disk holds and what may be lost.
+#[derive(Debug, Args)]
+pub(crate) struct ForceNewCluster {
+    /// The uuid of the cluster that is given up
+    #[arg(long, value_name = "UUID")]
+    confirm: Option<Uuid>,
+    #[command(flatten)]
+    first: FirstReplica,
+}
+
+/// Writes KV configuration and topics as JSON, to be read, edited and imported
+///
+/// A running cluster gives them to administrators only. The file holds no credentials.
+#[derive(Debug, Args)]
+pub(crate) struct Export {
+    #[command(flatten)]
+    out: OutputFile,
+    /// Read this backup instead of asking the cluster
+    #[arg(long, value_name = "FILE")]
+    from_backup: Option<PathBuf>,
+    #[command(flatten)]
+    freshness: Freshness,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+/// Writes the KV configuration and topics of an export into a running cluster
+///
+/// It adds and overwrites, and deletes nothing. The brokers that the file names must be registered.
+#[derive(Debug, Args)]
+pub(crate) struct Import {
+    /// The export
+    file: PathBuf,
+    /// Also if topics get fewer queues to read than they have: nobody reads the messages in the others
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+/// The file that a command writes.
+#[derive(Debug, Args)]
+pub(crate) struct OutputFile {
+    /// The file to write; only its owner may read it
+    #[arg(value_parser = file_to_write())]
+    file: PathBuf,
+    /// Replace the file if it exists, once the new one is complete
+    #[arg(long)]
+    overwrite: bool,
+}
+
+/// Parses the name of a file to write. Whoever writes `-` expects its content on stdout, and would pipe a message on.
+pub(crate) fn file_to_write() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| match path.as_os_str() == "-" {
+        true => Err("expected the name of a file: this command does not write it to stdout"),
+        false => Ok(path),
+    })
+}
+
+/// The replica from which a new cluster begins.
+#[derive(Debug, Args)]
+pub(crate) struct FirstReplica {
+    /// How long to wait until the other replicas in --peers answer
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration)]
+    wait_for_peers: Duration,
+    /// The options with which `signpost namesrv` starts this replica, such as --config FILE
+    /// --node-id 1 --data-dir DIR; its environment variables count, too
+    #[arg(last = true, value_name = "OPTIONS OF THE REPLICA")]
+    options: Vec<OsString>,
+}
+
+impl BackupAction {
+    /// The name cluster, if it is asked over HTTP.
+    pub(crate) fn target(&self) -> Option<&Target> {
+        match self {
+            BackupAction::Save(Save { from_dir: None, target, .. })
+            | BackupAction::Export(Export { from_backup: None, target, .. })
+            | BackupAction::Import(Import { target, .. }) => Some(target),
+            _ => None,
+        }
+    }
+}
+
+pub(crate) async fn run(action: &BackupAction, format: Format) -> Result<u8, Failure> {
+    match action {
         BackupAction::Save(options) => save(options, format).await?,
         BackupAction::Inspect { file } => {
             let summary = Summary::of(&file::read(file)?)?;
@@ -54,8 +192,9 @@ async fn save(options: &Save, format: Format) -> Result<(), Failure> {
     let backup = match &options.from_dir {
         None => file::download(&options.target, options.freshness, &mut out).await?,
         Some(dir) => {
-            let (backup, replica) = StoppedDirectory::lock(dir)?.read(out.directory())?;
-            backup.encode().try_for_each(|bytes| out.write_all(&bytes))?;
+            let (backup, replica) =
+                StoppedDirectory::lock(dir)?.read(file::parent(&options.out.file))?;
+            backup.encode().try_for_each(|bytes| out.unfinished.write_all(&bytes))?;
             output::complain(restore::log_of(&replica).trim_end());
             out.read_back()?
         }
@@ -97,11 +236,8 @@ impl Summary {
 
     fn line(&self, file: &Path, state: &str) -> String {
         let Origin { cluster, index, .. } = self.header.origin;
-        format!(
-            "{} {state}: cluster {cluster} at index {index}; {}\n",
-            file.display(),
-            self.counts()
-        )
+        let (file, counts) = (file.display(), self.counts());
+        format!("{file} {state}: cluster {cluster} at index {index}; {counts}\n")
     }
 
     fn counts(&self) -> String {

@@ -14,11 +14,11 @@ use signpost_raft::recovery::{NewCluster, PeerProblem, StoppedReplica};
 use tokio::time::{Instant, sleep};
 
 use super::directory::{self, StoppedDirectory};
-use super::file;
-use crate::cli::backup::{FirstReplica, ForceNewCluster, Restore};
-use crate::cli::{Command, namesrv};
+use super::{FirstReplica, ForceNewCluster, Restore, file};
+use crate::cli::Command;
 use crate::failure::{Failure, about};
 use crate::output::{self, Format};
+use crate::serve::namesrv;
 use crate::{settings, units};
 
 /// How often a replica is asked again that does not answer yet.
@@ -122,13 +122,10 @@ impl RestorePlan {
         let wrong = |why| Failure::usage(format!("the options of the replica, after `--`: {why}"));
         let command = ["signpost", "namesrv"].map(OsString::from);
         // Operators copy the whole command of the replica from its unit.
+        let is_ours = |program| Path::new(program).ends_with("signpost");
         let options = match &first.options[..] {
             [name, options @ ..] if name == "namesrv" => options,
-            [program, name, options @ ..]
-                if name == "namesrv" && Path::new(program).ends_with("signpost") =>
-            {
-                options
-            }
+            [program, name, options @ ..] if name == "namesrv" && is_ours(program) => options,
             options => options,
         };
         let settings = settings::read(&[&command[..], options].concat());
@@ -207,11 +204,9 @@ impl Restored {
         let mut lines = vec![format!(
             "the new cluster {cluster} has the tables of {former_cluster} at index {index}, and the voters {voters:?}"
         )];
-        lines.extend(
-            self.former_data
-                .iter()
-                .map(|dir| format!("the former data is kept in {}", dir.display())),
-        );
+        if let Some(dir) = &self.former_data {
+            lines.push(format!("the former data is kept in {}", dir.display()));
+        }
         lines.extend(self.forgotten_changes.iter().map(|topic| {
             format!("some brokers had not confirmed the last change of topic {topic:?}: check it, and repeat it if need be")
         }));

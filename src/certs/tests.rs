@@ -1,12 +1,15 @@
 use std::os::unix::fs::PermissionsExt as _;
 
+use clap::Parser as _;
 use signpost_tls::{TlsFiles, TlsKeys};
 
 use super::*;
-use crate::cli::fixtures::parse;
+use crate::cli::{Cli, Command};
 
 fn certs(line: &str) -> Result<u8, Failure> {
-    run(&parse(line), Format::Json)
+    let cli = Cli::try_parse_from(format!("signpost certs {line}").split(' ')).expect(line);
+    let Command::Certs(action) = cli.command else { panic!("another command") };
+    run(&action, Format::Json)
 }
 
 fn mode(path: &Path) -> u32 {

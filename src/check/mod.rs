@@ -13,13 +13,13 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt;
 use std::os::unix::fs::FileTypeExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::error::ErrorKind;
+use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 
 use crate::cli::Command;
-use crate::cli::config::{ConfigAction, ConfigArgs};
 use crate::failure::{Failure, OK, USAGE};
 use crate::output::{self, Format, Table};
 use crate::serve;
@@ -29,6 +29,51 @@ use crate::settings::{self, OptionValue, Source};
 /// in `deploy/` give them on the command line.
 const BY_UNIT: [(&str, &str); 3] =
     [("node-id", "1"), ("name", "broker"), ("data-dir", "/the/command/line/says")];
+
+/// Looks at configuration files
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConfigAction {
+    Check(ConfigCheck),
+}
+
+/// Says whether services would start with a configuration file, and what they would run with
+///
+/// Reads the file, the environment and further options as the services do, and tells all that is
+/// wrong at once. Then looks at what a start would find out later: the data directory, names of
+/// hosts. Nothing is started, written or connected to. Options that systemd's units give
+/// (--node-id, --name, --data-dir) may be missing.
+///
+/// Exit codes: 0 the file would be accepted, 64 it would not.
+#[derive(Debug, Args)]
+pub(crate) struct ConfigCheck {
+    /// The file [default: that of --config]
+    file: Option<PathBuf>,
+    /// Check it for this service only [default: all that it speaks of]
+    #[arg(long, value_enum, value_name = "SERVICE")]
+    service: Option<Service>,
+    /// Further options of the service, as on its command line: -- --node-id 1
+    #[arg(last = true, value_name = "OPTIONS")]
+    options: Vec<OsString>,
+}
+
+/// What may be configured.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Service {
+    /// A replica of the name service
+    Namesrv,
+    /// A broker
+    Broker,
+}
+
+impl Service {
+    /// The command that runs it.
+    pub(crate) fn command(self) -> &'static str {
+        match self {
+            Self::Namesrv => "namesrv",
+            Self::Broker => "broker",
+        }
+    }
+}
 
 /// What programs get.
 #[derive(Debug, Serialize)]
@@ -56,11 +101,11 @@ struct ServiceVerdict {
 }
 
 pub(crate) async fn run(
-    options: &ConfigArgs,
+    action: &ConfigAction,
     config: Option<&Path>,
     format: Format,
 ) -> Result<u8, Failure> {
-    let ConfigAction::Check(check) = &options.action;
+    let ConfigAction::Check(check) = action;
     let file = check.file.as_deref().or(config);
     let file = file.ok_or_else(|| Failure::usage("name the file: signpost config check FILE"))?;
     if std::fs::metadata(file).is_ok_and(|found| found.file_type().is_fifo()) {
@@ -90,7 +135,7 @@ pub(crate) async fn run(
 /// is found.
 async fn judge(service: &'static str, mut args: Vec<OsString>) -> ServiceVerdict {
     let (mut problems, mut left_open) = (Vec::new(), Vec::new());
-    let (mut refused, mut options) = (BTreeSet::new(), Vec::new());
+    let (mut refused, mut options) = (BTreeSet::new(), None);
     let accepted = loop {
         match settings::read_without(&args, &refused) {
             Ok(mut settings) => {
@@ -103,9 +148,7 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> ServiceVerdict
                     settings.values.iter().find(is_it).is_some_and(|v| v.from == Source::File);
                 let more = set && refused.insert(option.to_owned());
                 problems.push(problem);
-                if options.is_empty() {
-                    options = settings.values;
-                }
+                options.get_or_insert(settings.values);
                 if !more {
                     break None;
                 }
@@ -134,10 +177,9 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> ServiceVerdict
         let found = surroundings::of(&settings.cli.command, &left_open).await;
         problems.extend(found.problems);
         warnings = found.warnings;
-        if options.is_empty() {
-            options = settings.values;
-        }
+        options.get_or_insert(settings.values);
     }
+    let mut options = options.unwrap_or_default();
     options.retain(|value| !left_open.contains(&value.option));
     ServiceVerdict { service, ok: problems.is_empty(), problems, warnings, left_open, options }
 }

@@ -9,7 +9,8 @@ use rustix::fs::{Access, access};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-use crate::cli::{Command, broker, namesrv};
+use crate::cli::Command;
+use crate::serve::{broker, namesrv};
 use crate::units::{exact_duration, host_of, is_every_address, is_loopback, port_of};
 
 /// How long a name may take to be resolved.
@@ -90,11 +91,10 @@ async fn of_replica(options: &namesrv::NamesrvArgs, left_open: &[String], found:
             exact_duration(options.timings.scan_interval)
         ));
     }
-    let peers = options.peers.iter().map(|peer| ("peers", &*peer.address));
-    let http = options.http_advertise.iter().map(|address| ("http-advertise", &**address));
-    let remoting =
-        options.remoting_advertise.iter().map(|address| ("remoting-advertise", &**address));
-    unresolved(peers.chain(http).chain(remoting), found).await;
+    let mut named: Vec<_> = options.peers.iter().map(|peer| ("peers", &*peer.address)).collect();
+    named.extend(options.http_advertise.as_deref().map(|at| ("http-advertise", at)));
+    named.extend(options.remoting_advertise.as_deref().map(|at| ("remoting-advertise", at)));
+    unresolved(named.into_iter(), found).await;
 }
 
 async fn of_broker(options: &broker::BrokerArgs, found: &mut Findings) {
@@ -141,7 +141,6 @@ async fn unresolved<'a>(addresses: impl Iterator<Item = (&'a str, &'a str)>, fou
 fn unwritable(dir: &Path) -> Option<String> {
     // `.` when a relative path has no more ancestors.
     let existing = dir.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("."));
-    let existing = if existing.as_os_str().is_empty() { Path::new(".") } else { existing };
     if !existing.is_dir() {
         return Some(format!("{} is no directory", existing.display()));
     }

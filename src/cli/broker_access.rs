@@ -11,7 +11,6 @@ use super::tls::TlsOptions;
 use crate::failure::Failure;
 use crate::key_file;
 
-/// Options for that.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct BrokerAccess {
     /// How brokers are reached [default: verified if --tls-dir or --tls-ca is given, else plain]
@@ -50,10 +49,8 @@ impl BrokerAccess {
                 ));
             }
         };
-        let keys = match keys {
-            Some(keys) => keys,
-            None => TlsKeys::load(TlsFiles::default()).map_err(Failure::usage)?,
-        };
+        let keys = keys.map_or_else(|| TlsKeys::load(TlsFiles::default()), Ok);
+        let keys = keys.map_err(Failure::usage)?;
         Ok(ClientOptions::default().with_tls(TlsClient::new(keys, check), DialTls::Always))
     }
 

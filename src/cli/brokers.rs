@@ -21,16 +21,16 @@ pub(crate) async fn run(options: &BrokersArgs, format: Format) -> Result<u8, Fai
     let freshness = options.freshness;
     let answer = options.target.client()?.brokers(freshness.mode()).await;
     let list = freshness.value_of(answer)?;
-    output::answer(format, &list, || table(&list).to_string())?;
+    output::answer(format, &list, || table(&list))?;
     Ok(OK)
 }
 
-fn table(list: &BrokerList) -> Table {
+fn table(list: &BrokerList) -> String {
     let headers = ["CLUSTER", "BROKER", "ID", "ADDRESS", "EPOCH", "TTL_MS", "TOPICS"];
     let mut table = Table::new(headers);
     for BrokerEntry { cluster, name, id, address, epoch, lease_ttl_ms, topics, .. } in &list.brokers
     {
         table.row([cluster, name, id, address, epoch, lease_ttl_ms, &cell(*topics)]);
     }
-    table
+    table.to_string()
 }

@@ -80,7 +80,7 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
         ClusterAction::Status => return status(target, format).await,
         ClusterAction::Members => {
             let members = target.client()?.cluster_status().await?.value.members;
-            output::answer(format, &members, || member_table(&members).to_string())?;
+            output::answer(format, &members, || member_table(&members))?;
         }
         ClusterAction::Add { id, peer } => {
             let client = target.admin_client()?;
@@ -150,10 +150,10 @@ async fn is_member(client: &Client, id: u64) -> Result<bool, Failure> {
     Ok(members.iter().any(|member| member.id == id))
 }
 
-fn member_table(members: &[Member]) -> Table {
+fn member_table(members: &[Member]) -> String {
     let mut table = Table::new(["ID", "ROLE", "PEER", "HTTP", "REMOTING", "DISK"]);
     for Member { id, role, peer, http, remoting, disk_id } in members {
         table.row([id, role, peer, http, remoting, disk_id]);
     }
-    table
+    table.to_string()
 }

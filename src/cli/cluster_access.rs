@@ -18,7 +18,6 @@ const TOKEN_BYTES_MAX: u64 = 4096;
 /// How often a service looks whether it has another token.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Options for that.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ClusterAccess {
     #[command(flatten)]
@@ -32,8 +31,8 @@ pub(crate) struct ClusterAccess {
 impl ClusterAccess {
     /// The options that were given, as words of a command line.
     pub(crate) fn words(&self) -> impl Iterator<Item = String> {
-        let files = self.tls.options().into_iter().chain([("--token-file", &self.token_file)]);
-        files.filter_map(|(name, file)| Some(format!("{name} {}", file.as_ref()?.display())))
+        let files = self.tls.options().into_iter().chain([("token-file", &self.token_file)]);
+        files.filter_map(|(name, file)| Some(format!("--{name} {}", file.as_ref()?.display())))
     }
 
     /// Whether a caller has a token or a certificate.

@@ -45,7 +45,7 @@ pub(crate) async fn run(options: &ConsumersArgs, format: Format) -> Result<u8, F
     let all = json!({ "groups": groups.iter().map(to_json).collect::<Value>() });
     output::answer(format, &all, || match options.only {
         Some(_) => groups.iter().map(details).collect(),
-        None => overview(&groups).to_string(),
+        None => overview(&groups),
     })?;
     Ok(if errors.is_empty() { OK } else { FAILED })
 }
@@ -66,7 +66,7 @@ fn to_json(group: &GroupStatus) -> Value {
     })
 }
 
-fn overview(groups: &[GroupStatus]) -> Table {
+fn overview(groups: &[GroupStatus]) -> String {
     let mut table = Table::new(["GROUP", "MEMBERS", "LAG", "TOPICS"]);
     for group in groups {
         let topics = group.queues.iter().map(|one| one.queue.topic.as_str());
@@ -74,7 +74,7 @@ fn overview(groups: &[GroupStatus]) -> Table {
         let topics = shown(&Vec::from_iter(topics).join(","));
         table.row([&shown(&group.group), &group.members.len(), &group.lag(), &topics]);
     }
-    table
+    table.to_string()
 }
 
 fn details(group: &GroupStatus) -> String {

@@ -67,7 +67,7 @@ pub(crate) async fn run(options: &DrainArgs, format: Format) -> Result<u8, Failu
         (None, None, None, false) => {
             let list = client.drains(options.freshness.mode()).await;
             let list = options.freshness.value_of(list)?;
-            output::answer(format, &list, || table(&list).to_string())?;
+            output::answer(format, &list, || table(&list))?;
         }
         (Some(broker), None, None, true) => {
             let ended = client.end_drain(broker).await?.value;
@@ -102,14 +102,14 @@ pub(crate) async fn run(options: &DrainArgs, format: Format) -> Result<u8, Failu
     Ok(OK)
 }
 
-fn table(list: &DrainList) -> Table {
+fn table(list: &DrainList) -> String {
     let mut table = Table::new(["BROKER", "LEFT", "INDEX", "BY", "REASON"]);
     for drain in &list.drains {
         let seconds = drain.left_ms.div_ceil(1_000);
         let left = format!("{}:{:02}:{:02}", seconds / 3_600, seconds / 60 % 60, seconds % 60);
         table.row([&drain.broker, &left, &drain.index, &author(&drain.by), &drain.reason]);
     }
-    table
+    table.to_string()
 }
 
 #[cfg(test)]

@@ -135,10 +135,10 @@ fn role(group: &GroupEntry, member: &GroupMember) -> String {
     format!("{role}{preferred}")
 }
 
-fn elections(group: &GroupEntry) -> Table {
+fn elections(group: &GroupEntry) -> String {
     let mut table = Table::new(["MASTER EPOCH", "MASTER", "INDEX", "CAUSE"]);
     for election in &group.elections {
         table.row([&election.master_epoch, &election.master, &election.index, &election.cause]);
     }
-    table
+    table.to_string()
 }

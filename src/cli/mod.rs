@@ -1,4 +1,4 @@
-//! The command line: what can be asked for, one file for each command. The short commands are here whole.
+//! The command line: the list of commands, and the short ones whole. The others have their options beside their code.
 //!
 //! Options that several commands share:
 //!
@@ -8,7 +8,6 @@
 //! | `cluster_access` | whom a command trusts there, and how it shows who it is |
 //! | `broker_access` | the same for brokers |
 //! | `tls` | where certificates and keys are, and what a port serves |
-//! | `service` | how the process of a replica or broker is found and ended |
 //!
 //! `replica_security` has those of `namesrv` for its ports and keys.
 
@@ -18,22 +17,16 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::logging::{LogFormat, parse_filter};
 use crate::output::Format;
+use crate::serve::{broker, namesrv};
+use crate::{access, backup, certs, check, consume, demo, dev, migrate, produce};
 
-pub(crate) mod access;
-pub(crate) mod backup;
-pub(crate) mod broker;
 pub(crate) mod broker_access;
 pub(crate) mod brokers;
-pub(crate) mod certs;
 pub(crate) mod chaos;
 pub(crate) mod cluster;
 pub(crate) mod cluster_access;
 pub(crate) mod completions;
-pub(crate) mod config;
-pub(crate) mod consume;
 pub(crate) mod consumers;
-pub(crate) mod demo;
-pub(crate) mod dev;
 pub(crate) mod drain;
 pub(crate) mod explain;
 #[cfg(test)]
@@ -42,12 +35,8 @@ pub(crate) mod groups;
 pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod man;
-pub(crate) mod migrate;
-pub(crate) mod namesrv;
-pub(crate) mod produce;
 pub(crate) mod replica_security;
 pub(crate) mod route;
-pub(crate) mod service;
 pub(crate) mod target;
 pub(crate) mod tls;
 pub(crate) mod topic;
@@ -107,13 +96,16 @@ pub(crate) enum Command {
     /// Asks every replica how it stands, as `cluster status` does
     Status(target::Target),
     Access(Box<access::AccessArgs>),
-    Certs(certs::CertsArgs),
-    Backup(backup::BackupArgs),
+    #[command(subcommand)]
+    Certs(certs::CertsAction),
+    #[command(subcommand)]
+    Backup(backup::BackupAction),
     Health(health::HealthArgs),
     Completions(completions::CompletionsArgs),
     Man(man::ManArgs),
     Migrate(migrate::MigrateArgs),
-    Config(config::ConfigArgs),
+    #[command(subcommand)]
+    Config(check::ConfigAction),
 }
 
 impl Command {
@@ -152,14 +144,6 @@ impl Command {
             Command::Access(options) => Some(&options.target),
             Command::Backup(options) => options.target(),
             Command::Migrate(options) => Some(&options.target),
-            _ => None,
-        }
-    }
-
-    /// How many threads shall serve; None: one for each core.
-    pub(crate) fn worker_threads(&self) -> Option<usize> {
-        match self {
-            Command::Namesrv(options) => options.worker_threads.map(usize::from),
             _ => None,
         }
     }

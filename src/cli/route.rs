@@ -1,10 +1,8 @@
 //! `signpost route`: where a topic's messages go, as a replica answers it.
 
-use std::fmt::Write as _;
-
 use clap::Args;
 use serde::Serialize;
-use signpost_client::types::Route;
+use signpost_client::types::{BrokerData, Route};
 use signpost_client::{Answer, Client, Consistency, WatchOptions};
 
 use super::target::{Freshness, Target, Topic, other_topic};
@@ -67,44 +65,30 @@ impl<'a> ShownRoute<'a> {
     }
 
     fn for_people(&self) -> String {
-        let mut text = format!("{} at index {}", self.topic, self.index);
-        let mut add = |what: &str, value: Option<String>| {
-            if let Some(value) = value {
-                let _ = write!(text, ", {what}{value}");
-            }
-        };
-        add("last changed at ", self.modified.map(|index| index.to_string()));
-        add("from replica ", self.node.map(|node| node.to_string()));
-        add("", self.consistency.map(str::to_owned));
-        if self.consistency == Some("local") {
-            add("sure of a quorum ", self.quorum_age_ms.map(|age| format!("{age} ms ago")));
-        }
-        text.push('\n');
-        match self.route {
-            Some(route) => text.push_str(&queues(route).to_string()),
-            None => text.push_str("there is no such topic\n"),
-        }
-        text
+        let quorum_age_ms = self.quorum_age_ms.filter(|_| self.consistency == Some("local"));
+        let details = [
+            self.modified.map(|index| format!(", last changed at {index}")),
+            self.node.map(|node| format!(", from replica {node}")),
+            self.consistency.map(|consistency| format!(", {consistency}")),
+            quorum_age_ms.map(|age| format!(", sure of a quorum {age} ms ago")),
+        ];
+        let details: String = details.into_iter().flatten().collect();
+        let queues = self.route.map_or("there is no such topic\n".to_owned(), queues);
+        format!("{} at index {}{details}\n{queues}", self.topic, self.index)
     }
 }
 
 /// One line for each broker's queues; a broker without queues of the topic has a line, too.
-fn queues(route: &Route) -> Table {
+fn queues(route: &Route) -> String {
     let mut table = Table::new(["BROKER", "CLUSTER", "MASTER", "READ", "WRITE", "PERM"]);
     for broker in &route.broker_datas {
         let queues = route.queue_datas.iter().find(|q| q.broker_name == broker.broker_name);
         let (read, write) = (queues.map(|q| q.read_queue_nums), queues.map(|q| q.write_queue_nums));
         let (master, perm) = (cell(broker.master()), cell(queues.map(|q| permission(q.perm))));
-        table.row([
-            &broker.broker_name,
-            &broker.cluster,
-            &master,
-            &cell(read),
-            &cell(write),
-            &perm,
-        ]);
+        let BrokerData { broker_name, cluster, .. } = broker;
+        table.row([broker_name, cluster, &master, &cell(read), &cell(write), &perm]);
     }
-    table
+    table.to_string()
 }
 
 /// `RW`, `R-`, `-W`, `--`: RocketMQ's bits 4 (read) and 2 (write).
@@ -153,27 +137,24 @@ async fn watch(client: &Client, topic: &str, format: Format) -> Result<u8, Failu
             output::answer(format, &shown, || shown.for_people() + "\n")?;
             last = Some(route.clone());
         }
-        tokio::select! {
-            () = stop.cancelled() => return Ok(OK),
-            changed = changes.changed() => {
-                changed.map_err(|_| Failure::failed("the watch has ended"))?;
-            }
-        }
+        let Some(changed) = stop.run_until_cancelled(changes.changed()).await else {
+            return Ok(OK);
+        };
+        changed.map_err(|_| Failure::failed("the watch has ended"))?;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
-    use signpost_client::types::{BrokerData, QueueData};
+    use signpost_client::types::QueueData;
 
     use super::*;
 
     #[test]
     fn people_see_each_broker_with_its_queues() {
         let broker = |name: &str| BrokerData {
-            broker_addrs: BTreeMap::from([(0, format!("{name}:10911"))]),
+            broker_addrs: [(0, format!("{name}:10911"))].into(),
             broker_name: name.to_owned(),
             cluster: "C".to_owned(),
             ..BrokerData::default()

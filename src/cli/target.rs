@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
-use signpost_client::{
-    Answer, CallError, CallResult, Client, Options as ClientOptions, ReadMode, Secret,
-};
+use signpost_client::{Answer, CallError, CallResult, Client, Options as ClientOptions, ReadMode};
 use signpost_options::parse_duration;
 
 use super::cluster_access::{ClusterAccess, dialer};
@@ -135,7 +133,11 @@ impl Target {
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         let options = ClientOptions { call_timeout: self.timeout, ..ClientOptions::default() };
         let client = self.access.client(&self.replicas(), options)?;
-        client.set_token(self.token());
+        // Most commands need no token. A variable that names a file of administrators must not keep others from them.
+        match self.access.token() {
+            Ok(token) => client.set_token(token),
+            Err(why) => tracing::warn!("{why}: going on without a token"),
+        }
         Ok(client)
     }
 
@@ -156,16 +158,7 @@ impl Target {
         let keys = self.access.tls.load().map_err(Failure::usage)?;
         let dialer = dialer(keys, &self.replicas()).map_err(Failure::usage)?;
         // The client warns of a token that cannot be read.
-        Ok(Prober::new(dialer, self.access.token().unwrap_or_default()))
-    }
-
-    /// The token, if it can be read. Most commands need none: a variable that names a file of administrators must not
-    /// keep others from them.
-    fn token(&self) -> Option<Secret> {
-        self.access.token().unwrap_or_else(|why| {
-            tracing::warn!("{why}: going on without a token");
-            None
-        })
+        Ok(Prober { dialer, token: self.access.token().unwrap_or_default(), timeout: self.timeout })
     }
 
     /// Says which of the replicas that were asked has been given by its port of RocketMQ's protocol.

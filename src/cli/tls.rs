@@ -37,12 +37,8 @@ pub(crate) enum PortProtocol {
 impl TlsOptions {
     /// The options with their files.
     pub(crate) fn options(&self) -> [(&'static str, &Option<PathBuf>); 4] {
-        [
-            ("--tls-dir", &self.tls_dir),
-            ("--tls-ca", &self.tls_ca),
-            ("--tls-cert", &self.tls_cert),
-            ("--tls-key", &self.tls_key),
-        ]
+        let Self { tls_dir, tls_ca, tls_cert, tls_key } = self;
+        [("tls-dir", tls_dir), ("tls-ca", tls_ca), ("tls-cert", tls_cert), ("tls-key", tls_key)]
     }
 
     /// Whether any file is named.
@@ -62,11 +58,8 @@ impl TlsOptions {
     /// Reads the files. `None` means that none is named.
     /// An error begins with the name of the option.
     pub(crate) fn load(&self) -> Result<Option<TlsKeys>, String> {
-        if !self.is_given() {
-            return Ok(None);
-        }
-        let keys = TlsKeys::load(self.files());
-        keys.map(Some).map_err(|error| format!("{}: {error}", self.option_of(&error)))
+        let keys = self.is_given().then(|| TlsKeys::load(self.files()));
+        keys.transpose().map_err(|error| format!("{}: {error}", self.option_of(&error)))
     }
 
     fn files(&self) -> TlsFiles {
@@ -84,13 +77,8 @@ impl TlsOptions {
             TlsError::File { path, .. } | TlsError::Content { path, .. } => path,
             TlsError::Half | TlsError::Rustls(_) => return "tls-cert",
         };
-        let is_it = |named: &Option<PathBuf>| named.as_ref() == Some(file);
-        match (is_it(&self.tls_ca), is_it(&self.tls_cert), is_it(&self.tls_key)) {
-            (true, ..) => "tls-ca",
-            (_, true, _) => "tls-cert",
-            (_, _, true) => "tls-key",
-            _ => "tls-dir",
-        }
+        let naming = self.options().into_iter().find(|(_, named)| named.as_ref() == Some(file));
+        naming.map_or("tls-dir", |(option, _)| option)
     }
 }
 

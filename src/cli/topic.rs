@@ -142,15 +142,13 @@ async fn run_create(client: &Client, create: &Create, format: Format) -> Result<
 
 /// How many queues producers will write on one of these brokers, at most.
 fn written_queues(route: Option<&Route>, brokers: &[String], named: Option<u32>) -> u32 {
-    if let Some(named) = named {
-        return named;
-    }
     let present = |broker: &String| {
         let mut queues = route.into_iter().flat_map(|route| &route.queue_datas);
         queues.find(|queues| queues.broker_name == *broker).map(|queues| queues.write_queue_nums)
     };
     let new = TopicConfig::default().write_queue_nums;
-    brokers.iter().map(|broker| present(broker).unwrap_or(new)).max().unwrap_or(new)
+    let most = brokers.iter().map(|broker| present(broker).unwrap_or(new)).max();
+    named.or(most).unwrap_or(new)
 }
 
 /// A line for each broker that does not have the change yet.

@@ -11,7 +11,7 @@ use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
 
 use super::shown::ShownMessage;
-use crate::cli::consume::{ConsumeArgs, From};
+use super::{ConsumeArgs, StartAt};
 use crate::failure::{Failure, OK};
 use crate::output::{self, Format};
 
@@ -28,8 +28,8 @@ pub(super) async fn run(
 ) -> Result<u8, Failure> {
     let start = match (options.stored_within, options.from) {
         (Some(age), _) => StartFrom::Time(SystemTime::now().checked_sub(age).unwrap_or(UNIX_EPOCH)),
-        (None, From::Earliest) => StartFrom::First,
-        (None, From::Latest) => StartFrom::Last,
+        (None, StartAt::Earliest) => StartFrom::First,
+        (None, StartAt::Latest) => StartFrom::Last,
     };
     let tags = options.tag.as_deref().unwrap_or("*");
     let member = member(mq, group, options.topic.name());

@@ -7,8 +7,6 @@
 //! | [`group`] | reads as a member of a consumer group |
 //! | [`shown`] | a message as it is shown (pure) |
 
-#[cfg(test)]
-mod fake;
 mod follow;
 mod group;
 mod queue;
@@ -17,8 +15,11 @@ mod shown;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::{Args, ValueEnum};
+use futures_util::FutureExt as _;
 use signpost_client::types::Route;
 use signpost_client::{CallResult, Client as Names, ReadMode};
+use signpost_options::parse_duration;
 use signpost_remoting::Client;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -26,8 +27,8 @@ use tokio::time::Instant;
 
 use self::follow::Follower;
 use self::queue::{QueueReader, readable};
-use crate::cli::consume::ConsumeArgs;
-use crate::cli::target::{Freshness, other_topic};
+use crate::cli::broker_access::BrokerAccess;
+use crate::cli::target::{Freshness, Target, Topic, other_topic};
 use crate::failure::{Failure, OK};
 use crate::output::{self, Format};
 use crate::stop;
@@ -37,6 +38,64 @@ const READ_AHEAD: usize = 64;
 /// How long a name cluster may take over a linearizable read before a local one has to do: longer than an
 /// election.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Shows the messages of a topic; without --group it changes nothing
+///
+/// Reads each queue in its order; messages of different queues come as they arrive. Shows when each
+/// was stored (UTC), broker and queue, its offset there, its properties and its body. Ends when all
+/// that was there at the start has been shown, unless --follow is given.
+///
+/// Without a quorum of the name cluster it reads by the route that a replica knows, and says so,
+/// unless --consistency is given.
+///
+/// With --group it joins a consumer group, reads its share of the queues from the group's progress
+/// on, and moves that progress past each message that it has written. Messages with other tags than
+/// --tag are passed too, so give the topic and tags that the group's other members have.
+///
+/// Exit codes: 0 shown, 1 there is no such topic or a broker could not be read, 64 wrong options.
+#[derive(Debug, Args)]
+pub(crate) struct ConsumeArgs {
+    #[command(flatten)]
+    pub(crate) target: Target,
+    #[command(flatten)]
+    topic: Topic,
+    #[command(flatten)]
+    brokers: BrokerAccess,
+    #[command(flatten)]
+    freshness: Freshness,
+    /// Where to begin in each queue; with --group, in those where the group has no progress
+    #[arg(long, value_enum, value_name = "WHERE", default_value = "earliest")]
+    from: StartAt,
+    /// Only messages with this tag, or one of them: A || B
+    #[arg(long, value_name = "TAGS")]
+    tag: Option<String>,
+    /// End after so many messages
+    #[arg(long, value_name = "N")]
+    count: Option<u64>,
+    /// Go on with what arrives, until Ctrl-C or --count: also over restarts of brokers and replicas,
+    /// and with queues that are added
+    #[arg(long)]
+    follow: bool,
+    /// Read as a member of this consumer group, and store its progress. Only on the command line:
+    /// SIGNPOST_GROUP and `group` in a file name the group of `produce`
+    #[arg(long = "group", value_name = "NAME")]
+    consumer_group: Option<String>,
+    /// With --group: lock each queue at its broker, as the group's ordered consumers do
+    #[arg(long)]
+    ordered: bool,
+    /// With --group, instead of --from: begin with the messages that were stored this long ago
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    stored_within: Option<Duration>,
+}
+
+/// Where to begin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum StartAt {
+    /// With the oldest message that the broker still has
+    Earliest,
+    /// With the next one to arrive: needs --follow to show anything
+    Latest,
+}
 
 pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Failure> {
     if options.consumer_group.is_none() && (options.ordered || options.stored_within.is_some()) {
@@ -67,11 +126,7 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
     // The readers' clones of `messages` are the only ones: the channel ends with the last reader.
     if options.follow {
         let follower = Follower::new(reader, messages);
-        let following = follower.run(client, topic.to_owned(), queues);
-        reading.spawn(async move {
-            following.await;
-            Ok(())
-        });
+        reading.spawn(follower.run(client, topic.to_owned(), queues).map(Ok));
     } else {
         let reader = Arc::new(reader);
         for queue in queues {
@@ -116,3 +171,6 @@ async fn route(names: &Names, topic: &str, freshness: Freshness) -> CallResult<O
     ));
     Ok(answer)
 }
+
+#[cfg(test)]
+mod tests;

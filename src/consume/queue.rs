@@ -1,5 +1,6 @@
 //! Reads one queue of a broker.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use signpost_client::types::Route;
@@ -9,8 +10,8 @@ use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::{Client, ExtFields, RemotingCommand, request, response};
 use tokio::sync::mpsc;
 
+use super::StartAt;
 use super::shown::ShownMessage;
-use crate::cli::consume::From;
 use crate::failure::Failure;
 
 /// The group that RocketMQ's own tools read with: brokers know it and keep nothing for it.
@@ -34,6 +35,21 @@ pub(super) struct Queue {
     pub(super) id: u32,
 }
 
+impl Queue {
+    fn failed(&self, why: impl Display) -> Failure {
+        let Self { id, broker, address, .. } = self;
+        Failure::failed(format!("queue {id} of broker {broker} at {address}: {why}"))
+    }
+
+    fn refused(&self, answer: RemotingCommand) -> Failure {
+        self.failed(format!("answered {} {}", answer.code, answer.remark.unwrap_or_default()))
+    }
+
+    fn unreadable(&self, problem: impl Display) -> Failure {
+        self.failed(format!("an answer that cannot be read: {problem}"))
+    }
+}
+
 /// The readable queues of brokers that have a master.
 pub(super) fn readable(topic: &str, route: &Route) -> Vec<Queue> {
     let mut queues = Vec::new();
@@ -51,9 +67,18 @@ pub(super) fn readable(topic: &str, route: &Route) -> Vec<Queue> {
     queues
 }
 
+/// A place in a queue.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Place {
+    First,
+    End,
+    /// The first message that was stored at this time, in ms since 1970, or later.
+    Time(i64),
+}
+
 pub(super) struct QueueReader {
     pub(super) brokers: Client,
-    pub(super) from: From,
+    pub(super) from: StartAt,
     pub(super) tags: Option<String>,
 }
 
@@ -72,10 +97,10 @@ impl QueueReader {
         queue: Queue,
         messages: mpsc::Sender<ShownMessage>,
     ) -> Result<(), Failure> {
-        let end = self.end(&queue).await?;
+        let end = self.offset(&queue, Place::End).await?;
         let mut offset = match self.from {
-            From::Earliest => self.start(&queue).await?,
-            From::Latest => end,
+            StartAt::Earliest => self.offset(&queue, Place::First).await?,
+            StartAt::Latest => end,
         };
         while offset < end {
             let Pulled { found, next } = self.pull(&queue, offset, Duration::ZERO).await?;
@@ -83,32 +108,14 @@ impl QueueReader {
                 return Ok(());
             }
             for message in found.iter().filter(|message| self.is_wanted(message)) {
-                if message.queue_offset >= end {
-                    return Ok(());
-                }
                 let shown = ShownMessage::of(message, &queue.broker);
-                if messages.send(shown).await.is_err() {
+                if message.queue_offset >= end || messages.send(shown).await.is_err() {
                     return Ok(());
                 }
             }
             offset = next;
         }
         Ok(())
-    }
-
-    /// The oldest offset that the broker still has.
-    pub(super) async fn start(&self, queue: &Queue) -> Result<i64, Failure> {
-        self.offset(queue, request::GET_MIN_OFFSET, None).await
-    }
-
-    /// The offset of the next message to arrive.
-    pub(super) async fn end(&self, queue: &Queue) -> Result<i64, Failure> {
-        self.offset(queue, request::GET_MAX_OFFSET, None).await
-    }
-
-    /// An offset at or before the first message that was stored at this time or later.
-    pub(super) async fn at_time(&self, queue: &Queue, time_ms: i64) -> Result<i64, Failure> {
-        self.offset(queue, request::SEARCH_OFFSET_BY_TIMESTAMP, Some(time_ms)).await
     }
 
     /// Brokers filter by the tags' hashes: others with the same hash are left out here.
@@ -129,7 +136,7 @@ impl QueueReader {
         let header = PullHeader {
             consumer_group: GROUP.to_owned(),
             topic: queue.topic.clone(),
-            queue_id: wire_id(queue),
+            queue_id: queue.id.cast_signed(),
             queue_offset: offset,
             max_msg_nums: MAX_MESSAGES,
             sys_flag: sys_flag::SUBSCRIPTION | suspend,
@@ -140,65 +147,37 @@ impl QueueReader {
             ..PullHeader::default()
         };
         let command = RemotingCommand::request(request::PULL_MESSAGE).with_ext(header.to_ext());
-        let answer = self.ask(queue, command).await?;
+        let answer = self.brokers.invoke(&queue.address, command, TIMEOUT).await;
+        let answer = answer.map_err(|error| queue.failed(error.cause()))?;
         let found = match answer.code {
             response::SUCCESS => {
-                StoredMessage::decode_all(answer.body).map_err(|error| unreadable(queue, &error))?
+                StoredMessage::decode_all(answer.body).map_err(|error| queue.unreadable(error))?
             }
             response::PULL_NOT_FOUND
             | response::PULL_RETRY_IMMEDIATELY
             | response::PULL_OFFSET_MOVED => Vec::new(),
-            _ => return Err(refused(queue, &answer)),
+            _ => return Err(queue.refused(answer)),
         };
-        let place =
-            PullResponse::from_ext(&answer.ext).map_err(|error| unreadable(queue, &error))?;
+        let place = PullResponse::from_ext(&answer.ext).map_err(|error| queue.unreadable(error))?;
         Ok(Pulled { found, next: place.next_begin_offset })
     }
 
-    /// The answer of 29, 30 or 31.
-    async fn offset(&self, queue: &Queue, code: i32, time_ms: Option<i64>) -> Result<i64, Failure> {
-        let mut ext = ExtFields::new()
-            .with("topic", &queue.topic)
-            .with("queueId", queue.id)
-            .with("bname", &queue.broker);
-        if let Some(time_ms) = time_ms {
-            ext = ext.with("timestamp", time_ms);
-        }
-        let answer = self.ask(queue, RemotingCommand::request(code).with_ext(ext)).await?;
+    /// The offset of a place in the queue. For a time it may be that of the message before.
+    pub(super) async fn offset(&self, queue: &Queue, place: Place) -> Result<i64, Failure> {
+        let Queue { topic, broker, address, id } = queue;
+        let ext = ExtFields::new().with("topic", topic).with("queueId", id).with("bname", broker);
+        let (code, ext) = match place {
+            Place::First => (request::GET_MIN_OFFSET, ext),
+            Place::End => (request::GET_MAX_OFFSET, ext),
+            Place::Time(ms) => (request::SEARCH_OFFSET_BY_TIMESTAMP, ext.with("timestamp", ms)),
+        };
+        let command = RemotingCommand::request(code).with_ext(ext);
+        let answer = self.brokers.invoke(address, command, TIMEOUT).await;
+        let answer = answer.map_err(|error| queue.failed(error.cause()))?;
         if answer.code != response::SUCCESS {
-            return Err(refused(queue, &answer));
+            return Err(queue.refused(answer));
         }
         let offset = answer.ext.get("offset").and_then(|text| text.parse().ok());
-        offset.ok_or_else(|| unreadable(queue, &"no offset in it"))
-    }
-
-    async fn ask(
-        &self,
-        queue: &Queue,
-        command: RemotingCommand,
-    ) -> Result<RemotingCommand, Failure> {
-        let answer = self.brokers.invoke(&queue.address, command, TIMEOUT).await;
-        // Reading changes nothing: whether it was done says nothing to anybody.
-        answer.map_err(|error| Failure::failed(format!("{}: {}", place(queue), error.cause())))
+        offset.ok_or_else(|| queue.unreadable("no offset in it"))
     }
 }
-
-fn wire_id(queue: &Queue) -> i32 {
-    i32::try_from(queue.id).unwrap_or(i32::MAX)
-}
-
-fn place(queue: &Queue) -> String {
-    format!("queue {} of broker {} at {}", queue.id, queue.broker, queue.address)
-}
-
-fn refused(queue: &Queue, answer: &RemotingCommand) -> Failure {
-    let remark = answer.remark.as_deref().unwrap_or_default();
-    Failure::failed(format!("{}: answered {} {remark}", place(queue), answer.code))
-}
-
-fn unreadable(queue: &Queue, problem: &dyn std::fmt::Display) -> Failure {
-    Failure::failed(format!("{}: an answer that cannot be read: {problem}", place(queue)))
-}
-
-#[cfg(test)]
-mod tests;

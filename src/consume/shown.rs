@@ -7,7 +7,7 @@ use serde::Serialize;
 use signpost_producer::decompress;
 use signpost_remoting::message::{StoredMessage, properties};
 
-use crate::text::hex;
+use crate::text::{escaped, hex};
 use crate::units::utc_time;
 
 /// No body inflates to more here; brokers take up to 4 MiB unless told otherwise.
@@ -76,15 +76,7 @@ impl ShownMessage {
             let _ = write!(line, "  ({problem})");
         }
         let _ = write!(line, "  {body}");
-        let mut shown = String::with_capacity(line.len() + 1);
-        for letter in line.chars() {
-            match letter.is_control() {
-                true => shown.extend(letter.escape_default()),
-                false => shown.push(letter),
-            }
-        }
-        shown.push('\n');
-        shown
+        escaped(&line, char::is_control) + "\n"
     }
 }
 
@@ -93,7 +85,7 @@ mod tests {
     use super::*;
 
     fn message(sys_flag: i32, body: &'static [u8]) -> StoredMessage {
-        StoredMessage { sys_flag, ..super::super::fake::message(7, "A", body) }
+        StoredMessage { sys_flag, ..super::super::tests::message(7, "A", body) }
     }
 
     #[test]

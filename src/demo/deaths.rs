@@ -1,20 +1,23 @@
-//! The acts in which something dies: the leader, and a broker.
+//! The acts in which something dies: the leader, a broker, and the master of a pair.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_chaos::history::Operation;
+use signpost_chaos::stored;
 use signpost_client::RouteTable;
-use signpost_client::types::Route;
-use signpost_local::http;
-use signpost_producer::Producer;
+use signpost_client::types::{ClusterStatus, Route};
+use signpost_local::http::{self, Answer};
+use signpost_producer::{Producer, ProducerConfig};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::story::{Story, TOPIC};
-use super::traffic::{Counts, Traffic, lost_writes};
+use super::story::{Story, TOPIC, say};
+use super::traffic::{Counts, Traffic, acknowledged, lost_writes};
 use super::{LOOK_INTERVAL, PATIENCE};
 use crate::failure::Failure;
+use crate::local::plan::DEMO_PAIR;
 use crate::local::{BROKERS, REPLICAS};
 use crate::units::{exact_duration, readable_duration};
 
@@ -23,6 +26,10 @@ const BEFORE_KILL: Duration = Duration::from_millis(1000);
 const AFTER_KILL: Duration = Duration::from_millis(2000);
 /// What a busy machine may add to the time in which a killed broker is gone.
 const EXPIRY_SLACK: Duration = Duration::from_secs(1);
+/// A topic of the pair alone, so that no other broker can take its messages.
+const PAIR_TOPIC: &str = "payments";
+/// How long messages flow before the kill, and after the failover.
+const FLOW: Duration = Duration::from_millis(1000);
 
 impl Story<'_> {
     pub(super) async fn the_leader_dies(&mut self, producer: &Producer) -> Result<u64, Failure> {
@@ -44,17 +51,14 @@ impl Story<'_> {
             .ok_or_else(|| Failure::failed("no write was acknowledged after the leader's death"))?;
         let took = readable_duration(first - killed_at);
         let (term, successor) = self.leader().await?;
-        self.say(format_args!("Replica {successor} leads, in term {term}."));
-        self.say(format_args!("The first write after the kill was acknowledged {took} after it."));
+        say(format!("Replica {successor} leads, in term {term}."));
+        say(format!("The first write after the kill was acknowledged {took} after it."));
         sleep(AFTER_KILL).await;
 
         let calls = traffic.stop().await?;
         let tally = Counts::of_sends(&calls);
         let slowest = readable_duration(tally.slowest);
-        self.say(format_args!(
-            "Messages meanwhile: {} sent; the slowest took {slowest}.",
-            tally.done
-        ));
+        say(format!("Messages meanwhile: {} sent; the slowest took {slowest}.", tally.done));
         self.verdict.find(
             "sends go on while the leader dies",
             tally.is_clean(),
@@ -78,7 +82,7 @@ impl Story<'_> {
         );
         let writes = Counts::of(&calls, |call| call.write().is_some());
         let lost = lost_writes(&self.cluster.client, &calls).await?;
-        self.say(format_args!(
+        say(format!(
             "Writes to the name service: {} acknowledged, {} refused, {} of unknown outcome.",
             writes.done, writes.failed, writes.unknown
         ));
@@ -99,31 +103,22 @@ impl Story<'_> {
         let begun = Instant::now();
         self.cluster.local.start_replica(id)?;
         self.cluster.local.until_ready(id, PATIENCE).await?;
-        let statuses = loop {
+        let (statuses, agree) = loop {
             let statuses = self.cluster.local.statuses().await;
-            let mut known = statuses.values().flatten().map(|s| (s.applied, s.digest.clone()));
-            let first = known.next();
-            let all = statuses.values().flatten().count() == REPLICAS.len();
+            let states: BTreeSet<_> =
+                statuses.values().flatten().map(|one| (one.applied, &one.digest)).collect();
+            let agree = states.len() == 1 && statuses.values().all(Option::is_some);
             // Replicas may have different digests at the same index, so in the end their statuses are shown.
-            if (all && known.all(|other| Some(other) == first)) || begun.elapsed() > PATIENCE {
-                break statuses;
+            if agree || begun.elapsed() > PATIENCE {
+                break (statuses, agree);
             }
             sleep(LOOK_INTERVAL).await;
         };
-        let mut digests = Vec::new();
-        for status in statuses.values().flatten() {
-            let (node, applied, digest) = (status.node_id, status.applied, &status.digest);
-            self.say(format_args!(
-                "replica {node}: index {applied}, digest of the tables {digest}"
-            ));
-            digests.push((applied, digest.clone()));
+        for ClusterStatus { node_id, applied, digest, .. } in statuses.values().flatten() {
+            say(format!("replica {node_id}: index {applied}, digest of the tables {digest}"));
         }
-        digests.dedup();
-        self.verdict.find(
-            "a replica that returns holds the same tables",
-            digests.len() == 1 && statuses.values().all(Option::is_some),
-            format!("caught up {} after its start", readable_duration(begun.elapsed())),
-        );
+        let figures = format!("caught up {} after its start", readable_duration(begun.elapsed()));
+        self.verdict.find("a replica that returns holds the same tables", agree, figures);
         Ok(())
     }
 
@@ -132,17 +127,11 @@ impl Story<'_> {
         let (ttl, scan) = (self.cluster.plan.lease_ttl, self.cluster.plan.scan_interval);
         self.act(&format!("{victim} is killed (-9). Its port refuses the replicas."));
         let traffic = Traffic::send(TOPIC, producer, 3);
-        let watches = REPLICAS.map(|id| {
-            let address = self.cluster.plan.http(id);
-            (id, tokio::spawn(async move { gone_from(address, victim).await }))
-        });
+        let watch = |id| (id, tokio::spawn(gone_from(self.cluster.plan.http(id), victim)));
+        let watches = REPLICAS.map(watch);
         let mut routes = producer.routes();
         let heard = tokio::spawn(async move {
-            let without = |table: &Arc<RouteTable>| {
-                let route = table.routes.get(TOPIC).cloned().flatten();
-                route
-                    .is_some_and(|route| route.broker_datas.iter().all(|b| b.broker_name != victim))
-            };
+            let without = |table: &Arc<RouteTable>| matches!(table.routes.get(TOPIC), Some(Some(route)) if lacks(route, victim));
             routes.wait_for(without).await.map(|_| Instant::now()).ok()
         });
         sleep(BEFORE_KILL).await;
@@ -154,26 +143,20 @@ impl Story<'_> {
             let gone = timeout(limit + PATIENCE, watch).await;
             let gone = gone.map_err(|_| Failure::failed(format!("{victim} never expired")))?;
             let after = gone.map_err(Failure::failed)?.duration_since(killed_at);
-            self.say(format_args!(
-                "replica {id}: routes without it after {}",
-                readable_duration(after)
-            ));
+            say(format!("replica {id}: routes without it after {}", readable_duration(after)));
             last = last.max(after);
         }
         let heard = timeout(PATIENCE, heard).await.ok().and_then(Result::ok).flatten();
         let told = heard.map(|at| at.duration_since(killed_at));
-        match told {
-            Some(after) => self.say(format_args!(
-                "the producer, which waits for changes: after {}",
-                readable_duration(after)
-            )),
-            None => self.say("the producer was not told"),
+        match told.map(readable_duration) {
+            Some(after) => say(format!("the producer, which waits for changes: after {after}")),
+            None => say("the producer was not told"),
         }
         sleep(BEFORE_KILL / 2).await;
         let calls = traffic.stop().await?;
         let tally = Counts::of_sends(&calls);
         self.sends.extend(calls);
-        self.say(format_args!(
+        say(format!(
             "Messages meanwhile: {} sent, {} of them at the second attempt.",
             tally.done, tally.retried
         ));
@@ -191,20 +174,76 @@ impl Story<'_> {
         self.verdict.find("sends go on while a broker dies", tally.is_clean(), tally.figures());
         self.compare_routes("the changed route is the same everywhere").await
     }
+
+    pub(super) async fn a_master_dies(&mut self) -> Result<(), Failure> {
+        let (cluster, [first, second]) = (self.cluster, &DEMO_PAIR);
+        let name = first.name;
+        self.act(&format!("{name} starts twice: a master, and a slave that copies each message."));
+        cluster.set_up().await?;
+        cluster.start_brokers(&DEMO_PAIR).await?;
+        self.create_topic(PAIR_TOPIC, &[name]).await?;
+        let groups = cluster.groups().await.unwrap_or_default();
+        let (master, slave) = match groups.get(name).and_then(|group| group.master) {
+            Some(process) if process == first.process => (first.process, second.process),
+            Some(_) => (second.process, first.process),
+            None => return Err(Failure::failed(format!("{name} has no master"))),
+        };
+
+        self.act(&format!("The master, {master}, is killed (-9) while a producer sends to it."));
+        let producer = Producer::start(&cluster.client, ProducerConfig::default());
+        let producer = producer.map_err(Failure::failed)?;
+        let traffic = Traffic::send(PAIR_TOPIC, &producer, 4);
+        first_send_after(&traffic, Duration::ZERO).await?;
+        sleep(FLOW).await;
+        let killed_at = traffic.now();
+        cluster.local.kill(master).await;
+        // Sends that begin from now on cannot be answered by the dead master.
+        let took = readable_duration(first_send_after(&traffic, traffic.now()).await? - killed_at);
+        say(format!("{slave} is elected, and acknowledges a message {took} after the kill."));
+        sleep(FLOW).await;
+        let calls = traffic.stop().await?;
+        producer.close().await;
+        let tally = Counts::of_sends(&calls);
+        say(format!(
+            "Messages: {} acknowledged; meanwhile {} refused, {} of unknown outcome.",
+            tally.done, tally.failed, tally.unknown
+        ));
+
+        cluster.local.stop(slave).await;
+        let stored = stored::ids(&cluster.local, slave, PAIR_TOPIC).await?;
+        let ids = acknowledged(&calls).remove(name).unwrap_or_default();
+        let lost = ids.difference(&stored).count();
+        self.verdict.find(
+            "a slave takes over with every acknowledged message",
+            lost == 0 && !ids.is_empty(),
+            format!(
+                "{} acknowledged, {lost} missing; sends went on {took} after the kill",
+                ids.len()
+            ),
+        );
+        Ok(())
+    }
+}
+
+fn lacks(route: &Route, broker: &str) -> bool {
+    route.broker_datas.iter().all(|data| data.broker_name != broker)
 }
 
 /// The moment from which this replica's own route of the topic is without the broker.
 async fn gone_from(replica: SocketAddr, broker: &str) -> Instant {
     let path = format!("/v1/routes/{TOPIC}?consistency=local");
     loop {
-        if let Ok(answer) = http::get(replica, &path, PATIENCE).await {
-            let route: Result<Route, _> = serde_json::from_slice(&answer.body);
-            let has_it =
-                |route: &Route| route.broker_datas.iter().any(|data| data.broker_name == broker);
-            if answer.status == 200 && route.is_ok_and(|route| !has_it(&route)) {
-                return Instant::now();
-            }
+        if let Ok(Answer { status: 200, body, .. }) = http::get(replica, &path, PATIENCE).await
+            && serde_json::from_slice(&body).is_ok_and(|route| lacks(&route, broker))
+        {
+            return Instant::now();
         }
         sleep(LOOK_INTERVAL).await;
     }
+}
+
+/// Waits until a send is acknowledged that began after `moment`, and returns when that was.
+async fn first_send_after(traffic: &Traffic, moment: Duration) -> Result<Duration, Failure> {
+    let first = traffic.first_after(moment, Operation::is_send).await;
+    first.ok_or_else(|| Failure::failed("no master of the pair acknowledges a message"))
 }

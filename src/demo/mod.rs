@@ -5,31 +5,27 @@
 //! | --- | --- |
 //! | [`story`] | what happens, in order; the good times |
 //! | [`deaths`] | the acts in which something dies |
-//! | [`failover`] | the act in which a slave takes its master's place |
 //! | [`traffic`] | what goes on meanwhile: sends, writes to the name service, reads of it |
-//! | [`compare`] | whether all replicas give the same answer |
 //! | [`verdict`] | the promises, kept or broken |
 
-mod compare;
 mod deaths;
-mod failover;
 mod story;
 mod traffic;
 mod verdict;
 
 use std::time::Duration;
 
+use clap::Args;
+use signpost_options::parse_duration;
 use tokio::time::Instant;
 
 use self::story::Story;
-use crate::cli::demo::DemoArgs;
 use crate::failure::{FAILED, Failure, OK};
 use crate::local::cluster::DevCluster;
 use crate::local::data_dir::DataDir;
 use crate::local::plan::{DEMO_PAIR, Plan, SINGLES};
-use crate::output;
-use crate::stop;
 use crate::units::readable_duration;
+use crate::{output, stop};
 
 /// How long anything that should happen soon may take.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -39,6 +35,21 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 /// Offsets that are tried, spread over the ports below those that systems hand out themselves.
 const OFFSETS_TRIED: u16 = 100;
 const OFFSET_STEP: u16 = 191;
+
+/// Shows a failover in under a minute: a cluster of its own, real processes, real kills
+///
+/// Three replicas and two brokers start on free ports, messages flow, the leader is killed, then
+/// a broker, then the master of a replicated pair. Ends with what was counted and measured;
+/// exit code 1 if a promise was broken.
+#[derive(Debug, Args)]
+pub(crate) struct DemoArgs {
+    /// How long a broker lives without a heartbeat (RocketMQ's: 120s)
+    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = parse_duration)]
+    lease_ttl: Duration,
+    /// Between two looks for brokers that have fallen silent (RocketMQ's: 10s)
+    #[arg(long, value_name = "DURATION", default_value = "250ms", value_parser = parse_duration)]
+    scan_interval: Duration,
+}
 
 pub(crate) async fn run(options: &DemoArgs) -> Result<u8, Failure> {
     let begun = Instant::now();
@@ -50,15 +61,13 @@ pub(crate) async fn run(options: &DemoArgs) -> Result<u8, Failure> {
     );
     let cluster = DevCluster::prepare(plan)?;
     let mut story = Story::new(&cluster, begun);
-    let played = tokio::select! {
-        played = story.play() => played,
-        () = stop.cancelled() => Err(Failure::failed("stopped before its end")),
-    };
+    let played = stop.run_until_cancelled(story.play()).await;
     // Before anything else: what runs keeps writing to the directory.
     cluster.stop().await;
     let audited = match played {
-        Ok(()) => story.audit().await,
-        Err(failure) => Err(failure),
+        Some(Ok(())) => story.audit().await,
+        Some(failed) => failed,
+        None => Err(Failure::failed("stopped before its end")),
     };
     let elapsed = readable_duration(begun.elapsed());
     let kept = audited.is_ok() && story.verdict.is_kept();

@@ -1,23 +1,26 @@
 //! What happens, in order. Each act says what it does, does it, and says what came of it. Here are
-//! the good times; those that something dies in are in [`super::deaths`] and [`super::failover`].
+//! the good times; those that something dies in are in [`super::deaths`].
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use signpost_chaos::history::Operation;
 use signpost_chaos::stored;
 use signpost_client::types::{BrokerEntry, TopicConfig};
 use signpost_local::cluster::leader_of;
+use signpost_local::http::{self, Answer};
 use signpost_local::retry;
 use signpost_producer::{Producer, ProducerConfig};
 use tokio::time::{Instant, sleep};
 
 use super::traffic::{Counts, Traffic, acknowledged};
 use super::verdict::Verdict;
-use super::{LOOK_INTERVAL, PATIENCE, compare};
+use super::{LOOK_INTERVAL, PATIENCE};
 use crate::failure::Failure;
 use crate::local::cluster::DevCluster;
-use crate::local::plan::SINGLES;
+use crate::local::plan::{Plan, SINGLES};
 use crate::local::{BROKERS, REPLICAS};
 use crate::output;
 use crate::units::{exact_duration, readable_duration};
@@ -31,6 +34,12 @@ const GOOD_TIMES: Duration = Duration::from_millis(1000);
 
 /// A quiet time counts when no election came between; how often that is tried.
 const QUIET_ATTEMPTS: u32 = 3;
+
+/// One replica may take this long to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long they may take to come to the same index, while nothing is written.
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+const AGREEMENT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The story and what it has found so far.
 pub(super) struct Story<'a> {
@@ -64,7 +73,7 @@ impl<'a> Story<'a> {
         for (broker, ids) in acknowledged(&self.sends) {
             let stored = stored::ids(&self.cluster.local, &broker, TOPIC).await?;
             let (held, sent, missing) = (stored.len(), ids.len(), ids.difference(&stored).count());
-            self.say(format_args!(
+            say(format!(
                 "{broker}'s log holds {held} messages; {missing} of the {sent} that it acknowledged are missing."
             ));
             total += sent;
@@ -79,19 +88,15 @@ impl<'a> Story<'a> {
         output::line(format!("\n{:>5.1} s  {title}", self.begun.elapsed().as_secs_f64()));
     }
 
-    pub(super) fn say(&self, what: impl fmt::Display) {
-        output::line(format!("   {what}"));
-    }
-
     async fn brokers_register_once(&mut self) -> Result<(), Failure> {
         let ttl = self.cluster.plan.lease_ttl;
         self.cluster.local.start_replicas().await?;
         for id in REPLICAS {
             let (pid, http) = (self.cluster.local.pid(id).unwrap_or(0), self.cluster.plan.http(id));
-            self.say(format_args!("replica {id}: process {pid}, http://{http}"));
+            say(format!("replica {id}: process {pid}, http://{http}"));
         }
         let (_, leader) = self.leader().await?;
-        self.say(format_args!("They have formed their cluster; replica {leader} leads."));
+        say(format!("They have formed their cluster; replica {leader} leads."));
 
         self.act("Two brokers register, once.");
         self.cluster.start_brokers(&SINGLES).await?;
@@ -101,13 +106,13 @@ impl<'a> Story<'a> {
         let registered = self.registered().await?;
         for broker in &registered {
             let (name, address, epoch) = (&broker.name, &broker.address, broker.epoch);
-            self.say(format_args!("{name} at {address}: registered by log entry {epoch}."));
+            say(format!("{name} at {address}: registered by log entry {epoch}."));
         }
         let quiet = ttl.mul_f64(1.5);
         let (before, after) = self.quiet_time(quiet).await?;
         let alive = epochs(&self.registered().await?) == epochs(&registered);
         let live_on = if alive { "both registrations live on" } else { "a registration is gone" };
-        self.say(format_args!("The log stands at {after}; {live_on}."));
+        say(format!("The log stands at {after}; {live_on}."));
         self.verdict.find(
             "heartbeats renew leases and write nothing to the log",
             before == after && alive,
@@ -120,7 +125,7 @@ impl<'a> Story<'a> {
     async fn quiet_time(&self, quiet: Duration) -> Result<(u64, u64), Failure> {
         for _ in 0..QUIET_ATTEMPTS {
             let (term, before) = self.leader_index().await?;
-            self.say(format_args!(
+            say(format!(
                 "The log stands at {before}. Their leases last {}; now only heartbeats for {}.",
                 exact_duration(self.cluster.plan.lease_ttl),
                 readable_duration(quiet)
@@ -131,7 +136,7 @@ impl<'a> Story<'a> {
                 return Ok((before, after));
             }
             // A term begins with an entry of its own, which no heartbeat has written.
-            self.say("An election came between; once more.");
+            say("An election came between; once more.");
         }
         Err(Failure::failed("leadership does not stay: this machine is too busy to show anything"))
     }
@@ -153,7 +158,7 @@ impl<'a> Story<'a> {
         let calls = traffic.stop().await?;
         let (tally, brokers) = (Counts::of_sends(&calls), acknowledged(&calls).len());
         self.sends.extend(calls);
-        self.say(format_args!("{} messages are sent, to {brokers} brokers.", tally.done));
+        say(format!("{} messages are sent, to {brokers} brokers.", tally.done));
         self.verdict.find(
             "no send fails while all is well",
             tally.is_clean() && brokers == BROKERS.len(),
@@ -168,22 +173,21 @@ impl<'a> Story<'a> {
             TopicConfig { read_queue_nums: QUEUES, write_queue_nums: QUEUES, ..Default::default() };
         let brokers = brokers.iter().map(|name| ((*name).to_owned(), config.clone())).collect();
         let created = self.cluster.client.put_topic(topic, brokers).await?.value;
-        self.say(format_args!("{topic} is created by log entry {}.", created.index));
+        say(format!("{topic} is created by log entry {}.", created.index));
         Ok(())
     }
 
     pub(super) async fn compare_routes(&mut self, promise: &'static str) -> Result<(), Failure> {
-        let routes = compare::routes(&self.cluster.plan, TOPIC).await?;
-        for (id, answer) in &routes.answers {
+        let (index, answers) = routes(&self.cluster.plan).await?;
+        for (id, answer) in REPLICAS.iter().zip(&answers) {
             let modified = answer.modified().map_or("?".to_owned(), |index| index.to_string());
             let bytes = answer.body.len();
-            self.say(format_args!(
-                "replica {id}: {bytes} bytes at index {}, changed last at {modified}",
-                routes.index
+            say(format!(
+                "replica {id}: {bytes} bytes at index {index}, changed last at {modified}"
             ));
         }
-        let figures = format!("three replicas, asked one by one at index {}", routes.index);
-        self.verdict.find(promise, routes.are_equal(), figures);
+        let figures = format!("three replicas, asked one by one at index {index}");
+        self.verdict.find(promise, are_equal(&answers), figures);
         Ok(())
     }
 
@@ -204,5 +208,55 @@ impl<'a> Story<'a> {
     async fn registered(&self) -> Result<Vec<BrokerEntry>, Failure> {
         let brokers = self.cluster.registered().await;
         brokers.ok_or_else(|| Failure::failed("no replica says which brokers are registered"))
+    }
+}
+
+pub(super) fn say(what: impl fmt::Display) {
+    output::line(format!("   {what}"));
+}
+
+/// Whether there are answers, and all have the same bytes, changed last at the same index.
+fn are_equal(answers: &[Answer]) -> bool {
+    let kinds: BTreeSet<_> = answers.iter().map(|a| (a.status, a.modified(), &a.body)).collect();
+    kinds.len() == 1
+}
+
+/// The topic's route at each replica, by linearizable reads, once all answer at one index.
+async fn routes(plan: &Plan) -> Result<(u64, Vec<Answer>), Failure> {
+    let deadline = Instant::now() + AGREEMENT_TIMEOUT;
+    let path = format!("/v1/routes/{TOPIC}?consistency=linearizable");
+    let ask = async |id| {
+        let answer = http::get(plan.http(id), &path, ANSWER_TIMEOUT).await;
+        answer.map_err(|why| Failure::failed(format!("replica {id}'s route: {why}")))
+    };
+    while Instant::now() <= deadline {
+        let answers = try_join_all(REPLICAS.map(&ask)).await?;
+        // A 503 has an index too, but says nothing about the route.
+        if let Some(index) = answers[0].index()
+            && answers.iter().all(|answer| answer.status != 503 && answer.index() == Some(index))
+        {
+            return Ok((index, answers));
+        }
+        sleep(AGREEMENT_INTERVAL).await;
+    }
+    Err(Failure::failed("the replicas do not come to the same index"))
+}
+
+#[cfg(test)]
+mod tests {
+    use signpost_client::types::headers;
+
+    use super::*;
+
+    #[test]
+    fn one_different_byte_is_a_difference() {
+        let answer = |body: &'static str, modified: u64| {
+            let headers = [(headers::MODIFIED.parse().expect("a name"), modified.into())];
+            Answer { status: 200, headers: headers.into_iter().collect(), body: body.into() }
+        };
+        assert!(are_equal(&[answer("{}", 5), answer("{}", 5)]));
+        assert!(!are_equal(&[answer("{}", 5), answer("{ }", 5)]));
+        assert!(!are_equal(&[answer("{}", 5), answer("{}", 6)]));
+        assert!(!are_equal(&[]));
     }
 }

@@ -7,30 +7,60 @@
 
 mod picture;
 
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::Args;
 use signpost_local::cluster::leader_of;
 use signpost_local::plan::replica_name;
 use signpost_local::process::describe_exit;
+use signpost_options::parse_duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use self::picture::{Picture, differences};
-use crate::cli::dev::DevArgs;
 use crate::failure::{Failure, OK};
 use crate::local::cluster::DevCluster;
 use crate::local::data_dir::DataDir;
-use crate::local::plan::{BrokerPlan, PAIRS, Plan, SINGLES};
+use crate::local::plan::{BrokerPlan, PAIRS, PORT_OFFSET_MAX, Plan, SINGLES};
 use crate::local::security::SecurityFiles;
 use crate::local::{BROKERS, REPLICAS};
-use crate::output;
-use crate::stop;
 use crate::units::{exact_duration, readable_duration};
+use crate::{output, stop};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long one look waits for the groups.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs three replicas and two brokers on this machine, and says what it sees
+///
+/// Replica n of 1..3 serves RocketMQ's protocol on 9876 + 10(n-1), HTTP on 8876 + 10(n-1) and its
+/// peers on 7876 + 10(n-1); the brokers serve on 10911 and 10921, all on loopback. Ctrl-C stops
+/// everything.
+#[derive(Debug, Args)]
+pub(crate) struct DevArgs {
+    /// Where to keep data and logs, for the next time too [default: a temporary directory, removed
+    /// at the end]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Added to every port
+    #[arg(long, value_name = "K", default_value = "0",
+          value_parser = clap::value_parser!(u16).range(..=i64::from(PORT_OFFSET_MAX)))]
+    port_offset: u16,
+    /// How long a broker lives without a heartbeat; short, to see it happen (RocketMQ's: 120s)
+    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = parse_duration)]
+    lease_ttl: Duration,
+    /// Between two looks for brokers that have fallen silent (RocketMQ's: 10s)
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_duration)]
+    scan_interval: Duration,
+    /// With certificates, TLS and access control: who shows no credential reads, and changes nothing. Data
+    /// that was made so is always served so
+    #[arg(long)]
+    secure: bool,
+    /// Each broker as a master and a slave, which takes over when the master dies. They serve on 10911,
+    /// 10913, 10915 and 10917, and each other on the next port. Data that was made so is always served so
+    #[arg(long)]
+    replicated: bool,
+}
 
 /// Runs the cluster until Ctrl-C.
 pub(crate) async fn run(options: &DevArgs) -> Result<u8, Failure> {
@@ -49,10 +79,7 @@ pub(crate) async fn run(options: &DevArgs) -> Result<u8, Failure> {
     let brokers = if plan.brokers == PAIRS { "two groups of two brokers" } else { "two brokers" };
     output::line(format!("starting three replicas and {brokers} …"));
     let cluster = DevCluster::prepare(plan)?;
-    let ended = tokio::select! {
-        ended = start_and_watch(&cluster, begun) => ended,
-        () = stop.cancelled() => Ok(()),
-    };
+    let ended = stop.run_until_cancelled(start_and_watch(&cluster, begun)).await.transpose();
     if ended.is_err() && options.data_dir.is_none() {
         // The failure contains the end of one log; the rest is in the files.
         dir.keep();
@@ -103,10 +130,7 @@ async fn start_and_watch(cluster: &DevCluster, begun: Instant) -> Result<(), Fai
         for event in differences(&before, &now, without_leader) {
             output::line(format!("{:>8.2}s  {event}", begun.elapsed().as_secs_f64()));
         }
-        leaderless_since = match now.leader {
-            None => leaderless_since.or_else(|| Some(Instant::now())),
-            Some(_) => None,
-        };
+        leaderless_since = now.leader.is_none().then(|| leaderless_since.unwrap_or(Instant::now()));
         before = now;
     }
 }
@@ -143,7 +167,6 @@ async fn look(cluster: &DevCluster, before: &Picture) -> Picture {
 /// Where everything is, and what to try.
 fn introduction(cluster: &DevCluster, now: &Picture) -> String {
     let plan = &cluster.plan;
-    let mut text = String::new();
     let scheme = if plan.security.is_some() { "https" } else { "http" };
     let mut table = output::Table::new(["PROCESS", "PID", "LISTENS ON", "LOG"]);
     let mut row = |name: &str, listens: String| {
@@ -161,33 +184,24 @@ fn introduction(cluster: &DevCluster, now: &Picture) -> String {
     let leader = now.leader.map(|(_, id)| id);
     let leads = leader.map_or("nobody leads yet".to_owned(), |id| format!("replica {id} leads"));
     let token = cluster.local.data_dir(REPLICAS[0]).join("admin-token");
-    let _ =
-        write!(text, "{table}\n{leads}; brokers' leases last {}; ", exact_duration(plan.lease_ttl));
-    let _ = writeln!(text, "admin token: {}", token.display());
+    let (ttl, token) = (exact_duration(plan.lease_ttl), token.display());
+    let mut text = format!("{table}\n{leads}; brokers' leases last {ttl}; admin token: {token}\n");
     for (name, group) in &now.groups {
-        let _ =
-            writeln!(text, "the master of {name} is {}", group.master.unwrap_or("not elected yet"));
+        text += &format!("the master of {name} is {}\n", group.master.unwrap_or("not elected yet"));
     }
-    let console = plan.http(REPLICAS[0]);
-    let _ = writeln!(
-        text,
-        "console: {scheme}://{console}/ (to change things there, log in with the text of that file)"
+    let (console, namesrv) = (plan.http(REPLICAS[0]), plan.namesrv_addr());
+    text += &format!(
+        "console: {scheme}://{console}/ (to change things there, log in with the text of that file)\n\
+         for RocketMQ's programs: namesrvAddr={namesrv}\n"
     );
-    let _ = writeln!(text, "for RocketMQ's programs: namesrvAddr={}", plan.namesrv_addr());
     if let Some(files) = &plan.security {
-        let key = files.signing_key();
-        let _ = writeln!(
-            text,
-            "to change something, mqadmin needs -Dtls.enable=true and, as conf/tools.yml, {}",
-            key.display()
+        text += &format!(
+            "to change something, mqadmin needs -Dtls.enable=true and, as conf/tools.yml, {}\n",
+            files.signing_key().display()
         );
     }
-    text.push('\n');
-    text.push_str(&suggestions(cluster, now));
-    if let Some(doubt) = plan.doubt_of_ports() {
-        let _ = writeln!(text, "Beware: {doubt}.\n");
-    }
-    text
+    let doubt = plan.doubt_of_ports().map(|doubt| format!("Beware: {doubt}.\n\n"));
+    format!("{text}\n{}{}", suggestions(cluster, now), doubt.unwrap_or_default())
 }
 
 /// What to try next, as lines to copy.
@@ -223,10 +237,7 @@ fn suggestions(cluster: &DevCluster, now: &Picture) -> String {
         (when_secure(format!("{signpost} access list")), "who may do what"),
         (when_secure(anonymous), "a change by nobody in particular: refused"),
     ];
-    let mut text = String::from("Try, in another terminal:\n");
-    for (line, why) in lines.into_iter().filter_map(|(line, why)| Some((line?, why))) {
-        let _ = writeln!(text, "  {line}    # {why}");
-    }
-    text.push_str("Ctrl-C stops everything.\n\n");
-    text
+    let shown = |(line, why): (Option<String>, _)| Some(format!("  {}    # {why}\n", line?));
+    let lines: String = lines.into_iter().filter_map(shown).collect();
+    format!("Try, in another terminal:\n{lines}Ctrl-C stops everything.\n\n")
 }

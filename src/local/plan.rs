@@ -30,10 +30,6 @@ pub(crate) struct BrokerPlan {
 }
 
 impl BrokerPlan {
-    const fn new(process: &'static str, name: &'static str, port: u16) -> BrokerPlan {
-        BrokerPlan { process, name, port }
-    }
-
     /// Whether it shares its name and its log with another process.
     pub(crate) fn is_member(&self) -> bool {
         self.process != self.name
@@ -42,20 +38,20 @@ impl BrokerPlan {
 
 /// Each broker as one process.
 pub(crate) const SINGLES: [BrokerPlan; 2] = [
-    BrokerPlan::new(BROKERS[0], BROKERS[0], BROKER_PORTS[0]),
-    BrokerPlan::new(BROKERS[1], BROKERS[1], BROKER_PORTS[1]),
+    BrokerPlan { process: BROKERS[0], name: BROKERS[0], port: BROKER_PORTS[0] },
+    BrokerPlan { process: BROKERS[1], name: BROKERS[1], port: BROKER_PORTS[1] },
 ];
 /// Each broker as a group of two.
 pub(crate) const PAIRS: [BrokerPlan; 4] = [
-    BrokerPlan::new("broker-a-1", BROKERS[0], 10911),
-    BrokerPlan::new("broker-a-2", BROKERS[0], 10913),
-    BrokerPlan::new("broker-b-1", BROKERS[1], 10915),
-    BrokerPlan::new("broker-b-2", BROKERS[1], 10917),
+    BrokerPlan { process: "broker-a-1", name: BROKERS[0], port: 10911 },
+    BrokerPlan { process: "broker-a-2", name: BROKERS[0], port: 10913 },
+    BrokerPlan { process: "broker-b-1", name: BROKERS[1], port: 10915 },
+    BrokerPlan { process: "broker-b-2", name: BROKERS[1], port: 10917 },
 ];
 /// The group that `demo` starts beside [`SINGLES`].
 pub(crate) const DEMO_PAIR: [BrokerPlan; 2] = [
-    BrokerPlan::new("broker-c-1", "broker-c", 10915),
-    BrokerPlan::new("broker-c-2", "broker-c", 10917),
+    BrokerPlan { process: "broker-c-1", name: "broker-c", port: 10915 },
+    BrokerPlan { process: "broker-c-2", name: "broker-c", port: 10917 },
 ];
 
 /// The highest offset that keeps all ports below 65536.
@@ -83,9 +79,7 @@ impl Plan {
     }
 
     fn of_replica(&self, id: u64, port_of_first: u16) -> SocketAddr {
-        let before = REPLICAS.iter().take_while(|known| **known != id).count();
-        let step = REPLICA_STEP * u16::try_from(before).unwrap_or(0);
-        self.loopback(port_of_first + step)
+        self.loopback(port_of_first + REPLICA_STEP * (id - REPLICAS[0]) as u16)
     }
 
     /// Where replica `id` serves HTTP.
@@ -145,10 +139,8 @@ impl Plan {
         let plan = ReplicaPlan::new(self.http(id), self.remoting(id), self.peer(id));
         let mut own = options([("pid-file", pid_file)]);
         if let Some(files) = &self.security {
-            own.extend(options([
-                ("tls-dir", files.of_replica(id).display().to_string()),
-                ("peer-tls", "tls".to_owned()),
-            ]));
+            let dir = files.of_replica(id).display().to_string();
+            own.extend(options([("tls-dir", &*dir), ("peer-tls", "tls")]));
         }
         ReplicaPlan { options: own, ..plan }
     }
@@ -161,10 +153,9 @@ impl Plan {
             own.extend(options([("replicate", "sync")]));
         }
         if let Some(files) = &self.security {
-            own.extend(options([
-                ("namesrv", self.encrypted_replicas().join(",")),
-                ("tls-dir", files.of_broker(broker.name).display().to_string()),
-            ]));
+            let dir = files.of_broker(broker.name).display().to_string();
+            let namesrv = self.encrypted_replicas().join(",");
+            own.extend(options([("namesrv", namesrv), ("tls-dir", dir)]));
         }
         own
     }
@@ -185,16 +176,16 @@ impl Plan {
         replicas.chain(brokers).chain(for_slaves).collect()
     }
 
+    /// A line for each port that is not free.
+    fn taken_ports(&self) -> impl Iterator<Item = String> {
+        self.listeners().into_iter().filter_map(|(who, address)| {
+            Some(format!("  {address} ({who}): {}", TcpListener::bind(address).err()?))
+        })
+    }
+
     /// Checks that every port is free. The error names each port that is not, and a way out.
     pub(crate) fn check_ports(&self) -> Result<(), String> {
-        let taken: Vec<String> = self
-            .listeners()
-            .into_iter()
-            .filter_map(|(who, address)| {
-                let error = TcpListener::bind(address).err()?;
-                Some(format!("  {address} ({who}): {error}"))
-            })
-            .collect();
+        let taken: Vec<String> = self.taken_ports().collect();
         if taken.is_empty() {
             return Ok(());
         }
@@ -223,14 +214,10 @@ impl Plan {
 
     /// An offset with which every port is free, and stays so.
     fn free_offset(&self) -> Option<u16> {
-        let offsets = (0..PORT_OFFSET_MAX).step_by(100);
-        let mut plans = offsets.map(|port_offset| Plan { port_offset, ..self.clone() });
-        let is_free = |plan: &Plan| {
-            plan.listeners().iter().all(|(_, address)| TcpListener::bind(address).is_ok())
-        };
-        plans
-            .find(|plan| plan.doubt_of_ports().is_none() && is_free(plan))
-            .map(|plan| plan.port_offset)
+        (0..PORT_OFFSET_MAX).step_by(100).find(|&port_offset| {
+            let plan = Plan { port_offset, ..self.clone() };
+            plan.doubt_of_ports().is_none() && plan.taken_ports().next().is_none()
+        })
     }
 }
 

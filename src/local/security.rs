@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::{Command, CommandFactory as _};
 use serde_json::Value;
 use signpost_client::types::{AccessMode, AccessRole, NewProof, PutAccessMode, PutCredential};
 use signpost_client::{CallResult, Client, Options as ClientOptions, TlsDialer};
@@ -16,33 +17,15 @@ use signpost_options::defaults;
 use signpost_tls::{ServerCheck, TlsClient, TlsFiles, TlsKeys};
 
 use super::{BROKERS, REPLICAS};
-use crate::access::PreparedProof;
-use crate::certs::{make_files, own_name};
-use crate::cli::access::{ProofOptions, SecretKind};
-use crate::cli::certs::{CertsAction, Hosts, Issue};
+use crate::access::{PreparedProof, ProofOptions, SecretKind};
+use crate::certs::{CertsAction, Hosts, Issue, make_files, own_name};
+use crate::cli::Cli;
 use crate::failure::Failure;
 
 /// Under these names every process is reached.
 const HOSTS: [&str; 2] = ["127.0.0.1", "localhost"];
 /// The credential of whoever operates the cluster.
 const OPERATOR: &str = "operator";
-
-/// Commands that ask the name cluster.
-const COMMANDS: [&str; 13] = [
-    "produce",
-    "consume",
-    "route",
-    "explain",
-    "history",
-    "topic",
-    "brokers",
-    "drain",
-    "cluster",
-    "status",
-    "access",
-    "groups",
-    "consumers",
-];
 
 /// How long replicas that have just started may refuse changes of access control.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -101,20 +84,14 @@ impl SecurityFiles {
         }
         let issue = || Issue { authority: self.authority(), ..defaults() };
         let hosts = || Hosts { hosts: HOSTS.map(str::to_owned).to_vec() };
-        let replicas = REPLICAS.map(|id| {
-            (self.of_replica(id), CertsAction::Replica { id, hosts: hosts(), issue: issue() })
-        });
-        let brokers = BROKERS.map(|name| {
-            let action =
-                CertsAction::Broker { name: name.to_owned(), hosts: hosts(), issue: issue() };
-            (self.of_broker(name), action)
-        });
-        let operator = CertsAction::Client { name: OPERATOR.to_owned(), issue: issue() };
-        let operator = (self.of_operator(), operator);
-        for (dir, action) in replicas.into_iter().chain(brokers).chain([operator]) {
-            if !dir.exists() {
-                make_files(&action)?;
-            }
+        for id in REPLICAS.into_iter().filter(|id| !self.of_replica(*id).exists()) {
+            make_files(&CertsAction::Replica { id, hosts: hosts(), issue: issue() })?;
+        }
+        for name in BROKERS.into_iter().filter(|name| !self.of_broker(name).exists()) {
+            make_files(&CertsAction::Broker { name: name.into(), hosts: hosts(), issue: issue() })?;
+        }
+        if !self.of_operator().exists() {
+            make_files(&CertsAction::Client { name: OPERATOR.into(), issue: issue() })?;
         }
         fs::write(self.config(), config_text(namesrv, &self.of_operator()))?;
         Ok(())
@@ -131,9 +108,13 @@ impl SecurityFiles {
     /// token: at first nobody else is an administrator. This may be done again at each start.
     pub(super) async fn enforce(&self, client: &Client) -> Result<(), Failure> {
         patiently(|| client.finish_upgrade()).await?;
-        let operator = PutCredential { role: AccessRole::Admin, brokers: Vec::new() };
-        let certificate = NewProof::Certificate(own_name(OPERATOR, "client")?);
-        admit(client, OPERATOR, &operator, &certificate).await?;
+        let admit = async |name: &str, kind, role, brokers| {
+            let credential = PutCredential { role, brokers };
+            let certificate = NewProof::Certificate(own_name(name, kind)?);
+            patiently(|| client.put_credential(name, &credential)).await?;
+            patiently(|| client.add_proof(name, &certificate)).await
+        };
+        admit(OPERATOR, "client", AccessRole::Admin, Vec::new()).await?;
         let file = self.signing_key();
         let key = match file.exists() {
             true => ProofOptions { import: Some(file), ..ProofOptions::default() },
@@ -143,26 +124,12 @@ impl SecurityFiles {
         patiently(|| client.add_proof(OPERATOR, &key.proof)).await?;
         for name in BROKERS {
             let brokers = vec![format!("{BROKER_CLUSTER}/{name}")];
-            let broker = PutCredential { role: AccessRole::Broker, brokers };
-            let certificate = NewProof::Certificate(own_name(name, "broker")?);
-            admit(client, name, &broker, &certificate).await?;
+            admit(name, "broker", AccessRole::Broker, brokers).await?;
         }
         let enforced = PutAccessMode { mode: AccessMode::Enforced, ..PutAccessMode::default() };
         patiently(|| client.set_access_mode(&enforced)).await?;
         Ok(())
     }
-}
-
-/// Creates a credential with this proof.
-async fn admit(
-    client: &Client,
-    name: &str,
-    credential: &PutCredential,
-    proof: &NewProof,
-) -> Result<(), Failure> {
-    patiently(|| client.put_credential(name, credential)).await?;
-    patiently(|| client.add_proof(name, proof)).await?;
-    Ok(())
 }
 
 /// Repeats a call that is refused while replicas have not found each other yet. It must be one that may be made twice.
@@ -173,6 +140,18 @@ where
     Ok(retry(PATIENCE, PAUSE, call).await?.value)
 }
 
+/// The tables of all commands below this one that ask the name cluster, such as `route` and `backup.save`.
+fn tables_of(parent: &Command) -> Vec<String> {
+    let of_command = |command: &Command| {
+        let name = command.get_name();
+        if command.get_opts().any(|arg| arg.get_id() == "namesrv" && arg.is_global_set()) {
+            return vec![name.to_owned()];
+        }
+        tables_of(command).iter().map(|below| format!("{name}.{below}")).collect()
+    };
+    parent.get_subcommands().flat_map(of_command).collect()
+}
+
 fn config_text(namesrv: &str, tls_dir: &Path) -> String {
     // A string in JSON is one in TOML, too.
     let quoted = |text: &str| Value::from(text).to_string();
@@ -181,7 +160,7 @@ fn config_text(namesrv: &str, tls_dir: &Path) -> String {
         "# With these options commands reach the cluster of `signpost dev --secure` as its operator.\n\
          # Name this file in --config, or in the environment variable SIGNPOST_CONFIG.\n",
     );
-    for command in COMMANDS {
+    for command in tables_of(&Cli::command()) {
         let _ = write!(text, "\n[{command}]\nnamesrv = {namesrv}\ntls-dir = {tls_dir}\n");
     }
     text
@@ -214,6 +193,8 @@ mod tests {
             "cluster members",
             "status",
             "access list",
+            "backup save file",
+            "migrate kv file",
         ] {
             let words = format!("signpost --config {config} {line}");
             let words: Vec<OsString> = words.split_whitespace().map(OsString::from).collect();

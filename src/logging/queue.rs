@@ -6,10 +6,9 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::mem;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
+use std::{mem, thread};
 
 /// Bytes of lines that wait at most. Beyond it lines are lost until half of it is free again, so that
 /// a reader who is always too slow gets stretches of the log and not every other line.
@@ -46,12 +45,6 @@ struct Line {
     counts: u64,
 }
 
-/// Lines that could not be written.
-struct Lost {
-    count: u64,
-    why: String,
-}
-
 impl LogQueue {
     /// A queue whose lines a thread of its own writes to `log`, for as long as the process lives.
     pub(super) fn start<W>(log: W, notice: fn(u64, &str) -> String) -> io::Result<Arc<Self>>
@@ -80,13 +73,6 @@ impl LogQueue {
         drop(self.changed.wait_timeout_while(state, patience, waiting));
     }
 
-    fn put(&self, line: &[u8]) {
-        let line = line.to_vec();
-        let state = self.state();
-        let room = if state.overflowed == 0 { WAITING_BYTES_MAX } else { WAITING_BYTES_MAX / 2 };
-        self.put_within(state, line, room);
-    }
-
     /// Puts a line in, or counts it as lost if more than `room` bytes would wait then.
     fn put_within(&self, mut state: MutexGuard<'_, State>, line: Vec<u8>, room: usize) {
         if !state.lines.is_empty() && state.waiting_bytes + line.len() > room {
@@ -109,50 +95,41 @@ impl LogQueue {
 
     /// Writes lines as they come, for as long as the process lives.
     fn write_to(&self, mut log: impl Write) {
-        let mut lost = Lost { count: 0, why: String::new() };
+        // How many lines could not be written, and why.
+        let (mut lost, mut why) = (0, String::new());
         let mut cut = false;
         loop {
-            let line = self.next(lost.count > 0);
-            if lost.count > 0 {
-                let notice = (self.notice)(lost.count, &lost.why);
+            let line = self.next(lost > 0);
+            if lost > 0 {
+                let notice = (self.notice)(lost, &why);
                 match write_line(&mut log, notice.into_bytes(), &mut cut) {
-                    Ok(()) => lost.count = 0,
-                    Err(error) => lost.why = error.to_string(),
+                    Ok(()) => lost = 0,
+                    Err(error) => why = error.to_string(),
                 }
             }
             let Some(line) = line else { continue };
-            if lost.count > 0 {
-                lost.count += line.counts;
+            if lost > 0 {
+                lost += line.counts;
             } else if let Err(error) = write_line(&mut log, line.text, &mut cut) {
-                lost = Lost { count: line.counts, why: error.to_string() };
+                (lost, why) = (line.counts, error.to_string());
             }
             self.state().done += 1;
             self.changed.notify_all();
         }
     }
 
-    /// The next line; None, if there is a loss to tell: no line has come for a while.
+    /// Waits for the next line. While there is a loss to tell, it gives up after a while.
     fn next(&self, loss_to_tell: bool) -> Option<Line> {
-        let mut state = self.state();
-        loop {
-            if state.lines.is_empty() {
-                self.tell_overflow(&mut state);
-            }
-            if let Some(line) = state.lines.pop_front() {
-                state.waiting_bytes -= line.text.len();
-                return Some(line);
-            }
-            if !loss_to_tell {
-                state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
-                continue;
-            }
-            let waited = self.changed.wait_timeout(state, RETRY_INTERVAL);
-            let (woken, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
-            if timeout.timed_out() && woken.lines.is_empty() {
-                return None;
-            }
-            state = woken;
+        let is_empty = |state: &mut State| state.lines.is_empty() && state.overflowed == 0;
+        let patience = if loss_to_tell { RETRY_INTERVAL } else { Duration::MAX };
+        let waited = self.changed.wait_timeout_while(self.state(), patience, is_empty);
+        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        if state.lines.is_empty() {
+            self.tell_overflow(&mut state);
         }
+        let line = state.lines.pop_front()?;
+        state.waiting_bytes -= line.text.len();
+        Some(line)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -170,7 +147,9 @@ impl State {
 
 impl Write for &LogQueue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.put(line);
+        let (text, state) = (line.to_vec(), self.state());
+        let room = if state.overflowed == 0 { WAITING_BYTES_MAX } else { WAITING_BYTES_MAX / 2 };
+        self.put_within(state, text, room);
         Ok(line.len())
     }
 

@@ -13,10 +13,9 @@ use signpost_tls::{ServerCheck, TlsClient, TlsKeys};
 
 use super::compare::{Answer, Difference, Kind, Side, compare, compare_route};
 use super::facts::{self, Facts};
-use super::kv_file;
 use super::report::{Report, ServerState};
 use super::server::{self, NameServer};
-use crate::cli::migrate::MigrateCheck;
+use super::{MigrateCheck, kv_file};
 use crate::cli::target::Target;
 use crate::failure::{FAILED, Failure, OK};
 use crate::key_file;
@@ -40,10 +39,6 @@ struct Compared {
 }
 
 impl Compared {
-    fn new(server: NameServer, side: Side) -> Self {
-        Self { server, side, problem: OnceLock::new() }
-    }
-
     async fn ask<T>(&self, call: impl Future<Output = Result<T, String>>) -> Option<T> {
         if self.problem.get().is_some() {
             return None;
@@ -84,9 +79,9 @@ pub(super) async fn run(
     let namespaces = kv_file::namespaces(&options.namespaces)?;
     let replicas = replicas(options, target).await?;
     refuse_own(option, &stock, &replicas).await?;
-    let stock = stock.into_iter().map(|server| Compared::new(server, Side::Stock));
-    let replicas = replicas.into_iter().map(|server| Compared::new(server, Side::Signpost));
-    let servers: Vec<Compared> = stock.chain(replicas).collect();
+    let of_side = |side| move |server| Compared { server, side, problem: OnceLock::new() };
+    let mut servers: Vec<_> = stock.into_iter().map(of_side(Side::Stock)).collect();
+    servers.extend(replicas.into_iter().map(of_side(Side::Signpost)));
 
     let (states, differences) = survey(&servers, source, &namespaces).await;
     let report = Report::new(source, states, namespaces, differences, options.limit);

@@ -11,18 +11,21 @@ use super::facts::Facts;
 use super::shortened;
 
 /// Whose name server it is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, derive_more::Display)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Side {
+    #[display("stock")]
     Stock,
     Signpost,
 }
 
 /// What is compared, in the order in which it is best put right.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
 #[serde(rename_all = "camelCase")]
+#[display(rename_all = "lowercase")]
 pub(super) enum Kind {
     Setting,
+    #[display("KV")]
     Kv,
     Broker,
     Route,

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::{TryStreamExt as _, stream};
 use serde::Serialize;
 use signpost_client::{Client, ReadMode};
 
 use super::kv_file::{self, KvConfig};
-use super::{excerpt, printable, server, shortened};
-use crate::cli::migrate::{ExportKv, ImportKv, Writing};
+use super::{ExportKv, ImportKv, Writing, excerpt, printable, server, shortened};
 use crate::cli::target::Target;
 use crate::failure::{FAILED, Failure, OK, about};
 use crate::output::{self, Format, Table};
@@ -78,7 +77,7 @@ impl<'a> CopyPlan<'a> {
     }
 }
 
-/// What a copy does, or would do.
+/// What a copy does, or would do. It is told only after all its writes have succeeded.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Outcome<'a> {
@@ -96,7 +95,9 @@ impl<'a> Outcome<'a> {
         let has_conflicts = destinations.iter().any(|plan| plan.different > 0);
         let refused = has_conflicts && !how.overwrite && !how.keep_existing;
         let namespaces = wanted.iter().map(|(name, values)| (&**name, values.len())).collect();
-        Self { dry_run: how.dry_run, refused, written: 0, namespaces, destinations }
+        let planned = destinations.iter().map(|plan| plan.writes.len()).sum();
+        let written = if how.dry_run || refused { 0 } else { planned };
+        Self { dry_run: how.dry_run, refused, written, namespaces, destinations }
     }
 
     /// The plans that are to be carried out.
@@ -157,28 +158,17 @@ pub(super) async fn import(
     kv_file::check(&wanted).map_err(|why| about(file, why))?;
     let client = target.client()?;
     let existing = read_ours(&client, wanted.keys()).await?;
-    let mut outcome =
+    let outcome =
         Outcome::new(&wanted, vec![CopyPlan::new("Signpost", &wanted, &existing, how)], how);
 
     // Without --overwrite a key must not exist: somebody may have set it since it was read.
     let if_index = (!how.overwrite).then_some(0);
-    let client = &client;
-    let put = |&(namespace, key, value): &Entry<'_>| {
-        let (namespace, key, value) = (namespace.to_owned(), key.to_owned(), value.to_owned());
-        async move {
-            let put = client.put_kv(&namespace, &key, &value, if_index).await;
-            put.map_err(|error| stopped("Signpost", &namespace, &key, error.into()))
-        }
+    let put = async |&(namespace, key, value): &Entry<'_>| {
+        let put = client.put_kv(namespace, key, value, if_index).await;
+        put.map(drop).map_err(|error| stopped("Signpost", namespace, key, error.into()))
     };
     let writes = outcome.to_write().iter().flat_map(|plan| &plan.writes);
-    let mut puts = stream::iter(writes).map(put).buffer_unordered(WRITES_AT_ONCE);
-    let mut written = 0;
-    while let Some(put) = puts.next().await {
-        put?;
-        written += 1;
-    }
-    drop(puts);
-    outcome.written = written;
+    stream::iter(writes.map(Ok)).try_for_each_concurrent(WRITES_AT_ONCE, &put).await?;
     outcome.tell(format)
 }
 
@@ -203,13 +193,12 @@ pub(super) async fn export(
 
     if let Some(file) = &options.out {
         let plan = CopyPlan::new(&file.display().to_string(), &wanted, &KvConfig::new(), how);
-        let mut outcome = Outcome::new(&wanted, vec![plan], how);
-        if let [plan] = outcome.to_write() {
+        let outcome = Outcome::new(&wanted, vec![plan], how);
+        if !how.dry_run {
             // With an empty ORDER_TOPIC_CONFIG, brokers of 4.9 would mark all their topics as not ordered.
             let mut filled = wanted.clone();
             filled.retain(|_, values| !values.is_empty());
             secrets::write_new(file, &kv_file::write(&filled), Readers::Everybody)?;
-            outcome.written = plan.writes.len();
         }
         return outcome.tell(format);
     }
@@ -225,17 +214,14 @@ pub(super) async fn export(
         }
         plans.push(CopyPlan::new(&server.address, &wanted, &existing, how));
     }
-    let mut outcome = Outcome::new(&wanted, plans, how);
-    let mut written = 0;
+    let outcome = Outcome::new(&wanted, plans, how);
     // One at a time: a stock name server writes its whole file at each change, and 4.9 lets such writes overlap.
     for (server, plan) in servers.iter().zip(outcome.to_write()) {
         for (namespace, key, value) in &plan.writes {
             let put = server.put_kv(namespace, key, value).await;
             put.map_err(|failure| stopped(&server.address, namespace, key, failure))?;
-            written += 1;
         }
     }
-    outcome.written = written;
     outcome.tell(format)
 }
 

@@ -9,9 +9,8 @@ use serde::Deserialize;
 use signpost_client::types::PENDING_TOPICS;
 use signpost_namesrv::routes::ORDER_TOPIC_CONFIG;
 
-use super::excerpt;
+use super::{Namespaces, excerpt};
 use crate::backup::FileKind;
-use crate::cli::migrate::Namespaces;
 use crate::failure::{Failure, about};
 use crate::text;
 
@@ -21,8 +20,6 @@ const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 const NAME_BYTES_MAX: usize = 255;
 /// The largest value that Signpost takes, in bytes.
 const VALUE_BYTES_MAX: usize = 64 * 1024;
-/// The most entries that an error names.
-const REFUSED_SHOWN: usize = 10;
 
 /// Values by namespace and key.
 pub(super) type KvConfig = BTreeMap<String, BTreeMap<String, String>>;
@@ -81,24 +78,15 @@ fn parse(text: &str) -> Result<KvConfig, String> {
 
 /// Names the entries that Signpost would refuse.
 pub(super) fn check(config: &KvConfig) -> Result<(), String> {
-    let mut refused = config.iter().flat_map(|(namespace, values)| {
+    let refused = config.iter().flat_map(|(namespace, values)| {
         values.iter().filter_map(move |(key, value)| {
             let too_large = (value.len() > VALUE_BYTES_MAX).then_some("a value has 64 KiB at most");
             let why = wrong_namespace(namespace).or(wrong_name(key)).or(too_large)?;
-            Some(format!(
-                "\n  namespace \"{}\", key \"{}\": {why}",
-                excerpt(namespace),
-                excerpt(key)
-            ))
+            Some(format!("namespace \"{}\", key \"{}\": {why}", excerpt(namespace), excerpt(key)))
         })
     });
-    let shown: String = refused.by_ref().take(REFUSED_SHOWN).collect();
-    let more = match refused.count() {
-        _ if shown.is_empty() => return Ok(()),
-        0 => String::new(),
-        more => format!("\n  … and {more} more"),
-    };
-    Err(format!("nothing was written. Take these out of a copy of the file:{shown}{more}"))
+    let Some(refused) = text::short_list(refused) else { return Ok(()) };
+    Err(format!("nothing was written. Take these out of a copy of the file:{refused}"))
 }
 
 fn wrong_name(name: &str) -> Option<&'static str> {

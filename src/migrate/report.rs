@@ -135,25 +135,21 @@ impl Advisor<'_> {
                 false => "Copy the KV configuration: `signpost migrate kv kvConfig.json`.".to_owned(),
             });
         }
-        let has_route = |finding| self.blocking(Kind::Route).any(|one| one.finding == finding);
         if self.blocking(Kind::Broker).next().is_some() {
             // Routes are left aside, because most of their differences follow from this.
             steps.push(format!(
                 "Let each broker register with both sides, masters first: `mqadmin updateBrokerConfig -b \
                  HOST:PORT -k namesrvAddr -v '{all}'`, and wait three minutes. Or restart it with that."
             ));
-        } else if has_route(Finding::Missing) || has_route(Finding::Different) {
+        } else if self.blocking(Kind::Route).next().is_some() {
             steps.push(
                 "Wait 30 s, in which all brokers register again. If routes still differ, repeat on both \
                  sides what was done on one only: `mqadmin deleteTopic`, `wipeWritePerm` or `addWritePerm`."
                     .to_owned(),
             );
         }
-        if self
-            .differences
-            .iter()
-            .any(|one| one.stock_disagrees && one.finding == Finding::Different)
-        {
+        let mut disputed = self.differences.iter().filter(|one| one.stock_disagrees);
+        if disputed.any(|one| one.finding == Finding::Different) {
             steps.push(format!(
                 "Where the stock name servers disagree, decide which is right, and tell them all: \
                  `mqadmin … -n '{stock}'`."
@@ -165,8 +161,7 @@ impl Advisor<'_> {
     /// The steps that are needed before anything can be compared.
     fn unanswered(&self) -> Vec<String> {
         let failed = self.of(Side::Stock).filter(|server| server.problem.is_some());
-        let advice = |server: &ServerState| {
-            let address = &server.address;
+        let advice = |ServerState { address, .. }: &ServerState| {
             format!(
                 "Get an answer from {address} (--stock-tls, if it speaks TLS alone). If no client is to \
                  use it, leave it out."
@@ -209,22 +204,6 @@ impl Advisor<'_> {
     }
 }
 
-fn side_name(side: Side) -> &'static str {
-    match side {
-        Side::Stock => "stock",
-        Side::Signpost => "Signpost",
-    }
-}
-
-fn kind_name(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Setting => "setting",
-        Kind::Kv => "KV",
-        Kind::Broker => "broker",
-        Kind::Route => "route",
-    }
-}
-
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let finding = match self.finding {
@@ -233,14 +212,13 @@ impl fmt::Display for Difference {
             Finding::Incomplete => "not on all servers that clients leave (harmless)",
             Finding::Extra => "only where clients go (harmless)",
         };
-        let (kind, name, part) =
-            (kind_name(self.kind), printable(&self.name), printable(&self.part));
+        let (kind, name, part) = (self.kind, printable(&self.name), printable(&self.part));
         let comma = if part.is_empty() { "" } else { ", " };
         let among = if self.stock_disagrees { "; the stock name servers disagree" } else { "" };
         writeln!(f, "{kind} {name}{comma}{part}: {finding}{among}")?;
         for seen in &self.seen {
             let who = match self.seen.iter().filter(|other| other.side == seen.side).count() {
-                1 => side_name(seen.side).to_owned(),
+                1 => seen.side.to_string(),
                 _ => printable(&seen.servers.join(", ")),
             };
             let value = seen.value.as_deref().map_or("(none)".to_owned(), printable);
@@ -257,9 +235,15 @@ impl fmt::Display for Report {
             let known = |count: usize| cell(server.problem.is_none().then_some(count));
             let [brokers, topics, kv] =
                 [server.brokers, server.topics, server.kv_values].map(known);
-            let (address, side) = (printable(&server.address), side_name(server.side));
             let problem = cell(server.problem.as_deref().map(printable));
-            servers.row([&address, &side, &brokers, &topics, &kv, &problem]);
+            servers.row([
+                &printable(&server.address),
+                &server.side,
+                &brokers,
+                &topics,
+                &kv,
+                &problem,
+            ]);
         }
         writeln!(f, "{servers}")?;
         self.differences.iter().try_for_each(|difference| difference.fmt(f))?;
@@ -270,7 +254,7 @@ impl fmt::Display for Report {
         if all > 0 {
             let mut table = Table::new(["DIFFERENCES", "BLOCKING", "HARMLESS", "AMONG STOCK"]);
             for (kind, KindCounts { blocking, harmless, among_stock }) in &self.counts {
-                table.row([&kind_name(*kind), blocking, harmless, among_stock]);
+                table.row([kind, blocking, harmless, among_stock]);
             }
             writeln!(f, "\n{table}")?;
         }

@@ -13,8 +13,7 @@ use signpost_remoting::{
 use signpost_tls::{ServerCheck, TlsClient, TlsFiles, TlsKeys};
 use tokio::time::Instant;
 
-use super::excerpt;
-use crate::cli::migrate::StockAccess;
+use super::{StockAccess, excerpt};
 use crate::cli::target::Target;
 use crate::failure::Failure;
 use crate::units;
@@ -137,12 +136,10 @@ impl NameServer {
 
     /// A read. It is tried twice, because one of 100,000 may meet a closed connection or a full queue.
     async fn ask(&self, asked: RemotingCommand) -> Result<RemotingCommand, String> {
-        match self.client.invoke(&self.address, asked.clone(), self.timeout).await {
+        let attempt = || self.client.invoke(&self.address, asked.clone(), self.timeout);
+        match attempt().await {
             Ok(answer) if answer.code != response::SYSTEM_BUSY => Ok(answer),
-            _ => {
-                let answer = self.client.invoke(&self.address, asked, self.timeout).await;
-                answer.map_err(|error| format!("no answer: {}", error.cause()))
-            }
+            _ => attempt().await.map_err(|error| format!("no answer: {}", error.cause())),
         }
     }
 }

@@ -19,15 +19,15 @@ const TOGETHER_BYTES_MAX: usize = 256 << 10;
 /// Before a queue that takes nothing at the moment is tried again.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The way of one key's messages.
-pub(super) struct Lane {
+/// Sends the messages of one order key.
+pub(super) struct OrderedSender {
     producer: Producer,
     config: ProducerConfig,
     /// Where the first ones went. The key may stand for another queue when the route changes.
     queue: Option<MessageQueue>,
 }
 
-impl Lane {
+impl OrderedSender {
     pub(super) fn new(producer: Producer, config: ProducerConfig) -> Self {
         Self { producer, config, queue: None }
     }
@@ -41,28 +41,21 @@ impl Lane {
     /// Sends one request, and again while it surely has not been stored and time is left.
     pub(super) async fn send(&mut self, messages: &[Message]) -> Result<Vec<Sent>, SendError> {
         let deadline = Instant::now() + self.config.send_timeout;
-        loop {
-            let ended = self.send_once(messages).await;
-            match ended {
-                Err(error) if self.is_transient(&error) && Instant::now() + PAUSE < deadline => {
-                    sleep(PAUSE).await;
-                }
-                ended => {
-                    if let Some(sent) = ended.as_ref().ok().and_then(|all| all.first()) {
-                        self.queue = Some(sent.queue.clone());
-                    }
-                    return ended;
-                }
+        let sent = loop {
+            match self.send_once(messages).await {
+                Err(error) if self.is_transient(&error) && Instant::now() + PAUSE < deadline => {}
+                ended => break ended?,
             }
-        }
+            sleep(PAUSE).await;
+        };
+        self.queue = sent.first().map(|first| first.queue.clone()).or(self.queue.take());
+        Ok(sent)
     }
 
     async fn send_once(&self, messages: &[Message]) -> Result<Vec<Sent>, SendError> {
         match (messages, &self.queue) {
-            ([message], None) => self.producer.send(message).await.map(|sent| vec![sent]),
-            ([message], Some(queue)) => {
-                self.producer.send_to(message, queue).await.map(|sent| vec![sent])
-            }
+            ([message], None) => Ok(vec![self.producer.send(message).await?]),
+            ([message], Some(queue)) => Ok(vec![self.producer.send_to(message, queue).await?]),
             (_, None) => self.producer.send_batch(messages).await,
             (_, Some(queue)) => self.producer.send_batch_to(messages, queue).await,
         }

@@ -4,30 +4,191 @@
 //! | --- | --- |
 //! | [`source`] | the messages: one many times, or a file's lines |
 //! | [`in_order`] | how messages with an order key are sent |
-//! | [`tally`] | what became of the sends |
+//! | [`tally`], [`latency`] | what became of the sends, and how long they took |
 
 mod in_order;
+mod latency;
 mod source;
 mod tally;
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use bytes::Bytes;
+use clap::{Args, ValueEnum};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use signpost_producer::{Message, Producer};
+use signpost_options::{parse_bytes, parse_duration};
+use signpost_producer::{
+    Codec, Compression, FaultAvoidance, Hooks, Message, Producer, ProducerConfig, RpcHook,
+};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::in_order::{Lane, TOGETHER_MAX};
+use self::in_order::{OrderedSender, TOGETHER_MAX};
 use self::source::MessageSource;
 use self::tally::Tally;
-use crate::cli::produce::ProduceArgs;
+use crate::cli::broker_access::BrokerAccess;
+use crate::cli::target::{Target, Topic};
 use crate::failure::{FAILED, Failure};
 use crate::output::{self, Format};
 use crate::stop;
+
+/// Sends messages to a topic; brokers that allow it create it with the first message
+///
+/// Exit codes: 0 all were sent, 1 some surely failed, 2 of some it is not known whether the
+/// broker has them, 64 wrong options.
+#[derive(Debug, Args)]
+// Here --key is the key of a message.
+#[command(mut_arg("tls_key", |arg| arg.visible_alias(None::<&'static str>)))]
+pub(crate) struct ProduceArgs {
+    #[command(flatten)]
+    pub(crate) target: Target,
+    #[command(flatten)]
+    pub(crate) topic: Topic,
+    #[command(flatten)]
+    pub(crate) brokers: BrokerAccess,
+    /// How many messages
+    #[arg(long, value_name = "N", default_value = "1000", conflicts_with = "input")]
+    pub(crate) count: u64,
+    /// Size of each body
+    #[arg(long, value_name = "BYTES", default_value = "128", conflicts_with_all = ["body", "input"],
+          value_parser = size)]
+    pub(crate) size: usize,
+    /// The body of every message, instead of --size filler bytes
+    #[arg(long, alias = "message", value_name = "TEXT", conflicts_with = "input")]
+    pub(crate) body: Option<String>,
+    /// Send each line of this file that is not empty as a message; - is stdin
+    #[arg(long, value_name = "FILE")]
+    pub(crate) input: Option<PathBuf>,
+    /// Tag of every message
+    #[arg(long, value_name = "TAG")]
+    pub(crate) tag: Option<String>,
+    /// Key of every message, to find it by; may be given again
+    #[arg(long, value_name = "KEY")]
+    pub(crate) key: Vec<String>,
+    /// All to one queue, the one that this key stands for, and in their order: each request waits
+    /// for the answer to the one before, with --async and --oneway too. Ends at the first failure
+    #[arg(long, value_name = "KEY")]
+    pub(crate) order_key: Option<String>,
+    /// Deliver later: 1 is 1s, then 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h, 18 is 2h
+    #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u32).range(1..=18))]
+    pub(crate) delay_level: Option<u32>,
+    /// How bodies of 4 KiB and more are compressed; batches never are
+    #[arg(long, value_enum, value_name = "CODEC", default_value = "zlib")]
+    pub(crate) compress: Compress,
+    /// Do not wait for one answer before the next send, and retry only where none came
+    #[arg(long = "async", conflicts_with_all = ["oneway", "batch"])]
+    pub(crate) asynchronous: bool,
+    /// Ask for no answers at all
+    #[arg(long, conflicts_with = "batch")]
+    pub(crate) oneway: bool,
+    /// Send this many messages in one request
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) batch: Option<u16>,
+    /// Leave slow and failing brokers alone for a while
+    #[arg(long)]
+    pub(crate) fault_avoidance: bool,
+    /// The producer group
+    #[arg(long, value_name = "NAME", default_value_t = ProducerConfig::default().group)]
+    pub(crate) group: String,
+    /// At most this many messages a second [default: as fast as they are acknowledged]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) rate: Option<u32>,
+    /// Sends under way at once
+    #[arg(long, value_name = "N", default_value = "16",
+          value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub(crate) concurrency: u16,
+    /// How long one message may take, all attempts together
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration,
+          default_value = format!("{:?}", ProducerConfig::default().send_timeout))]
+    pub(crate) send_timeout: Duration,
+    /// How long one attempt may take that another one may follow
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration,
+          default_value = format!("{:?}", ProducerConfig::default().attempt_timeout))]
+    pub(crate) attempt_timeout: Duration,
+    /// Attempts after the first
+    #[arg(long, value_name = "N", default_value_t = ProducerConfig::default().retries)]
+    pub(crate) retries: u32,
+}
+
+/// How bodies are compressed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Compress {
+    /// Not at all
+    None,
+    /// What every RocketMQ client reads
+    Zlib,
+    /// Quickest; consumers from 4.9.4 on
+    Lz4,
+    /// Smallest; consumers from 4.9.4 on
+    Zstd,
+}
+
+impl ProduceArgs {
+    /// Why no consumer will ask for the tag, if that is so.
+    fn doubt_of_tag(&self) -> Option<&'static str> {
+        match self.tag.as_deref()?.trim() {
+            "*" => Some("consumers ask for all tags with `*`: leave --tag out to send none"),
+            tag if tag.contains("||") => {
+                Some("--tag gives a message one tag: only consumers name several, as `A || B`")
+            }
+            _ => None,
+        }
+    }
+
+    /// The producer that was asked for.
+    ///
+    /// # Errors
+    /// A file with certificates or keys cannot be used.
+    fn config(&self) -> Result<ProducerConfig, Failure> {
+        let codec = match self.compress {
+            Compress::None => None,
+            Compress::Zlib => Some(Codec::Zlib),
+            Compress::Lz4 => Some(Codec::Lz4),
+            Compress::Zstd => Some(Codec::Zstd),
+        };
+        let signing = self.brokers.signing_key()?;
+        let rpc = signing.into_iter().map(|key| key as Arc<dyn RpcHook>).collect();
+        Ok(ProducerConfig {
+            group: self.group.clone(),
+            send_timeout: self.send_timeout,
+            attempt_timeout: self.attempt_timeout,
+            retries: self.retries,
+            async_retries: self.retries,
+            compression: codec.map(|codec| Compression { codec, ..Compression::default() }),
+            fault_avoidance: self.fault_avoidance.then(FaultAvoidance::default),
+            max_in_flight: usize::from(self.concurrency),
+            brokers: self.brokers.connections(self.target.tls())?,
+            hooks: Hooks { rpc, ..Hooks::default() },
+            ..ProducerConfig::default()
+        })
+    }
+
+    fn message(&self, body: impl Into<Bytes>) -> Message {
+        Message {
+            // Consumers cut off the blanks of the tags that they ask for.
+            tag: self.tag.as_deref().map(|tag| tag.trim().to_owned()),
+            keys: self.key.clone(),
+            order_key: self.order_key.clone(),
+            delay_level: self.delay_level,
+            ..Message::new(self.topic.name(), body)
+        }
+    }
+}
+
+/// RocketMQ's brokers take bodies of up to 4 MiB.
+fn size(text: &str) -> Result<usize, String> {
+    const BODY_BYTES_MAX: usize = 4 << 20;
+    let bytes = parse_bytes(text)?;
+    if bytes > BODY_BYTES_MAX {
+        return Err(format!("a body has at most {BODY_BYTES_MAX} bytes"));
+    }
+    Ok(bytes)
+}
 
 #[derive(Debug, Clone, Copy)]
 enum How {
@@ -85,8 +246,8 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
     });
     let mut workers = JoinSet::new();
     if options.order_key.is_some() {
-        let lane = Lane::new(producer.clone(), config);
-        workers.spawn(work_in_order(Arc::clone(&job), lane));
+        let sender = OrderedSender::new(producer.clone(), config);
+        workers.spawn(work_in_order(Arc::clone(&job), sender));
     } else {
         for _ in 0..options.concurrency {
             workers.spawn(work(Arc::clone(&job)));
@@ -104,41 +265,39 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
     let report = job.tally().report(count, elapsed);
     output::answer(format, &report, || report.to_string())?;
     // That the input was bad does not make known what became of the messages before.
-    input.map_err(|error| Failure {
-        code: report.exit_code().max(FAILED),
-        ..Failure::from(error)
-    })?;
-    Ok(report.exit_code())
+    let code = report.exit_code();
+    input.map(|()| code).map_err(|error| Failure { code: code.max(FAILED), ..error.into() })
 }
 
 impl Job {
     fn tally(&self) -> MutexGuard<'_, Tally> {
         // A worker that panicked while counting has already failed the command.
-        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
+        signpost_local::lock(&self.tally)
     }
 
-    /// The next messages, when it is their turn; none: it is over.
-    async fn next(&self) -> io::Result<Vec<Message>> {
-        let taken = async {
-            let (source, taken) = &mut *self.source.lock().await;
-            let messages = match self.how {
-                How::Batch(messages) => source.next(messages).await?,
-                How::InOrder => source.next_ready(self.due(*taken)).await?,
-                _ => source.next(1).await?,
-            };
-            let turn = *taken;
-            *taken += messages.len() as u64;
-            io::Result::Ok((messages, turn))
-        };
-        let Some(taken) = self.stop.run_until_cancelled(taken).await else { return Ok(Vec::new()) };
-        let (messages, turn) = taken?;
-        if let Some(spacing) = self.spacing {
-            let due = sleep_until(self.begun + spacing.mul_f64(turn as f64));
-            if self.stop.run_until_cancelled(due).await.is_none() {
-                return Ok(Vec::new());
+    /// The next messages, when it is their turn. `None` means that it is over.
+    async fn next(&self) -> io::Result<Option<Vec<Message>>> {
+        let next = async {
+            let (messages, before) = self.take().await?;
+            if let Some(spacing) = self.spacing {
+                sleep_until(self.begun + spacing.mul_f64(before as f64)).await;
             }
-        }
-        Ok(messages)
+            Ok((!messages.is_empty()).then_some(messages))
+        };
+        self.stop.run_until_cancelled(next).await.unwrap_or(Ok(None))
+    }
+
+    /// Takes the next messages from the source, and tells how many were taken before.
+    async fn take(&self) -> io::Result<(Vec<Message>, u64)> {
+        let (source, taken) = &mut *self.source.lock().await;
+        let before = *taken;
+        let messages = match self.how {
+            How::Batch(messages) => source.next(messages).await?,
+            How::InOrder => source.next_ready(self.due(before)).await?,
+            _ => source.next(1).await?,
+        };
+        *taken += messages.len() as u64;
+        Ok((messages, before))
     }
 
     /// How many messages may go now, after so many.
@@ -181,29 +340,21 @@ impl Job {
 }
 
 async fn work(job: Arc<Job>) -> io::Result<()> {
-    while !job.stop.is_cancelled() {
-        let messages = job.next().await?;
-        if messages.is_empty() {
-            break;
-        }
+    while let Some(messages) = job.next().await? {
         job.send(&messages).await;
     }
     Ok(())
 }
 
-async fn work_in_order(job: Arc<Job>, mut lane: Lane) -> io::Result<()> {
-    while !job.stop.is_cancelled() {
-        let messages = job.next().await?;
-        if messages.is_empty() {
-            break;
-        }
+async fn work_in_order(job: Arc<Job>, mut sender: OrderedSender) -> io::Result<()> {
+    while let Some(messages) = job.next().await? {
         let requests = match job.how {
             How::Batch(_) => vec![&*messages],
-            _ => lane.requests(&messages),
+            _ => sender.requests(&messages),
         };
         for request in requests {
             let begun = Instant::now();
-            let ended = lane.send(request).await;
+            let ended = sender.send(request).await;
             job.progress.inc(request.len() as u64);
             match ended {
                 Ok(sent) => job.tally().sent(&sent, begun.elapsed()),

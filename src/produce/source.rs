@@ -9,7 +9,8 @@ use futures_util::FutureExt as _;
 use signpost_producer::Message;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 
-use crate::cli::produce::ProduceArgs;
+use super::ProduceArgs;
+use crate::failure::{Failure, about};
 use crate::text::Encoding;
 
 /// What fills bodies that were not given.
@@ -28,7 +29,7 @@ pub(super) enum MessageSource {
 
 impl MessageSource {
     /// What the options ask for.
-    pub(super) async fn open(options: &ProduceArgs) -> io::Result<Self> {
+    pub(super) async fn open(options: &ProduceArgs) -> Result<Self, Failure> {
         let Some(path) = &options.input else {
             let body: Bytes = match &options.body {
                 Some(text) => text.clone().into(),
@@ -41,9 +42,7 @@ impl MessageSource {
         let reader: Input = match path == Path::new("-") {
             true => Box::new(BufReader::with_capacity(READ_BYTES, tokio::io::stdin())),
             false => {
-                let file = tokio::fs::File::open(path).await.map_err(|error| {
-                    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
-                })?;
+                let file = tokio::fs::File::open(path).await.map_err(|error| about(path, error))?;
                 Box::new(BufReader::with_capacity(READ_BYTES, file))
             }
         };
@@ -158,14 +157,11 @@ impl Lines {
         if line.is_empty() {
             return Ok(None);
         }
-        if line.last() == Some(&b'\n') {
-            line.pop();
-            if line.last() == Some(&b'\r') {
-                line.pop();
-            }
+        if line.pop_if(|last| *last == b'\n').is_some() {
+            line.pop_if(|last| *last == b'\r');
         }
         if line.len() as u64 > LINE_BYTES_MAX {
-            return Err(invalid(format!("a line has more than {LINE_BYTES_MAX} bytes")));
+            return Err(io::Error::other(format!("a line has more than {LINE_BYTES_MAX} bytes")));
         }
         Ok(Some(line))
     }
@@ -189,7 +185,7 @@ impl Lines {
 
     /// The next line with its end; empty at the end of the file.
     async fn utf16(&mut self, encoding: Encoding) -> io::Result<Vec<u8>> {
-        let damaged = || invalid("it begins as UTF-16, and a later letter is none".to_owned());
+        let damaged = || io::Error::other("it begins as UTF-16, and a later letter is none");
         let mut units = Vec::new();
         // Each unit becomes a byte at least.
         while units.len() as u64 <= LINE_BYTES_MAX + 2 && units.last() != Some(&u16::from(b'\n')) {
@@ -202,10 +198,6 @@ impl Lines {
         }
         String::from_utf16(&units).map(String::into_bytes).map_err(|_| damaged())
     }
-}
-
-fn invalid(problem: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, problem)
 }
 
 #[cfg(test)]

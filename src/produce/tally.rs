@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde::Serialize;
 use signpost_producer::{SendError, SendStatus, Sent};
 
+use super::latency::Latencies;
 use crate::failure::{FAILED, OK, UNKNOWN};
-use crate::latency::Latencies;
 use crate::units::readable_duration;
 
 /// Different error messages that are kept.

@@ -1,27 +1,62 @@
 //! Runs an embedded broker until it is asked to stop or cannot go on.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
+use std::time::Duration;
 
+use clap::Args;
 use signpost_broker::store::StoreError;
 use signpost_broker::{Broker, BrokerConfig, Exit, StartError};
 use signpost_client::{Client, Dial, Options as ClientOptions};
 use signpost_tls::{PortSecurity, TlsKeys};
+use tokio::net::lookup_host;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
-use super::own_host::own_host;
-use super::{certificates, open_files, systemd, upkeep};
-use crate::cli::broker::BrokerArgs;
-use crate::cli::cluster_access::dialer;
+use super::readiness::tell_systemd;
+use super::{ServiceProcess, certificates, open_files, upkeep};
+use crate::cli::cluster_access::{ClusterAccess, dialer};
 use crate::cli::tls::PortProtocol;
 use crate::failure::{Failure, OK};
-use crate::pid_file::PidFile;
 use crate::probe::Prober;
-use crate::stop;
 use crate::units::{host_of, is_every_address, listed, port_of};
+use crate::{pid_file, stop};
+
+/// How long a name replica's host may take to be resolved.
+const LOOKUP_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Runs an embedded broker, which registers itself once and renews its lease
+///
+/// Messages are on disk when they are acknowledged (see --flush). Restart it with the same options. Exit codes:
+/// 0 stopped as asked, 1 could not start, 3 cannot go on (another process took over this name and
+/// id, or the log is damaged: its last log line says what to do), 64 wrong options.
+#[derive(Debug, Args)]
+pub(crate) struct BrokerArgs {
+    #[command(flatten)]
+    pub(crate) config: BrokerConfig,
+    #[command(flatten)]
+    pub(crate) access: ClusterAccess,
+    /// What --listen serves [default: both if there is a certificate, else plain]
+    #[arg(long, value_enum, value_name = "WHAT")]
+    pub(crate) listen_tls: Option<PortProtocol>,
+    #[command(flatten)]
+    pub(crate) process: ServiceProcess,
+}
+
+impl BrokerArgs {
+    /// `host:port` of each replica.
+    pub(crate) fn replicas(&self) -> Result<Vec<String>, String> {
+        // Without a scheme an address can be read before there is a certificate.
+        let given = listed(&self.config.namesrv).into_iter();
+        let given = given.map(|replica| replica.replacen("https://", "", 1));
+        let client = Client::new(given, ClientOptions::default());
+        client.map(|client| client.replicas()).map_err(|error| format!("namesrv: {error}"))
+    }
+}
 
 /// What connects a broker to others.
 struct Connections {
+    keys: Option<TlsKeys>,
     names: Client,
     /// Connects to single replicas as `names` does.
     dialer: Arc<dyn Dial>,
@@ -32,15 +67,22 @@ struct Connections {
 pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     let config = config(options).await?;
     let mut background = JoinSet::new();
-    let Connections { names, dialer, security } = connect(options, &mut background)?;
+    let Connections { keys, names, dialer, security } =
+        connections(options).map_err(Failure::usage)?;
+    if let Some(keys) = keys {
+        background.spawn(keys.clone().keep_fresh());
+        // The log says it. A broker has no alarms.
+        background.spawn(certificates::tell_before_the_end(keys, "this broker".to_owned(), drop));
+    }
+    background.spawn(options.access.clone().keep_token_fresh(names.clone()));
     let stop = stop::on_signals_or_stdin(options.process.exit_on_stdin_close)?;
-    let _pid_file = options.process.pid_file.as_deref().map(PidFile::take).transpose()?;
+    let _pid_file = options.process.pid_file.as_deref().map(pid_file::take).transpose()?;
     let [connections_max] =
-        open_files::provide_for([("--connections-max", config.connections_max)]);
+        open_files::provide_for([("--connections-max", config.connections_max)], &mut background);
     let config = BrokerConfig { connections_max, ..config };
     let replicas = config.namesrv.clone();
-    tokio::spawn(async move {
-        for wrong in Prober::new(dialer, None).wrong_ports(&replicas, true).await {
+    background.spawn(async move {
+        for wrong in Prober::anonymous(dialer).wrong_ports(&replicas, true).await {
             tracing::warn!("namesrv: {wrong}");
         }
     });
@@ -52,7 +94,7 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     })?;
     // It serves clients that know it even while the name cluster is down, so its start does not wait for that.
     let serving = format!("serving on {}", broker.addr());
-    tokio::spawn(async move { systemd::tell_started(&serving).await });
+    background.spawn(async move { tell_systemd(&serving, true).await });
     let exit = tokio::select! {
         exit = broker.ended() => exit,
         () = stop.cancelled() => broker.shutdown().await,
@@ -72,37 +114,21 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     }
 }
 
-/// Reads certificates and token. Tasks in `background` read them again when their files change.
-fn connect(options: &BrokerArgs, background: &mut JoinSet<()>) -> Result<Connections, Failure> {
-    let (access, replicas) = (&options.access, listed(&options.config.namesrv));
-    let (keys, security) = keys_and_port(options).map_err(Failure::usage)?;
-    if let Some(keys) = keys.clone() {
-        background.spawn(keys.clone().keep_fresh());
-        // The log says it. A broker has no alarms.
-        let tell = |_problem| ();
-        background.spawn(certificates::tell_before_the_end(keys, "this broker".to_owned(), tell));
-    }
-    let dialer = dialer(keys, &replicas).map_err(Failure::usage)?;
+/// Reads certificates and token. Nothing is connected to yet.
+fn connections(options: &BrokerArgs) -> Result<Connections, String> {
+    let (keys, replicas) = (options.access.tls.load()?, listed(&options.config.namesrv));
+    let security = PortProtocol::choose("listen-tls", options.listen_tls, keys.as_ref())?;
+    let dialer = dialer(keys.clone(), &replicas)?;
     let names = Client::with_dialer(&replicas, ClientOptions::default(), Arc::clone(&dialer));
-    let names = names.map_err(Failure::usage)?;
-    names.set_token(access.token().map_err(Failure::usage)?);
-    background.spawn(access.clone().keep_token_fresh(names.clone()));
-    Ok(Connections { names, dialer, security })
-}
-
-/// Certificate, key and trusted authority, and what the port for clients speaks.
-fn keys_and_port(options: &BrokerArgs) -> Result<(Option<TlsKeys>, PortSecurity), String> {
-    let keys = options.access.tls.load()?;
-    let port = PortProtocol::choose("listen-tls", options.listen_tls, keys.as_ref())?;
-    Ok((keys, port))
+    let names = names.map_err(|error| error.to_string())?;
+    names.set_token(options.access.token()?);
+    Ok(Connections { keys, names, dialer, security })
 }
 
 /// What a broker is started with.
 pub(crate) async fn config(options: &BrokerArgs) -> Result<BrokerConfig, Failure> {
     let namesrv = options.replicas().map_err(Failure::usage)?;
-    let (keys, _port) = keys_and_port(options).map_err(Failure::usage)?;
-    dialer(keys, &listed(&options.config.namesrv)).map_err(Failure::usage)?;
-    options.access.token().map_err(Failure::usage)?;
+    connections(options).map_err(Failure::usage)?;
     let BrokerConfig { listen, advertise, .. } = &options.config;
     let advertise = match advertise {
         Some(address) => address.clone(),
@@ -123,12 +149,27 @@ pub(crate) async fn config(options: &BrokerArgs) -> Result<BrokerConfig, Failure
     Ok(config)
 }
 
+/// The address of this machine that its way to the name cluster begins at: what RocketMQ's brokers
+/// take, too. Connecting a datagram socket sends nothing.
+async fn own_host(replicas: &[String]) -> Option<IpAddr> {
+    for replica in replicas {
+        if let Ok(Ok(mut found)) = timeout(LOOKUP_PATIENCE, lookup_host(replica)).await
+            && let Some(there) = found.next()
+            && let Ok(socket) =
+                UdpSocket::bind(if there.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })
+            && let Ok(own) = socket.connect(there).and_then(|()| socket.local_addr())
+        {
+            return Some(own.ip());
+        }
+    }
+    None
+}
+
 #[cfg(test)]
 mod tests {
-    use std::net::UdpSocket;
 
     use super::*;
-    use crate::cli::fixtures::parse;
+    use crate::cli::fixtures::{certificate_dir, parse};
 
     fn options(more: &str) -> BrokerArgs {
         parse(&format!("--name a --data-dir d {more}"))
@@ -155,6 +196,10 @@ mod tests {
 
     #[tokio::test]
     async fn what_does_not_fit_together_is_refused_before_the_start() {
+        let dir = certificate_dir();
+        let mixed = format!("--namesrv http://127.0.0.1:2 --tls-dir {}", dir.path().display());
+        let refused = config(&options(&mixed)).await.expect_err("plain text with TLS");
+        assert!(refused.message.contains("https://"), "{refused}");
         for (more, named) in [
             ("--id 1", "`id` "),
             ("--listen-tls tls", "listen-tls: "),

@@ -1,7 +1,8 @@
 //! Says in good time that certificates end, or that they are not valid yet. Outside its dates a certificate is refused.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
+use chrono::{DateTime, Utc};
 use signpost_tls::TlsKeys;
 
 use crate::units::utc_time;
@@ -11,9 +12,6 @@ const NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// How often the end is looked at. New files are read about as often.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The length of a date as RFC 3339 has it.
-const DATE_LENGTH: usize = 10;
 
 /// Says in the log, and to `tell`, that a certificate of `owner` will end, for as long as the future is polled. When new ones have
 /// been read, `tell` gets None.
@@ -41,8 +39,7 @@ pub(super) async fn tell_before_the_end(
 /// What is wrong with certificates of which the first one ends at this time.
 fn problem(owner: &str, ends: Option<SystemTime>, now: SystemTime) -> Option<String> {
     let ends = ends.filter(|ends| *ends <= now + NOTICE)?;
-    let time = shown(ends);
-    let day = time.get(..DATE_LENGTH).unwrap_or(&time);
+    let day = DateTime::<Utc>::from(ends).date_naive();
     let verb = if ends <= now { "has ended" } else { "ends" };
     let what = format!("a certificate of {owner} or of its authority {verb} on {day}");
     Some(format!(
@@ -52,21 +49,17 @@ fn problem(owner: &str, ends: Option<SystemTime>, now: SystemTime) -> Option<Str
 
 /// What is wrong with certificates of which the last one begins at this time.
 fn too_early(owner: &str, begins: Option<SystemTime>, now: SystemTime) -> Option<String> {
-    let begins = shown(begins.filter(|begins| *begins > now)?);
+    let begins = begins.filter(|begins| *begins > now)?;
+    let begins = utc_time(DateTime::<Utc>::from(begins).timestamp_millis());
     Some(format!(
         "a certificate of {owner} or of its authority is not valid before {begins}: check the clocks of this machine \
          and of the one that has issued it"
     ))
 }
 
-fn shown(time: SystemTime) -> String {
-    let since_1970 = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    utc_time(i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX))
-}
-
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+    use std::cell::RefCell;
 
     use signpost_tls::TlsFiles;
     use signpost_tls::issue::Authority;
@@ -75,7 +68,7 @@ mod tests {
 
     #[test]
     fn the_end_is_told_thirty_days_before() {
-        let end = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
+        let end = SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000);
         let owner = "replica 2";
         let told = |before: Duration| problem(owner, Some(end), end - before);
         assert_eq!(told(NOTICE + Duration::from_secs(1)), None);
@@ -88,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_certificate_that_is_not_valid_yet_is_told_with_its_time() {
-        let begins = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
+        let begins = SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000);
         let told = |now| too_early("replica 2", Some(begins), now);
         let early = told(begins - Duration::from_secs(1)).expect("a notice");
         assert!(
@@ -108,10 +101,8 @@ mod tests {
         write(NOTICE / 2);
         let authority = Some(dir.path().join("ca.crt"));
         let keys = TlsKeys::load(TlsFiles { authority, ..TlsFiles::default() }).expect("read");
-        let told = Mutex::new(Vec::new());
-        let tell = |problem: Option<String>| {
-            told.lock().expect("no panic").push(problem.is_some());
-        };
+        let told = RefCell::new(Vec::new());
+        let tell = |problem: Option<String>| told.borrow_mut().push(problem.is_some());
         let telling = tell_before_the_end(keys.clone(), "this broker".to_owned(), tell);
         let looks = async {
             tokio::time::sleep(3 * LOOK_INTERVAL).await;
@@ -123,6 +114,6 @@ mod tests {
             () = telling => {}
             () = looks => {}
         }
-        assert_eq!(*told.lock().expect("no panic"), [true, false], "once each");
+        assert_eq!(told.take(), [true, false], "once each");
     }
 }

@@ -8,19 +8,30 @@
 //! | module | helps them |
 //! | --- | --- |
 //! | [`replica_config`] | from options to the configuration of a replica |
-//! | [`readiness`] | what a replica says when it is ready |
-//! | [`systemd`] | tells systemd when a start is over |
+//! | [`readiness`] | says in the log, and to systemd, when a start is over |
 //! | [`certificates`] | says in good time that certificates end |
 //! | [`open_files`] | sees to it that they may open enough files |
 //! | [`upkeep`] | notices a panic of a task that runs beside them |
-//! | [`own_host`] | finds out where others reach this machine |
 
 pub(crate) mod broker;
 mod certificates;
 pub(crate) mod namesrv;
 mod open_files;
-mod own_host;
 mod readiness;
 pub(crate) mod replica_config;
-mod systemd;
 mod upkeep;
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+// Options of the process of a replica or broker.
+#[derive(Debug, Args)]
+pub(crate) struct ServiceProcess {
+    /// Keep the process id in this file, and the file locked, for as long as it runs
+    #[arg(long, value_name = "FILE")]
+    pid_file: Option<PathBuf>,
+    /// Stop when stdin ends: for a parent that wants no orphans
+    #[arg(long, hide = true)]
+    exit_on_stdin_close: bool,
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signpost_namesrv::open_files::OpenFiles;
+use tokio::task::JoinSet;
 
 /// Kept for everything but the connections of clients; of a limit below a thousand, half of it.
 const KEPT: u64 = 512;
@@ -17,8 +18,11 @@ const FEW_LEFT: u64 = 80;
 const ENOUGH_LEFT: u64 = 70;
 
 /// Provides for so many connections at each of these options' listeners, and returns how many each may really
-/// have. Warns in good time when most files are open.
-pub(crate) fn provide_for<const N: usize>(connections: [(&str, usize); N]) -> [usize; N] {
+/// have. A task in `background` warns in good time when most files are open.
+pub(crate) fn provide_for<const N: usize>(
+    connections: [(&str, usize); N],
+    background: &mut JoinSet<()>,
+) -> [usize; N] {
     let wanted: u64 = connections.iter().map(|(_, wanted)| *wanted as u64).sum();
     let limit = raise_to(wanted + KEPT);
     let shares = connections.map(|(_, share)| share_of(share, wanted, limit));
@@ -34,7 +38,7 @@ pub(crate) fn provide_for<const N: usize>(connections: [(&str, usize); N]) -> [u
         // A few less than asked for is nothing to worry about.
         if limit < wanted / 2 { tracing::warn!("{told}") } else { tracing::info!("{told}") }
     }
-    tokio::spawn(watch());
+    background.spawn(watch(OpenFiles::now));
     shares
 }
 
@@ -65,13 +69,17 @@ fn share_of(connections: usize, wanted: u64, limit: u64) -> usize {
     (connections as u64 * available / wanted).max(1) as usize
 }
 
-async fn watch() {
+async fn watch(look: fn() -> Option<OpenFiles>) {
     let mut has_warned = false;
     loop {
         tokio::time::sleep(LOOK_INTERVAL).await;
         // A directory with thousands of entries takes a moment to read.
-        let looked = tokio::task::spawn_blocking(OpenFiles::now).await;
-        let Some(OpenFiles { open, max }) = looked.ok().flatten() else { continue };
+        let looked = tokio::task::spawn_blocking(look).await;
+        let OpenFiles { open, max } = match looked {
+            Ok(Some(files)) => files,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            _ => continue,
+        };
         let is_above = |percent: u64| open > max / 100 * percent;
         if is_above(FEW_LEFT) && !has_warned {
             has_warned = true;
@@ -90,6 +98,17 @@ async fn watch() {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::serve::upkeep::panicked;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_panic_of_the_watch_is_noticed() {
+        let mut background = JoinSet::new();
+        provide_for([], &mut background);
+        let supervised = background.len();
+        background.spawn(watch(|| panic!("as planned")));
+        let noticed = tokio::time::timeout(3 * LOOK_INTERVAL, panicked(&mut background)).await;
+        assert_eq!((supervised, noticed), (1, Ok(())));
+    }
 
     #[test]
     fn clients_never_get_all_files() {

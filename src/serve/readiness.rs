@@ -1,13 +1,14 @@
-//! What a replica says in its log, and to systemd, when it is ready.
+//! What a service says in its log, and to systemd, when it is ready.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sd_notify::NotifyState;
 use signpost_client::{Client, Options as ClientOptions};
 use signpost_namesrv::service::NameService;
+use tokio::task::spawn_blocking;
 
-use super::systemd;
 use crate::probe::from_this_machine;
 
 /// How often a starting replica looks whether it is ready.
@@ -34,10 +35,8 @@ pub(super) async fn tell_when_ready(
             Ok(probe) => probe.value.reasons.join("; "),
             Err(error) => error.to_string(),
         };
-        if ends_start {
-            systemd::tell_started(&format!("not ready: {reasons}")).await;
-        } else if reasons != told {
-            systemd::tell_status(&format!("not ready: {reasons}")).await;
+        if ends_start || reasons != told {
+            tell_systemd(&format!("not ready: {reasons}"), ends_start).await;
         }
         (told, is_started) = (reasons, is_started || ends_start);
         tokio::time::sleep(LOOK_INTERVAL).await;
@@ -50,7 +49,7 @@ pub(super) async fn tell_when_ready(
              and `signpost access mode observe` (docs/SECURITY.md)"
         );
     }
-    systemd::tell_started("ready").await;
+    tell_systemd("ready", true).await;
 }
 
 /// Whether the replica cannot get ready by itself: it is empty and waits for other replicas to be started or for
@@ -59,4 +58,19 @@ pub(super) async fn tell_when_ready(
 fn waits_for_operator(service: &NameService) -> bool {
     let status = service.status();
     status.removed || (!status.initialized && status.waiting_for.is_some())
+}
+
+/// Tells systemd the text that `systemctl status` shows (`Type=notify`). With `is_started` the start is over, so that
+/// `systemctl start` returns. Without `NOTIFY_SOCKET` nothing is sent.
+pub(super) async fn tell_systemd(status: &str, is_started: bool) {
+    // The text may quote other replicas, and each line of a message is an assignment of its own.
+    let status = status.replace(char::is_control, " ");
+    // Sending blocks while the receiver's queue is full.
+    let sent = spawn_blocking(move || match is_started {
+        true => sd_notify::notify(&[NotifyState::Status(&status), NotifyState::Ready]),
+        false => sd_notify::notify(&[NotifyState::Status(&status)]),
+    });
+    if let Ok(Err(error)) = sent.await {
+        tracing::warn!(%error, "systemd cannot be told how the start goes: check NOTIFY_SOCKET");
+    }
 }

@@ -7,7 +7,7 @@ use signpost_namesrv::node::Assembly;
 use signpost_raft::config::Config as RaftConfig;
 use uuid::Uuid;
 
-use crate::cli::namesrv::NamesrvArgs;
+use super::namesrv::NamesrvArgs;
 use crate::cli::replica_security::ReplicaSecurity;
 use crate::units::{host_of, is_every_address, peers_by_id, port_of};
 
@@ -25,9 +25,7 @@ pub(super) fn raft_config(options: &NamesrvArgs) -> Result<RaftConfig, String> {
     let peers = peers_by_id(&options.peers)?;
     let http_advertise = match (&options.http_advertise, peers.get(&options.node_id)) {
         (Some(address), _) => address.clone(),
-        (None, Some(peer)) => {
-            format!("{}:{}", host_of(peer), port_of(&options.http_addr))
-        }
+        (None, Some(peer)) => format!("{}:{}", host_of(peer), port_of(&options.http_addr)),
         (None, None) => options.http_addr.clone(),
     };
     // One that neither joins nor is listed is a member already, and the others know its host.
@@ -120,16 +118,15 @@ mod tests {
 
     #[test]
     fn what_is_advertised_may_be_said() {
-        let advertised = options("--peers 2=b:7876 --http-advertise name.example:80");
-        assert_eq!(raft_config(&advertised).expect("valid").http_advertise, "name.example:80");
-        let joining = options("--join --http-addr 10.0.0.4:8876");
-        let joining = raft_config(&joining).expect("valid");
-        assert_eq!(joining.http_advertise, "10.0.0.4:8876");
-        let listed = raft_config(&options("--join --peers 2=b:7876")).expect("valid");
-        assert_eq!((&*listed.http_advertise, &*listed.remoting_advertise), ("b:8876", "b:9876"));
-        let elsewhere = options("--peers 2=b:7876 --remoting-advertise public.example:1234");
-        let elsewhere = raft_config(&elsewhere).expect("valid");
-        assert_eq!(elsewhere.remoting_advertise, "public.example:1234");
+        for (more, http, remoting) in [
+            ("--peers 2=b:7876 --http-advertise name:80", "name:80", "name:9876"),
+            ("--join --http-addr 10.0.0.4:8876", "10.0.0.4:8876", "10.0.0.4:9876"),
+            ("--join --peers 2=b:7876", "b:8876", "b:9876"),
+            ("--peers 2=b:7876 --remoting-advertise public:1234", "b:8876", "public:1234"),
+        ] {
+            let config = raft_config(&options(more)).expect(more);
+            assert_eq!([config.http_advertise, config.remoting_advertise], [http, remoting]);
+        }
     }
 
     #[test]

@@ -63,10 +63,7 @@ pub(super) fn services(tree: &Command, text: &str) -> Result<Vec<&'static str>, 
     }
     let keys_of = |service: &&str| {
         let command = tree.find_subcommand(service);
-        table
-            .keys()
-            .filter(|key| command.is_some_and(|command| option(command, key).is_some()))
-            .count()
+        table.keys().filter_map(|key| option(command?, key)).count()
     };
     let most = SERVICES.into_iter().filter(|service| keys_of(service) > 0).max_by_key(keys_of);
     most.map(|service| vec![service]).ok_or_else(|| {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fmt;
 use std::path::Path;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -25,24 +24,15 @@ pub(crate) struct Refused {
 }
 
 /// Who has set an option.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Source {
     Default,
     File,
     Environment,
+    #[display("command line")]
     CommandLine,
-}
-
-impl fmt::Display for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Default => "default",
-            Self::File => "file",
-            Self::Environment => "environment",
-            Self::CommandLine => "command line",
-        })
-    }
 }
 
 /// Says where a subcommand is that has been looked for among the commands.
@@ -126,21 +116,14 @@ impl Attempt {
         let short = tree.get_opts().find(|arg| arg.get_long() == Some(option));
         let short = short.and_then(Arg::get_short).map(|letter| format!("-{letter}"));
         let long = format!("--{option}");
-        let is_apart = |arg: &OsString| {
-            let arg = arg.to_string_lossy();
-            let has_value = |rest: &str| rest.starts_with('=');
-            if *arg == *long || short.as_deref() == Some(&*arg) {
-                Some(true)
-            } else if arg.strip_prefix(&*long).is_some_and(has_value)
-                || short.as_deref().is_some_and(|short| arg.starts_with(short))
-            {
-                Some(false)
-            } else {
-                None
-            }
+        let is_name = |arg: &str| arg == long || short.as_deref() == Some(arg);
+        let is_it = |arg: &str| {
+            arg.split('=').next() == Some(&long)
+                || short.as_ref().is_some_and(|short| arg.starts_with(short))
         };
-        let found = self.args.iter().enumerate().find_map(|(at, arg)| Some((at, is_apart(arg)?)));
-        let Some((at, is_apart)) = found else { return false };
+        let mut args = self.args.iter().map(|arg| arg.to_string_lossy());
+        let Some(at) = args.position(|arg| is_it(&arg)) else { return false };
+        let is_apart = is_name(&self.args[at].to_string_lossy());
         let next = self.args.get(at + 1).filter(|next| !is_bare || next.is_empty());
         let last = at + usize::from(is_apart && next.is_some());
         self.args.drain(at..=last);

@@ -30,7 +30,7 @@ fn with_file(text: &str, line: &str) -> Result<Cli, clap::Error> {
     parse(&words_with(line, &file(text)))
 }
 
-fn namesrv(cli: Cli) -> crate::cli::namesrv::NamesrvArgs {
+fn namesrv(cli: Cli) -> crate::serve::namesrv::NamesrvArgs {
     match cli.command {
         Run::Namesrv(options) => *options,
         other => panic!("another command: {other:?}"),

@@ -1,14 +1,16 @@
 //! `signpost cluster status`: asks every replica, and judges what they answer together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use serde::Serialize;
-use signpost_client::types::{Alarm, ClusterStatus};
-use tokio::task::JoinSet;
+use signpost_client::types::{Alarm, Alarms, ClusterStatus, Probe};
 
 use crate::cli::target::Target;
 use crate::failure::{FAILED, Failure, OK};
 use crate::output::{self, Format, Table, cell};
+use crate::probe::Prober;
 
 /// What each replica of the cluster says, and whether all is well.
 #[derive(Debug, Serialize)]
@@ -42,48 +44,41 @@ enum ReplicaAnswer {
 
 /// Asks the replicas given, and those that they name as members, each by itself, and shows what they answer.
 pub(crate) async fn status(target: &Target, format: Format) -> Result<u8, Failure> {
-    let mut replicas = Vec::new();
-    let mut asking = JoinSet::new();
-    let mut asked = Vec::new();
-    let within = target.timeout;
     let prober = target.prober()?;
-    let mut ask = |asking: &mut JoinSet<_>, address: &str| {
-        let address = address.trim_start_matches("http://").trim_end_matches('/').to_owned();
-        if !address.is_empty() && !asked.contains(&address) {
-            asked.push(address.clone());
-            let prober = prober.clone();
-            asking.spawn(async move {
-                let (answer, reasons) = match prober.status(&address, within).await {
-                    Ok(status) => {
-                        (ReplicaAnswer::Status(status), prober.reasons(&address, within).await)
-                    }
-                    Err(error) => (ReplicaAnswer::Error(error), Vec::new()),
-                };
-                ReplicaReport { http: address, answer, reasons }
-            });
+    let (mut replicas, mut asked, mut asking) =
+        (Vec::new(), BTreeSet::new(), FuturesUnordered::new());
+    let mut named = target.client()?.replicas();
+    loop {
+        for address in named {
+            let address = address.trim_start_matches("http://").trim_end_matches('/');
+            if !address.is_empty() && asked.insert(address.to_owned()) {
+                asking.push(ReplicaReport::ask(&prober, address.to_owned()));
+            }
         }
-    };
-    // Refuses addresses that cannot be read.
-    for address in target.client()?.replicas() {
-        ask(&mut asking, &address);
-    }
-    while let Some(joined) = asking.join_next().await {
-        let replica: ReplicaReport = joined.map_err(Failure::failed)?;
-        for member in replica.status().into_iter().flat_map(|status| &status.members) {
-            ask(&mut asking, &member.http);
-        }
+        let Some(replica) = asking.next().await else { break };
+        let members = replica.status().into_iter().flat_map(|status| &status.members);
+        named = members.map(|member| member.http.clone()).collect();
         replicas.push(replica);
     }
     replicas.sort_by(|one, other| one.http.cmp(&other.http));
     let mut report = judge(replicas);
     for leader in report.leaders() {
-        report.alarms.extend(prober.alarms(&leader, within).await);
+        let known = prober.json::<Alarms>(&leader, "/v1/alarms").await;
+        report.alarms.extend(known.into_iter().flat_map(|known| known.alarms));
     }
     output::answer(format, &report, || report_table(&report))?;
     Ok(if report.ok { OK } else { FAILED })
 }
 
 impl ReplicaReport {
+    async fn ask(prober: &Prober, http: String) -> Self {
+        let (answer, ready) = match prober.status(&http).await {
+            Ok(status) => (ReplicaAnswer::Status(status), prober.json(&http, "/readyz").await),
+            Err(error) => (ReplicaAnswer::Error(error), None),
+        };
+        Self { http, answer, reasons: ready.map_or(Vec::new(), |probe: Probe| probe.reasons) }
+    }
+
     fn status(&self) -> Option<&ClusterStatus> {
         match &self.answer {
             ReplicaAnswer::Status(status) => Some(status),
@@ -103,13 +98,10 @@ impl ClusterReport {
 fn judge(mut replicas: Vec<ReplicaReport>) -> ClusterReport {
     // One replica may be known under two addresses: its number in its cluster counts. Two that belong to none
     // yet may have been given one number by mistake.
-    let mut seen = Vec::new();
+    let mut seen = BTreeSet::new();
     replicas.retain(|replica| {
         let Some(status) = replica.status() else { return true };
-        let who = (status.cluster.clone(), status.node_id);
-        let new = !seen.contains(&who) || status.role == "waiting";
-        seen.push(who);
-        new
+        seen.insert((status.cluster.clone(), status.node_id)) || status.role == "waiting"
     });
     replicas.sort_by_key(|replica| replica.status().map_or(u64::MAX, |status| status.node_id));
     let statuses: Vec<&ClusterStatus> = replicas.iter().filter_map(ReplicaReport::status).collect();

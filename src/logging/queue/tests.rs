@@ -1,9 +1,9 @@
 use std::time::Instant;
 
-use super::*;
+use signpost_testkit::lock;
+use signpost_testkit::wait::PATIENCE;
 
-/// Longer than any thread waits for its turn on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+use super::*;
 
 /// What the log's file or reader does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,12 +24,8 @@ type Contents = (Behaviour, Vec<u8>);
 struct Log(Arc<(Mutex<Contents>, Condvar)>);
 
 impl Log {
-    fn new(behaviour: Behaviour) -> Self {
-        Self(Arc::new((Mutex::new((behaviour, Vec::new())), Condvar::new())))
-    }
-
     fn set(&self, behaviour: Behaviour) {
-        self.0.0.lock().expect("sound").0 = behaviour;
+        lock(&self.0.0).0 = behaviour;
         self.0.1.notify_all();
     }
 
@@ -37,7 +33,7 @@ impl Log {
     fn once(&self, wanted: impl Fn(&str) -> bool) -> String {
         let begun = Instant::now();
         loop {
-            let text = String::from_utf8(self.0.0.lock().expect("sound").1.clone()).expect("text");
+            let text = String::from_utf8(lock(&self.0.0).1.clone()).expect("text");
             if wanted(&text) {
                 return text;
             }
@@ -49,7 +45,7 @@ impl Log {
 
 impl Write for Log {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let state = self.0.0.lock().expect("sound");
+        let state = lock(&self.0.0);
         let mut state =
             self.0.1.wait_while(state, |state| state.0 == Behaviour::Blocks).expect("sound");
         let taken = match &mut state.0 {
@@ -71,19 +67,19 @@ impl Write for Log {
     }
 }
 
-fn start(log: &Log) -> Arc<LogQueue> {
-    LogQueue::start(log.clone(), |count, why| format!("{count} lost: {why}\n")).expect("a thread")
+fn start(behaviour: Behaviour) -> (Log, Arc<LogQueue>) {
+    let log = Log(Arc::new((Mutex::new((behaviour, Vec::new())), Condvar::new())));
+    let queue = LogQueue::start(log.clone(), |count, why| format!("{count} lost: {why}\n"));
+    (log, queue.expect("a thread"))
 }
 
-fn say(queue: &LogQueue, line: &str) {
-    let mut queue = queue;
+fn say(mut queue: &LogQueue, line: &str) {
     queue.write_all(line.as_bytes()).expect("it never fails");
 }
 
 #[test]
 fn lines_arrive_in_their_order_and_a_flush_waits_for_them() {
-    let log = Log::new(Behaviour::Takes);
-    let queue = start(&log);
+    let (log, queue) = start(Behaviour::Takes);
     let lines: String = (0..1000).map(|n| format!("line {n}\n")).collect();
     lines.split_inclusive('\n').for_each(|line| say(&queue, line));
     queue.flush(PATIENCE);
@@ -92,8 +88,7 @@ fn lines_arrive_in_their_order_and_a_flush_waits_for_them() {
 
 #[test]
 fn who_logs_never_waits_for_a_reader_and_what_is_lost_is_counted_in_its_place() {
-    let log = Log::new(Behaviour::Blocks);
-    let queue = start(&log);
+    let (log, queue) = start(Behaviour::Blocks);
     let long = "x".repeat(1023);
     let all = 3 * WAITING_BYTES_MAX / (long.len() + 1);
     (0..all).for_each(|_| say(&queue, &format!("{long}\n")));
@@ -114,8 +109,7 @@ fn who_logs_never_waits_for_a_reader_and_what_is_lost_is_counted_in_its_place() 
 
 #[test]
 fn urgent_lines_are_bounded_too() {
-    let log = Log::new(Behaviour::Blocks);
-    let queue = start(&log);
+    let (log, queue) = start(Behaviour::Blocks);
     let line = format!("{}\n", "x".repeat(1023));
     // Each request that ends in a panic brings one.
     for _ in 0..3 * WAITING_BYTES_MAX / line.len() {
@@ -131,8 +125,7 @@ fn urgent_lines_are_bounded_too() {
 
 #[test]
 fn a_full_disk_fails_nobody_and_is_told_when_there_is_room_again() {
-    let log = Log::new(Behaviour::Full(7));
-    let queue = start(&log);
+    let (log, queue) = start(Behaviour::Full(7));
     say(&queue, "one\n");
     say(&queue, "two is cut off\n");
     say(&queue, "three\n");
@@ -156,8 +149,7 @@ fn a_full_disk_fails_nobody_and_is_told_when_there_is_room_again() {
 
 #[test]
 fn a_file_that_does_not_block_gets_its_lines_when_it_has_room() {
-    let log = Log::new(Behaviour::NotNow);
-    let queue = start(&log);
+    let (log, queue) = start(Behaviour::NotNow);
     say(&queue, "one\n");
     queue.flush(Duration::from_millis(20));
     log.set(Behaviour::Takes);

@@ -1,0 +1,156 @@
+//! Reads from a broker with one queue, on RocketMQ's wire.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use signpost_client::Options;
+use signpost_remoting::message::{StoredMessage, properties};
+use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
+use signpost_remoting::{
+    Client, ClientOptions, Connection, ExtFields, Handler, RemotingCommand, Reply, ServerLimits,
+    request, response, serve,
+};
+use signpost_testkit::lock;
+use signpost_testkit::wait::PATIENCE;
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::StartAt;
+use super::follow::Follower;
+use super::queue::{GROUP, Place, Queue, QueueReader};
+
+/// The offset of the oldest message.
+const FIRST: i64 = 5;
+
+/// The tags of its messages.
+struct Broker(Mutex<Vec<&'static str>>);
+
+/// A message of queue 2 as the broker has it, with one property.
+pub(super) fn message(offset: i64, tag: &str, body: impl Into<Bytes>) -> StoredMessage {
+    let mut text = String::new();
+    properties::append(&mut text, properties::TAGS, tag);
+    let host = SocketAddr::from((Ipv4Addr::LOCALHOST, 10_911));
+    StoredMessage {
+        queue_id: 2,
+        flag: 0,
+        queue_offset: offset,
+        physical_offset: offset * 100,
+        sys_flag: 0,
+        born_timestamp_ms: 1,
+        born_host: host,
+        store_timestamp_ms: 2,
+        store_host: host,
+        reconsume_times: 0,
+        prepared_transaction_offset: 0,
+        body: body.into(),
+        topic: "t".to_owned(),
+        properties: text,
+    }
+}
+
+/// Answers with two messages at most, so that it takes several pulls.
+fn pull(tags: &[&str], header: &PullHeader) -> RemotingCommand {
+    assert_eq!((header.consumer_group.as_str(), header.queue_id), (GROUP, 2));
+    assert!(header.has(sys_flag::SUBSCRIPTION) && header.queue_offset >= FIRST);
+    let (mut body, mut next_begin_offset) = (BytesMut::new(), header.queue_offset);
+    for (offset, tag) in (FIRST..).zip(tags).filter(|(at, _)| *at >= header.queue_offset).take(2) {
+        message(offset, tag, "body").encode_into(&mut body).expect("a sound message");
+        next_begin_offset += 1;
+    }
+    let code = if body.is_empty() { response::PULL_NOT_FOUND } else { response::SUCCESS };
+    let place = PullResponse { next_begin_offset, ..PullResponse::default() };
+    RemotingCommand::response(code).with_ext(place.to_ext()).with_body(body)
+}
+
+impl Handler for Broker {
+    fn request(&self, _: &Connection, request: RemotingCommand) -> Reply {
+        let (tags, ext) = (lock(&self.0), &request.ext);
+        let offset =
+            |at| RemotingCommand::response(0).with_ext(ExtFields::new().with("offset", at));
+        Reply::Now(match request.code {
+            request::GET_MIN_OFFSET => offset(FIRST),
+            request::GET_MAX_OFFSET => offset(FIRST + tags.len() as i64),
+            request::PULL_MESSAGE => pull(&tags, &PullHeader::from_ext(ext).expect("sound")),
+            code => RemotingCommand::not_supported(code),
+        })
+    }
+}
+
+/// A broker with a message for each tag, and its queue.
+async fn stage(tags: &[&'static str]) -> (Arc<Broker>, Queue, DropGuard) {
+    let broker = Arc::new(Broker(Mutex::new(tags.to_vec())));
+    let (address, stop) = serve_at("127.0.0.1:0", &broker).await;
+    let queue = Queue { topic: "t".into(), broker: "b".into(), address, id: 2 };
+    (broker, queue, stop)
+}
+
+/// Serves until the guard is dropped.
+async fn serve_at(address: &str, broker: &Arc<Broker>) -> (String, DropGuard) {
+    let listener = TcpListener::bind(address).await.expect("a port");
+    let address = listener.local_addr().expect("an address").to_string();
+    let stop = CancellationToken::new();
+    let limits = ServerLimits { drain: Duration::ZERO, ..ServerLimits::default() };
+    tokio::spawn(serve(listener, Arc::clone(broker) as _, limits, stop.clone()));
+    (address, stop.drop_guard())
+}
+
+fn reader(from: StartAt, tags: Option<&str>) -> QueueReader {
+    let brokers = Client::new(ClientOptions::default());
+    QueueReader { brokers, from, tags: tags.map(str::to_owned) }
+}
+
+async fn offsets(reader: QueueReader, queue: Queue) -> Vec<i64> {
+    let (messages, mut arriving) = mpsc::channel(100);
+    reader.read(queue, messages).await.expect("read to its end");
+    std::iter::from_fn(|| arriving.try_recv().ok()).map(|message| message.queue_offset).collect()
+}
+
+#[tokio::test]
+async fn a_queue_is_read_from_its_oldest_message_to_its_end() {
+    let (_broker, queue, _stop) = stage(&["A", "B", "A", "C", "B"]).await;
+    let all = offsets(reader(StartAt::Earliest, None), queue.clone()).await;
+    assert_eq!(all, [5, 6, 7, 8, 9]);
+    let some = offsets(reader(StartAt::Earliest, Some("A || C")), queue.clone()).await;
+    assert_eq!(some, [5, 7, 8], "others of the same hash are left out");
+    let none = offsets(reader(StartAt::Latest, None), queue).await;
+    assert_eq!(none, [0_i64; 0]);
+}
+
+#[tokio::test]
+async fn a_broker_that_refuses_is_named() {
+    let (_broker, queue, _stop) = stage(&[]).await;
+    let failure = reader(StartAt::Earliest, None).offset(&queue, Place::Time(1)).await;
+    let failure = failure.expect_err("refused").to_string();
+    assert!(failure.contains("queue 2 of broker b") && failure.contains("answered 3"), "{failure}");
+}
+
+#[tokio::test]
+async fn what_arrives_is_shown_once_over_a_broker_s_restart() {
+    let (broker, queue, stop) = stage(&["A"]).await;
+    let address = queue.address.clone();
+    let (messages, mut arriving) = mpsc::channel(1);
+    let follower = Follower::new(reader(StartAt::Earliest, None), messages);
+    // No replica answers, so the queues stay as they are.
+    let nobody = signpost_client::Client::new(["127.0.0.1:1"], Options::default()).expect("valid");
+    let following = tokio::spawn(follower.run(nobody, "t".to_owned(), vec![queue]));
+    let mut next = async || {
+        let message = timeout(PATIENCE, arriving.recv()).await.expect("in time");
+        message.expect("it goes on").queue_offset
+    };
+    assert_eq!(next().await, 5);
+    lock(&broker.0).push("B");
+    assert_eq!(next().await, 6);
+
+    drop(stop);
+    while tokio::net::TcpStream::connect(&address).await.is_ok() {
+        tokio::task::yield_now().await;
+    }
+    lock(&broker.0).extend(["C", "D"]);
+    let (_, _stop) = serve_at(&address, &broker).await;
+    assert_eq!([next().await, next().await], [7, 8]);
+    following.abort();
+}
