@@ -38,6 +38,7 @@ pub struct GroupBroker {
     controllers: Vec<SocketAddr>,
     client: Client,
     notices: Arc<Notices>,
+    heartbeat: Option<RemotingCommand>,
     heartbeats: JoinSet<()>,
     _port: DropGuard,
 }
@@ -82,6 +83,7 @@ impl GroupBroker {
             controllers: controllers.to_vec(),
             client: Client::new(ClientOptions::default()),
             notices,
+            heartbeat: None,
             heartbeats: JoinSet::new(),
             _port: stop.drop_guard(),
         }
@@ -174,7 +176,7 @@ impl GroupBroker {
         let epoch = if max_offset == 0 { "-1" } else { "1" };
         let fields =
             [("epoch", epoch), ("maxOffset", &*offset), ("heartbeatTimeoutMills", &*timeout)];
-        let heartbeat = self.request(request::BROKER_HEARTBEAT, &fields);
+        let heartbeat = self.heartbeat.insert(self.request(request::BROKER_HEARTBEAT, &fields));
         let interval = self.heartbeat_interval;
         for controller in &self.controllers {
             let (client, to, heartbeat) =
@@ -186,6 +188,14 @@ impl GroupBroker {
                     tokio::time::sleep(interval).await;
                 }
             });
+        }
+    }
+
+    /// Waits until each controller has answered its present heartbeat. The usual ones get no answer.
+    pub async fn until_heard(&self) {
+        let heartbeat = self.heartbeat.as_ref().expect("it sends heartbeats");
+        for to in self.controllers.iter().map(SocketAddr::to_string) {
+            until("it is heard", || self.client.invoke(&to, heartbeat.clone(), PATIENCE)).await;
         }
     }
 

@@ -8,15 +8,20 @@ use signpost_client::types::GroupEntry;
 use signpost_remoting::controller::{MasterHeader, response as code};
 use signpost_remoting::{request, response};
 use signpost_testkit::group_broker::{GroupBroker, ROLE_TAKES};
-use signpost_testkit::wait::{PATIENCE, throughout, until, until_true};
+use signpost_testkit::wait::{PATIENCE, throughout, until};
 
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::proxy::Proxy;
+use signpost_local::retry;
 
 const NAME: &str = "broker-a";
 /// No test waits so long, so silence is not what elects.
 const LONG: Duration = Duration::from_secs(300);
 const SHORT: Duration = Duration::from_secs(3);
+/// How long a replica waits for a former master to answer its notice. A stall may take longer, so tests that need the
+/// answer try several times.
+const NOTICE_WITHIN: Duration = Duration::from_millis(500);
+const TRIES: usize = 5;
 const REFUSED_NOTICE: &str = "has refused the notice of its role";
 
 async fn upgraded() -> Cluster {
@@ -31,10 +36,12 @@ async fn upgraded() -> Cluster {
     cluster
 }
 
-/// A broker that starts for the first time.
+/// A broker that starts for the first time. Each controller has heard it, because a leader does not wait long for the
+/// reports of the others.
 async fn started(id: u64, controllers: &[SocketAddr]) -> GroupBroker {
     let mut broker = GroupBroker::new(NAME, id, controllers).await;
     broker.join(LONG).await;
+    broker.until_heard().await;
     broker
 }
 
@@ -73,6 +80,7 @@ async fn the_slave_with_the_longest_log_replaces_a_master_that_dies_with_the_lea
     for (broker, max_offset) in [(&mut second, 200), (&mut third, 3 << 30), (&mut behind, 4 << 30)]
     {
         broker.beat(max_offset, LONG);
+        broker.until_heard().await;
     }
     group(&cluster, "all have said how far they are", |group| {
         group.members[2].max_offset == Some(3 << 30)
@@ -101,6 +109,7 @@ async fn a_silent_master_is_replaced_and_does_not_come_back_into_the_routes() {
     let cluster = upgraded().await;
     let [mut first, second] = pair(&cluster.name_servers()).await;
     first.beat(101, SHORT);
+    first.until_heard().await;
     group(&cluster, "its time-out is known", |group| group.members[0].max_offset == Some(101))
         .await;
     first.fall_silent();
@@ -115,20 +124,24 @@ async fn a_silent_master_is_replaced_and_does_not_come_back_into_the_routes() {
 
 #[tokio::test]
 async fn a_master_that_stops_is_told_of_its_successor_before_its_unregistration_is_answered() {
-    let cluster = upgraded().await;
-    let [first, second] = pair(&cluster.name_servers()).await;
-    // The replica that is asked must know that the slave is in sync, and have heard both.
-    cluster.converged().await;
-    tokio::time::sleep(5 * first.heartbeat_interval).await;
-    let began = Instant::now();
-    // Its heartbeats go on, as those of a stock broker do.
-    first.ask(first.request(request::UNREGISTER_BROKER, &[("brokerId", "0")])).await;
-    let is_told = first.last_told().is_some_and(|master| master.id == Some(2));
-    // The answer waits at most a second for the election, which a busy machine may exceed.
-    assert!(is_told || began.elapsed() >= Duration::from_secs(1));
-    assert!(began.elapsed() >= ROLE_TAKES, "the answer has not waited for the broker");
-    assert_eq!(elected(&cluster, 2).await, ["first", "stopped"]);
-    second.told_of(2).await;
+    for _ in 0..TRIES {
+        let cluster = upgraded().await;
+        let [first, second] = pair(&cluster.name_servers()).await;
+        // The replica that is asked must know that the slave is in sync.
+        cluster.converged().await;
+        let began = Instant::now();
+        // Its heartbeats go on, as those of a stock broker do.
+        first.ask(first.request(request::UNREGISTER_BROKER, &[("brokerId", "0")])).await;
+        let is_told = first.last_told().is_some_and(|master| master.id == Some(2));
+        assert!(is_told || began.elapsed() >= NOTICE_WITHIN);
+        assert!(began.elapsed() >= ROLE_TAKES, "the answer has not waited for the broker");
+        assert_eq!(elected(&cluster, 2).await, ["first", "stopped"]);
+        second.told_of(2).await;
+        if is_told {
+            return;
+        }
+    }
+    panic!("it was never told before the answer");
 }
 
 #[tokio::test]
@@ -146,19 +159,25 @@ async fn a_successor_is_told_when_the_former_master_has_given_up_its_role() {
 #[tokio::test]
 async fn a_former_master_that_refuses_its_notice_is_logged_and_does_not_keep_the_successor_waiting()
 {
-    let cluster = upgraded().await;
-    let [first, second] = pair(&cluster.name_servers()).await;
-    first.refuse_notices();
-    let elect = second.request(request::CONTROLLER_ELECT_MASTER, &[("designateElect", "true")]);
-    assert_eq!(second.ask(elect).await.code, response::SUCCESS);
-    second.told_of(2).await;
-    let says_what_to_do = |line: &str| {
-        [REFUSED_NOTICE, &first.address, "access broker-key"].iter().all(|part| line.contains(part))
-    };
-    until_true("the log names the broker and the remedy", || {
-        (1..=3).any(|id| cluster.log(id).lines().any(says_what_to_do))
-    })
-    .await;
+    for _ in 0..TRIES {
+        let cluster = upgraded().await;
+        let [first, second] = pair(&cluster.name_servers()).await;
+        first.refuse_notices();
+        let elect = second.request(request::CONTROLLER_ELECT_MASTER, &[("designateElect", "true")]);
+        assert_eq!(second.ask(elect).await.code, response::SUCCESS);
+        second.told_of(2).await;
+        let says_what_to_do = |line: &str| {
+            [REFUSED_NOTICE, &first.address, "access broker-key"]
+                .iter()
+                .all(|part| line.contains(part))
+        };
+        let logged =
+            || async { (1..=3).find(|id| cluster.log(*id).lines().any(says_what_to_do)).ok_or(()) };
+        if retry(SHORT, Duration::from_millis(10), logged).await.is_ok() {
+            return;
+        }
+    }
+    panic!("no log names the broker and the remedy");
 }
 
 #[tokio::test]
