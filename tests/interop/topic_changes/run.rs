@@ -51,6 +51,8 @@ pub(crate) struct Run {
     model: Model,
     /// Nothing has been broken since the last quiet moment.
     is_calm: bool,
+    /// The term of the leader at that moment.
+    term: u64,
     /// Topics that brokers were told of since then by others than the name cluster, which learns of it a
     /// little later.
     told_by_mqadmin: BTreeSet<&'static str>,
@@ -71,6 +73,7 @@ impl Run {
         for (name, makes_topics) in [("broker-a", false), ("broker-b", false), ("broker-c", true)] {
             brokers.push(Broker::start(&mut cluster, name, makes_topics).await);
         }
+        let (_, term) = cluster.leader().await;
         Self {
             seed,
             operators,
@@ -80,6 +83,7 @@ impl Run {
             client: Client::new(ClientOptions::default()),
             model: Model::default(),
             is_calm: true,
+            term,
             told_by_mqadmin: BTreeSet::new(),
             unconfirmed: Vec::new(),
             replica_in_trouble: None,
@@ -111,6 +115,7 @@ impl Run {
                     let Some(way) = self.way(topic, turn + more).await else { break };
                     let number = self.model.number();
                     let outcome = self.send(topic, way, number).await;
+                    self.excuse_by_election([&outcome]).await;
                     let event = self.note_send(topic, way, number, &outcome, true);
                     self.happened(topic, &all[way.broker], event.as_slice())?;
                     if !self.told_by_mqadmin.contains(topic) {
@@ -123,6 +128,7 @@ impl Run {
                 let made = self.brokers[broker].makes_topics.then_some(MADE);
                 let way = Way { broker, queue: 0, made };
                 let outcome = self.send(topic, way, number).await;
+                self.excuse_by_election([&outcome]).await;
                 // One that is cut off serves what it knows; that may have been deleted since.
                 let is_in_touch = self.is_calm;
                 let event = self.note_send(topic, way, number, &outcome, is_in_touch);
@@ -131,6 +137,7 @@ impl Run {
             Step::Change { topic, by, change } => {
                 let change = self.certain(topic, by, change).await;
                 let told = by.change(&self.cluster, self.caller(), topic, &change, all).await;
+                self.excuse_by_election(told.values()).await;
                 self.note_change(topic, by, &change, &told, None)?;
             }
             Step::ChangeWhileSending { topic, by, change, turn } => {
@@ -140,11 +147,13 @@ impl Run {
                 let changing = by.change(&self.cluster, caller, topic, &change, all);
                 let Some(way) = way else {
                     let told = changing.await;
+                    self.excuse_by_election(told.values()).await;
                     return self.note_change(topic, by, &change, &told, None);
                 };
                 // The first queue is there, however many there are.
                 let (way, number) = (Way { queue: 0, ..way }, self.model.number());
                 let (told, outcome) = tokio::join!(changing, self.send(topic, way, number));
+                self.excuse_by_election(told.values().chain([&outcome])).await;
                 let event = self.note_send(topic, way, number, &outcome, true);
                 let sent = event.map(|event| (all[way.broker].as_str(), event));
                 self.note_change(topic, by, &change, &told, sent)?;
@@ -153,6 +162,16 @@ impl Run {
             Step::Replica { replica, is_frozen } => self.trouble_replica(replica, is_frozen).await,
         }
         Ok(())
+    }
+
+    /// A busy machine may cause an election, which is trouble like any other. Only a call that was not done makes this
+    /// ask the replicas, so that other steps follow each other without a pause.
+    async fn excuse_by_election(&mut self, outcomes: impl IntoIterator<Item = &Outcome>) {
+        let is_suspect = self.is_calm && !outcomes.into_iter().all(Outcome::is_done);
+        if is_suspect && self.cluster.leader().await.1 != self.term {
+            self.is_calm = false;
+            self.history[1].push(("", "an election that no step has caused".to_owned()));
+        }
     }
 
     /// The same change, or one whose outcome can be foretold.
@@ -261,7 +280,7 @@ impl Run {
         for broker in &mut self.brokers {
             broker.recover(&self.cluster);
         }
-        self.cluster.leader().await;
+        (_, self.term) = self.cluster.leader().await;
         let begun = Instant::now();
         let mut view = self.agreed_view().await?;
         let agreed_after = begun.elapsed();
