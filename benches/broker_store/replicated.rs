@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use signpost_client::{Client, Options as ClientOptions};
 use signpost_local::cluster::LocalCluster;
-use signpost_local::plan::{CommandOptions, ReplicaPlan};
+use signpost_local::plan::{self, ReplicaPlan};
 use signpost_local::ports::Ports;
 use signpost_local::usage;
 use signpost_testkit::report;
@@ -22,8 +22,8 @@ const CLIENTS: usize = 16;
 pub(crate) async fn with_copies(options: &Options) -> Result<()> {
     let (directory, mut ports) = (options.directory()?, Ports::default());
     let program = Path::new(env!("CARGO_BIN_EXE_signpost"));
-    let cluster_id = CommandOptions::from([("cluster-id".to_owned(), "bench".to_owned())]);
-    let cluster = LocalCluster::new(program, directory.path(), cluster_id)?;
+    let cluster =
+        LocalCluster::new(program, directory.path(), plan::options([("cluster-id", "bench")]))?;
     cluster.plan_replica(1, ReplicaPlan::on_loopback(&mut ports)?);
     cluster.start_replicas().await?;
     let names = cluster.client(ClientOptions::default())?;
@@ -32,20 +32,13 @@ pub(crate) async fn with_copies(options: &Options) -> Result<()> {
     until("the upgrade is finished", || names.finish_upgrade()).await;
 
     let mut start = |process: &str, is_member: bool| -> Result<SocketAddr> {
-        // However full the disk of this machine is.
-        let mut more =
-            vec![("segment-size", "1GiB"), ("disk-clean-above", "1"), ("disk-refuse-above", "1")];
+        let (address, mut more) = (ports.take()?, plan::on_any_disk());
+        more.extend(plan::options([("segment-size", "1GiB")]));
         if is_member {
-            more.extend([
-                ("name", "pair"),
-                ("replicate", "sync"),
-                ("min-in-sync", "2"),
-                ("ha-listen", "127.0.0.1:0"),
-            ]);
+            more.extend(plan::options([("name", "pair"), ("ha-listen", "127.0.0.1:0")]));
+            more.extend(plan::options([("replicate", "sync"), ("min-in-sync", "2")]));
         }
-        let address = ports.take()?;
-        let more = more.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-        cluster.start_broker(process, address, more.collect())?;
+        cluster.start_broker(process, address, more)?;
         Ok(address)
     };
     let (single, master) = (start("single", false)?, start("master", true)?);

@@ -11,9 +11,9 @@ use signpost_broker::store::flush::Flush;
 use signpost_broker::store::{Store, StoreOptions};
 use signpost_broker::{Broker, BrokerConfig, FlushMode};
 use signpost_remoting::message::{StoredMessage, properties};
-use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
+use signpost_remoting::pull::PullResponse;
 use signpost_remoting::send::SendHeader;
-use signpost_remoting::{Client, ClientOptions, RemotingCommand, request, response};
+use signpost_remoting::{Client, ClientOptions, response};
 use signpost_testkit::requests::{self, send_header};
 
 use crate::Result;
@@ -54,11 +54,8 @@ pub(crate) fn store(directory: &Path) -> Result<Store> {
 pub(crate) fn message(number: u64, body: &Bytes) -> StoredMessage {
     let host = ([127, 0, 0, 1], 10_911).into();
     let mut text = String::with_capacity(96);
-    properties::append(
-        &mut text,
-        properties::UNIQ_KEY,
-        &format!("7F0000010B9C355FDD{number:014X}"),
-    );
+    let id = format!("7F0000010B9C355FDD{number:014X}");
+    properties::append(&mut text, properties::UNIQ_KEY, &id);
     properties::append(&mut text, properties::TAGS, "TagA");
     properties::append(&mut text, properties::CLUSTER, "DefaultCluster");
     StoredMessage {
@@ -108,18 +105,7 @@ impl Peer {
     /// Pulls from a queue, and waits for messages if there are none. Answers their bytes, and where
     /// to go on.
     pub(crate) async fn pull(&self, queue_id: i32, from: i64) -> Result<(Bytes, i64)> {
-        let header = PullHeader {
-            consumer_group: "CG".to_owned(),
-            topic: TOPIC.to_owned(),
-            queue_id,
-            queue_offset: from,
-            max_msg_nums: 32,
-            sys_flag: sys_flag::SUSPEND | sys_flag::SUBSCRIPTION,
-            suspend_timeout_ms: 10_000,
-            subscription: Some("*".to_owned()),
-            ..PullHeader::default()
-        };
-        let asked = RemotingCommand::request(request::PULL_MESSAGE).with_ext(header.to_ext());
+        let asked = requests::pull("CG", (TOPIC, queue_id), from, 32, 10_000);
         let answer = self.client.invoke(&self.address, asked, TIMEOUT).await?;
         match answer.code {
             response::SUCCESS | response::PULL_NOT_FOUND | response::PULL_RETRY_IMMEDIATELY => {

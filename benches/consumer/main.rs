@@ -22,10 +22,10 @@ use signpost_testkit::report::{self, Rounds};
 use signpost_testkit::wait::{PATIENCE, until};
 
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::stock::Version;
 use crate::support::stock::broker::Broker;
 use crate::support::stock::java::{Memory, java};
 use crate::support::stock::program::Program;
-use crate::support::stock::{Version, list};
 
 /// Names another number of messages.
 const MESSAGES: &str = "CONSUMER_SPEED_MESSAGES";
@@ -61,7 +61,7 @@ async fn main() {
     let mut command = java(Version::Five, &home, memory, "signpost.stock.Drain").await;
     // The JVMs of tests go without the optimising compiler. This variable wins over the command line.
     command.env("_JAVA_OPTIONS", "-XX:TieredStopAtLevel=4 -Xms512m");
-    command.arg(list(&cluster.name_servers()));
+    command.arg(cluster.namesrv_addr());
     let mut stock = Program::start("stock consumer", command, &home.join("drain.log")).await;
     report::title(&format!("{count} messages of {} bytes in 8 queues", BODY.len()));
     let mut rounds = Rounds::new(&[

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::probe::TOPIC;
+use crate::support::group::TOPIC;
 use crate::support::stock::Version;
 use crate::support::stock::clients::Clients;
 
@@ -23,7 +23,7 @@ impl JavaProducer {
     pub(crate) async fn start(name_servers: &str, home: &Path) -> Self {
         let every = ROUTES_READ_EVERY.as_millis().to_string();
         let words = [name_servers, TOPIC, "bench", &every];
-        let clients = Clients::run(Version::Five, "signpost.stock.Traffic", &words, home).await;
+        let clients = Clients::start_pair(Version::Five, &words, None, home).await;
         let mut producer = Self { clients, sends: 0 };
         producer.accepted().await;
         producer

@@ -1,23 +1,20 @@
 //! Two brokers of one name, their three controllers, and their faults.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use signpost_client::{Client, Options};
-use signpost_local::cluster::LocalCluster;
 use signpost_local::log::tail;
-use signpost_local::plan::{CommandOptions, ReplicaPlan};
-use signpost_testkit::credentials::{self, TOKEN};
-use signpost_testkit::wait::until;
+use signpost_testkit::credentials::TOKEN;
 use tokio::time::{Instant, sleep_until};
 
 use crate::java_producer::JavaProducer;
-use crate::probe::{NAME, Probe, Roles};
+use crate::probe::{Probe, Roles};
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::group::NAME;
 use crate::support::process::Process;
 use crate::support::stock::broker::Broker;
-use crate::support::stock::{Version, controller, controller_mode, list, name_server};
+use crate::support::stock::servers::{controller, name_server};
+use crate::support::stock::{Version, list};
 use crate::{Case, System};
 
 /// The processes of our brokers.
@@ -34,36 +31,29 @@ pub(crate) struct Pair {
     probe: Probe,
     java_producer: Option<JavaProducer>,
     heard_at: Instant,
-    /// Our processes. They have their default options, which the replicas of a [`Cluster`] have not.
-    local: LocalCluster,
     stock_brokers: Vec<Broker>,
     stock_controllers: Vec<Process>,
     _stock_name_server: Option<Process>,
-    /// It has no replicas, and only gives ports and directories.
+    /// Our processes. For the stock system it has no replicas, and only gives ports and directories.
     place: Cluster,
 }
 
 impl Pair {
     /// Starts all processes, and creates the topic.
     pub(crate) async fn start(system: System, is_short: bool) -> Self {
-        let mut place = Cluster::prepare(Settings { replicas: 0, ..Settings::default() }).await;
-        let program = std::env::var_os("SIGNPOST_PROGRAM");
-        let program = program.map_or(env!("CARGO_BIN_EXE_signpost").into(), PathBuf::from);
-        let options = CommandOptions::from([("cluster-id".to_owned(), "bench".to_owned())]);
-        let local = LocalCluster::new(&program, &place.path("ours"), options).expect("a directory");
-
-        let controllers = vec![place.port(), place.port(), place.port()];
-        let (mut name_servers, mut _stock_name_server) = (controllers.clone(), None);
-        if system == System::Stock {
+        let replicas = if system == System::Stock { 0 } else { 3 };
+        let mut place = Cluster::start(Settings { replicas, ..Settings::measured() }).await;
+        let (name_servers, controllers, _stock_name_server) = if system == System::Stock {
             let (address, home) = (place.port(), place.directory("namesrv"));
-            name_servers = vec![address];
-            _stock_name_server = Some(name_server::start(Version::Five, address, &home, &[]).await);
+            let process = name_server(Version::Five, address, &home, &[]).await;
+            (vec![address], vec![place.port(), place.port(), place.port()], Some(process))
         } else {
-            for (id, remoting) in (1..).zip(&controllers) {
-                local.plan_replica(id, ReplicaPlan::new(place.port(), *remoting, place.port()));
+            place.finish_upgrade().await;
+            if TOKEN.is_some() {
+                place.enforce_for_benchmarks().await;
             }
-            start_name_cluster(&local).await;
-        }
+            (place.name_servers(), place.name_servers(), None)
+        };
 
         let mut stock_brokers = Vec::new();
         let brokers = [1, 2].map(|number| {
@@ -71,12 +61,13 @@ impl Pair {
                 return place.port();
             }
             // `minInSyncReplicas` stays 1, as ours does: with 2 the new master would refuse until the former is back.
-            let mut settings = controller_mode(&controllers);
-            settings.extend(is_short.then(|| ("controllerHeartBeatTimeoutMills", "3000".into())));
-            let broker = Broker::prepare(&mut place, Version::Five, NAME, number)
+            let mut broker = Broker::prepare(&mut place, Version::Five, NAME, number)
                 .with_name_servers(list(&name_servers))
-                .with_settings(settings, Vec::new());
-            let address = broker.address();
+                .with_controllers(&controllers);
+            if is_short {
+                broker = broker.with("controllerHeartBeatTimeoutMills", 3000);
+            }
+            let address = broker.address;
             stock_brokers.push(broker);
             address
         });
@@ -87,7 +78,6 @@ impl Pair {
             probe: Probe::new(name_servers, controllers, brokers),
             java_producer: None,
             heard_at: Instant::now() + HEARD_WITHIN,
-            local,
             stock_brokers,
             stock_controllers: Vec::new(),
             _stock_name_server,
@@ -128,20 +118,20 @@ impl Pair {
             if case == Case::WithLeader {
                 match self.stock_controllers.get_mut(leader) {
                     Some(controller) => controller.kill(),
-                    None => self.local.take(leader as u64 + 1).expect("it runs").kill_blocking(),
+                    None => self.place.kill(leader as u64 + 1),
                 }
             }
-            let ours = MEMBERS[master];
+            let (local, ours) = (&self.place.local, MEMBERS[master]);
             match (case, self.stock_brokers.get_mut(master)) {
                 (Case::Killed | Case::WithLeader, Some(stock)) => stock.kill(),
-                (Case::Killed | Case::WithLeader, None) => assert!(self.local.kill(ours).await),
+                (Case::Killed | Case::WithLeader, None) => assert!(local.kill(ours).await),
                 (Case::Stopped, Some(stock)) => stock.stop().await,
                 (Case::Stopped, None) => {
-                    assert!(self.local.stop(ours).await.expect("it runs").success());
+                    assert!(local.stop(ours).await.expect("it runs").success());
                 }
                 (Case::Frozen | Case::Frozen3s, Some(stock)) => stock.pause().await,
                 (Case::Frozen | Case::Frozen3s, None) => {
-                    assert!(self.local.pause(ours).await.expect("our own child"));
+                    assert!(local.pause(ours).await.expect("our own child"));
                 }
             }
         };
@@ -161,14 +151,14 @@ impl Pair {
             if self.system == System::Stock {
                 self.stock_controllers[leader] = self.stock_controller(leader).await;
             } else {
-                self.local.start_replicas().await.expect("the replica starts again");
+                self.place.start_all().await;
             }
             self.heard_at = Instant::now() + HEARD_WITHIN;
         }
         match (case, self.stock_brokers.get_mut(master)) {
             (Case::Frozen | Case::Frozen3s, Some(stock)) => stock.resume(),
             (Case::Frozen | Case::Frozen3s, None) => {
-                self.local.resume(MEMBERS[master]).expect("our own child");
+                self.place.local.resume(MEMBERS[master]).expect("our own child");
             }
             _ => self.start_broker(master).await,
         }
@@ -198,39 +188,25 @@ impl Pair {
             options.push(("token-file", &token_file));
         }
         let options = options.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let address = self.probe.brokers[broker];
-        self.local.start_broker(MEMBERS[broker], address, options.collect()).expect("it starts");
+        let (name, address) = (MEMBERS[broker], self.probe.brokers[broker]);
+        self.place.local.start_broker(name, address, options.collect()).expect("it starts");
     }
 
     async fn stock_controller(&self, own: usize) -> Process {
         let home = self.place.directory(&format!("controller-{own}"));
         // With its default of 5 s the scan would take longer than the short time-out itself.
         let scan = self.is_short.then_some(("scanNotActiveBrokerInterval", "1000"));
-        controller::start(&self.probe.controllers, own, &home, scan.as_slice()).await
+        controller(&self.probe.controllers, own, &home, scan.as_slice()).await
     }
 }
 
 impl Drop for Pair {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let replicas = self.local.ids().into_iter().map(|id| self.local.log_path(id));
-            let members = MEMBERS.map(|member| self.local.log_path(member));
-            for log in replicas.chain(members).filter(|log| log.exists()) {
+            let members = MEMBERS.map(|member| self.place.local.log_path(member));
+            for log in members.into_iter().filter(|log| log.exists()) {
                 eprintln!("---- the end of {}\n{}", log.display(), tail(&log));
             }
         }
-    }
-}
-
-/// Starts the replicas, and makes them a controller.
-async fn start_name_cluster(local: &LocalCluster) {
-    local.start_replicas().await.expect("the replicas start");
-    let token = std::fs::read_to_string(local.data_dir(1).join("admin-token")).expect("a token");
-    let first = local.plan(1).expect("it is planned").http.to_string();
-    let names = Client::new([first], Options::default()).expect("an address");
-    names.set_token(Some(token.trim().into()));
-    until("the upgrade is finished", || names.finish_upgrade()).await;
-    if TOKEN.is_some() {
-        until("access control is enforced", || credentials::enforce(&names)).await;
     }
 }

@@ -4,20 +4,15 @@ use std::cell::Cell;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use signpost_local::retry;
 use signpost_remoting::body::{TopicRouteData, json};
 use signpost_remoting::controller::{ControllerInfoHeader, GroupReports};
-use signpost_remoting::send::SendHeader;
-use signpost_remoting::{Client, ClientOptions, RemotingCommand, request};
-use signpost_testkit::requests::{self, send_header};
-use signpost_testkit::wait::until_within;
+use signpost_remoting::{Client, RemotingCommand, request};
+use signpost_testkit::requests;
 
-use crate::support::calls::{done, update_topic};
-
-/// The name of both brokers.
-pub(crate) const NAME: &str = "broker-a";
-pub(crate) const TOPIC: &str = "orders";
-/// Stock brokers pause for 5 s at several steps of a change of roles.
-const STEP_WITHIN: Duration = Duration::from_secs(120);
+use crate::support::calls::{client, done, update_topic};
+use crate::support::group::{NAME, TOPIC, insist, send};
+use crate::support::patient::{STEP_WITHIN, until};
 
 /// Who leads.
 #[derive(Debug, Clone, Copy)]
@@ -44,26 +39,19 @@ impl Probe {
         controllers: Vec<SocketAddr>,
         brokers: [SocketAddr; 2],
     ) -> Self {
-        let client = Client::new(ClientOptions::default());
+        let client = client();
         Self { controllers, brokers, name_servers, client, turn: Cell::new(0) }
     }
 
     pub(crate) async fn create_topic(&self, broker: usize) {
-        let create = || done(&self.client, self.brokers[broker], update_topic(TOPIC, 1, 1, 6));
-        until_within(STEP_WITHIN, "the topic is created", create).await;
+        insist(&self.client, self.brokers[broker], update_topic(TOPIC, 1, 1, 6)).await;
     }
 
     /// Waits until the controllers' leader says that both brokers are alive and in sync.
     pub(crate) async fn in_sync(&self) -> Roles {
-        until_within(STEP_WITHIN, "both brokers are in sync", || async {
-            let roles = self.roles().await;
-            if roles.is_err() {
-                // This wait is long and not measured, so it need not keep the JVMs busy.
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-            roles
-        })
-        .await
+        // This wait is long and not measured, so it need not keep the JVMs busy.
+        let roles = retry(STEP_WITHIN, Duration::from_millis(100), || self.roles());
+        roles.await.expect("both brokers are in sync")
     }
 
     async fn roles(&self) -> Result<Roles, String> {
@@ -91,7 +79,7 @@ impl Probe {
     /// stops may accept a last message before the outage begins.
     pub(crate) async fn accepted_by(&self, broker: usize) {
         let broker = self.brokers[broker];
-        until_within(STEP_WITHIN, &format!("{broker} accepts a send"), || async {
+        until(&format!("{broker} accepts a send"), || async {
             let asked = requests::route(TOPIC);
             let answer = done(&self.client, self.next_of(&self.name_servers), asked).await?;
             let route =
@@ -100,8 +88,7 @@ impl Probe {
             if master != Some(&broker.to_string()) {
                 return Err(format!("the route's master is {master:?}"));
             }
-            let header = SendHeader { default_topic_queue_nums: 1, ..send_header(TOPIC, 0) };
-            done(&self.client, broker, requests::send(&header, "probe")).await
+            done(&self.client, broker, send(TOPIC, "", "probe")).await
         })
         .await;
     }

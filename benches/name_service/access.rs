@@ -1,23 +1,17 @@
 //! What access control costs a replica for each route lookup (105 on 9876): TLS, and signatures that it must check. All
 //! callers ask the same replica, which enforces access control.
 
-use std::path::Path;
-use std::process::Command;
-
 use clap::Args;
 use signpost_client::Client;
 use signpost_client::types::{AccessRole, NewProof, PutCredential, SigningKey as NewKey};
-use signpost_local::usage::cpu_time;
 use signpost_remoting::SigningKey;
 use signpost_testkit::report;
-use signpost_tls::{ServerCheck, TlsClient, TlsFiles, TlsKeys};
 
-use crate::cluster::{Cluster, SIGNPOST};
 use crate::compare::{Lane, compare};
-use crate::fixture::{BROKERS, TOPICS};
 use crate::load::connect;
 use crate::lookups::lookup;
-use crate::{Result, fixture, frames};
+use crate::support::security::Certificates;
+use crate::{Result, cluster, frames};
 
 /// The key with which lookups are signed.
 const ACCESS_KEY: &str = "signpost-example";
@@ -42,50 +36,31 @@ pub(crate) async fn run(options: &AccessArgs) -> Result<()> {
     report::title(&format!(
         "access: 105, local, {connections} connections, access control enforced; lookups/s"
     ));
-    let authority = tempfile::tempdir()?;
-    let keys = certify(authority.path())?;
-    let dir = authority.path().join("replica-1").display().to_string();
-    let cluster = Cluster::start(&[("remoting-reads", "local"), ("tls-dir", &dir)]).await?;
-    let (leader, _) = cluster.leader().await?;
-    fixture::register(cluster.http(leader), BROKERS, TOPICS).await?;
-    add_reader(&cluster.enforce_access().await?).await?;
+    let certificates = Certificates::create().await;
+    // All replicas share one certificate.
+    let dir = certificates.dir("replica 1").display().to_string();
+    let cluster = cluster::start(&[("remoting-reads", "local"), ("tls-dir", &dir)]).await;
+    let (leader, _) = cluster.fill().await?;
+    cluster.finish_upgrade().await;
+    cluster.enforce_for_benchmarks().await;
+    add_reader(&cluster.admin(leader)).await?;
 
-    let (address, pid) = (cluster.remoting(leader), cluster.pid(leader)?);
+    let (address, pid) = (cluster.remoting(leader), &[cluster.pid(leader)]);
     let unsigned = frames::bytes_of(&lookup())?;
     let mut signed = lookup();
     SigningKey::new(ACCESS_KEY, SECRET_KEY).sign(&mut signed);
     let signed = frames::bytes_of(&signed)?;
-    let tls = TlsClient::new(keys, ServerCheck::Host);
-    let encrypted = || async {
-        let stream = connect(address).await?;
-        tls.connect(stream, &address.to_string()).await
-    };
-    let cpu = || Ok(cpu_time(pid)?);
+    let tls = certificates.anonymous();
+    let encrypted = async || tls.connect(connect(address).await?, &address.to_string()).await;
     let lanes = vec![
-        Lane::new("plain", frames::callers(address, &unsigned, connections, 1).await?, cpu),
-        Lane::new("TLS", frames::callers_over(encrypted, &unsigned, connections, 1).await?, cpu),
-        Lane::new("signed", frames::callers(address, &signed, connections, 1).await?, cpu),
+        Lane::new("plain", frames::callers(address, &unsigned, connections, 1).await?, pid),
+        Lane::new("TLS", frames::callers_over(encrypted, &unsigned, connections, 1).await?, pid),
+        Lane::new("signed", frames::callers(address, &signed, connections, 1).await?, pid),
     ];
     let cpu_us = compare(rounds, seconds, lanes).await?.cpu_us;
     report::at_most("CPU for each lookup, TLS ÷ plain", cpu_us.ratio(1, 0), 1.3);
     report::at_most("CPU for each lookup, signed − plain, µs", cpu_us.difference(2, 0), 3.0);
     Ok(())
-}
-
-/// Makes an authority, and one certificate that all replicas share. Returns what a client needs to trust them.
-fn certify(dir: &Path) -> Result<TlsKeys> {
-    let authority = dir.display().to_string();
-    for words in [
-        &["init", &authority][..],
-        &["replica", "1", "--host", "127.0.0.1", "--authority", &authority],
-    ] {
-        let output = Command::new(&*SIGNPOST).arg("certs").args(words).output()?;
-        if !output.status.success() {
-            return Err(String::from_utf8_lossy(&output.stderr).into());
-        }
-    }
-    let authority = Some(dir.join("ca.crt"));
-    Ok(TlsKeys::load(TlsFiles { authority, ..TlsFiles::default() })?)
 }
 
 /// Adds a reader with the signing key.

@@ -1,13 +1,11 @@
 //! A bare axum handler that returns fixed bytes: as much as a route read could cost at best.
 
-use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use axum::Router;
 use axum::body::Body;
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::{HeaderMap, HeaderName};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::serve::ListenerExt as _;
@@ -26,10 +24,10 @@ pub(crate) struct BareArgs {
     listen: SocketAddr,
     /// What to answer
     #[arg(long)]
-    body: PathBuf,
-    /// Headers to answer with, one a line
+    body: String,
+    /// A header to answer with
     #[arg(long)]
-    headers: PathBuf,
+    header: Vec<String>,
 }
 
 /// What a handler returns beside the body.
@@ -43,9 +41,7 @@ pub(crate) enum Headers {
 
 /// Starts a handler that returns the same as `answer`, in a process of its own.
 pub(crate) async fn start(answer: &Answer<'_>, headers: Headers) -> Result<Server> {
-    Server::start("bare", "serving", |address, dir| {
-        let (body, head) = (dir.join("body"), dir.join("headers"));
-        fs::write(&body, answer.body)?;
+    Server::start("bare", "serving", |address, _| {
         let wanted = |line: &&str| {
             let name = line.split(':').next().unwrap_or_default().to_ascii_lowercase();
             match headers {
@@ -54,20 +50,22 @@ pub(crate) async fn start(answer: &Answer<'_>, headers: Headers) -> Result<Serve
                 Headers::All => !["date", "content-length"].contains(&&*name),
             }
         };
-        let text = String::from_utf8_lossy(answer.head).into_owned();
-        let lines: Vec<&str> = text.lines().skip(1).filter(wanted).collect();
-        fs::write(&head, lines.join("\n"))?;
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["bare", "--listen", &address.to_string()]);
-        command.arg("--body").arg(&body).arg("--headers").arg(&head);
+        command.args(["--body", str::from_utf8(answer.body)?]);
+        let lines = str::from_utf8(answer.head)?.lines().skip(1);
+        command.args(lines.filter(wanted).flat_map(|line| ["--header", line]));
         Ok(command)
     })
     .await
 }
 
 pub(crate) async fn serve(options: BareArgs) -> Result<()> {
-    let body = Bytes::from(fs::read(&options.body)?);
-    let headers = read_headers(&options.headers)?;
+    let (body, mut headers) = (Bytes::from(options.body), HeaderMap::new());
+    for line in &options.header {
+        let (name, value) = line.split_once(':').ok_or("a header without a colon")?;
+        headers.insert(name.parse::<HeaderName>()?, value.trim().parse()?);
+    }
     let listener = tokio::net::TcpListener::bind(options.listen).await?;
     let listener = listener.tap_io(|stream| {
         // A connection that refuses the option is about to fail by itself.
@@ -84,14 +82,4 @@ pub(crate) async fn serve(options: BareArgs) -> Result<()> {
     println!("serving");
     axum::serve(listener, Router::new().route("/v1/routes/{topic}", get(answer))).await?;
     Ok(())
-}
-
-fn read_headers(path: &Path) -> Result<HeaderMap> {
-    let mut headers = HeaderMap::new();
-    for line in fs::read_to_string(path)?.lines() {
-        let (name, value) = line.split_once(':').ok_or("a header without a colon")?;
-        let name: HeaderName = name.parse()?;
-        headers.insert(name, HeaderValue::from_str(value.trim())?);
-    }
-    Ok(headers)
 }

@@ -9,6 +9,7 @@ use rand::seq::SliceRandom as _;
 use signpost_testkit::report::{self, Rounds, StolenTime};
 
 use crate::Result;
+use crate::cluster::cpu_time;
 use crate::load::{Callers, ClientConnection, Load};
 
 /// The lanes warm up for this long: a JVM compiles in it what is hot.
@@ -26,22 +27,18 @@ impl<C: ClientConnection> AnyCallers for Callers<C> {
     }
 }
 
-pub(crate) struct Lane<'a> {
+pub(crate) struct Lane {
     name: String,
     callers: Box<dyn AnyCallers>,
-    /// The CPU time that the servers have used so far.
-    cpu: Box<dyn Fn() -> Result<Duration> + 'a>,
+    /// The processes of the servers.
+    pids: Vec<u32>,
     /// Requests of each call.
     requests: usize,
 }
 
-impl<'a> Lane<'a> {
-    pub(crate) fn new<C: ClientConnection>(
-        name: impl Into<String>,
-        callers: Callers<C>,
-        cpu: impl Fn() -> Result<Duration> + 'a,
-    ) -> Self {
-        Self { name: name.into(), callers: Box::new(callers), cpu: Box::new(cpu), requests: 1 }
+impl Lane {
+    pub(crate) fn new(name: &str, callers: Callers<impl ClientConnection>, pids: &[u32]) -> Self {
+        Self { name: name.into(), callers: Box::new(callers), pids: pids.to_vec(), requests: 1 }
     }
 
     /// The same with more requests in each call.
@@ -57,11 +54,7 @@ pub(crate) struct Compared {
 }
 
 /// Lets the lanes call in turn, each for so many seconds in each round, and reports what they show.
-pub(crate) async fn compare(
-    rounds: usize,
-    seconds: f64,
-    mut lanes: Vec<Lane<'_>>,
-) -> Result<Compared> {
+pub(crate) async fn compare(rounds: usize, seconds: f64, mut lanes: Vec<Lane>) -> Result<Compared> {
     for lane in &mut lanes {
         lane.callers.run(WARM_UP).await?;
     }
@@ -78,9 +71,9 @@ pub(crate) async fn compare(
         let (mut rate, mut cpu) = (vec![0.0; lanes.len()], vec![0.0; lanes.len()]);
         for at in order.iter().copied() {
             let lane = &mut lanes[at];
-            let before = (lane.cpu)()?;
+            let before = cpu_time(&lane.pids)?;
             let load = lane.callers.run(Duration::from_secs_f64(seconds)).await?;
-            let used = (lane.cpu)()?.saturating_sub(before);
+            let used = cpu_time(&lane.pids)?.saturating_sub(before);
             rate[at] = load.rate() * lane.requests as f64;
             cpu[at] = used.as_secs_f64() * 1e6 / (load.calls() * lane.requests).max(1) as f64;
             latencies_ms[at].0.push(load.percentile_ms(0.5));

@@ -2,18 +2,16 @@
 //! for that of whoever measures.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
-use signpost_local::cluster::START_TIMEOUT;
-use signpost_local::process::Process;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::Result;
-use crate::http::{Connection, request};
+use crate::http::{Connection, number_in, request};
+use crate::server::Server;
 
 /// How long each waits before it asks again.
 const WAIT: &str = "60s";
@@ -36,18 +34,11 @@ pub(crate) struct CrowdArgs {
 
 /// Starts so many clients that wait for a topic, again after each change. They may not all wait yet, and leave when the
 /// process is dropped.
-pub(crate) async fn gather(
-    at: SocketAddr,
-    topic: &str,
-    clients: usize,
-    log: &Path,
-) -> Result<Process> {
+pub(crate) async fn gather(at: SocketAddr, topic: &str, clients: usize) -> Result<Server> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["crowd", "--at", &at.to_string(), "--topic", topic]);
     command.args(["--clients", &clients.to_string()]);
-    let mut process = Process::start("crowd", command, log)?;
-    process.until_logged("all have come", START_TIMEOUT).await?;
-    Ok(process)
+    Server::start("crowd", "all have come", |_, _| Ok(command)).await
 }
 
 pub(crate) async fn wait(options: CrowdArgs) -> Result<()> {
@@ -70,13 +61,6 @@ async fn wait_for(at: SocketAddr, topic: String) -> Result<()> {
     loop {
         let path = format!("/v1/routes/{topic}?consistency=local&index={seen}&wait={WAIT}");
         let answer = connection.ask(&request("GET", &path, &[])).await?;
-        seen = header(answer.head, "signpost-index").ok_or("an answer without an index")?;
+        seen = number_in(answer.head, "signpost-index:")?;
     }
-}
-
-fn header(head: &[u8], wanted: &str) -> Option<u64> {
-    std::str::from_utf8(head).ok()?.lines().find_map(|line| {
-        let (name, value) = line.split_once(':')?;
-        name.eq_ignore_ascii_case(wanted).then(|| value.trim().parse().ok())?
-    })
 }

@@ -11,11 +11,11 @@ use signpost_local::cluster::START_TIMEOUT;
 use signpost_local::http::{self, Request};
 use signpost_local::ports::Ports;
 use signpost_local::process::Process;
-use signpost_local::usage::cpu_time;
+use signpost_local::retry;
+use signpost_testkit::report;
 use tempfile::TempDir;
 
 use crate::Result;
-use crate::cluster::until;
 
 /// A cluster of three; its processes die with it.
 pub(crate) struct Etcd {
@@ -29,6 +29,7 @@ impl Etcd {
     /// is not there.
     pub(crate) async fn start(program: &Path) -> Result<Option<Self>> {
         if Command::new(program).arg("--version").output().is_err() {
+            report::figure("etcd", "SKIPPED, no such program: apt-get install etcd-server");
             return Ok(None);
         }
         let (mut ports, dir) = (Ports::default(), tempfile::tempdir()?);
@@ -57,7 +58,7 @@ impl Etcd {
     }
 
     pub(crate) async fn leader(&self) -> Result<SocketAddr> {
-        until(START_TIMEOUT, || async {
+        retry(START_TIMEOUT, Duration::from_millis(20), || async {
             for (address, _) in &self.members {
                 let request = Request::new(Method::POST, "/v3/maintenance/status", Some(json!({})));
                 let status = http::send(*address, &request, START_TIMEOUT).await?.json();
@@ -75,7 +76,7 @@ impl Etcd {
         self.members.iter().map(|(address, _)| *address).collect()
     }
 
-    pub(crate) fn cpu(&self) -> Result<Duration> {
-        self.members.iter().map(|(_, process)| Ok(cpu_time(process.pid())?)).sum()
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        self.members.iter().map(|(_, process)| process.pid()).collect()
     }
 }

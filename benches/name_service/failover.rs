@@ -14,9 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::Result;
-use crate::cluster::{Cluster, followers};
-use crate::fixture;
+use crate::{Result, cluster, fixture};
 
 /// The goals for half of all and for 99 of 100, in ms.
 const GOALS_MS: (f64, f64) = (60.0, 150.0);
@@ -41,23 +39,36 @@ pub(crate) async fn run(options: &FailoverArgs) -> Result<()> {
     report::title(&format!(
         "failover: kill -9 of the leader → first acknowledged write, {rounds} rounds"
     ));
-    let cluster = Cluster::start(&[]).await?;
-    let (leader, _) = cluster.leader().await?;
+    let cluster = cluster::start(&[]).await;
+    let (leader, _) = cluster.leader().await;
     fixture::register(cluster.http(leader), 2, 10).await?;
     let mut outages_ms = Vec::new();
     let mut acknowledged = Vec::new();
     let (mut reads, mut failed_reads, mut elections) = (0, 0, 0);
     for round in 0..rounds {
-        let shown = kill_one_leader(&cluster, round).await?;
-        outages_ms.push(shown.outage.as_secs_f64() * 1e3);
-        reads += shown.reads.0;
-        failed_reads += shown.reads.1;
-        elections += shown.terms;
-        acknowledged.push(shown.acknowledged);
+        let (leader, term) = cluster.leader().await;
+        let stop = CancellationToken::new();
+        let read = |survivor| read_until(cluster.http(survivor), stop.clone());
+        let readers = JoinSet::from_iter(cluster.others(leader).into_iter().map(read));
+        let write = |writer| write_until(cluster.writer(), round, writer, stop.clone());
+        let writers = JoinSet::from_iter((0..WRITERS).map(write));
+        sleep(LEAD_IN).await;
+        let (newcomer, killed) = (cluster.writer(), Instant::now());
+        cluster.kill(leader);
+        let first = first_write(&newcomer, round).await?;
+        outages_ms.push(killed.elapsed().as_secs_f64() * 1e3);
+        stop.cancel();
+        acknowledged.push(writers.join_all().await.into_iter().flatten().chain([first]).collect());
+        for (all, failed) in readers.join_all().await {
+            (reads, failed_reads) = (reads + all, failed_reads + failed);
+        }
+        elections += cluster.leader().await.1 - term;
+        cluster.start_all().await;
+        cluster.converged().await;
     }
 
     let mut lost = 0;
-    let client = cluster.client()?;
+    let client = cluster.writer();
     for (round, keys) in acknowledged.iter().enumerate() {
         lost += missing(&client, round, keys).await?;
     }
@@ -76,46 +87,6 @@ pub(crate) async fn run(options: &FailoverArgs) -> Result<()> {
         (0, 0) => Ok(()),
         _ => Err(format!("{lost} acknowledged writes lost, {failed_reads} reads failed").into()),
     }
-}
-
-/// What one kill has shown.
-struct KillOutcome {
-    outage: Duration,
-    acknowledged: BTreeSet<String>,
-    /// Local reads at the survivors, and how many failed.
-    reads: (u64, u64),
-    /// Terms that it took.
-    terms: u64,
-}
-
-async fn kill_one_leader(cluster: &Cluster, round: usize) -> Result<KillOutcome> {
-    let (leader, term) = cluster.leader().await?;
-    let stop = CancellationToken::new();
-    let mut readers = JoinSet::new();
-    for survivor in followers(leader) {
-        readers.spawn(read_until(cluster.http(survivor), stop.clone()));
-    }
-    let mut writers = JoinSet::new();
-    for writer in 0..WRITERS {
-        writers.spawn(write_until(cluster.client()?, round, writer, stop.clone()));
-    }
-    sleep(LEAD_IN).await;
-    let newcomer = cluster.client()?;
-    let killed = Instant::now();
-    cluster.kill(leader);
-    let first = first_write(&newcomer, round).await?;
-    let outage = killed.elapsed();
-    stop.cancel();
-    let mut acknowledged = BTreeSet::from([first]);
-    acknowledged.extend(writers.join_all().await.into_iter().flatten());
-    let mut reads = (0, 0);
-    for (all, failed) in readers.join_all().await {
-        reads = (reads.0 + all, reads.1 + failed);
-    }
-    let (_, term_after) = cluster.leader().await?;
-    cluster.start_again(leader).await?;
-    cluster.converged().await?;
-    Ok(KillOutcome { outage, acknowledged, reads, terms: term_after - term })
 }
 
 fn namespace(round: usize) -> String {

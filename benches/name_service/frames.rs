@@ -49,14 +49,10 @@ where
 {
     let answer_bytes = FrameConnection::new(connect().await?).answer(request).await?.len();
     let requests = Bytes::from(request.repeat(in_flight));
-    let mut callers = Callers::new();
-    for _ in 0..count {
-        let connection = FrameConnection::new(connect().await?);
-        let connection = FrameConnection { in_flight, answer_bytes, ..connection };
-        let requests = requests.clone();
-        callers.add(connection, move |_| requests.clone());
-    }
-    Ok(callers)
+    let open = async |_| {
+        Ok(FrameConnection { in_flight, answer_bytes, ..FrameConnection::new(connect().await?) })
+    };
+    Callers::open(count, open, move |_, _| requests.clone()).await
 }
 
 /// The bytes of the answer to these bytes of a request, which must be a success.

@@ -12,8 +12,8 @@ use signpost_testkit::group_broker::GroupBroker;
 use signpost_testkit::report;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, IDS};
-use crate::{Result, echo};
+use crate::support::cluster::Cluster;
+use crate::{Result, cluster, echo};
 
 /// RocketMQ's defaults.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,19 +36,19 @@ pub(crate) struct GroupsArgs {
 
 pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
     report::title(&format!("groups: {} pairs of brokers in controller mode", options.groups));
-    let cluster = Cluster::start(&[]).await?;
-    cluster.finish_upgrade().await?;
+    let cluster = cluster::start(&[]).await;
+    cluster.finish_upgrade().await;
 
     // It gets the heartbeats as a fourth controller, and only reads them: the least that any server must do.
     let sink = echo::start(usize::MAX, &[]).await?;
-    let [idle] = shares([cluster.pid(cluster.leader().await?.0)?], options.seconds).await?;
+    let [idle] = shares([cluster.pid(cluster.leader().await.0)], options.seconds).await?;
     let mut pairs = Vec::new();
     for number in 0..options.groups {
         pairs.push(pair(&cluster, sink.address, &format!("broker-{number}")).await);
     }
     // The leader has told all brokers their roles by then.
     sleep(4 * HEARTBEAT_INTERVAL).await;
-    let pid = cluster.pid(cluster.leader().await?.0)?;
+    let pid = cluster.pid(cluster.leader().await.0);
     let [busy, least] = shares([pid, sink.pid], options.seconds).await?;
     report::figure(
         "share of a core: the leader without groups, with them; a server that only reads",
@@ -60,7 +60,7 @@ pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
         let mut times_ms = Vec::new();
         for _ in 0..options.rounds {
             let [master, slave] = pairs.pop().ok_or("there are fewer groups than rounds")?;
-            let (leader, _) = cluster.leader().await?;
+            let (leader, _) = cluster.leader().await;
             let begun = Instant::now();
             if with_leader {
                 cluster.kill(leader);
@@ -69,7 +69,7 @@ pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
             slave.told_of(slave.id).await;
             times_ms.push(begun.elapsed().as_secs_f64() * 1e3);
             if with_leader {
-                cluster.start_again(leader).await?;
+                cluster.start_all().await;
                 // The brokers connect to it again.
                 sleep(2 * HEARTBEAT_INTERVAL).await;
             }
@@ -78,7 +78,7 @@ pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
         let figures = format!("p50 {median:.0} ms, max {max:.0} ms");
         report::figure(&format!("{what} → the slave is told"), figures);
     }
-    let groups = cluster.client()?.groups().await?.value.groups;
+    let groups = cluster.writer().groups().await?.value.groups;
     match groups.iter().filter(|group| group.master_epoch > 1).count() - 2 * options.rounds {
         0 => Ok(()),
         more => Err(format!("{more} living masters were replaced").into()),
@@ -95,7 +95,7 @@ async fn shares<const N: usize>(pids: [u32; N], seconds: u64) -> Result<[f64; N]
 }
 
 async fn pair(cluster: &Cluster, sink: SocketAddr, name: &str) -> [GroupBroker; 2] {
-    let controllers = [&IDS.map(|id| cluster.remoting(id))[..], &[sink]].concat();
+    let controllers = [cluster.name_servers(), vec![sink]].concat();
     let mut pair = [
         GroupBroker::new(name, 1, &controllers).await,
         GroupBroker::new(name, 2, &controllers).await,

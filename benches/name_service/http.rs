@@ -31,7 +31,7 @@ pub(crate) struct Answer<'c> {
 }
 
 impl Connection {
-    pub(crate) async fn open(address: SocketAddr) -> io::Result<Self> {
+    pub(crate) async fn open(address: SocketAddr) -> Result<Self> {
         Ok(Self { stream: connect(address).await?, buffer: Vec::with_capacity(READ_BYTES) })
     }
 
@@ -41,8 +41,8 @@ impl Connection {
         self.buffer.clear();
         let (head_end, length) = loop {
             self.read_more().await?;
-            if let Some(end) = position(&self.buffer, b"\r\n\r\n") {
-                break (end, content_length(&self.buffer[..end])?);
+            if let Some(end) = self.buffer.windows(4).position(|four| four == b"\r\n\r\n") {
+                break (end, number_in(&self.buffer[..end], "content-length:")?);
             }
         };
         let whole = head_end + 4 + length;
@@ -50,11 +50,10 @@ impl Connection {
             self.read_more().await?;
         }
         let (head, body) = (&self.buffer[..head_end], &self.buffer[head_end + 4..whole]);
-        match status(head)? {
-            200..=299 => Ok(Answer { head, body }),
-            status => {
-                Err(io::Error::other(format!("status {status}: {}", String::from_utf8_lossy(body))))
-            }
+        if head.starts_with(b"HTTP/1.1 2") {
+            Ok(Answer { head, body })
+        } else {
+            Err(io::Error::other(String::from_utf8_lossy(&self.buffer)))
         }
     }
 
@@ -92,24 +91,13 @@ pub(crate) fn request(method: &str, path: &str, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn status(head: &[u8]) -> io::Result<u16> {
-    let digits = head.get(9..12).and_then(|digits| std::str::from_utf8(digits).ok());
-    digits
-        .and_then(|digits| digits.parse().ok())
-        .ok_or_else(|| io::Error::other("an answer that is not HTTP/1.1"))
-}
-
-fn content_length(head: &[u8]) -> io::Result<usize> {
-    const NAME: &[u8] = b"content-length:";
+/// The value of a header. `name` ends with the colon.
+pub(crate) fn number_in(head: &[u8], name: &str) -> io::Result<usize> {
     for line in head.split(|byte| *byte == b'\n') {
-        if line.len() > NAME.len() && line[..NAME.len()].eq_ignore_ascii_case(NAME) {
-            let text = std::str::from_utf8(&line[NAME.len()..]).unwrap_or_default();
+        if line.len() > name.len() && line[..name.len()].eq_ignore_ascii_case(name.as_bytes()) {
+            let text = std::str::from_utf8(&line[name.len()..]).unwrap_or_default();
             return text.trim().parse().map_err(io::Error::other);
         }
     }
-    Err(io::Error::other("an answer without content-length"))
-}
-
-fn position(text: &[u8], wanted: &[u8]) -> Option<usize> {
-    text.windows(wanted.len()).position(|window| window == wanted)
+    Err(io::Error::other(format!("an answer without {name}")))
 }

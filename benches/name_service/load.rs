@@ -77,17 +77,19 @@ impl<C: ClientConnection> Caller<C> {
 pub(crate) struct Callers<C>(Vec<Caller<C>>);
 
 impl<C: ClientConnection> Callers<C> {
-    pub(crate) fn new() -> Self {
-        Self(Vec::new())
-    }
-
-    /// Adds one. `request` makes the request of a turn.
-    pub(crate) fn add(
-        &mut self,
-        connection: C,
-        request: impl FnMut(u64) -> Bytes + Send + 'static,
-    ) {
-        self.0.push(Caller { connection, turn: 0, request: Box::new(request) });
+    /// So many callers. `open` connects the one of a number, and `request` makes its request of a turn.
+    pub(crate) async fn open(
+        count: usize,
+        open: impl AsyncFn(usize) -> Result<C>,
+        request: impl Fn(usize, u64) -> Bytes + Clone + Send + 'static,
+    ) -> Result<Self> {
+        let mut callers = Vec::new();
+        for number in 0..count {
+            let request = request.clone();
+            let request = Box::new(move |turn| request(number, turn));
+            callers.push(Caller { connection: open(number).await?, turn: 0, request });
+        }
+        Ok(Self(callers))
     }
 
     /// Lets all of them call for as long as `span`.

@@ -4,18 +4,16 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use signpost_local::usage::cpu_time;
 use signpost_remoting::{ExtFields, RemotingCommand, request};
 use signpost_testkit::report;
 
-use crate::cluster::{Cluster, followers};
 use crate::compare::{Lane, compare};
 use crate::etcd::Etcd;
-use crate::fixture::{BROKERS, TOPICS};
+use crate::fixture::{self, BROKERS, TOPICS};
 use crate::grpc::{EtcdConnection, message};
 use crate::load::{Callers, ClientConnection as _};
 use crate::registrations::{Broker, all_at_once};
-use crate::{Result, echo, fixture, frames, stock};
+use crate::{Result, cluster, echo, frames, stock};
 
 /// The version of a 5.x client.
 const CLIENT_VERSION: i32 = 513;
@@ -39,8 +37,8 @@ pub(crate) struct LookupsArgs {
 
 /// Local lookups beside an echo of the same sizes and beside a stock name server.
 pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
-    let cluster = Cluster::start(&[("remoting-reads", "local")]).await?;
-    let (leader, _) = cluster.leader().await?;
+    let cluster = cluster::start(&[("remoting-reads", "local")]).await;
+    let (leader, _) = cluster.leader().await;
     let address = cluster.remoting(leader);
     let stock = stock::start(&options.stock_jars).await?;
     let mut places = vec![address];
@@ -54,7 +52,7 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
     let answer = frames::answer(address, &request).await?;
     let echo = echo::start(request.len(), &answer).await?;
     let mut servers =
-        vec![("signpost", address, cluster.pid(leader)?), ("echo", echo.address, echo.pid)];
+        vec![("signpost", address, cluster.pid(leader)), ("echo", echo.address, echo.pid)];
     servers.extend(stock.as_ref().map(|stock| ("stock", stock.address, stock.pid)));
     for (connections, in_flight) in [(16, 1), (64, 1), (16, 16)] {
         report::title(&format!(
@@ -68,7 +66,7 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
         let mut lanes = Vec::new();
         for (name, address, pid) in servers.iter().copied() {
             let callers = frames::callers(address, &request, connections, in_flight).await?;
-            let lane = Lane::new(name, callers, move || Ok(cpu_time(pid)?));
+            let lane = Lane::new(name, callers, &[pid]);
             lanes.push(lane.with_requests(in_flight));
         }
         let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
@@ -89,15 +87,9 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
 /// Linearizable lookups on a follower beside etcd's linearizable reads on a follower.
 pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
     report::title("lookups-linearizable: 105 on a follower, 64 connections; lookups/s");
-    let cluster = Cluster::start(&[("remoting-reads", "linearizable")]).await?;
-    let (leader, _) = cluster.leader().await?;
-    fixture::register(cluster.http(leader), BROKERS, TOPICS).await?;
-    cluster.converged().await?;
-    let Some(etcd) = Etcd::start(&options.etcd).await? else {
-        report::figure("etcd", "SKIPPED, no such program: apt-get install etcd-server");
-        return Ok(());
-    };
-    let [follower, _] = followers(leader);
+    let cluster = cluster::start(&[("remoting-reads", "linearizable")]).await;
+    let (_, follower) = cluster.fill().await?;
+    let Some(etcd) = Etcd::start(&options.etcd).await? else { return Ok(()) };
     let (address, request) = (cluster.remoting(follower), frames::bytes_of(&lookup())?);
     let ours = frames::callers(address, &request, 64, 1).await?;
     let value = "v".repeat(frames::answer(address, &request).await?.len());
@@ -106,15 +98,10 @@ pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
     EtcdConnection::open(their_leader, "Put").await?.call(put).await?;
     let mut others = etcd.addresses().into_iter().filter(|address| *address != their_leader);
     let their_follower = others.next().ok_or("no follower")?;
-    let mut theirs = Callers::new();
-    for _ in 0..64 {
-        let connection = EtcdConnection::open(their_follower, "Range").await?;
-        theirs.add(connection, |_| message(&["route"]));
-    }
-    let lanes = vec![
-        Lane::new("signpost", ours, || cluster.cpu()),
-        Lane::new("etcd", theirs, || etcd.cpu()),
-    ];
+    let open = async |_| EtcdConnection::open(their_follower, "Range").await;
+    let theirs = Callers::open(64, open, |_, _| message(&["route"])).await?;
+    let lanes =
+        vec![Lane::new("signpost", ours, &cluster.pids()), Lane::new("etcd", theirs, &etcd.pids())];
     let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
     report::at_least("signpost ÷ etcd's linearizable reads", rates.ratio(0, 1), 3.0);
     Ok(())

@@ -23,7 +23,6 @@
 //! | [`groups`] | heartbeats of a thousand broker groups; a master ends → its slave is told |
 //! | [`steady`] | full write load for minutes: no election |
 //! | [`cluster`], [`etcd`], [`stock`], [`bare`], [`echo`] | what is measured, started and stopped |
-//! | [`beside`] | clusters of other builds, measured in the same rounds |
 //! | [`server`] | a server in a process of its own |
 //! | [`crowd`] | clients that wait, in a process of their own |
 //! | [`compare`] | several kinds of callers, measured in turn |
@@ -33,11 +32,10 @@
 //! A missed goal is reported and does not fail the run, since figures belong to a machine; a broken
 //! promise (an acknowledged write lost, a failed local read, an election under load) does.
 
-#![allow(clippy::print_stdout, reason = "a benchmark reports to whoever runs it")]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to whoever runs it")]
 
 mod access;
 mod bare;
-mod beside;
 mod cluster;
 mod compare;
 mod crowd;
@@ -60,12 +58,17 @@ mod server;
 mod steady;
 mod steps;
 mod stock;
+#[path = "../../tests/support/mod.rs"]
+#[expect(dead_code, reason = "shared with suites that need all of it")]
+mod support;
 mod wake;
 mod writes;
 
+use std::panic::AssertUnwindSafe;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
+use futures_util::FutureExt as _;
 use signpost_testkit::report;
 
 /// As the program's, so that what is measured beside it has the same.
@@ -167,6 +170,11 @@ async fn all() -> Result<()> {
 
 async fn measure(scenario: Scenario) -> Result<()> {
     report::machine();
+    // Whatever waits for the cluster panics when time is up, and the cluster then shows its logs.
+    AssertUnwindSafe(run(scenario)).catch_unwind().await.map_err(|_| "it has panicked")?
+}
+
+async fn run(scenario: Scenario) -> Result<()> {
     match scenario {
         Scenario::ReadsLocal(options) => reads::local(&options).await,
         Scenario::ReadsLinearizable(options) => reads::linearizable(&options).await,

@@ -4,10 +4,9 @@ use clap::Args;
 use signpost_local::usage::resident_memory;
 use signpost_testkit::report;
 
-use crate::Result;
-use crate::cluster::{Cluster, IDS};
-use crate::fixture;
 use crate::http::{Connection, request};
+use crate::support::cluster::Cluster;
+use crate::{Result, cluster, fixture};
 
 #[derive(Debug, Args)]
 pub(crate) struct MemoryArgs {
@@ -24,21 +23,19 @@ const MIB: f64 = 1024.0 * 1024.0;
 pub(crate) async fn run(options: &MemoryArgs) -> Result<()> {
     let MemoryArgs { topics, brokers } = *options;
     report::title(&format!("memory: {topics} topics × {brokers} brokers; MiB resident"));
-    let cluster = Cluster::start(&[]).await?;
-    let (leader, _) = cluster.leader().await?;
+    let cluster = cluster::start(&[]).await;
+    let (leader, _) = cluster.leader().await;
     show(&cluster, "empty")?;
     fixture::register(cluster.http(leader), brokers, topics).await?;
-    cluster.converged().await?;
+    cluster.converged().await;
     let registered = show(&cluster, "registered")?;
     read_all(&cluster, topics).await?;
     let read = show(&cluster, "and each route read once at each replica")?;
     cluster.snapshot(leader).await?;
     let saved = show(&cluster, "and a snapshot saved")?;
-    for id in IDS {
-        cluster.kill(id);
-    }
-    cluster.local.start_replicas().await?;
-    cluster.leader().await?;
+    cluster.kill_all();
+    cluster.start_all().await;
+    cluster.leader().await;
     let restarted = show(&cluster, "killed and started again")?;
     read_all(&cluster, topics).await?;
     let read_again = show(&cluster, "and each route read once")?;
@@ -51,8 +48,8 @@ pub(crate) async fn run(options: &MemoryArgs) -> Result<()> {
 fn show(cluster: &Cluster, when: &str) -> Result<f64> {
     let mut most = 0.0_f64;
     let mut cells = String::new();
-    for id in IDS {
-        let (now, peak) = resident_memory(cluster.pid(id)?)?;
+    for id in cluster.ids() {
+        let (now, peak) = resident_memory(cluster.pid(id))?;
         let (now, peak) = (now as f64 / MIB, peak as f64 / MIB);
         cells.push_str(&format!("  {now:.0} (peak {peak:.0})"));
         most = most.max(now);
@@ -62,7 +59,7 @@ fn show(cluster: &Cluster, when: &str) -> Result<f64> {
 }
 
 async fn read_all(cluster: &Cluster, topics: usize) -> Result<()> {
-    for id in IDS {
+    for id in cluster.ids() {
         let mut connection = Connection::open(cluster.http(id)).await?;
         for n in 0..topics {
             connection.ask(&request("GET", &fixture::route_path(n, "local"), &[])).await?;

@@ -8,17 +8,19 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::try_join_all;
 use serde_json::json;
 use signpost_client::types::Registration;
+use signpost_local::retry;
 use signpost_testkit::report::{self, Rounds};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::bare::{self, Headers};
-use crate::cluster::{Cluster, followers, until};
 use crate::http::{Connection, request};
-use crate::{Result, crowd, fixture};
+use crate::support::cluster::Cluster;
+use crate::{Result, cluster, crowd, fixture};
 
 /// The brokers that are measured beside: one that stays with all topics, and the one that comes and goes.
 const STAYS: usize = 0;
@@ -90,15 +92,14 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
         PACE.as_millis()
     ));
     let connections = (waiting + 1_000).to_string();
-    let cluster = Cluster::start(&[("connections-max", &connections)]).await?;
-    let (leader, term) = cluster.leader().await?;
-    let [reader, victim] = followers(leader);
+    let cluster = cluster::start(&[("connections-max", &connections)]).await;
+    let (leader, term) = cluster.leader().await;
+    let (_, [reader, victim]) = cluster.roles().await;
     let at_leader = cluster.http(leader);
 
     let epoch = populate(at_leader, topics, brokers).await?;
-    cluster.converged().await?;
-    let log = cluster.dir.path().join("crowd.log");
-    let crowd = crowd::gather(at_leader, AWAITED, waiting, &log).await?;
+    cluster.converged().await;
+    let crowd = crowd::gather(at_leader, AWAITED, waiting).await?;
     waits(&cluster, leader, waiting).await?;
 
     // Not the first one: all brokers share that, and nobody looks for it.
@@ -107,10 +108,8 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
     let local = request("GET", &format!("{route}?consistency=local"), &[]);
     let beat_path = format!("{}/heartbeat", fixture::path(&fixture::broker(STAYS)));
     let beat = request("POST", &beat_path, json!({ "epoch": epoch }).to_string().as_bytes());
-    let control = {
-        let mut connection = Connection::open(at_leader).await?;
-        bare::start(&connection.ask(&read).await?, Headers::All).await?
-    };
+    let control =
+        bare::start(&Connection::open(at_leader).await?.ask(&read).await?, Headers::All).await?;
     let lanes = [
         (at_leader, read.clone()),
         (cluster.http(reader), read.clone()),
@@ -124,7 +123,9 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
         for (at, (event, _)) in Event::ALL.into_iter().enumerate() {
             let registration = visit(round, topics)?;
             sleep(PAUSE).await;
-            let honest = Honest::start(&lanes);
+            let stop = CancellationToken::new();
+            let honest =
+                lanes.clone().map(|(at, asked)| tokio::spawn(call(at, asked, stop.clone())));
             let begun = Instant::now();
             match event {
                 Event::Nothing => {}
@@ -142,11 +143,12 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
                 Event::Snapshot => cluster.snapshot(leader).await?,
                 Event::Restart => {
                     cluster.kill(victim);
-                    cluster.start_again(victim).await?;
+                    cluster.start_all().await;
                 }
             }
             sleep(LOOK_MIN.saturating_sub(begun.elapsed())).await;
-            shown[at].push(honest.stop().await?);
+            stop.cancel();
+            shown[at].push(try_join_all(honest).await?.into_iter().collect::<Result<_>>()?);
             waits(&cluster, leader, waiting).await?;
         }
     }
@@ -162,7 +164,7 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
             report::at_most(&format!("{name} − control, median"), beyond, MARGIN_MS);
         }
     }
-    if cluster.leader().await? != (leader, term) {
+    if cluster.leader().await != (leader, term) {
         return Err("there was an election".into());
     }
     Ok(())
@@ -204,7 +206,7 @@ fn visit(round: usize, topics: usize) -> Result<Vec<u8>> {
 }
 
 async fn waits(cluster: &Cluster, id: u64, wanted: usize) -> Result<()> {
-    until(PATIENCE, || async {
+    retry(PATIENCE, Duration::from_millis(20), || async {
         match cluster.metric(id, "signpost_waiters").await? as usize {
             waiting if waiting == wanted => Ok(()),
             waiting => Err(format!("{waiting} of {wanted} clients wait").into()),
@@ -217,35 +219,9 @@ async fn ask(at: SocketAddr, request: &[u8]) -> Result<()> {
     Ok(Connection::open(at).await?.ask(request).await.map(drop)?)
 }
 
-/// Clients that call at a fixed pace, whatever the answers take.
-struct Honest {
-    stop: CancellationToken,
-    lanes: Vec<tokio::task::JoinHandle<Result<Vec<f64>>>>,
-}
-
-impl Honest {
-    fn start(lanes: &[(SocketAddr, Vec<u8>)]) -> Self {
-        let stop = CancellationToken::new();
-        let start = |(at, request): &(SocketAddr, Vec<u8>)| {
-            tokio::spawn(call(*at, request.clone(), stop.clone()))
-        };
-        Self { lanes: lanes.iter().map(start).collect(), stop }
-    }
-
-    /// The p99 of each lane in ms.
-    async fn stop(self) -> Result<Vec<f64>> {
-        self.stop.cancel();
-        let mut row = Vec::new();
-        for lane in self.lanes {
-            row.push(report::percentile(lane.await??, 0.99));
-        }
-        Ok(row)
-    }
-}
-
-/// Latencies in ms, each counted from when the call was due: one that is slow delays those behind it, as it would
-/// a client's.
-async fn call(at: SocketAddr, request: Vec<u8>, stop: CancellationToken) -> Result<Vec<f64>> {
+/// Calls at a fixed pace, and returns the p99 in ms. Each latency counts from when the call was due: one that is slow
+/// delays those behind it, as it would a client's.
+async fn call(at: SocketAddr, request: Vec<u8>, stop: CancellationToken) -> Result<f64> {
     let mut connection = Connection::open(at).await?;
     let mut due = interval(PACE);
     due.set_missed_tick_behavior(MissedTickBehavior::Burst);
@@ -255,5 +231,5 @@ async fn call(at: SocketAddr, request: Vec<u8>, stop: CancellationToken) -> Resu
         connection.ask(&request).await?;
         latencies_ms.push(due.elapsed().as_secs_f64() * 1e3);
     }
-    Ok(latencies_ms)
+    Ok(report::percentile(latencies_ms, 0.99))
 }

@@ -4,17 +4,14 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use clap::Args;
-use signpost_local::usage::cpu_time;
 use signpost_testkit::report;
 
-use crate::Result;
 use crate::bare::{self, Headers};
-use crate::beside::BesideArgs;
-use crate::cluster::{Cluster, followers};
+use crate::cluster::{self, BesideArgs};
 use crate::compare::{Lane, compare};
-use crate::fixture::{self, BROKERS, TOPICS};
 use crate::http::{Connection, request};
 use crate::load::Callers;
+use crate::{Result, fixture};
 
 #[derive(Debug, Args)]
 pub(crate) struct ReadsArgs {
@@ -37,8 +34,8 @@ pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
         "reads-local: GET /v1/routes/T?consistency=local, {} connections; reads/s",
         options.connections
     ));
-    let cluster = Cluster::start(&[]).await?;
-    let leader = fill(&cluster).await?;
+    let cluster = cluster::start(&[]).await;
+    let (leader, _) = cluster.fill().await?;
     let address = cluster.http(leader);
     let mut connection = Connection::open(address).await?;
     let answer = connection.ask(&read("local")).await?;
@@ -46,15 +43,15 @@ pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
     report::figure("answer", format!("{head} bytes of headers, {body} of body"));
     let same_body = bare::start(&answer, Headers::ContentType).await?;
     let same_bytes = bare::start(&answer, Headers::All).await?;
-    let others = options.beside.start().await?;
+    let others = options.beside.start().await;
     let mut lanes = vec![
-        lane("signpost", address, cluster.pid(leader)?, "local", options).await?,
+        lane("signpost", address, cluster.pid(leader), "local", options).await?,
         lane("axum, same body", same_body.address, same_body.pid, "local", options).await?,
         lane("axum, same bytes", same_bytes.address, same_bytes.pid, "local", options).await?,
     ];
     for (name, other) in &others {
-        let leader = fill(other).await?;
-        lanes.push(lane(name, other.http(leader), other.pid(leader)?, "local", options).await?);
+        let (leader, _) = other.fill().await?;
+        lanes.push(lane(name, other.http(leader), other.pid(leader), "local", options).await?);
     }
     let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
     report::figure("signpost ÷ axum with the same body", format!("{:.2}", rates.ratio(0, 1)));
@@ -71,17 +68,17 @@ pub(crate) async fn linearizable(options: &ReadsArgs) -> Result<()> {
         "reads-linearizable: the same route on a follower, {} connections; reads/s",
         options.connections
     ));
-    let cluster = Cluster::start(&[]).await?;
-    let [follower, _] = followers(fill(&cluster).await?);
-    let (address, pid) = (cluster.http(follower), cluster.pid(follower)?);
-    let others = options.beside.start().await?;
+    let cluster = cluster::start(&[]).await;
+    let (_, follower) = cluster.fill().await?;
+    let (address, pid) = (cluster.http(follower), cluster.pid(follower));
+    let others = options.beside.start().await;
     let mut lanes = vec![
         lane("linearizable", address, pid, "linearizable", options).await?,
         lane("local", address, pid, "local", options).await?,
     ];
     for (name, other) in &others {
-        let [follower, _] = followers(fill(other).await?);
-        let (address, pid) = (other.http(follower), other.pid(follower)?);
+        let (_, follower) = other.fill().await?;
+        let (address, pid) = (other.http(follower), other.pid(follower));
         lanes.push(lane(name, address, pid, "linearizable", options).await?);
     }
     let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
@@ -91,14 +88,6 @@ pub(crate) async fn linearizable(options: &ReadsArgs) -> Result<()> {
         report::figure(&format!("linearizable ÷ those of {name}"), ratio);
     }
     Ok(())
-}
-
-/// Registers the brokers whose route is read, and waits until all replicas have them. Returns the leader.
-async fn fill(cluster: &Cluster) -> Result<u64> {
-    let (leader, _) = cluster.leader().await?;
-    fixture::register(cluster.http(leader), BROKERS, TOPICS).await?;
-    cluster.converged().await?;
-    Ok(leader)
 }
 
 fn read(consistency: &str) -> Vec<u8> {
@@ -112,11 +101,9 @@ async fn lane(
     pid: u32,
     consistency: &str,
     options: &ReadsArgs,
-) -> Result<Lane<'static>> {
-    let (request, mut callers) = (Bytes::from(read(consistency)), Callers::new());
-    for _ in 0..options.connections {
-        let request = request.clone();
-        callers.add(Connection::open(address).await?, move |_| request.clone());
-    }
-    Ok(Lane::new(name, callers, move || Ok(cpu_time(pid)?)))
+) -> Result<Lane> {
+    let (request, open) =
+        (Bytes::from(read(consistency)), async |_| Connection::open(address).await);
+    let callers = Callers::open(options.connections, open, move |_, _| request.clone()).await?;
+    Ok(Lane::new(name, callers, &[pid]))
 }

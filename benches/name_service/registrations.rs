@@ -6,15 +6,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use signpost_local::usage::cpu_time;
 use signpost_remoting::{Client, ClientOptions, RemotingCommand, response};
 use signpost_testkit::report::{self, Rounds};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::Result;
-use crate::cluster::{Cluster, IDS};
-use crate::{fixture, stock};
+use crate::cluster::{self, cpu_time};
+use crate::{Result, fixture, stock};
 
 /// One registration's deadline.
 const TIMEOUT: Duration = Duration::from_secs(24);
@@ -86,25 +84,24 @@ pub(crate) async fn run(options: &RegistrationsArgs) -> Result<()> {
 
 /// Spread over all three replicas, acknowledged when a quorum has them on disk.
 async fn signpost(options: &RegistrationsArgs) -> Result<Shown> {
-    let cluster = Cluster::start(&[]).await?;
-    cluster.leader().await?;
-    let addresses = IDS.map(|id| cluster.remoting(id));
-    measure(&addresses, options, || cluster.cpu(), async || cluster.converged().await).await
+    let cluster = cluster::start(&[]).await;
+    cluster.leader().await;
+    let converged = async || cluster.converged().await;
+    measure(&cluster.name_servers(), options, &cluster.pids(), converged).await
 }
 
 /// At a stock name server just started, which keeps them in memory; None when there is none.
 async fn at_stock(options: &RegistrationsArgs) -> Result<Option<Shown>> {
     let Some(stock) = stock::start(&options.stock_jars).await? else { return Ok(None) };
-    let cpu = || Ok(cpu_time(stock.pid)?);
-    measure(&[stock.address], options, cpu, async || Ok(0)).await.map(Some)
+    measure(&[stock.address], options, &[stock.pid], async || 0).await.map(Some)
 }
 
 /// `converged` waits until the servers have nothing left to do, and answers the index of their log.
 async fn measure(
     addresses: &[SocketAddr],
     options: &RegistrationsArgs,
-    cpu: impl Fn() -> Result<Duration>,
-    converged: impl AsyncFn() -> Result<u64>,
+    pids: &[u32],
+    converged: impl AsyncFn() -> u64,
 ) -> Result<Shown> {
     let mut brokers = Vec::new();
     for n in 0..options.brokers {
@@ -112,21 +109,21 @@ async fn measure(
         let address = addresses[n % addresses.len()];
         brokers.extend(Broker::connect(n, &[address], options.topics).await?);
     }
-    let (begun, before) = (Instant::now(), cpu()?);
+    let (begun, before) = (Instant::now(), cpu_time(pids)?);
     all_at_once(&brokers).await?;
     let first_s = begun.elapsed().as_secs_f64();
     // Followers may still apply what is acknowledged; their work counts too.
-    converged().await?;
-    let first = cpu()? - before;
+    converged().await;
+    let first = cpu_time(pids)? - before;
 
     // The first repeat is still read and compared; from then on its bytes are known.
     all_at_once(&brokers).await?;
-    let (index, before) = (converged().await?, cpu()?);
+    let (index, before) = (converged().await, cpu_time(pids)?);
     for _ in 0..options.repeats {
         all_at_once(&brokers).await?;
     }
-    let repeats = cpu()? - before;
-    let written = converged().await? - index;
+    let repeats = cpu_time(pids)? - before;
+    let written = converged().await - index;
     if written > 0 {
         return Err(format!("repeats wrote {written} log entries").into());
     }
@@ -179,10 +176,6 @@ impl Broker {
 }
 
 pub(crate) async fn all_at_once(brokers: &[Broker]) -> Result<()> {
-    let mut running = JoinSet::new();
-    for broker in brokers {
-        let broker = broker.clone();
-        running.spawn(async move { broker.register().await });
-    }
-    running.join_all().await.into_iter().collect()
+    let running = brokers.iter().cloned().map(|broker| async move { broker.register().await });
+    JoinSet::from_iter(running).join_all().await.into_iter().collect()
 }

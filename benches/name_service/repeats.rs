@@ -8,7 +8,7 @@ use signpost_testkit::report;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep_until};
 
-use crate::cluster::{Cluster, IDS};
+use crate::cluster::{self, cpu_time};
 use crate::registrations::{Broker, all_at_once};
 use crate::{Result, fixture};
 
@@ -36,8 +36,8 @@ pub(crate) async fn run(options: &RepeatsArgs) -> Result<()> {
         "repeats: {} brokers × {} topics, to each of three replicas every {} s, for {} s",
         options.brokers, options.topics, options.every_seconds, options.seconds
     ));
-    let cluster = Cluster::start(&[]).await?;
-    let addresses = IDS.map(|id| cluster.remoting(id));
+    let cluster = cluster::start(&[]).await;
+    let addresses = cluster.name_servers();
     let mut wires = Vec::new();
     for n in 0..options.brokers {
         wires.extend(Broker::connect(n, &addresses, options.topics).await?);
@@ -49,12 +49,12 @@ pub(crate) async fn run(options: &RepeatsArgs) -> Result<()> {
             all_at_once(some).await?;
         }
     }
-    cluster.converged().await?;
+    cluster.converged().await;
 
-    let (leader, term) = cluster.leader().await?;
-    let (before, cpu) = (cluster.log_counters(leader).await?, cluster.cpu()?);
+    let (leader, term) = cluster.leader().await;
+    let (before, cpu) = (cluster.log_counters(leader).await?, cpu_time(&cluster.pids())?);
     let answered = repeat(&wires, options).await?;
-    let cpu = cluster.cpu()? - cpu;
+    let cpu = cpu_time(&cluster.pids())? - cpu;
     let after = cluster.log_counters(leader).await?;
     let grown = after.entries - before.entries;
     report::figure("repeats answered", answered);
@@ -71,7 +71,7 @@ pub(crate) async fn run(options: &RepeatsArgs) -> Result<()> {
     report::figure("log entries for one changed topic, told to all replicas", entries);
     report::at_most("bytes of that entry", bytes, CHANGE_BYTES_MAX);
 
-    if cluster.leader().await? != (leader, term) {
+    if cluster.leader().await != (leader, term) {
         return Err("the leadership changed, and its counters with it: run it again".into());
     }
     if grown > 0.0 || entries != 1.0 {

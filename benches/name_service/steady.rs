@@ -8,10 +8,9 @@ use signpost_local::usage::resident_memory;
 use signpost_testkit::report;
 use tokio::time::Instant;
 
-use crate::Result;
-use crate::cluster::{Cluster, IDS};
 use crate::http::{Connection, request};
 use crate::load::Callers;
+use crate::{Result, cluster};
 
 /// Keys of each client.
 const KEYS: u64 = 1000;
@@ -31,17 +30,14 @@ pub(crate) struct SteadyArgs {
 pub(crate) async fn run(options: &SteadyArgs) -> Result<()> {
     let SteadyArgs { minutes, clients } = *options;
     report::title(&format!("steady: {clients} clients write for {minutes} minutes"));
-    let cluster = Cluster::start(&[]).await?;
-    let (leader, term) = cluster.leader().await?;
-    let mut callers = Callers::new();
-    for client in 0..clients {
-        let body = json!({ "value": "v".repeat(64) }).to_string();
-        let put = move |turn: u64| {
-            let path = format!("/v1/kv/steady/{client}-{}", turn % KEYS);
-            request("PUT", &path, body.as_bytes()).into()
-        };
-        callers.add(Connection::open(cluster.http(leader)).await?, put);
-    }
+    let cluster = cluster::start(&[]).await;
+    let (leader, term) = cluster.leader().await;
+    let body = json!({ "value": "v".repeat(64) }).to_string();
+    let put = move |client, turn| {
+        request("PUT", &format!("/v1/kv/steady/{client}-{}", turn % KEYS), body.as_bytes()).into()
+    };
+    let open = async |_| Connection::open(cluster.http(leader)).await;
+    let mut callers = Callers::open(clients, open, put).await?;
     let end = Instant::now() + Duration::from_secs_f64(minutes * 60.0);
     let (mut writes, mut rates, mut slowest_ms) = (0, Vec::new(), 0.0_f64);
     while Instant::now() < end {
@@ -50,7 +46,7 @@ pub(crate) async fn run(options: &SteadyArgs) -> Result<()> {
         rates.push(load.rate());
         slowest_ms = slowest_ms.max(load.percentile_ms(1.0));
         // A term never goes back, so one look at the end would do; this one tells when.
-        let (leader_now, term_now) = cluster.leader().await?;
+        let (leader_now, term_now) = cluster.leader().await;
         if (leader_now, term_now) != (leader, term) {
             return Err(format!(
                 "an election after {writes} writes: replica {leader} in term {term}, then replica \
@@ -68,8 +64,8 @@ pub(crate) async fn run(options: &SteadyArgs) -> Result<()> {
     report::figure("slowest write", format!("{slowest_ms:.0} ms"));
     report::figure("elections", 0);
     let mut peak = 0;
-    for id in IDS {
-        peak = peak.max(resident_memory(cluster.pid(id)?)?.1);
+    for id in cluster.ids() {
+        peak = peak.max(resident_memory(cluster.pid(id))?.1);
     }
     report::figure("resident memory, the most of any replica", format!("{} MiB", peak >> 20));
     Ok(())

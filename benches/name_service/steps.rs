@@ -64,11 +64,8 @@ pub(crate) fn run(&StepsArgs { topics, brokers, rounds }: &StepsArgs) -> Result<
             // As in a replica, readers hold the tables of before, so that every changed row is copied.
             let _published = tables.clone();
             let index = (brokers + 2 + at) as u64;
-            longest[at].push(longest_step(tables.apply_in_steps(
-                index,
-                command.clone(),
-                &mut pace,
-            ))?);
+            let steps = tables.apply_in_steps(index, command.clone(), &mut pace);
+            longest[at].push(longest_step(steps)?);
             tables.take_changes();
         }
     }

@@ -6,18 +6,17 @@ use std::time::Duration;
 
 use clap::Args;
 use signpost_client::types::TopicConfig;
-use signpost_client::{Client, RouteWatch, WatchOptions};
-use signpost_local::log::tail;
+use signpost_client::{RouteWatch, WatchOptions};
 use signpost_testkit::credentials::TOKEN;
 use signpost_testkit::report;
+use signpost_testkit::wait::{PATIENCE, until};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::Result;
-use crate::cluster::{Cluster, until};
+use crate::support::cluster::Cluster;
+use crate::support::process::Process;
+use crate::{Result, cluster};
 
 const TOPIC: &str = "wake";
-/// Longer than any step takes.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// What the goal grants beside ttl and scans.
 const MARGIN_MS: u64 = 50;
 
@@ -48,19 +47,18 @@ pub(crate) async fn run(options: &WakeArgs) -> Result<()> {
         ("first-scan", &*scan),
         ("close-grace", "0s"),
     ];
-    let mut cluster = Cluster::start(&timings).await?;
-    cluster.leader().await?;
-    let client = cluster.client()?;
-    let watch = cluster.client()?.watch([TOPIC], WatchOptions::default())?;
-    let (stays, victim) = (cluster.ports.take()?, cluster.ports.take()?);
-    start_broker(&cluster, &client, "stays", stays).await?;
+    let mut cluster = cluster::start(&timings).await;
+    cluster.leader().await;
+    let watch = cluster.writer().watch([TOPIC], WatchOptions::default())?;
+    let (stays, victim) = (cluster.port(), cluster.port());
+    let _stays = start_broker(&cluster, "stays", stays).await?;
     holds(&watch, "stays", true).await?;
 
     let mut deaths = Vec::new();
     let mut births = Vec::new();
     for round in 0..rounds {
         let name = format!("victim-{round}");
-        start_broker(&cluster, &client, &name, victim).await?;
+        let mut broker = start_broker(&cluster, &name, victim).await?;
         let acknowledged = Instant::now();
         holds(&watch, &name, true).await?;
         births.push(acknowledged.elapsed().as_secs_f64() * 1e3);
@@ -68,7 +66,7 @@ pub(crate) async fn run(options: &WakeArgs) -> Result<()> {
         let phase = (round as f64 + 0.5) / rounds as f64;
         sleep(Duration::from_millis(ttl_ms).mul_f64(1.0 + phase / 4.0)).await;
         let killed = Instant::now();
-        cluster.kill(name.as_str());
+        broker.kill();
         holds(&watch, &name, false).await?;
         deaths.push(killed.elapsed().as_secs_f64() * 1e3);
     }
@@ -83,24 +81,14 @@ pub(crate) async fn run(options: &WakeArgs) -> Result<()> {
 }
 
 /// Starts a real broker and puts the topic on it.
-async fn start_broker(
-    cluster: &Cluster,
-    client: &Client,
-    name: &str,
-    listen: SocketAddr,
-) -> Result<()> {
-    let mut options = BTreeMap::from([("segment-size".to_owned(), "8MiB".to_owned())]);
-    if let Some(token) = *TOKEN {
-        let file = cluster.dir.path().join("token");
-        std::fs::write(&file, token)?;
-        options.insert("token-file".to_owned(), file.display().to_string());
-    }
-    cluster.local.start_broker(name, listen, options)?;
+async fn start_broker(cluster: &Cluster, name: &str, listen: SocketAddr) -> Result<Process> {
+    let (client, file) = (cluster.writer(), cluster.path("token").display().to_string());
+    std::fs::write(&file, TOKEN.unwrap_or_default())?;
+    let broker =
+        cluster.start_broker(name, listen, TOKEN.map(|_| ("token-file", &*file)).as_slice());
     let on_it = BTreeMap::from([(name.to_owned(), TopicConfig::default())]);
-    // Refused until it is registered.
-    let put = until(PATIENCE, || async { Ok(client.put_topic(TOPIC, on_it.clone()).await?) });
-    put.await.map_err(|error| format!("{error}\n{}", tail(&cluster.local.log_path(name))))?;
-    Ok(())
+    until("it is registered, and gets the topic", || client.put_topic(TOPIC, on_it.clone())).await;
+    Ok(broker)
 }
 
 /// Waits until the producer's route has the broker, or has it no longer.

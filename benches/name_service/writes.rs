@@ -8,13 +8,13 @@ use clap::Args;
 use serde_json::json;
 use signpost_testkit::report;
 
-use crate::beside::BesideArgs;
-use crate::cluster::{Cluster, IDS};
+use crate::cluster::{self, BesideArgs};
 use crate::compare::{Lane, compare};
 use crate::etcd::Etcd;
 use crate::grpc::{EtcdConnection, message};
 use crate::http::{Connection, request};
 use crate::load::Callers;
+use crate::support::cluster::Cluster;
 use crate::{Result, fixture};
 
 /// Keys of each caller.
@@ -52,9 +52,9 @@ pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
         "writes: {} clients {at}, values of {} bytes; writes/s",
         options.clients, options.value_bytes
     ));
-    let cluster = Cluster::start(&[]).await?;
-    let (leader, term) = cluster.leader().await?;
-    let others = options.beside.start().await?;
+    let cluster = cluster::start(&[]).await;
+    let (leader, term) = cluster.leader().await;
+    let others = options.beside.start().await;
     let etcd = Etcd::start(&options.etcd).await?;
     let value = "v".repeat(options.value_bytes);
     let body = json!({ "value": value }).to_string();
@@ -67,15 +67,11 @@ pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
     ];
     if let Some(etcd) = &etcd {
         let theirs = if options.spread { etcd.addresses() } else { vec![etcd.leader().await?] };
-        let mut puts = Callers::new();
-        for client in 0..options.clients {
-            let connection = EtcdConnection::open(theirs[client % theirs.len()], "Put").await?;
-            let value = value.clone();
-            puts.add(connection, move |turn| message(&[&key(client, turn), &value]));
-        }
-        lanes.push(Lane::new("etcd's puts", puts, move || etcd.cpu()));
-    } else {
-        report::figure("etcd", "SKIPPED, no such program: apt-get install etcd-server");
+        let open =
+            async |client: usize| EtcdConnection::open(theirs[client % theirs.len()], "Put").await;
+        let put = move |client, turn| message(&[&key(client, turn), &value]);
+        let puts = Callers::open(options.clients, open, put).await?;
+        lanes.push(Lane::new("etcd's puts", puts, &etcd.pids()));
     }
     let first_other = lanes.len();
     for (name, other) in &others {
@@ -101,7 +97,7 @@ pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
             format!("{rate:.2}; CPU for each {cpu:.2}"),
         );
     }
-    let (_, term_after) = cluster.leader().await?;
+    let (_, term_after) = cluster.leader().await;
     if term_after != term {
         return Err(format!("there was an election: term {term}, then {term_after}").into());
     }
@@ -109,22 +105,18 @@ pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
 }
 
 /// The clients of a cluster. `request` builds a request from the client's number and a counter.
-async fn lane<'c>(
+async fn lane(
     name: &str,
-    cluster: &'c Cluster,
+    cluster: &Cluster,
     options: &WritesArgs,
     request: impl Fn(usize, u64) -> Bytes + Clone + Send + 'static,
-) -> Result<Lane<'c>> {
+) -> Result<Lane> {
     let addresses: Vec<SocketAddr> = match options.spread {
-        true => IDS.map(|id| cluster.http(id)).to_vec(),
-        false => vec![cluster.http(cluster.leader().await?.0)],
+        true => cluster.http_servers(),
+        false => vec![cluster.http(cluster.leader().await.0)],
     };
-    let mut callers = Callers::new();
-    for client in 0..options.clients {
-        let (address, request) = (addresses[client % addresses.len()], request.clone());
-        callers.add(Connection::open(address).await?, move |turn| request(client, turn));
-    }
-    Ok(Lane::new(name, callers, || cluster.cpu()))
+    let open = async |client: usize| Connection::open(addresses[client % addresses.len()]).await;
+    Ok(Lane::new(name, Callers::open(options.clients, open, request).await?, &cluster.pids()))
 }
 
 fn key(client: usize, turn: u64) -> String {

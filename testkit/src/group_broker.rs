@@ -10,14 +10,15 @@ use signpost_remoting::body::{DataVersion, RegisterBody, TopicConfig};
 use signpost_remoting::controller::{InSyncSet, MasterHeader};
 use signpost_remoting::namesrv::RegisterBrokerHeader;
 use signpost_remoting::{
-    Client, ClientOptions, Connection, ExtFields, Handler, RemotingCommand, Reply, ServerLimits,
-    request, response, serve,
+    Client, ClientOptions, Connection, Handler, RemotingCommand, Reply, ServerLimits, request,
+    response, serve,
 };
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::lock;
+use crate::requests::command;
 use crate::wait::{PATIENCE, until};
 
 /// The RocketMQ cluster of these brokers.
@@ -91,16 +92,14 @@ impl GroupBroker {
 
     /// A request about this broker, with these further fields.
     pub fn request(&self, code: i32, fields: &[(&str, &str)]) -> RemotingCommand {
-        let mut ext = ExtFields::new()
-            .with("clusterName", CLUSTER)
-            .with("brokerName", &self.name)
-            .with("brokerId", self.id)
-            .with("brokerAddr", &self.address)
-            .with("brokerAddress", &self.address);
-        for (field, value) in fields {
-            ext.insert(field, value);
-        }
-        RemotingCommand::request(code).with_ext(ext)
+        let own = [
+            ("clusterName", CLUSTER),
+            ("brokerName", &self.name),
+            ("brokerId", &self.id.to_string()),
+            ("brokerAddr", &self.address),
+            ("brokerAddress", &self.address),
+        ];
+        command(code, &[&own, fields].concat())
     }
 
     /// The answer of the first controller that has a leader.
@@ -120,12 +119,17 @@ impl GroupBroker {
         .await
     }
 
+    /// The same for a request about this broker that has no further fields.
+    pub async fn call(&self, code: i32) -> RemotingCommand {
+        self.ask(self.request(code, &[])).await
+    }
+
     /// Starts for the first time, in a group whose first master is member 1, and sends heartbeats with this time-out.
     pub async fn join(&mut self, timeout: Duration) {
         for asked in [self.claim(), self.request(request::CONTROLLER_REGISTER_BROKER, &[])] {
             assert_eq!(self.ask(asked).await.code, response::SUCCESS);
         }
-        self.ask(self.request(request::CONTROLLER_ELECT_MASTER, &[])).await;
+        self.call(request::CONTROLLER_ELECT_MASTER).await;
         self.beat(100, timeout);
         self.register_routes(if self.id == 1 { 0 } else { self.id }, 1).await;
     }
@@ -148,7 +152,7 @@ impl GroupBroker {
 
     /// Its group as a controller has it (1004).
     pub async fn group(&self) -> (MasterHeader, InSyncSet) {
-        let answer = self.ask(self.request(request::CONTROLLER_GET_REPLICA_INFO, &[])).await;
+        let answer = self.call(request::CONTROLLER_GET_REPLICA_INFO).await;
         assert_eq!(answer.code, response::SUCCESS, "{answer:?}");
         (
             MasterHeader::from_ext(&answer.ext).expect("a header"),

@@ -10,40 +10,26 @@ pub type Test = (&'static str, fn() -> Result<(), String>);
 /// Options that have a value, so that the word after them chooses no test.
 const WITH_VALUE: [&str; 4] = ["--test-threads", "--format", "--color", "--skip"];
 
-/// Which tests the command line wants.
-#[derive(Debug, Default)]
-struct Wanted {
-    words: Vec<String>,
-    left_out: Vec<String>,
-}
-
-impl Wanted {
-    fn new(mut arguments: impl Iterator<Item = String>) -> Self {
-        let mut wanted = Self::default();
-        while let Some(argument) = arguments.next() {
-            if WITH_VALUE.contains(&argument.as_str()) {
-                let value = arguments.next();
-                wanted.left_out.extend(value.filter(|_| argument == "--skip"));
-            } else if !argument.starts_with('-') {
-                wanted.words.push(argument);
-            }
+/// Whether the command line wants the test of this name.
+fn is_wanted(name: &str) -> bool {
+    let (mut arguments, mut words, mut left_out) = (std::env::args().skip(1), vec![], vec![]);
+    while let Some(argument) = arguments.next() {
+        if WITH_VALUE.contains(&argument.as_str()) {
+            left_out.extend(arguments.next().filter(|_| argument == "--skip"));
+        } else if !argument.starts_with('-') {
+            words.push(argument);
         }
-        wanted
     }
-
-    fn has(&self, name: &str) -> bool {
-        let is_named = |words: &[String]| words.iter().any(|word| name.contains(word.as_str()));
-        (self.words.is_empty() || is_named(&self.words)) && !is_named(&self.left_out)
-    }
+    let is_named = |words: &[String]| words.iter().any(|word| name.contains(word.as_str()));
+    (words.is_empty() || is_named(&words)) && !is_named(&left_out)
 }
 
 /// Runs those that the command line wants, one after the other.
 pub fn run(tests: &[Test]) -> ExitCode {
-    let wanted = Wanted::new(std::env::args().skip(1));
     let begun = Instant::now();
     let (mut passed, mut failed, mut filtered_out) = (0, 0, 0);
     for &(name, test) in tests {
-        if !wanted.has(name) {
+        if !is_wanted(name) {
             filtered_out += 1;
             continue;
         }

@@ -4,7 +4,6 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use tracing::subscriber::DefaultGuard;
-use tracing_subscriber::fmt::MakeWriter;
 
 use crate::lock;
 
@@ -29,14 +28,6 @@ impl Write for Log {
     }
 }
 
-impl<'w> MakeWriter<'w> for Log {
-    type Writer = Self;
-
-    fn make_writer(&'w self) -> Self {
-        self.clone()
-    }
-}
-
 /// What is logged on this thread, on which a test's runtime does everything, while the guard lives.
 pub fn listen() -> (Log, DefaultGuard) {
     // While there is one subscriber only, tracing asks the thread that comes by first whether a line is of interest to
@@ -44,9 +35,10 @@ pub fn listen() -> (Log, DefaultGuard) {
     static OTHER: OnceLock<tracing::Dispatch> = OnceLock::new();
     OTHER.get_or_init(|| tracing::Dispatch::new(tracing_subscriber::registry()));
     let log = Log::default();
+    let writer = log.clone();
     let subscriber = tracing_subscriber::fmt()
         .with_max_level(tracing::Level::DEBUG)
         .with_ansi(false)
-        .with_writer(log.clone());
+        .with_writer(move || writer.clone());
     (log, tracing::subscriber::set_default(subscriber.finish()))
 }

@@ -1,13 +1,18 @@
 //! Requests of RocketMQ's protocol, as clients make them.
 
 use bytes::Bytes;
+use signpost_remoting::pull::{PullHeader, sys_flag};
 use signpost_remoting::send::SendHeader;
-use signpost_remoting::{ExtFields, RemotingCommand, request};
+use signpost_remoting::{RemotingCommand, request};
+
+/// A request with these fields.
+pub fn command(code: i32, fields: &[(&str, &str)]) -> RemotingCommand {
+    RemotingCommand::request(code).with_ext(fields.iter().copied().collect())
+}
 
 /// Asks a name server for the route of a topic.
 pub fn route(topic: &str) -> RemotingCommand {
-    RemotingCommand::request(request::GET_ROUTEINFO_BY_TOPIC)
-        .with_ext(ExtFields::new().with("topic", topic))
+    command(request::GET_ROUTEINFO_BY_TOPIC, &[("topic", topic)])
 }
 
 /// The header of one message without properties. A topic that it creates has four queues.
@@ -34,4 +39,26 @@ pub fn send_header(topic: &str, queue_id: i32) -> SendHeader {
 pub fn send(header: &SendHeader, body: impl Into<Bytes>) -> RemotingCommand {
     let code = request::SEND_MESSAGE_V2;
     RemotingCommand::request(code).with_ext(header.encode(code)).with_body(body)
+}
+
+/// Pulls at most so many messages of any tag. The broker may hold the pull for `hold_ms`, until there is one.
+pub fn pull(
+    group: &str,
+    (topic, queue_id): (&str, i32),
+    queue_offset: i64,
+    max_msg_nums: i32,
+    hold_ms: i64,
+) -> RemotingCommand {
+    let header = PullHeader {
+        consumer_group: group.to_owned(),
+        topic: topic.to_owned(),
+        queue_id,
+        queue_offset,
+        max_msg_nums,
+        sys_flag: sys_flag::SUBSCRIPTION | if hold_ms > 0 { sys_flag::SUSPEND } else { 0 },
+        suspend_timeout_ms: hold_ms,
+        subscription: Some("*".to_owned()),
+        ..PullHeader::default()
+    };
+    RemotingCommand::request(request::PULL_MESSAGE).with_ext(header.to_ext())
 }

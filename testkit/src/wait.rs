@@ -1,7 +1,6 @@
 //! Conditions with deadlines. Nothing here sleeps for a time in which something "should" happen.
 
 use std::fmt::Debug;
-use std::future::Future;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -41,6 +40,22 @@ where
             Err(_) => sleep(LOOK_INTERVAL).await,
         }
     }
+}
+
+/// Looks until there is an answer that is wanted, and returns it.
+///
+/// # Panics
+/// When [`PATIENCE`] is over.
+pub async fn until_seen<T: Debug, E: Debug, F: Future<Output = Result<T, E>>>(
+    what: &str,
+    look: impl Fn() -> F,
+    is_wanted: impl Fn(&T) -> bool,
+) -> T {
+    let wanted = async || match look().await {
+        Ok(seen) if is_wanted(&seen) => Ok(seen),
+        other => Err(other),
+    };
+    until(what, wanted).await
 }
 
 /// Looks again and again for as long as `span`: for what must not happen. Answers how often.

@@ -29,9 +29,8 @@ async fn administered(settings: Settings) -> (Certificates, Cluster, Client) {
     let certificates = Certificates::create().await;
     let cluster = Cluster::start(settings.certified(&certificates)).await;
     cluster.finish_upgrade().await;
-    certificates.issue(OPS).await;
     cluster.access("add ops --role admin --certificate-name ops.client.signpost").await.ok();
-    let ops = cluster.encrypted_client(&certificates.dir(OPS), Default::default());
+    let ops = cluster.encrypted_client(&certificates.issue(OPS).await, Default::default());
     (certificates, cluster, ops)
 }
 

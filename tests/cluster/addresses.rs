@@ -3,17 +3,19 @@
 
 use std::time::Duration;
 
+use signpost_client::types::ClusterStatus;
 use signpost_client::{Client, ReadMode};
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::{until, until_seen};
 
 use crate::support::brokers::{keep, register, renewed};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
 
+const NOT_TOLD: &str = "no leader could be told where this replica is";
+
 #[tokio::test]
 async fn replicas_that_move_one_after_another_stay_one_cluster() {
-    let settings = Settings::default().allow("no leader could be told where this replica is");
-    let mut cluster = Cluster::start(settings).await;
+    let mut cluster = Cluster::start(Settings::default().allow(NOT_TOLD)).await;
     register(&cluster.client(), "broker-a", &["topic"], (1, 1)).await.expect("registered");
     for id in cluster.ids() {
         cluster.kill(id);
@@ -38,10 +40,8 @@ async fn replicas_that_move_one_after_another_stay_one_cluster() {
 #[tokio::test]
 async fn a_replica_that_moves_while_another_is_down_makes_the_quorum_whole() {
     for is_leader_down in [false, true] {
-        let settings = Settings::default().allow("no leader could be told where this replica is");
-        let mut cluster = Cluster::start(settings).await;
-        let (leader, _) = cluster.leader().await;
-        let [moving, third] = cluster.others(leader).try_into().expect("two followers");
+        let mut cluster = Cluster::start(Settings::default().allow(NOT_TOLD)).await;
+        let (leader, [moving, third]) = cluster.roles().await;
         // A replica that is killed right after the bootstrap may not have stored yet that it is a member.
         cluster.terminate(moving).ended().await;
         // It lacks this entry, so it cannot be elected. The one that can has only its former address.
@@ -49,22 +49,16 @@ async fn a_replica_that_moves_while_another_is_down_makes_the_quorum_whole() {
         cluster.kill(if is_leader_down { leader } else { third });
         cluster.relocate(moving);
         cluster.start_replica(moving).await;
-        let client = cluster.client();
-        until("a write is acknowledged", || client.put_kv("ns", "key", "after", None)).await;
-        until("the membership has the new address", || async {
-            let members = cluster.status(moving).await?.members;
-            let here = cluster.peer(moving).to_string();
-            let is_known = members.iter().any(|member| member.peer == here);
-            if is_known { Ok(()) } else { Err(format!("{members:?}")) }
-        })
-        .await;
+        cluster.put("key", "after").await;
+        let here = cluster.peer(moving).to_string();
+        let is_known = |status: &ClusterStatus| status.members.iter().any(|one| one.peer == here);
+        until_seen("the membership has the new address", || cluster.status(moving), is_known).await;
     }
 }
 
 #[tokio::test]
 async fn one_command_tells_where_a_replica_is_that_does_not_know_it_itself() {
-    let settings = Settings::default().allow("no leader could be told where this replica is");
-    let mut cluster = Cluster::start(settings).await;
+    let mut cluster = Cluster::start(Settings::default().allow(NOT_TOLD)).await;
     let (leader, _) = cluster.leader().await;
     cluster.add(leader, 4).await;
     cluster.ready(4).await;
@@ -111,14 +105,11 @@ async fn brokers_and_clients_outlive_all_replicas_that_they_were_given() {
         }
         let known = cluster.path("broker-c/nameReplicas.json");
         let new_one = format!("\"{}\"", cluster.http(new));
-        until("the broker has written down where the new one is", || async {
-            let known = std::fs::read_to_string(&known).map_err(|error| error.to_string())?;
-            if known.contains(&new_one) { Ok(()) } else { Err(known) }
-        })
-        .await;
+        let read = || tokio::fs::read_to_string(&known);
+        until_seen("the broker has noted the new one", read, |text| text.contains(&new_one)).await;
         cluster.command(leader, &format!("remove {old}")).await.unwrap();
         // It cannot say any more where the others are.
-        cluster.discard(old).await;
+        cluster.local.discard(old).await;
     }
     for keeper in &keepers {
         renewed(keeper, 2).await;
@@ -126,18 +117,14 @@ async fn brokers_and_clients_outlive_all_replicas_that_they_were_given() {
     }
     client.route("topic", ReadMode::Linearizable).await.expect("it knows the new replicas");
     broker.kill();
-    let moved = cluster.port();
-    let _restarted = cluster.start_broker("broker-c", moved, &[("namesrv", &given)]);
-    cluster.registered_at("broker-c", moved).await;
+    cluster.broker_with("broker-c", &[("namesrv", &given)]).await;
 }
 
 #[tokio::test]
 async fn a_killed_broker_comes_back_at_another_address_at_once() {
     let mut cluster = Cluster::start(Settings::default().leases_alone()).await;
     cluster.registered_broker("broker-a").await.kill();
-    let second = cluster.port();
-    let mut back = cluster.start_broker("broker-a", second, &[]);
-    cluster.registered_at("broker-a", second).await;
+    let (mut back, second) = cluster.broker_with("broker-a", &[]).await;
     back.says("replacing the registration of this disk's former process").await;
 
     // Another disk is another broker, whatever it is called.
@@ -150,15 +137,10 @@ async fn a_killed_broker_comes_back_at_another_address_at_once() {
 
 /// Waits until each replica, the address server included, has the addresses of today of all that are up.
 async fn know_each_other(cluster: &Cluster) {
-    let up = cluster.up();
-    let here: Vec<[String; 3]> = up
-        .iter()
-        .map(|id| {
-            [cluster.peer(*id), cluster.http(*id), cluster.remoting(*id)].map(|it| it.to_string())
-        })
-        .collect();
+    let of = |id| [cluster.peer(id), cluster.http(id), cluster.remoting(id)];
+    let here = Vec::from_iter(cluster.up().into_iter().map(|id| of(id).map(|it| it.to_string())));
     let name_servers: Vec<&str> = here.iter().map(|[_, _, remoting]| &**remoting).collect();
-    for id in up {
+    for id in cluster.up() {
         until("it has the addresses of today", || async {
             let status = cluster.status(id).await?;
             let members = status.members.into_iter();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::until_seen;
 
 use crate::support::brokers::{listed, register};
 use crate::support::cluster::{Cluster, Settings};
@@ -40,16 +40,10 @@ async fn routes_outlive_kill_9_of_all_replicas() {
         cluster.ids().into_iter().for_each(|id| cluster.launch(id));
         for id in cluster.ids() {
             for (path, expected) in &before {
-                until(&format!("replica {id} answers {path}"), || async {
-                    let answered = http::get(cluster.http(id), path).await?;
-                    // It says that it cannot answer yet; anything else must be the truth.
-                    if answered.status == 503 {
-                        return Err(answered.text());
-                    }
-                    assert_eq!(answered.content(), *expected, "{path}");
-                    Ok(())
-                })
-                .await;
+                // It may say that it cannot answer yet; anything else must be the truth.
+                let ask = || http::get(cluster.http(id), path);
+                let answered = until_seen("it answers", ask, |seen| seen.status != 503).await;
+                assert_eq!(answered.content(), *expected, "replica {id}: {path}");
             }
         }
         for (path, expected) in &before {

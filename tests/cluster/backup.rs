@@ -60,12 +60,6 @@ fn lose_disk(cluster: &Cluster, id: u64) -> PathBuf {
     lost
 }
 
-/// Writes a value, which may take several attempts while leaders change. Returns an index that has it.
-async fn put(cluster: &Cluster, key: &str, value: &str) -> u64 {
-    let client = cluster.client();
-    until("a write", || client.put_kv("test", key, value, None)).await.value.index
-}
-
 async fn values(cluster: &Cluster) -> BTreeMap<String, String> {
     let client = cluster.client();
     let read = until("a read", || client.kv_namespace("test", ReadMode::Linearizable)).await;

@@ -1,5 +1,6 @@
 //! Three empty replicas become one cluster, in every start order, with pauses between.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use signpost_testkit::wait::{throughout, until};
@@ -28,26 +29,20 @@ async fn any_start_order_makes_one_cluster() {
                 .await;
             }
         }
-        for id in order {
-            cluster.ready(id).await;
-        }
+        cluster.start_all().await;
         register(&cluster.client(), "broker-a", &["topic"], (1, 1)).await.expect("registered");
         cluster.same_everywhere("/v1/routes/topic", |_| true).await.ok();
 
-        let mut uuids = Vec::new();
+        let mut uuids = BTreeSet::new();
         for id in cluster.ids() {
             let status = cluster.status(id).await.expect("a status");
             let members: Vec<(u64, &str)> =
                 status.members.iter().map(|member| (member.id, &*member.role)).collect();
             assert_eq!(members, [(1, "voter"), (2, "voter"), (3, "voter")], "{order:?}");
-            let mut disks: Vec<&str> =
-                status.members.iter().map(|member| &*member.disk_id).collect();
-            disks.sort_unstable();
-            disks.dedup();
+            let disks = BTreeSet::from_iter(status.members.iter().map(|member| &member.disk_id));
             assert_eq!(disks.len(), 3, "{disks:?}");
-            uuids.push(status.cluster.expect("bootstrapped"));
+            uuids.insert(status.cluster.expect("bootstrapped"));
         }
-        uuids.dedup();
         assert_eq!(uuids.len(), 1, "{order:?}: {uuids:?}");
         let logs = cluster.ids().into_iter().map(|id| cluster.log(id)).collect::<String>();
         assert_eq!(logs.matches("bootstrapped the cluster").count(), 1, "{order:?}");

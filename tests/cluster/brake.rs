@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use hyper::Method;
-use signpost_testkit::wait::{throughout, until};
+use signpost_testkit::wait::{throughout, until, until_seen};
 use tokio::time::Instant;
 
 use crate::support::brokers::{keep, listed, renewed};
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::http::request;
+use crate::support::http::{get, request};
 
 const TTL: Duration = Duration::from_secs(2);
 const ALL: usize = 20;
@@ -30,20 +30,12 @@ async fn of_20_brokers_12_cut_off_lose_none_until_the_brake_is_released() {
     }
     keepers.truncate(ALL - CUT_OFF);
     let cut_off_at = Instant::now();
-    until("the alarm is raised", || async {
-        let alarms = cluster.get(1, "/v1/alarms").await.text();
-        if alarms.contains("mass-expiry") { Ok(()) } else { Err(alarms) }
-    })
-    .await;
+    until_alarm(&cluster, 1).await;
     throughout(2 * TTL, async || assert_eq!(listed(&cluster.client()).await.len(), ALL)).await;
     assert!(cut_off_at.elapsed() > 2 * TTL);
     for id in cluster.ids() {
         // After an election the new leader needs a moment to raise it again.
-        until(&format!("replica {id} shows the alarm"), || async {
-            let alarms = cluster.get(id, "/v1/alarms").await.json();
-            if alarms["alarms"][0]["kind"] == "mass-expiry" { Ok(()) } else { Err(alarms) }
-        })
-        .await;
+        until_alarm(&cluster, id).await;
     }
 
     // Not for everybody: only with the token of the replica that is asked.
@@ -70,4 +62,9 @@ async fn of_20_brokers_12_cut_off_lose_none_until_the_brake_is_released() {
     }
     let alarms = cluster.get(1, "/v1/alarms").await.json();
     assert_eq!(alarms["alarms"].as_array().map(Vec::len), Some(0), "{alarms}");
+}
+
+async fn until_alarm(cluster: &Cluster, id: u64) {
+    let (what, alarms) = (format!("an alarm at {id}"), || get(cluster.http(id), "/v1/alarms"));
+    until_seen(&what, alarms, |seen| seen.json()["alarms"][0]["kind"] == "mass-expiry").await;
 }

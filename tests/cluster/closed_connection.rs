@@ -12,13 +12,11 @@ const TWO_GRACES: Duration = Duration::from_millis(2_500);
 #[tokio::test]
 async fn who_closes_one_connection_stays_and_who_closes_all_goes() {
     let mut cluster = Cluster::start(Settings::default()).await;
-    let (leader, _) = cluster.leader().await;
+    let (leader, followers) = cluster.roles().await;
     let (at, to_leader) = (cluster.port(), [cluster.remoting(leader)]);
     // No replica knows the name: they dial the host that its connections come from.
     let broker = ScriptedBroker::start_at("stock", at, "stock.test", &to_leader).await;
-    let to_others = cluster.others(leader).into_iter();
-    let to_others: Vec<_> =
-        to_others.map(|id| broker.connection_to(cluster.remoting(id))).collect();
+    let to_others = followers.map(|id| broker.connection_to(cluster.remoting(id)));
     // Each replica has seen it renew the same epoch.
     for _ in 0..2 {
         for connection in to_others.iter().chain([&broker]) {

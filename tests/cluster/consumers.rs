@@ -22,9 +22,7 @@ fn settings() -> Settings {
 
 async fn run_program(addresses: fn(&Cluster) -> String) {
     let mut cluster = Cluster::start(settings()).await;
-    let address = cluster.port();
-    let _broker = cluster.start_broker("broker-a", address, &[]);
-    cluster.registered_at("broker-a", address).await;
+    let (_broker, address) = cluster.broker_with("broker-a", &[]).await;
     let mq = program::connect(&addresses(&cluster)).await;
     program::run(&mq, true).await;
     program::follows_a_reset(&mq, &address.to_string()).await;

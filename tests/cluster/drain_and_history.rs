@@ -11,7 +11,6 @@ use crate::support::process::Process;
 async fn upgraded() -> Cluster {
     let cluster = Cluster::start(Settings::ttl(Duration::from_secs(120))).await;
     cluster.finish_upgrade().await;
-    cluster.converged().await;
     cluster
 }
 

@@ -19,25 +19,19 @@ const OF_EACH_MIN: u64 = 20;
 
 #[tokio::test]
 async fn a_heartbeat_that_races_its_own_expiry_is_never_acknowledged_and_then_lost() {
-    let settings = Settings { scan_interval: SCAN, ..Settings::ttl(TTL) };
+    let settings = Settings::ttl(TTL).scan_every(SCAN);
     // All brokers fall silent at once here; that is no reason to hold on to them.
     let settings = settings.option("brake-hold", "1ms").allow("mass-expiry brake");
     let cluster = Cluster::start(settings).await;
-    let mut racers = JoinSet::new();
-    for n in 0..RACERS {
-        racers.spawn(race(cluster.client(), format!("racer-{n}")));
-    }
-    let (mut renewed, mut refused) = (0, 0);
-    for (won, lost) in racers.join_all().await {
-        (renewed, refused) = (renewed + won, refused + lost);
-    }
+    let racers = (0..RACERS).map(|n| race(cluster.client(), format!("racer-{n}")));
+    let renewed: u64 = JoinSet::from_iter(racers).join_all().await.iter().sum();
+    let refused = RACERS * ROUNDS - renewed;
     eprintln!("{} races: {renewed} heartbeats acknowledged, {refused} refused", RACERS * ROUNDS);
     assert!(renewed >= OF_EACH_MIN && refused >= OF_EACH_MIN, "{renewed} and {refused}: no race");
 }
 
-/// Races with one broker, closing in on the moment of its expiry. Answers how often it was in time,
-/// and how often not.
-async fn race(client: Client, name: String) -> (u64, u64) {
+/// Races with one broker, closing in on the moment of its expiry. Returns in how many rounds it was in time.
+async fn race(client: Client, name: String) -> u64 {
     let (mut renewed, mut refused) = (0, 0);
     let (mut early, mut late) = (TTL, TTL + 6 * SCAN);
     for seq in 1.. {
@@ -62,5 +56,5 @@ async fn race(client: Client, name: String) -> (u64, u64) {
             early = early.min(late.saturating_sub(SCAN));
         }
     }
-    (renewed, refused)
+    renewed
 }

@@ -6,7 +6,6 @@ mod stalls;
 
 use std::time::Duration;
 
-use signpost_client::Options;
 use tokio::time::{Instant, sleep};
 
 use self::stalls::Stalls;
@@ -30,27 +29,22 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
     let (mut times, mut own_times) = (Vec::new(), Vec::new());
     let (mut acknowledged, mut local_reads) = (Vec::new(), 0);
     for round in 0..ROUNDS {
-        let (leader, _) = cluster.leader().await;
+        let (leader, followers) = cluster.roles().await;
         let before = format!("before-{round}");
         register(&cluster.client(), &before, &["topic"], (1, 1)).await.expect("a write before");
         acknowledged.push(before);
         cluster.converged().await;
-        let survivors: Vec<_> =
-            cluster.others(leader).into_iter().map(|id| cluster.http(id)).collect();
-        let readers = Load::start(2, move |survivor, _| {
+        let survivors = followers.map(|id| cluster.http(id));
+        let readers = Load::start(2, move |survivor, _| async move {
             let survivor = survivors[survivor as usize];
-            async move {
-                let answered = http::get(survivor, "/v1/routes/topic?consistency=local").await;
-                answered.unwrap_or_else(|error| panic!("a failed read: {error}")).ok();
-                sleep(Duration::from_millis(2)).await;
-            }
+            let answered = http::get(survivor, "/v1/routes/topic?consistency=local").await;
+            answered.unwrap_or_else(|error| panic!("a failed read: {error}")).ok();
+            sleep(Duration::from_millis(2)).await;
         });
 
         // A client that knows nothing yet, with enough time.
-        let client = cluster
-            .client_with(Options { call_timeout: Duration::from_secs(20), ..Options::default() });
-        let said_before: Vec<(u64, usize)> =
-            cluster.others(leader).into_iter().map(|id| (id, cluster.log(id).len())).collect();
+        let client = cluster.client().with_timeout(Duration::from_secs(20));
+        let said_before = followers.map(|id| (id, cluster.log(id).len()));
         let killed = Instant::now();
         cluster.kill(leader);
         let after = format!("after-{round}");
@@ -72,10 +66,8 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
         own_times.push((done - killed).saturating_sub(lost));
     }
     let listed = listed(&cluster.client()).await;
-    let lost: Vec<&String> = acknowledged
-        .iter()
-        .filter(|name| !listed.iter().any(|entry| entry.name == **name))
-        .collect();
+    let is_lost = |name: &&String| !listed.iter().any(|entry| entry.name == **name);
+    let lost: Vec<&String> = acknowledged.iter().filter(is_lost).collect();
     assert!(lost.is_empty(), "acknowledged and lost: {lost:?}");
 
     let measured = Percentiles::of(times);

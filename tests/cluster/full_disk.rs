@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use signpost_testkit::small_disk;
 use signpost_testkit::wait::until;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -32,13 +33,8 @@ async fn a_replica_whose_disk_was_full_comes_back_with_all_that_was_acknowledged
         .allow("ERROR openraft::core::heartbeat::worker");
     let cluster = Cluster::prepare(settings).await;
     let full = cluster.ids()[0];
-    for id in cluster.others(full) {
-        cluster.launch(id);
-    }
-    cluster.launch_on_small_disk(full, KIBIBYTES);
-    for id in cluster.ids() {
-        cluster.ready(id).await;
-    }
+    cluster.launch_by(full, small_disk::launcher(KIBIBYTES));
+    cluster.start_all().await;
     let client = cluster.client();
     let mut process = cluster.take(full);
     let mut endless = TcpStream::connect(cluster.http(full)).await.expect("it serves");
@@ -68,7 +64,7 @@ async fn a_replica_whose_disk_was_full_comes_back_with_all_that_was_acknowledged
     }
 
     // Nor when it is started in vain, which it is until there is room.
-    cluster.launch_on_small_disk(full, KIBIBYTES);
+    cluster.launch_by(full, small_disk::launcher(KIBIBYTES));
     let mut in_vain = cluster.take(full);
     assert_eq!(in_vain.ended().await.code(), Some(FAILED), "{}", in_vain.log());
     assert!(in_vain.log().lines().last().unwrap_or_default().contains("File too large"));

@@ -31,15 +31,11 @@ async fn a_graceful_stop_of_the_leader_costs_no_election() {
     let mut longest_waits = Vec::new();
     for round in 1..=ROUNDS_MAX {
         let (leader, term) = cluster.leader().await;
-        let client = cluster.client();
-        let writer = Load::start(1, move |_, turn| {
-            let client = client.clone();
-            async move {
-                let (topic, begun) = (format!("topic-{}", turn % 7), Instant::now());
-                let claim = (round as u64, turn + 1);
-                register(&client, "writer", &[&topic], claim).await.expect("a write");
-                begun..Instant::now()
-            }
+        let writer = Load::with(cluster.client(), 1, move |client, _, turn| async move {
+            let (topic, begun) = (format!("topic-{}", turn % 7), Instant::now());
+            let claim = (round as u64, turn + 1);
+            register(&client, "writer", &[&topic], claim).await.expect("a write");
+            begun..Instant::now()
         });
         writer.until_more(10).await;
         let mut process = cluster.take(leader);

@@ -4,15 +4,15 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use signpost_client::ReadMode;
-use signpost_client::types::GroupEntry;
+use signpost_client::types::{Alarm, GroupEntry};
+use signpost_local::retry;
 use signpost_remoting::controller::{MasterHeader, response as code};
 use signpost_remoting::{request, response};
 use signpost_testkit::group_broker::{GroupBroker, ROLE_TAKES};
-use signpost_testkit::wait::{PATIENCE, throughout, until};
+use signpost_testkit::wait::{PATIENCE, throughout, until, until_seen};
 
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::proxy::Proxy;
-use signpost_local::retry;
 
 const NAME: &str = "broker-a";
 /// No test waits so long, so silence is not what elects.
@@ -29,10 +29,8 @@ async fn upgraded() -> Cluster {
         .allow("a later master holds this identity")
         .allow("broker group")
         .allow(REFUSED_NOTICE);
-    let cluster =
-        Cluster::start(Settings { scan_interval: Duration::from_secs(1), ..settings }).await;
+    let cluster = Cluster::start(settings.scan_every(Duration::from_secs(1))).await;
     cluster.finish_upgrade().await;
-    cluster.converged().await;
     cluster
 }
 
@@ -210,15 +208,11 @@ async fn a_slave_that_is_not_in_sync_is_elected_only_by_force() {
     let (first, second) = (started(1, &servers).await, started(2, &servers).await);
     drop(first);
     group(&cluster, "the master is dead", |group| group.problem.is_some()).await;
-    let asked = second.ask(second.request(request::CONTROLLER_ELECT_MASTER, &[])).await;
+    let asked = second.call(request::CONTROLLER_ELECT_MASTER).await;
     assert_eq!(asked.code, code::ELECT_MASTER_FAILED, "{asked:?}");
-    until("an alarm", || async {
-        let alarms =
-            cluster.client().alarms().await.map_err(|error| error.to_string())?.value.alarms;
-        let is_raised = alarms.iter().any(|alarm| alarm.kind == "group-without-master");
-        if is_raised { Ok(()) } else { Err(format!("{alarms:?}")) }
-    })
-    .await;
+    let client = cluster.client();
+    let is_it = |alarm: &Alarm| alarm.kind == "group-without-master";
+    until_seen("an alarm", || client.alarms(), |seen| seen.value.alarms.iter().any(is_it)).await;
     cluster.signpost("explain broker-a").await.says(&["`signpost groups show broker-a`"]);
     let listed = cluster.signpost("groups").await;
     listed.says(&["broker-a has no master that serves", "Start member 1,"]);
@@ -248,7 +242,7 @@ async fn a_master_that_has_restarted_never_goes_on_in_its_old_epoch() {
     let cluster = upgraded().await;
     let [first, second] = pair(&cluster.name_servers()).await;
     let restart = async |broker: &GroupBroker| {
-        let answer = broker.ask(broker.request(request::CONTROLLER_REGISTER_BROKER, &[])).await;
+        let answer = broker.call(request::CONTROLLER_REGISTER_BROKER).await;
         let master = MasterHeader::from_ext(&answer.ext).expect("a header");
         (master.id, master.master_epoch)
     };
@@ -260,7 +254,7 @@ async fn a_master_that_has_restarted_never_goes_on_in_its_old_epoch() {
     assert_eq!(restart(&second).await, (Some(2), Some(3)), "nobody else is in sync");
 
     let copy = GroupBroker::new(NAME, 2, &cluster.name_servers()).await;
-    let refused = copy.ask(copy.request(request::CONTROLLER_REGISTER_BROKER, &[])).await;
+    let refused = copy.call(request::CONTROLLER_REGISTER_BROKER).await;
     assert!(refused.remark.is_some_and(|why| why.contains("member 2 is alive at")));
 }
 
@@ -271,11 +265,11 @@ async fn a_group_of_another_controller_keeps_its_master() {
     let (mut master, mut slave) =
         (GroupBroker::new(NAME, 2, &servers).await, GroupBroker::new(NAME, 1, &servers).await);
     master.register_routes(0, 7).await;
-    let unknown = slave.ask(slave.request(request::CONTROLLER_GET_REPLICA_INFO, &[])).await;
+    let unknown = slave.call(request::CONTROLLER_GET_REPLICA_INFO).await;
     assert_eq!(unknown.code, code::BROKER_METADATA_NOT_EXIST);
-    slave.ask(slave.request(request::CONTROLLER_REGISTER_BROKER, &[])).await;
+    slave.call(request::CONTROLLER_REGISTER_BROKER).await;
     slave.beat(100, LONG);
-    let asked = slave.ask(slave.request(request::CONTROLLER_ELECT_MASTER, &[])).await;
+    let asked = slave.call(request::CONTROLLER_ELECT_MASTER).await;
     assert!(
         asked.remark.is_some_and(|why| why.contains(&master.address)),
         "the master is waited for"

@@ -7,7 +7,6 @@
 
 use std::time::Duration;
 
-use signpost_client::Options;
 use tokio::time::{Instant, sleep_until};
 
 use crate::support::brokers::{register, renewed_or_gone};
@@ -19,18 +18,17 @@ const ROUNDS: u64 = 16;
 
 #[tokio::test]
 async fn an_expiry_left_by_a_dead_leader_never_removes_who_was_renewed_since() {
-    let settings = Settings { scan_interval: SCAN, ..Settings::ttl(TTL) };
+    let settings = Settings::ttl(TTL).scan_every(SCAN);
     let cluster = Cluster::start(settings).await;
     let (mut renewed, mut refused) = (0, 0);
     for round in 1..=ROUNDS {
-        let (leader, _) = cluster.leader().await;
+        let (leader, followers) = cluster.roles().await;
         let name = format!("broker-{round}");
         let registered = register(&cluster.admin(leader), &name, &[&name], (1, 1)).await;
         let epoch = registered.expect("registered").epoch;
         // Two scans find it overdue; then it is proposed. Closer and farther, turn by turn.
         let around = TTL + SCAN / 4 * u32::try_from(round).expect("a few rounds");
         sleep_until(Instant::now() + around).await;
-        let followers = cluster.others(leader);
         for follower in &followers {
             cluster.pause(*follower).await;
         }
@@ -39,7 +37,7 @@ async fn an_expiry_left_by_a_dead_leader_never_removes_who_was_renewed_since() {
         cluster.kill(leader);
         followers.iter().for_each(|follower| cluster.resume(*follower));
 
-        let client = cluster.client_with(Options { call_timeout: TTL * 10, ..Options::default() });
+        let client = cluster.client().with_timeout(TTL * 10);
         match renewed_or_gone(&client, &name, epoch, TTL).await {
             true => renewed += 1,
             false => refused += 1,

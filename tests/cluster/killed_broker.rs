@@ -15,8 +15,7 @@ const QUIET: Duration = Duration::from_secs(2);
 #[tokio::test]
 async fn whatever_replicas_it_was_connected_to_and_while_one_is_down() {
     let cluster = Cluster::start(Settings::default()).await;
-    let (leader, _) = cluster.leader().await;
-    let (stays, dies) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    let (leader, [stays, dies]) = cluster.roles().await;
     let (to_leader, to_follower) = (cluster.remoting(leader), cluster.remoting(stays));
     let (to_both, to_all) = ([to_leader, to_follower], cluster.name_servers());
     // Others live on: when most of all brokers are missing, nobody's lease is ended.
@@ -45,8 +44,7 @@ async fn whatever_replicas_it_was_connected_to_and_while_one_is_down() {
 #[tokio::test]
 async fn when_a_replica_was_replaced_by_one_that_it_does_not_know() {
     let mut cluster = Cluster::start(Settings::default().allow_removals()).await;
-    let (leader, _) = cluster.leader().await;
-    let lost = cluster.others(leader)[1];
+    let (leader, [_, lost]) = cluster.roles().await;
     let broker = ScriptedBroker::routed(&cluster, "broker", &cluster.name_servers()).await;
     cluster.kill(lost);
     cluster.command(leader, &format!("remove {lost}")).await.unwrap();

@@ -41,7 +41,7 @@ impl Old {
              --http-addr {http} --remoting-addr {address} --lease-ttl 1h {options}",
             cluster.path(name).display()
         );
-        let process = Process::signpost(name, &[], &line, &cluster.path(&format!("{name}.log")));
+        let process = Process::signpost(name, &line, &cluster.path(&format!("{name}.log")));
         let client = Client::new([http.to_string()], patient()).expect("an address");
         until("it leads", || client.clusters(ReadMode::Linearizable)).await;
         until("it serves stock programs", || tokio::net::TcpStream::connect(address)).await;

@@ -13,7 +13,7 @@ const TTL: Duration = Duration::from_millis(2_400);
 
 #[tokio::test]
 async fn a_new_leader_keeps_who_renewed_under_the_old_one() {
-    let settings = Settings { scan_interval: Duration::from_millis(50), ..Settings::ttl(TTL) };
+    let settings = Settings::ttl(TTL).scan_every(Duration::from_millis(50));
     let cluster = Cluster::start(settings).await;
     let client = cluster.client();
     let registered = register(&client, "kept", &["topic"], (1, 1)).await.expect("registered");

@@ -32,8 +32,7 @@ async fn a_paused_leader_expires_nobody_who_renews() {
 async fn a_leader_without_followers_expires_nobody_who_tries_to_renew() {
     let cluster = Cluster::start(Settings::ttl(TTL)).await;
     let keeper = kept_and_silent(&cluster).await;
-    let (leader, _) = cluster.leader().await;
-    let followers = cluster.others(leader);
+    let (_, followers) = cluster.roles().await;
     for follower in &followers {
         cluster.pause(*follower).await;
     }

@@ -1,7 +1,6 @@
 //! Embedded brokers in a group: no acknowledged message is lost, whoever is killed, frozen or cut off (docs/GROUPS.md).
 
 mod joining;
-mod members;
 mod mistakes;
 mod slave_reads;
 
@@ -12,29 +11,22 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use signpost_client::ReadMode;
-use signpost_remoting::{
-    Client, ClientOptions, DialTls, ExtFields, RemotingCommand, request, response,
-};
+use signpost_remoting::{Client, ClientOptions, DialTls, RemotingCommand, request, response};
 use signpost_testkit::needs;
+use signpost_testkit::requests::command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep};
 
-use self::members::{
-    Member, NAME, STEP_WITHIN, TOPIC, done, equal_logs, group, insist, led_by, send, settings,
-    until, upgrade,
-};
-use crate::support::calls::{ask, messages, refusal, update_topic};
-use crate::support::cluster::Cluster;
+use crate::support::calls::{ask, client, done, messages, refusal, update_topic};
+use crate::support::cluster::{Cluster, Settings};
+use crate::support::group::{Member, NAME, TOPIC, equal_logs, insist, led_by, send};
+use crate::support::patient::{STEP_WITHIN, until};
 use crate::support::security::Certificates;
-
-fn client() -> Client {
-    Client::new(ClientOptions::default())
-}
 
 /// A cluster with a master and a slave that is in sync, both with these options.
 async fn pair(options: &str) -> (Cluster, Member, Member) {
-    let mut cluster = Cluster::start(settings()).await;
-    upgrade(&cluster).await;
+    let mut cluster = Cluster::start(Settings::calm()).await;
+    cluster.finish_upgrade().await;
     let [mut master, mut slave] = [(); 2].map(|()| Member::prepare(&mut cluster));
     master.start(options);
     led_by(&cluster, master.address, 1).await;
@@ -149,28 +141,23 @@ async fn masters_are_killed_stopped_and_frozen_under_load_and_nothing_is_lost() 
 #[tokio::test]
 async fn topics_groups_offsets_and_delayed_messages_go_along() {
     let ((cluster, mut master, slave), client) = (pair("--delay-levels 4s").await, client());
-    let call = |code, fields: &[(&str, &str)]| {
-        let ext =
-            fields.iter().fold(ExtFields::new(), |ext, (name, value)| ext.with(*name, *value));
-        RemotingCommand::request(code).with_ext(ext)
-    };
     for topic in [TOPIC, "deleted"] {
         insist(&client, master.address, send(topic, "", "first")).await;
     }
     let offset =
         [("consumerGroup", "g"), ("topic", TOPIC), ("queueId", "0"), ("commitOffset", "1")];
-    insist(&client, master.address, call(request::UPDATE_CONSUMER_OFFSET, &offset)).await;
+    insist(&client, master.address, command(request::UPDATE_CONSUMER_OFFSET, &offset)).await;
     until("the slave has the offset", || async {
         let answer =
-            done(&client, slave.address, call(request::QUERY_CONSUMER_OFFSET, &offset)).await?;
+            done(&client, slave.address, command(request::QUERY_CONSUMER_OFFSET, &offset)).await?;
         if answer.ext.get("offset") == Some("1") { Ok(()) } else { Err(format!("{answer:?}")) }
     })
     .await;
     let strict = r#"{"groupName":"strict","retryMaxTimes":2}"#;
     for change in [
         send(TOPIC, "DELAY\u{1}1\u{2}", "delayed"),
-        call(request::DELETE_TOPIC_IN_BROKER, &[("topic", "deleted")]),
-        call(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[]).with_body(strict),
+        command(request::DELETE_TOPIC_IN_BROKER, &[("topic", "deleted")]),
+        command(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[]).with_body(strict),
         update_topic("empty", 7, 7, 6),
     ] {
         insist(&client, master.address, change).await;
@@ -180,20 +167,13 @@ async fn topics_groups_offsets_and_delayed_messages_go_along() {
     serves(&client, slave.address, TOPIC, &["first", "delayed"]).await;
     let names = cluster.client();
     let route = until("a route", || async {
-        names
-            .route("empty", ReadMode::Linearizable)
-            .await
-            .ok()
-            .and_then(|answer| answer.value)
-            .ok_or("none")
+        let answer = names.route("empty", ReadMode::Linearizable).await;
+        answer.ok().and_then(|answer| answer.value).ok_or("none")
     });
     assert_eq!(route.await.queue_datas[0].write_queue_nums, 7);
     cluster.until_routed("deleted", false).await;
-    let group = insist(
-        &client,
-        slave.address,
-        call(request::GET_SUBSCRIPTIONGROUP_CONFIG, &[("group", "strict")]),
-    );
+    let asked = command(request::GET_SUBSCRIPTIONGROUP_CONFIG, &[("group", "strict")]);
+    let group = insist(&client, slave.address, asked);
     assert!(String::from_utf8_lossy(&group.await.body).contains(r#""retryMaxTimes":2"#));
 }
 
@@ -227,9 +207,8 @@ async fn a_frozen_slave_leaves_the_set_unless_the_minimum_needs_it() {
     insist(&client, master.address, send(TOPIC, "", "twice")).await;
     slave.kill();
     refuses(&client, master.address, "in-sync replicas not enough").await;
-    assert!(
-        group(&cluster, "an answer", |_| true).await.members.iter().all(|member| member.in_sync)
-    );
+    let group = cluster.group(STEP_WITHIN, "an answer", |_| true).await;
+    assert!(group.members.iter().all(|member| member.in_sync));
 }
 
 #[tokio::test]
@@ -254,18 +233,15 @@ async fn an_asynchronous_master_waits_for_no_slave_and_the_others_follow_its_suc
 #[tokio::test]
 async fn a_pair_works_with_tls_alone_and_enforced_access_control() {
     let certificates = Certificates::create().await;
-    let mut cluster = Cluster::start(settings().certified(&certificates)).await;
-    upgrade(&cluster).await;
-    certificates.issue(&format!("broker {NAME}")).await;
+    let mut cluster = Cluster::start(Settings::calm().certified(&certificates)).await;
+    cluster.finish_upgrade().await;
+    let dir = certificates.issue(&format!("broker {NAME}")).await;
     let add =
         format!("add a --role broker --brokers */{NAME} --certificate-name {NAME}.broker.signpost");
     for words in [&*add, "mode enforced --force"] {
         cluster.access(words).await.ok();
     }
-    let options = format!(
-        "--listen-tls tls --tls-dir {}",
-        certificates.dir(&format!("broker {NAME}")).display()
-    );
+    let options = format!("--listen-tls tls --tls-dir {}", dir.display());
     let [mut master, mut slave] = [(); 2].map(|()| {
         let mut member = Member::prepare(&mut cluster);
         member.namesrv = member.namesrv.replace("http:", "https:");

@@ -20,15 +20,11 @@ const PROCESSES: u64 = 12;
 
 #[tokio::test]
 async fn a_new_process_that_races_the_expiry_of_the_former_is_never_taken_away() {
-    let settings = Settings { scan_interval: SCAN, ..Settings::ttl(TTL) };
+    let settings = Settings::ttl(TTL).scan_every(SCAN);
     // All brokers fall silent at once here; that is no reason to hold on to them.
     let settings = settings.option("brake-hold", "1ms").allow("mass-expiry brake");
     let cluster = Cluster::start(settings).await;
-    let mut racers = JoinSet::new();
-    for n in 0..RACERS {
-        racers.spawn(race(cluster.client(), n));
-    }
-    racers.join_all().await;
+    JoinSet::from_iter((0..RACERS).map(|n| race(cluster.client(), n))).join_all().await;
     let (mut won, mut lost) = (0, 0);
     for record in read_journal(&cluster.journal(1)).expect("a readable journal") {
         let command: RouteCommand = codec::decode(&record.command).expect("a command");

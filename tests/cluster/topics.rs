@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use signpost_client::ReadMode;
-use signpost_client::types::{Registration, TopicChanged, TopicSettings};
+use signpost_client::types::{Registration, TopicSettings};
 use signpost_testkit::wait::until;
 
 use crate::support::brokers::{claimed, identity, path, register};
@@ -43,7 +43,8 @@ async fn a_broker_that_is_down_is_named_and_deletes_the_topic_when_it_is_back() 
     assert_eq!(made.missing_brokers, []);
     b.kill();
     let deleted = cluster.client().remove_topic("orders").await.expect("deleted").value;
-    assert_eq!(missing(&deleted), ["broker-b"], "{deleted:?}");
+    let missing: Vec<&str> = deleted.missing_brokers.iter().map(|of| &*of.broker).collect();
+    assert_eq!(missing, ["broker-b"], "{deleted:?}");
     let _b = cluster.registered_broker("broker-b").await;
     until("it has caught up", || async {
         let client = cluster.client();
@@ -93,10 +94,6 @@ async fn more_queues_are_written_and_read_at_once() {
     assert!(shrunk.code != 0 && shrunk.stderr.contains("--force"), "{shrunk:?}");
     cluster.signpost("topic create t --read-queues 8 --force").await.ok();
     assert!(consumed(&cluster, "t").await < 648, "nobody reads the others");
-}
-
-fn missing(changed: &TopicChanged) -> Vec<&str> {
-    changed.missing_brokers.iter().map(|of| &*of.broker).collect()
 }
 
 /// How many messages somebody reads who reads all.

@@ -29,8 +29,7 @@ async fn while_one_replica_is_down() {
 
 async fn row_by_row(one_dies: bool) {
     // Leases are looked at more often than this, because some are shorter than usual.
-    let settings = Settings { scan_interval: TTL, ..Settings::default() };
-    let cluster = Cluster::start(settings).await;
+    let cluster = Cluster::start(Settings::default().scan_every(TTL)).await;
     let name_servers = cluster.name_servers();
     let proxy = Proxy::start(&name_servers).await;
     let direct = Rows::start("direct", &name_servers).await;

@@ -30,8 +30,7 @@ async fn row_by_row(one_dies: bool) {
     // Half of the brokers go, so one that is slow would be enough for the brake.
     let settings = Settings::ttl(TTL).option("brake-share", "1.0");
     let mut cluster = Cluster::start(settings).await;
-    let replicas: Vec<_> = cluster.ids().into_iter().map(|id| cluster.http(id)).collect();
-    let proxy = Proxy::start(&replicas).await;
+    let proxy = Proxy::start(&cluster.http_servers()).await;
     let mut rows = Vec::new();
     for (way, namesrv) in [("direct", cluster.namesrv()), ("proxied", proxy.address.to_string())] {
         let row = ["killed", "stopped", "frozen", "living"].map(|row| {

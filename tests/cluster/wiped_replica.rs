@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
-use signpost_testkit::wait::{throughout, until};
+use signpost_testkit::wait::{throughout, until, until_true};
 
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
@@ -19,9 +19,7 @@ const CANNOT_GO_ON: i32 = 3;
 async fn a_wiped_replica_cannot_vote_away_what_was_acknowledged() {
     // The third may ask the wiped one for its vote before that has ended.
     let cluster = Cluster::start(Settings::default().allow_refusals()).await;
-    let (leader, _) = cluster.leader().await;
-    let followers = cluster.others(leader);
-    let (wiped, behind) = (followers[0], followers[1]);
+    let (leader, [wiped, behind]) = cluster.roles().await;
     // Acknowledged by the leader and the one that will be wiped; the third has not got it.
     cluster.pause(behind).await;
     register(&cluster.client(), "broker-a", &["topic"], (1, 1)).await.expect("registered");
@@ -75,8 +73,7 @@ async fn a_lost_replica_is_replaced_and_a_removed_one_says_so() {
     let mut cluster = Cluster::start(Settings::default().allow_removals()).await;
     let client = cluster.client();
     register(&client, "broker-a", &["topic"], (1, 1)).await.expect("registered");
-    let (leader, _) = cluster.leader().await;
-    let lost = cluster.others(leader)[0];
+    let (leader, [lost, _]) = cluster.roles().await;
     cluster.kill(lost);
 
     cluster.command(leader, &format!("remove {lost}")).await.unwrap();
@@ -90,13 +87,10 @@ async fn a_lost_replica_is_replaced_and_a_removed_one_says_so() {
     let route = cluster.same_everywhere("/v1/routes/topic", |_| true).await.ok();
     let members = cluster.status(4).await.expect("a status").members;
     let voters: Vec<u64> = members.iter().filter(|m| m.role == "voter").map(|m| m.id).collect();
-    let expected: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != lost).collect();
-    assert_eq!(voters, expected);
-    until("the log tells of the removal, the addition and the promotion", || async {
-        let told = cluster.log(leader).matches("members of the cluster have changed").count();
-        if told >= 3 { Ok(()) } else { Err(told) }
-    })
-    .await;
+    assert_eq!(voters, cluster.others(lost));
+    let told = || cluster.log(leader).matches("members of the cluster have changed").count();
+    until_true("the log tells of the removal, the addition and the promotion", || told() >= 3)
+        .await;
 
     // Its vote counts: without the old leader the two others go on.
     cluster.kill(leader);

@@ -15,7 +15,8 @@ use crate::support::consumers::program;
 use crate::support::process::Process;
 use crate::support::stock::broker::Broker;
 use crate::support::stock::clients::{Clients, RECEIVED_WITHIN};
-use crate::support::stock::{self, Version, name_server};
+use crate::support::stock::servers::name_server;
+use crate::support::stock::{self, Version};
 
 /// One replica leaves the machine to the JVMs. The cluster suite has consumers on three.
 async fn start_cluster() -> Option<Cluster> {
@@ -25,7 +26,7 @@ async fn start_cluster() -> Option<Cluster> {
 /// A stock name server with its address, and a stock broker that registers there.
 async fn all_stock(cluster: &mut Cluster, version: Version) -> (String, Process, Broker) {
     let (address, home) = (cluster.port(), cluster.directory("namesrv"));
-    let name_server = name_server::start(version, address, &home, &[]).await;
+    let name_server = name_server(version, address, &home, &[]).await;
     let broker = Broker::prepare(cluster, version, "broker-a", 0);
     let mut broker = broker.with_name_servers(address.to_string());
     broker.run().await;
@@ -38,7 +39,7 @@ async fn a_stock_name_server_and_broker_5_serve_the_program_and_a_group_with_sto
     let (names, _name_server, broker) = all_stock(&mut cluster, Version::Five).await;
     let mq = program::connect(&names).await;
     program::run(&mq, true).await;
-    program::follows_a_reset(&mq, &broker.address().to_string()).await;
+    program::follows_a_reset(&mq, &broker.address.to_string()).await;
 
     let mut stock = Clients::start(Version::Five, &names, &cluster.directory("clients")).await;
     mixed_group(&mq, &mut stock, "mixed", false).await;
@@ -52,7 +53,7 @@ async fn a_stock_broker_4_on_the_name_cluster_serves_the_program() {
     broker.run().await;
     let mq = program::connect(&cluster.namesrv()).await;
     program::run(&mq, false).await;
-    program::follows_a_reset(&mq, &broker.address().to_string()).await;
+    program::follows_a_reset(&mq, &broker.address.to_string()).await;
 }
 
 #[tokio::test]

@@ -8,23 +8,19 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use signpost_client::types::GroupEntry;
-use signpost_remoting::{Client, ClientOptions};
-use signpost_testkit::wait::until_within;
 use tokio::time::{Instant, sleep};
 
-use crate::support::calls::messages;
+use crate::support::calls::{client, messages};
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::group::{NAME, TOPIC};
+use crate::support::patient::{STEP_WITHIN, until};
 use crate::support::stock::broker::Broker;
-use crate::support::stock::clients::{Clients, Heard};
+use crate::support::stock::clients::{Clients, EACH_SECOND, Heard};
 use crate::support::stock::mqadmin::Mqadmin;
-use crate::support::stock::{CLUSTER, Version, controller_mode, start_cluster};
+use crate::support::stock::{CLUSTER, Version, start_cluster};
 
-const NAME: &str = "broker-a";
-const TOPIC: &str = "orders";
 /// Each has one send under way at most.
 const SENDERS: usize = 2;
-/// Stock brokers pause for 5 s at several steps of a change of roles.
-const STEP_WITHIN: Duration = Duration::from_secs(120);
 
 /// A cluster that can be a controller.
 async fn upgraded() -> Option<Cluster> {
@@ -32,33 +28,29 @@ async fn upgraded() -> Option<Cluster> {
         Settings::default().allow("a later master holds this identity").allow("broker group");
     let cluster = start_cluster(settings).await?;
     cluster.finish_upgrade().await;
-    cluster.converged().await;
     Some(cluster)
 }
 
 #[tokio::test]
 async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
     let Some(mut cluster) = upgraded().await else { return };
-    let servers = cluster.namesrv_addr();
-    // The settings of docs/GROUPS.md.
-    let mut settings = controller_mode(&cluster.name_servers());
-    settings.push(("minInSyncReplicas", "2".to_owned()));
+    let controllers = cluster.name_servers();
     let [mut a, mut b] = [1, 2].map(|number| {
-        Broker::prepare(&mut cluster, Version::Five, NAME, number)
-            .with_settings(settings.clone(), Vec::new())
+        let broker = Broker::prepare(&mut cluster, Version::Five, NAME, number);
+        // The settings of docs/GROUPS.md.
+        broker.with_controllers(&controllers).with("minInSyncReplicas", 2)
     });
-    let tools = cluster.directory("mqadmin");
     let ((), (), mut mqadmin) =
-        tokio::join!(a.run(), b.run(), Mqadmin::start(Version::Five, &servers, &tools));
+        tokio::join!(a.run(), b.run(), Mqadmin::start(&cluster, Version::Five, "mqadmin", &[]));
     let first = in_sync(&cluster).await;
     let (mut master, mut slave) = if is_master(&first, &a) { (a, b) } else { (b, a) };
     // A slave copies its master's topics only every ten seconds.
     for broker in [&master, &slave] {
         broker.create_topic(TOPIC, 1).await;
     }
-    let mut clients =
-        Clients::start_pair(Version::Five, &servers, TOPIC, "app", &cluster.directory("clients"))
-            .await;
+    let (words, home) =
+        ([&cluster.namesrv_addr(), TOPIC, "app", EACH_SECOND], cluster.directory("app"));
+    let mut clients = Clients::start_pair(Version::Five, &words, None, &home).await;
     clients.begin(&["load", "50", &SENDERS.to_string()]).await;
     flowing(&clients).await;
 
@@ -66,7 +58,7 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
     if std::env::var_os("SIGNPOST_INTEROP_LONG").is_some() {
         causes.extend(["silent", "stopped"]);
     }
-    let (client, mut lost) = (Client::new(ClientOptions::default()), BTreeSet::new());
+    let (client, mut lost) = (client(), BTreeSet::new());
     for cause in causes {
         let before = in_sync(&cluster).await;
         let began = Instant::now();
@@ -107,13 +99,12 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
         let expected = &acknowledged(&clients.heard()) - &lost;
         let has_them = || async {
             flowing(&clients).await;
-            let stored = messages(&client, master.address(), TOPIC, 0).await?;
+            let stored = messages(&client, master.address, TOPIC, 0).await?;
             let bodies = stored.iter().map(|one| String::from_utf8_lossy(&one.body).into_owned());
             let missing = &expected - &bodies.collect();
             if missing.len() <= may_be_lost { Ok(missing) } else { Err(format!("{missing:?}")) }
         };
-        let missing =
-            until_within(STEP_WITHIN, "the master has the acknowledged messages", has_them).await;
+        let missing = until("the master has the acknowledged messages", has_them).await;
         let (count, all) = (missing.len(), expected.len());
         eprintln!("{cause}: {count} of {all} acknowledged messages are missing");
         lost.extend(missing);
@@ -121,7 +112,7 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
 }
 
 fn is_master(group: &GroupEntry, broker: &Broker) -> bool {
-    let address = broker.address().to_string();
+    let address = broker.address.to_string();
     group.members.iter().any(|member| Some(member.id) == group.master && member.address == address)
 }
 
@@ -141,7 +132,7 @@ fn acknowledged(heard: &Heard) -> BTreeSet<String> {
 /// Waits until further messages are acknowledged.
 async fn flowing(clients: &Clients) {
     let before = acknowledged(&clients.heard()).len();
-    until_within(STEP_WITHIN, "messages are acknowledged", || async {
+    until("messages are acknowledged", || async {
         sleep(Duration::from_millis(200)).await;
         let heard = clients.heard();
         let is_more = acknowledged(&heard).len() >= before + 50;

@@ -22,7 +22,7 @@ const COMMIT_MAX: Duration = Duration::from_secs(1);
 
 #[tokio::test]
 async fn dead_brokers_leave_and_live_ones_stay() {
-    let settings = Settings { scan_interval: SCAN_INTERVAL, ..Settings::ttl(TTL) };
+    let settings = Settings::ttl(TTL).scan_every(SCAN_INTERVAL);
     // A new leader would give the frozen broker its full ttl again.
     let settings = settings.option("election-timeout", "2s..3s");
     let Some(mut cluster) = start_cluster(settings).await else { return };
@@ -75,8 +75,7 @@ async fn dead_brokers_leave_and_live_ones_stay() {
 /// One is killed and comes back, the other is stopped and comes back. The leader stays: another one
 /// would begin every lease anew.
 async fn followers_come_and_go(cluster: &Cluster) {
-    let (leader, _) = cluster.leader().await;
-    let followers = cluster.others(leader);
+    let (_, followers) = cluster.roles().await;
     cluster.kill(followers[0]);
     cluster.start_replica(followers[0]).await;
     cluster.converged().await;

@@ -4,16 +4,17 @@
 
 use std::time::Duration;
 
-use signpost_remoting::{Client, ClientOptions, RemotingCommand, request};
-use signpost_testkit::wait::{PATIENCE, until};
+use serde_json::Value;
+use signpost_remoting::{Client, request};
+use signpost_testkit::wait::{PATIENCE, until, until_seen};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::deaths::restart;
 use crate::routes::{Watch, WatchedRoutes, of, shown};
-use crate::support::calls::{done, update_topic};
+use crate::support::calls::{client, done, fetch, update_topic};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::broker::Broker;
-use crate::support::stock::clients::Clients;
+use crate::support::stock::clients::{Clients, EACH_SECOND};
 use crate::support::stock::{Version, list, start_cluster};
 
 const TTL: Duration = Duration::from_secs(25);
@@ -32,7 +33,7 @@ fn kills() -> u32 {
 
 #[tokio::test]
 async fn no_send_fails_and_no_live_broker_leaves() {
-    let settings = Settings { scan_interval: Duration::from_secs(1), ..Settings::ttl(TTL) };
+    let settings = Settings::ttl(TTL).scan_every(Duration::from_secs(1));
     let Some(mut cluster) = start_cluster(settings).await else { return };
     let servers = cluster.name_servers();
     // The slave and the older clients are given no name servers, only where to ask for them.
@@ -43,16 +44,19 @@ async fn no_send_fails_and_no_live_broker_leaves() {
     let mut four = Broker::prepare(&mut cluster, Version::Four, "broker-4", 0);
     tokio::join!(slave.run(), five.run(), four.run());
 
-    let client = Client::new(ClientOptions::default());
+    let client = client();
     for broker in [&five, &four] {
-        done(&client, broker.address(), update_topic(TOPIC, 4, 4, 6)).await.expect("created");
+        done(&client, broker.address, update_topic(TOPIC, 4, 4, 6)).await.expect("created");
     }
     topic_changes_reach(&cluster, &client, [&five, &four]).await;
-    let homes = [cluster.directory("clients-5"), cluster.directory("clients-4")];
+    let start = async |version, servers: &str, name| {
+        let words = [servers, TOPIC, name, EACH_SECOND];
+        Clients::start_pair(version, &words, None, &cluster.directory(name)).await
+    };
     let own = list(&servers);
     let (mut new, mut old) = tokio::join!(
-        Clients::start_pair(Version::Five, &own, TOPIC, "new", &homes[0]),
-        Clients::start_pair(Version::Four, &address_server, TOPIC, "old", &homes[1]),
+        start(Version::Five, &own, "new"),
+        start(Version::Four, &address_server, "old")
     );
     let all = of([&five, &slave, &four]);
     shown(&servers, TOPIC, &all, PATIENCE).await;
@@ -104,13 +108,9 @@ async fn topic_changes_reach(cluster: &Cluster, client: &Client, brokers: [&Brok
     {
         cluster.signpost(&format!("topic {line}")).await.ok();
         for broker in brokers {
-            until(&format!("{} has done `topic {line}`", broker.name), || async {
-                let all = RemotingCommand::request(request::GET_ALL_TOPIC_CONFIG);
-                let table = done(client, broker.address(), all).await?;
-                let has_it = String::from_utf8_lossy(&table.body).contains("by-signpost");
-                if has_it == is_there { Ok(()) } else { Err("not yet".to_owned()) }
-            })
-            .await;
+            let table = || fetch(client, broker.address, request::GET_ALL_TOPIC_CONFIG);
+            let is_done = |table: &Value| table.to_string().contains("by-signpost") == is_there;
+            until_seen(&format!("{} has done `topic {line}`", broker.name), table, is_done).await;
         }
     }
 }
@@ -131,8 +131,7 @@ async fn leaders_die(cluster: &Cluster) {
 
 /// One is left, which goes on answering.
 async fn quorum_is_lost(cluster: &Cluster, watch: &Watch) {
-    let (leader, _) = cluster.leader().await;
-    let [other, left] = cluster.others(leader)[..] else { panic!("there are three") };
+    let (leader, [other, left]) = cluster.roles().await;
     for id in [leader, other] {
         cluster.kill(id);
     }

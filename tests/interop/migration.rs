@@ -11,17 +11,21 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use signpost_client::ReadMode;
+use signpost_local::retry;
 use signpost_testkit::wait::{PATIENCE, until, until_within};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::routes::{of, shown};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
 use crate::support::program::Ended;
 use crate::support::stock::broker::Broker;
-use crate::support::stock::clients::{Clients, Heard, RECEIVED_WITHIN, Received, heard};
+use crate::support::stock::clients::{
+    Clients, EACH_SECOND, Heard, RECEIVED_WITHIN, Received, heard,
+};
 use crate::support::stock::mqadmin::Mqadmin;
-use crate::support::stock::{Version, list, name_server, start_cluster};
+use crate::support::stock::servers::name_server;
+use crate::support::stock::{Version, list, start_cluster};
 
 const TOPIC: &str = "orders";
 const ORDER: &str = "ORDER_TOPIC_CONFIG";
@@ -45,13 +49,13 @@ async fn an_installation_under_load_moves_in_and_back_and_loses_nothing() {
     let both = format!("{old};{new}");
 
     let homes = ["old-5", "old-4"].map(|name| cluster.directory(name));
-    let tools = cluster.directory("mqadmin");
     let (name_servers, mut mqadmin) = tokio::join!(
         start_name_servers(addresses, &homes),
-        Mqadmin::start(Version::Five, &old, &tools)
+        Mqadmin::start(&cluster, Version::Five, "mqadmin", &[])
     );
+    mqadmin.name_servers.clone_from(&old);
     let mut five = Broker::prepare(&mut cluster, Version::Five, "broker-5", 0)
-        .with_settings(vec![("updateNameServerAddrPeriod", "1000".to_owned())], Vec::new())
+        .with("updateNameServerAddrPeriod", 1000)
         .with_name_servers(old.clone());
     let mut four =
         Broker::prepare(&mut cluster, Version::Four, "broker-4", 0).with_name_servers(old.clone());
@@ -92,7 +96,7 @@ async fn an_installation_under_load_moves_in_and_back_and_loses_nothing() {
     step("the brokers register with both sides");
 
     applications.move_to(&cluster, &new).await;
-    mqadmin.use_name_servers(&new);
+    mqadmin.name_servers.clone_from(&new);
     point(&mut mqadmin, &five, &new).await;
     drop(name_servers);
     applications.until_messages_flow().await;
@@ -124,7 +128,7 @@ async fn an_installation_under_load_moves_in_and_back_and_loses_nothing() {
 /// One name server of each version.
 async fn start_name_servers(addresses: [SocketAddr; 2], homes: &[PathBuf; 2]) -> [Process; 2] {
     let settings = [("orderMessageEnable", "true")];
-    let start = |n: usize| name_server::start(VERSIONS[n], addresses[n], &homes[n], &settings);
+    let start = |n: usize| name_server(VERSIONS[n], addresses[n], &homes[n], &settings);
     tokio::join!(start(0), start(1)).into()
 }
 
@@ -135,7 +139,7 @@ fn kv_file(home: &Path) -> PathBuf {
 
 /// Gives a broker that runs other name servers.
 async fn point(mqadmin: &mut Mqadmin, broker: &Broker, name_servers: &str) {
-    let address = broker.address().to_string();
+    let address = broker.address.to_string();
     let words = ["updateBrokerConfig", "-b", &address, "-k", "namesrvAddr", "-v", name_servers];
     set(mqadmin, &words).await;
 }
@@ -159,15 +163,9 @@ async fn migrate(cluster: &Cluster, words: &str) -> Ended {
 
 /// Repeats a check until it succeeds.
 async fn until_ready(cluster: &Cluster, check: &str) {
-    let report = until_within(STEP_WITHIN, "clients may be moved", || async {
-        let ended = migrate(cluster, check).await;
-        if ended.code == 0 {
-            return Ok(ended.stdout);
-        }
-        sleep(Duration::from_millis(200)).await;
-        Err(ended)
-    });
-    eprintln!("{}", report.await);
+    let check = async || migrate(cluster, check).await.result();
+    let report = retry(STEP_WITHIN, Duration::from_millis(200), check).await;
+    eprintln!("{}", report.expect("clients may be moved"));
 }
 
 /// Two applications, one of each version. Each sends to the topic all the time, and consumes it in a group of its own.
@@ -186,8 +184,8 @@ impl Applications {
         let start = async |version: Version| {
             let name = format!("app-{}", version.number().replace('.', "-"));
             let instance = format!("{name}-{generation}");
-            let home = cluster.directory(&instance);
-            Clients::start_instance(version, name_servers, TOPIC, (&name, &instance), &home).await
+            let words = [name_servers, TOPIC, &name, EACH_SECOND, &instance];
+            Clients::start_pair(version, &words, None, &cluster.directory(&instance)).await
         };
         let mut started: [Clients; 2] = tokio::join!(start(VERSIONS[0]), start(VERSIONS[1])).into();
         for clients in &mut started {

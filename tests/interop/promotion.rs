@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 use signpost_testkit::lock;
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::until_true;
 use tokio::task::JoinSet;
 
 use crate::routes::{Watch, of};
@@ -29,7 +29,9 @@ async fn a_promoted_slave_takes_the_masters_place_at_one_index() {
     let pair = of([&master, &slave]).remove(NAME).expect("both");
     shown(&cluster, &pair).await;
 
-    let history = History::record(&cluster);
+    let states = Arc::<Mutex<States>>::default();
+    let readers = cluster.http_servers().into_iter().map(|at| read(at, Arc::clone(&states)));
+    let mut readers = JoinSet::from_iter(readers);
     master.pause().await;
     slave.stop().await;
     slave.id = 0;
@@ -43,21 +45,18 @@ async fn a_promoted_slave_takes_the_masters_place_at_one_index() {
     let seen = || watch.seen().good.values().copied().min().unwrap_or_default();
     let before = seen();
     // Each look takes 20 ms at least: this is well beyond the grace for closed connections.
-    until("routes are looked at for a while", || async {
-        let now = seen();
-        if now >= before + 150 { Ok(()) } else { Err(now) }
-    })
-    .await;
+    until_true("routes are looked at for a while", || seen() >= before + 150).await;
     watch.stop().await;
     shown(&cluster, &promoted).await;
 
-    let states = history.stop().await;
+    readers.shutdown().await;
+    let states = lock(&states);
     eprintln!("what the replicas showed, by index: {states:?}");
     let masters: Vec<&String> = states
         .values()
         .map(|ids| ids.get(&0).unwrap_or_else(|| panic!("a master at every index: {states:#?}")))
         .collect();
-    let (old, new) = (master.address().to_string(), slave.address().to_string());
+    let (old, new) = (master.address.to_string(), slave.address.to_string());
     let changes = masters.windows(2).filter(|pair| pair[0] != pair[1]).count();
     assert_eq!((masters.first(), masters.last()), (Some(&&old), Some(&&new)), "{states:#?}");
     assert_eq!(changes, 1, "one change of master: {states:#?}");
@@ -70,37 +69,13 @@ async fn shown(cluster: &Cluster, ids: &BTreeMap<i64, String>) {
 }
 
 fn addresses(route: &Value) -> BTreeMap<i64, String> {
-    let addresses = route["brokerDatas"][0]["brokerAddrs"].as_object();
-    let each = addresses.into_iter().flatten();
-    each.filter_map(|(id, address)| Some((id.parse().ok()?, address.as_str()?.to_owned())))
-        .collect()
+    serde_json::from_value(route["brokerDatas"][0]["brokerAddrs"].clone()).unwrap_or_default()
 }
 
 /// By index: what the replicas showed since the change at that index. Equal indices, equal answers.
 type States = BTreeMap<u64, BTreeMap<i64, String>>;
 
-/// Every change that any replica shows, by waiting reads.
-struct History {
-    states: Arc<Mutex<States>>,
-    readers: JoinSet<()>,
-}
-
-impl History {
-    fn record(cluster: &Cluster) -> Self {
-        let states = Arc::new(Mutex::new(States::new()));
-        let mut readers = JoinSet::new();
-        for id in cluster.ids() {
-            readers.spawn(read(cluster.http(id), Arc::clone(&states)));
-        }
-        Self { states, readers }
-    }
-
-    async fn stop(mut self) -> States {
-        self.readers.shutdown().await;
-        lock(&self.states).clone()
-    }
-}
-
+/// Notes every change that a replica shows, by waiting reads.
 async fn read(replica: SocketAddr, states: Arc<Mutex<States>>) {
     let local = format!("/v1/routes/{NAME}?consistency=local");
     let mut path = local.clone();
@@ -108,10 +83,7 @@ async fn read(replica: SocketAddr, states: Arc<Mutex<States>>) {
         let seen = http::get(replica, &path).await.expect("a replica that nobody harms");
         let (modified, index) =
             (seen.modified().expect("it says so"), seen.index().expect("it says so"));
-        let shown = match seen.status {
-            200 => addresses(&seen.json()),
-            _ => BTreeMap::new(),
-        };
+        let shown = if seen.status == 200 { addresses(&seen.json()) } else { BTreeMap::new() };
         let known = lock(&states).entry(modified).or_insert_with(|| shown.clone()).clone();
         assert_eq!(known, shown, "{replica} at index {modified}");
         path = format!("{local}&index={}&wait=5s", index.max(modified));

@@ -1,27 +1,21 @@
 //! The embedded broker and a stock one in one group, each as the master of the other.
 
-#[path = "../cluster/replication/members.rs"]
-#[expect(dead_code, reason = "shared with the cluster suite, which needs all of it")]
-mod members;
-
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use futures_util::future::join_all;
-use signpost_remoting::body::json;
-use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request};
+use signpost_remoting::{Client, ExtFields, RemotingCommand, request};
 use tokio::time::{Instant, sleep};
 
-use self::members::{
-    Member, NAME, STEP_WITHIN, TOPIC, done, equal_logs, insist, led_by, send, settings, until,
-    upgrade,
-};
-use crate::support::calls::{messages, update_topic};
+use crate::support::calls::{client, done, fetch, messages, update_topic};
+use crate::support::cluster::Settings;
+use crate::support::group::{Member, NAME, TOPIC, commit_log, equal_logs, insist, led_by, send};
+use crate::support::patient::{STEP_WITHIN, until};
 use crate::support::stock::broker::Broker;
 use crate::support::stock::mqadmin::Mqadmin;
-use crate::support::stock::{Version, list, start_cluster};
+use crate::support::stock::{Version, start_cluster};
 
 /// Each master takes so many batches of so many messages, from so many senders: together 100,000 messages, which fill more
 /// than one segment.
@@ -53,15 +47,9 @@ async fn load(client: &Client, master: SocketAddr) {
 
 /// Waits until a file of the commit log in this store holds these words.
 async fn holds(store: &Path, words: &str) {
-    until("the master has stored the message", || async {
-        let files = std::fs::read_dir(store.join("commitlog")).into_iter().flatten().flatten();
-        let mut files = files.map(|file| std::fs::read(file.path()).unwrap_or_default());
-        files
-            .any(|bytes| String::from_utf8_lossy(&bytes).contains(words))
-            .then_some(())
-            .ok_or("not yet")
-    })
-    .await;
+    let has_them = |(_, bytes): &(_, Vec<u8>)| String::from_utf8_lossy(bytes).contains(words);
+    let find = async || commit_log(store).iter().position(has_them).ok_or("not yet");
+    until("the master has stored the message", find).await;
 }
 
 /// Gives the master a topic and a group of this name, an offset, and the `nth` delayed message. Waits until the slave knows.
@@ -81,8 +69,7 @@ async fn has_tables(client: &Client, master: SocketAddr, slave: SocketAddr, name
         insist(client, master, asked).await;
     }
     let has = async |code, pointer: String, least: i64| {
-        let body = done(client, slave, RemotingCommand::request(code)).await?.body;
-        let table: serde_json::Value = json::parse(&body).map_err(|error| error.to_string())?;
+        let table = fetch(client, slave, code).await?;
         let found = table.pointer(&pointer).and_then(serde_json::Value::as_i64);
         if found >= Some(least) { Ok(()) } else { Err(format!("{pointer}: {found:?}")) }
     };
@@ -142,20 +129,15 @@ async fn mqadmin_agrees(
 
 #[tokio::test]
 async fn logs_are_equal_after_each_has_been_the_master_and_has_cut_its_tail() {
-    let Some(mut cluster) = start_cluster(settings()).await else { return };
-    upgrade(&cluster).await;
-    let controller_mode = vec![
-        ("enableControllerMode", "true".to_owned()),
-        ("controllerAddr", list(&cluster.name_servers())),
-        ("allAckInSyncStateSet", "true".to_owned()),
-        // It keeps a frozen slave in the set for as long as the test needs, and its slave reports without a pause of 5 s.
-        ("haMaxTimeSlaveNotCatchup", "100000".to_owned()),
-        ("haSendHeartbeatInterval", "500".to_owned()),
-    ];
+    let Some(mut cluster) = start_cluster(Settings::calm()).await else { return };
+    cluster.finish_upgrade().await;
     let mut stock = Broker::prepare(&mut cluster, Version::Five, NAME, 1)
-        .with_settings(controller_mode, Vec::new());
+        .with_controllers(&cluster.name_servers())
+        // It keeps a frozen slave in the set for as long as the test needs, and its slave reports without a pause of 5 s.
+        .with("haMaxTimeSlaveNotCatchup", 100_000)
+        .with("haSendHeartbeatInterval", 500);
     let stock_store = cluster.path(&format!("brokers/{NAME}-1/store"));
-    let (mut ours, client) = (Member::prepare(&mut cluster), Client::new(ClientOptions::default()));
+    let (mut ours, client) = (Member::prepare(&mut cluster), client());
     let began = Instant::now();
     let tell = |what: &str| eprintln!("{:.1?}: {what}", began.elapsed());
 
@@ -167,7 +149,7 @@ async fn logs_are_equal_after_each_has_been_the_master_and_has_cut_its_tail() {
     tell("the stock slave is in sync");
     tokio::join!(
         load(&client, ours.address),
-        has_tables(&client, ours.address, stock.address(), "of-ours", 1)
+        has_tables(&client, ours.address, stock.address, "of-ours", 1)
     );
     equal_logs(&ours.data_dir, &stock_store).await;
     tell("it has our log and tables");
@@ -180,29 +162,28 @@ async fn logs_are_equal_after_each_has_been_the_master_and_has_cut_its_tail() {
     ours.kill();
     stock.kill();
     stock.run().await;
-    led_by(&cluster, stock.address(), 1).await;
-    insist(&client, stock.address(), send(TOPIC, "", "first of stock")).await;
+    led_by(&cluster, stock.address, 1).await;
+    insist(&client, stock.address, send(TOPIC, "", "first of stock")).await;
     ours.start("--stock-slaves");
-    led_by(&cluster, stock.address(), 2).await;
+    led_by(&cluster, stock.address, 2).await;
     ours.process().says("cut the part of the log").await;
     tell("our slave has cut its tail, and is in sync");
     tokio::join!(
-        load(&client, stock.address()),
-        has_tables(&client, stock.address(), ours.address, "of-stock", 2)
+        load(&client, stock.address),
+        has_tables(&client, stock.address, ours.address, "of-stock", 2)
     );
     equal_logs(&ours.data_dir, &stock_store).await;
     tell("it has the stock log and tables");
-    let (name_servers, home) = (list(&cluster.name_servers()), cluster.path("mqadmin"));
-    let mut tool = Mqadmin::start(Version::Five, &name_servers, &home).await;
-    let status = mqadmin_agrees(&mut tool, stock.address(), (ours.address, "1")).await;
+    let mut tool = Mqadmin::start(&cluster, Version::Five, "mqadmin", &[]).await;
+    let status = mqadmin_agrees(&mut tool, stock.address, (ours.address, "1")).await;
     for time in ["#LastReadTime", "#LastWriteTime"] {
         assert!(row(&status, time)[0].starts_with("20"), "{status}");
     }
     tell("mqadmin shows our slave");
 
-    led_by(&cluster, stock.address(), 2).await;
+    led_by(&cluster, stock.address, 2).await;
     ours.process().pause().await;
-    let unanswered = done(&client, stock.address(), send(TOPIC, "", "stock tail"));
+    let unanswered = done(&client, stock.address, send(TOPIC, "", "stock tail"));
     assert!(tokio::join!(unanswered, holds(&stock_store, "stock tail")).0.is_err());
     stock.kill();
     ours.kill();
@@ -214,7 +195,7 @@ async fn logs_are_equal_after_each_has_been_the_master_and_has_cut_its_tail() {
     led_by(&cluster, ours.address, 2).await;
     equal_logs(&ours.data_dir, &stock_store).await;
     tell("the stock slave has cut its tail");
-    mqadmin_agrees(&mut tool, ours.address, (stock.address(), "2")).await;
+    mqadmin_agrees(&mut tool, ours.address, (stock.address, "2")).await;
     tell("mqadmin shows our master");
 
     let all = until("all is read", || messages(&client, ours.address, TOPIC, 0)).await;

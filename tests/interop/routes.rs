@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use signpost_remoting::body::TopicRouteData;
-use signpost_remoting::{Client, ClientOptions, response};
+use signpost_remoting::{Client, response};
 use signpost_testkit::wait::until_within;
 use signpost_testkit::{lock, requests};
 use tokio::time::sleep;
 
-use crate::support::calls::{ask, refusal};
+use crate::support::calls::{ask, client, refusal};
 use crate::support::load::Load;
 use crate::support::stock::broker::Broker;
 
@@ -25,7 +26,7 @@ pub(crate) fn of<'a>(brokers: impl IntoIterator<Item = &'a Broker>) -> Brokers {
     let mut expected = Brokers::new();
     for broker in brokers {
         let of_name = expected.entry(broker.name.clone()).or_default();
-        of_name.insert(broker.id, broker.address().to_string());
+        of_name.insert(broker.id, broker.address.to_string());
     }
     expected
 }
@@ -44,10 +45,10 @@ async fn route(
         _ => return Err(refusal(&answer)),
     }
     let route = TopicRouteData::from_json(&answer.body).map_err(|error| error.to_string())?;
-    let brokers = route.broker_datas.into_iter().map(|data| {
-        let addresses = data.broker_addrs.iter().map(|(id, address)| (*id, address.clone()));
-        (data.broker_name, addresses.collect())
-    });
+    let brokers = route
+        .broker_datas
+        .into_iter()
+        .map(|one| (one.broker_name, one.broker_addrs.into_iter().collect()));
     Ok((brokers.collect(), answer.body.to_vec()))
 }
 
@@ -59,12 +60,9 @@ pub(crate) async fn shown(
     expected: &Brokers,
     within: Duration,
 ) {
-    let client = Client::new(ClientOptions::default());
+    let client = client();
     until_within(within, &format!("every route of {topic} is {expected:?}"), || async {
-        let mut seen = Vec::new();
-        for server in servers {
-            seen.push(route(&client, *server, topic).await?);
-        }
+        let seen = try_join_all(servers.iter().map(|at| route(&client, *at, topic))).await?;
         let is_same = seen.iter().all(|one| *one == seen[0]);
         if is_same && seen[0].0 == *expected { Ok(()) } else { Err(format!("{seen:?}")) }
     })
@@ -94,13 +92,13 @@ impl Watch {
     pub(crate) fn start(servers: &[SocketAddr], topic: &str, expected: &Brokers) -> Self {
         let seen = Arc::new(Mutex::new(WatchedRoutes::default()));
         let watched = (servers.to_vec(), topic.to_owned(), expected.clone(), Arc::clone(&seen));
-        let client = Client::new(ClientOptions::default());
+        let client = client();
         let load = Load::start(servers.len() as u64, move |number, _| {
             let ((servers, topic, expected, seen), client) = (watched.clone(), client.clone());
             async move {
                 let server = servers[number as usize];
                 let answer = route(&client, server, &topic).await;
-                lock(&seen).add(server, answer, &expected);
+                lock(&seen).add(server, answer.map(|(brokers, _)| brokers), &expected);
                 sleep(LOOK_INTERVAL).await;
             }
         });
@@ -125,14 +123,9 @@ impl Watch {
 }
 
 impl WatchedRoutes {
-    fn add(
-        &mut self,
-        server: SocketAddr,
-        answer: Result<(Brokers, Vec<u8>), String>,
-        expected: &Brokers,
-    ) {
+    fn add(&mut self, server: SocketAddr, answer: Result<Brokers, String>, expected: &Brokers) {
         let shown = match answer {
-            Ok((shown, _)) => shown,
+            Ok(shown) => shown,
             Err(why) => return *self.without.entry(why).or_default() += 1,
         };
         let is_shown = |(name, ids): (&String, &BTreeMap<i64, String>)| {

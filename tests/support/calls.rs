@@ -3,15 +3,21 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use signpost_remoting::body::heartbeat::SUBSCRIBE_ALL;
-use signpost_remoting::body::{RegisterBody, TopicConfig};
+use serde_json::Value;
+use signpost_remoting::body::{RegisterBody, TopicConfig, json};
 use signpost_remoting::message::StoredMessage;
 use signpost_remoting::namesrv::RegisterBrokerHeader;
-use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
-use signpost_remoting::{Client, ExtFields, RemotingCommand, request, response};
+use signpost_remoting::pull::PullResponse;
+use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request, response};
+use signpost_testkit::requests;
 
 /// How long a stock client waits for a name server.
 const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A client with connections of its own.
+pub(crate) fn client() -> Client {
+    Client::new(ClientOptions::default())
+}
 
 /// Asks, and waits for any answer.
 pub(crate) async fn ask(
@@ -31,6 +37,12 @@ pub(crate) async fn done(
 ) -> Result<RemotingCommand, String> {
     let answer = ask(client, to, asked).await?;
     if answer.code == response::SUCCESS { Ok(answer) } else { Err(refusal(&answer)) }
+}
+
+/// The same for a request without fields whose answer is JSON.
+pub(crate) async fn fetch(client: &Client, to: impl Display, code: i32) -> Result<Value, String> {
+    let answer = done(client, to, RemotingCommand::request(code)).await?;
+    json::parse(&answer.body).map_err(|error| error.to_string())
 }
 
 pub(crate) fn refusal(answer: &RemotingCommand) -> String {
@@ -67,17 +79,7 @@ pub(crate) async fn messages(
 ) -> Result<Vec<StoredMessage>, String> {
     let (mut messages, mut next) = (Vec::new(), 0);
     loop {
-        let header = PullHeader {
-            consumer_group: "TOOLS_CONSUMER".to_owned(),
-            topic: topic.to_owned(),
-            queue_id,
-            queue_offset: next,
-            max_msg_nums: 1000,
-            sys_flag: sys_flag::SUBSCRIPTION,
-            subscription: Some(SUBSCRIBE_ALL.to_owned()),
-            ..PullHeader::default()
-        };
-        let pull = RemotingCommand::request(request::PULL_MESSAGE).with_ext(header.to_ext());
+        let pull = requests::pull("TOOLS_CONSUMER", (topic, queue_id), next, 1000, 0);
         let answer = ask(client, broker, pull).await?;
         let place = PullResponse::from_ext(&answer.ext).map_err(|error| error.to_string());
         match answer.code {

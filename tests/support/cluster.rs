@@ -5,10 +5,10 @@ mod replicas;
 use std::any::Any;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use signpost_client::types::ClusterStatus;
-use signpost_client::{Client, Options, Secret};
+use signpost_client::{Client, Options, ReadMode, Secret};
 use signpost_local::cluster::LocalCluster;
 use signpost_local::log::tail;
 use signpost_local::plan::{CommandOptions, Membership, ReplicaPlan};
@@ -17,12 +17,11 @@ use signpost_local::process::PLANTED;
 use tempfile::TempDir;
 use tokio::sync::RwLock;
 
-use super::http::{self, Answered};
-use super::journal;
-use super::logs;
+use super::http::Answered;
 use super::process::Process;
 use super::program::{Ended, signpost};
 pub(crate) use super::settings::Settings;
+use super::{http, journal, logs};
 
 /// Tests that measure times run alone; all others share the machine.
 static MACHINE: RwLock<()> = RwLock::const_new(());
@@ -44,6 +43,9 @@ const ALLOWED_ALWAYS: &[&str] = &[
     "the network between the replicas is slow",
 ];
 
+/// Names of options or settings, with their values.
+pub(crate) type Pairs<'a> = &'a [(&'a str, &'a str)];
+
 /// A test's lock on the machine, shared or exclusive.
 pub(crate) type MachineGuard = Box<dyn Any + Send>;
 
@@ -58,7 +60,7 @@ pub(crate) async fn share_machine() -> MachineGuard {
 #[derive(Debug)]
 pub(crate) struct Cluster {
     settings: Settings,
-    local: LocalCluster,
+    pub(crate) local: LocalCluster,
     dir: TempDir,
     ports: Ports,
     _machine: MachineGuard,
@@ -93,8 +95,8 @@ impl Cluster {
 
     fn plan(settings: Settings, machine: MachineGuard) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let program = Path::new(env!("CARGO_BIN_EXE_signpost"));
-        let local = LocalCluster::new(program, dir.path(), settings.options()).expect("made");
+        let options = settings.options.clone();
+        let local = LocalCluster::new(&settings.program, dir.path(), options).expect("made");
         let replicas = 1..=settings.replicas;
         let mut cluster = Self { settings, local, dir, ports: Ports::default(), _machine: machine };
         replicas.for_each(|id| cluster.plan_replica(id, Membership::Bootstrapping));
@@ -103,8 +105,8 @@ impl Cluster {
 
     fn plan_replica(&mut self, id: u64, membership: Membership) {
         let plan = ReplicaPlan::on_loopback(&mut self.ports).expect("ports");
-        let journal = self.journal(id).display().to_string();
-        let mut options = CommandOptions::from([("journal".to_owned(), journal)]);
+        let journal = ("journal".to_owned(), self.journal(id).display().to_string());
+        let mut options = CommandOptions::from_iter(self.settings.is_checked.then_some(journal));
         if let Some(certificates) = &self.settings.certificates {
             let dir = certificates.dir(&format!("replica {id}")).display().to_string();
             options.insert("tls-dir".to_owned(), dir);
@@ -137,6 +139,11 @@ impl Cluster {
     /// Where it serves HTTP.
     pub(crate) fn http(&self, id: u64) -> SocketAddr {
         self.replica(id).http
+    }
+
+    /// Where all replicas serve HTTP.
+    pub(crate) fn http_servers(&self) -> Vec<SocketAddr> {
+        self.ids().into_iter().map(|id| self.http(id)).collect()
     }
 
     /// Where it serves its peers.
@@ -259,26 +266,53 @@ impl Cluster {
         signpost_local::http::read_status(&*http::get(self.http(id), "/v1/cluster").await?)
     }
 
+    /// A counter or gauge without labels.
+    pub(crate) async fn metric(&self, id: u64, name: &str) -> Result<u64, String> {
+        let metrics = http::get(self.http(id), "/metrics").await?;
+        metrics.metric(name).ok_or_else(|| format!("no {name} in {}", metrics.text()))
+    }
+
+    /// A value of the KV configuration, by one linearizable read.
+    pub(crate) async fn value(&self, namespace: &str, key: &str) -> Option<String> {
+        let read = self.client().kv(namespace, key, ReadMode::Linearizable).await;
+        read.expect("an answer").value.map(|kv| kv.value)
+    }
+
     /// Starts a broker of the program itself, with its data below its own name, and further options.
-    pub(crate) fn start_broker(
+    pub(crate) fn start_broker(&self, name: &str, at: SocketAddr, more: Pairs) -> Process {
+        self.start_broker_by(&[], name, at, more)
+    }
+
+    /// The same by way of another program.
+    pub(crate) fn start_broker_by(
         &self,
+        launcher: &[String],
         name: &str,
-        address: SocketAddr,
-        more: &[(&str, &str)],
+        at: SocketAddr,
+        more: Pairs,
     ) -> Process {
         let options = [("segment-size", "8MiB")].iter().chain(more);
-        let options = options.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        self.local.start_broker(name, address, options.collect()).expect("it starts");
+        let options = options.map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
+        self.local.start_broker_with_launcher(launcher, name, at, options).expect("it starts");
         self.local.take(name).expect("it was started").into()
     }
 
     /// Starts such a broker at a new port, with its data from before if there is any, and waits until it is
     /// registered there.
     pub(crate) async fn registered_broker(&mut self, name: &str) -> Process {
+        self.broker_with(name, &[]).await.0
+    }
+
+    /// The same with further options. Returns its address too.
+    pub(crate) async fn broker_with(
+        &mut self,
+        name: &str,
+        more: Pairs<'_>,
+    ) -> (Process, SocketAddr) {
         let address = self.port();
-        let process = self.start_broker(name, address, &[]);
+        let process = self.start_broker(name, address, more);
         self.registered_at(name, address).await;
-        process
+        (process, address)
     }
 
     /// What is wrong at the end of a test that has gone well so far.
@@ -302,7 +336,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         let failed = std::thread::panicking();
-        let wrong = if failed { Vec::new() } else { self.verdict() };
+        let wrong = if failed || !self.settings.is_checked { Vec::new() } else { self.verdict() };
         if failed || !wrong.is_empty() {
             for id in self.ids() {
                 eprintln!("---- the end of replica {id}'s log\n{}", tail(&self.local.log_path(id)));

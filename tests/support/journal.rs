@@ -1,8 +1,7 @@
 //! What replicas applied, from the files of their journals.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use signpost_chaos::checks::agreement::union;
 use signpost_raft::store::journal::read_journal;
@@ -19,9 +18,4 @@ pub(crate) fn disagreement(journals: &[PathBuf]) -> Option<String> {
     }
     let wrong = union(&read).err()?;
     Some(format!("{wrong}\n(counted from 1 in {journals:?})"))
-}
-
-/// The indices that a replica has applied by itself; those between came in a snapshot.
-pub(crate) fn indices(journal: &Path) -> io::Result<BTreeSet<u64>> {
-    Ok(read_journal(journal)?.iter().map(|record| record.index).collect())
 }

@@ -37,6 +37,15 @@ impl<T: Send + 'static> Load<T> {
         load
     }
 
+    /// The same for work that gets a clone of `tools` each time.
+    pub(crate) fn with<C: Clone + Send + 'static, F: Future<Output = T> + Send + 'static>(
+        tools: C,
+        tasks: u64,
+        work: impl Fn(C, u64, u64) -> F + Clone + Send + 'static,
+    ) -> Self {
+        Self::start(tasks, move |task, turn| work(tools.clone(), task, turn))
+    }
+
     /// Waits until work was done so many more times.
     pub(crate) async fn until_more(&self, more: u64) {
         let goal = self.done.load(Ordering::Relaxed) + more;

@@ -7,6 +7,8 @@
 //! | [`brokers`] | registrations, made by hand and kept alive |
 //! | [`scripted`] | brokers that speak as stock ones do |
 //! | [`roles`] | random changes of their roles, and what a name server must then list |
+//! | [`group`] | embedded brokers as the members of a group |
+//! | [`patient`] | waiting for steps that take long |
 //! | [`consumers`] | users of `signpost-mq` |
 //! | [`load`] | what is done again and again beside a test |
 //! | [`proxy`] | passes connections on, and can hold them up or close them |
@@ -23,16 +25,18 @@ pub(crate) mod brokers;
 pub(crate) mod calls;
 pub(crate) mod cluster;
 pub(crate) mod consumers;
+pub(crate) mod group;
 pub(crate) mod http;
 pub(crate) mod journal;
 pub(crate) mod load;
 pub(crate) mod logs;
+pub(crate) mod patient;
 pub(crate) mod process;
 pub(crate) mod program;
 pub(crate) mod proxy;
 pub(crate) mod roles;
 pub(crate) mod scripted;
 pub(crate) mod security;
-mod settings;
+pub(crate) mod settings;
 pub(crate) mod stock;
 mod waits;

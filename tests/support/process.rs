@@ -27,12 +27,11 @@ impl Process {
         Self(process::Process::start(name, command, log).unwrap_or_else(|error| panic!("{error}")))
     }
 
-    /// Starts `signpost` with the words of `line`, behind a launcher if there is one.
-    pub(crate) fn signpost(name: &str, launcher: &[&str], line: &str, log: &Path) -> Self {
-        let launcher: Vec<String> = launcher.iter().map(|word| (*word).to_owned()).collect();
+    /// Starts a service of `signpost` with the words of `line`.
+    pub(crate) fn signpost(name: &str, line: &str, log: &Path) -> Self {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         let program = Path::new(env!("CARGO_BIN_EXE_signpost"));
-        Self::start(name, process::signpost(program, &launcher, &words), log)
+        Self::start(name, process::signpost(program, &[], &words), log)
     }
 
     /// Starts a command of `signpost` that is no service, such as `consume --follow`.

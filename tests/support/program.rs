@@ -1,9 +1,10 @@
 //! The `signpost` binary, run to its end.
 
 use std::ffi::OsStr;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::Value;
+use tokio::process::Command;
 
 #[derive(Debug)]
 pub(crate) struct Ended {
@@ -58,12 +59,10 @@ pub(crate) async fn run<W: AsRef<OsStr>>(
 ) -> Ended {
     let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
     command.args(words).env_clear().envs(environment.iter().copied()).stdin(Stdio::null());
-    let line = format!("{:?}", command.get_args());
-    let output = tokio::task::spawn_blocking(move || command.output());
-    let output = output.await.expect("no panic").expect("the binary starts");
+    let output = command.output().await.expect("the binary starts");
     let text = |bytes| String::from_utf8(bytes).expect("text");
     Ended {
-        command: line,
+        command: format!("{:?}", command.as_std().get_args()),
         code: output.status.code().expect("no signal"),
         stdout: text(output.stdout),
         stderr: text(output.stderr),

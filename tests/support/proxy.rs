@@ -8,7 +8,8 @@ use signpost_testkit::lock;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
+use tokio_util::task::AbortOnDropHandle;
 
 /// One address before one program, or several. It ends when it is dropped.
 #[derive(Debug)]
@@ -16,7 +17,7 @@ pub(crate) struct Proxy {
     pub(crate) address: SocketAddr,
     is_cut: watch::Sender<bool>,
     connections: Arc<Mutex<JoinSet<io::Result<()>>>>,
-    accepting: JoinHandle<()>,
+    _accepting: AbortOnDropHandle<()>,
 }
 
 impl Proxy {
@@ -33,7 +34,7 @@ impl Proxy {
                 to.rotate_left(1);
             }
         });
-        Self { address, is_cut, connections, accepting }
+        Self { address, is_cut, connections, _accepting: AbortOnDropHandle::new(accepting) }
     }
 
     /// From now on nothing passes, no end of a connection either, and nobody is told.
@@ -50,12 +51,6 @@ impl Proxy {
     pub(crate) async fn close_all(&self) {
         let mut connections = std::mem::take(&mut *lock(&self.connections));
         connections.shutdown().await;
-    }
-}
-
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        self.accepting.abort();
     }
 }
 

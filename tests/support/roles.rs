@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 
 use signpost_chaos::random::Random;
 use signpost_remoting::body::ClusterInfo;
-use signpost_remoting::{Client, ClientOptions, RemotingCommand, request};
+use signpost_remoting::{Client, RemotingCommand, request};
 use signpost_testkit::random::number_from;
 use signpost_testkit::wait::until;
 
-use super::calls::done;
+use super::calls::{client, done};
 use super::cluster::Cluster;
 use super::scripted::ScriptedBroker;
 
@@ -19,25 +19,6 @@ const SEED: &str = "ROLES_SEED";
 const GROUPS: usize = 24;
 const ROUNDS: usize = 12;
 const MEMBERS: u64 = 3;
-
-/// What a stock name server knows of a group.
-#[derive(Debug, Default)]
-struct Model {
-    addresses: BTreeMap<u64, String>,
-}
-
-impl Model {
-    /// An address has one id, and an id one address: the latest registration's.
-    fn register(&mut self, id: u64, address: &str) {
-        self.addresses.retain(|other, of| of != address || *other == id);
-        self.addresses.insert(id, address.to_owned());
-    }
-
-    /// A process that has ended or unregistered takes what it still holds.
-    fn leave(&mut self, address: &str) {
-        self.addresses.retain(|_, of| of != address);
-    }
-}
 
 /// One place in a group: a process, or none.
 struct Place {
@@ -50,7 +31,8 @@ struct Place {
 struct Group {
     name: String,
     members: Vec<Place>,
-    model: Model,
+    /// What a stock name server knows of it.
+    addresses: BTreeMap<u64, String>,
     history: Vec<String>,
 }
 
@@ -65,39 +47,32 @@ impl Group {
         };
         let step = *random.pick(steps);
         self.history.push(format!("{step} {own_id}"));
-        if process.is_none() {
-            let started = match at {
+        let (running, id) = match process.take() {
+            Some(process) => process,
+            None => {
+                let host =
+                    at.map_or("127.0.0.1".to_owned(), |_| format!("{}-{own_id}.test", self.name));
                 // Not port 0, which may be the port of a process that has just crashed.
-                None => {
-                    ScriptedBroker::start_at(&self.name, cluster.port(), "127.0.0.1", servers).await
-                }
-                Some(at) => {
-                    let host = format!("{}-{own_id}.test", self.name);
-                    ScriptedBroker::start_at(&self.name, *at, &host, servers).await
-                }
-            };
-            *process = Some((started, own_id));
-        }
-        let (running, id) = process.as_mut().expect("it runs");
-        match step {
-            "master" => *id = 0,
-            "slave" => *id = own_id,
-            _ => {}
-        }
-        match step {
-            "crash" | "leave" => {
-                let (running, id) = process.take().expect("it runs");
-                self.model.leave(&running.address);
-                if step == "leave" {
-                    running.unregister(id).await;
-                }
-                running.kill();
+                let at = at.unwrap_or_else(|| cluster.port());
+                (ScriptedBroker::start_at(&self.name, at, &host, servers).await, own_id)
             }
-            _ => {
-                self.model.register(*id, &running.address);
-                running.register(*id).await;
+        };
+        // An address has one id, and an id one address: the latest registration's. A process that has ended or
+        // unregistered takes what it still holds.
+        self.addresses.retain(|_, address| *address != running.address);
+        let id = match step {
+            "master" => 0,
+            "slave" => own_id,
+            "again" => id,
+            "leave" => {
+                running.unregister(id).await;
+                return running.kill();
             }
-        }
+            _ => return running.kill(),
+        };
+        self.addresses.insert(id, running.address.clone());
+        running.register(id).await;
+        *process = Some((running, id));
     }
 }
 
@@ -107,15 +82,12 @@ pub(crate) async fn change_at_random(cluster: &mut Cluster, servers: &[SocketAdd
     let seed = number_from(SEED).unwrap_or(1);
     eprintln!("{SEED}={seed}");
     let mut random = Random::fork(seed, 0);
-    let client = Client::new(ClientOptions::default());
-    let mut member = |has_name: bool| {
-        let at = has_name.then(|| cluster.port());
-        Place { at, process: None }
-    };
+    let client = client();
+    let mut member = |has_name: bool| Place { at: has_name.then(|| cluster.port()), process: None };
     let group = |number| Group {
         name: format!("g{number:02}"),
         members: (0..MEMBERS).map(|_| member(number % 2 == 1)).collect(),
-        model: Model::default(),
+        addresses: BTreeMap::new(),
         history: Vec::new(),
     };
     let mut groups: Vec<Group> = (0..GROUPS).map(group).collect();
@@ -127,14 +99,14 @@ pub(crate) async fn change_at_random(cluster: &mut Cluster, servers: &[SocketAdd
             until("each group has the addresses of a stock name server's", || async {
                 let listed = listed(&client, *server).await?;
                 let differs = |group: &&Group| {
-                    listed.get(&group.name).unwrap_or(&BTreeMap::new()) != &group.model.addresses
+                    listed.get(&group.name).unwrap_or(&BTreeMap::new()) != &group.addresses
                 };
                 match groups.iter().find(differs) {
                     None => Ok(()),
                     Some(group) => Err(format!(
                         "{SEED}={seed}, at {server}: {:?}, but {:?} after {}",
                         listed.get(&group.name),
-                        group.model.addresses,
+                        group.addresses,
                         group.history.join(", ")
                     )),
                 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use signpost_remoting::client::{Cause, InvokeError};
 use signpost_remoting::namesrv::{BrokerIdentityHeader, RegisterBrokerHeader};
-use signpost_remoting::{Client, ClientOptions, RemotingCommand, request, response};
+use signpost_remoting::{Client, RemotingCommand, request, response};
 use signpost_testkit::wait::{PATIENCE, until};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
 use super::brokers::CLUSTER;
-use super::calls::register_broker;
+use super::calls::{client, register_broker};
 use super::cluster::Cluster;
 
 /// From the end of a process to its absence from every replica that is up. The goal is 1.5 s; this is a
@@ -35,9 +35,7 @@ pub(crate) struct ScriptedBroker {
 impl ScriptedBroker {
     /// One that listens on a port of this machine, and has not registered yet.
     pub(crate) async fn start(name: &str, name_servers: &[SocketAddr]) -> Self {
-        let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = port.local_addr().expect("it is bound").to_string();
-        Self::new(name, address, name_servers, Some(port))
+        Self::start_at(name, ([127, 0, 0, 1], 0).into(), "127.0.0.1", name_servers).await
     }
 
     /// One that has registered as a master, and that all replicas which are up route.
@@ -48,7 +46,7 @@ impl ScriptedBroker {
         broker
     }
 
-    /// One that listens here, and registers this port under a name that no replica resolves.
+    /// One that listens here, and registers this port with that host, which may be a name that no replica resolves.
     pub(crate) async fn start_at(
         name: &str,
         at: SocketAddr,
@@ -56,23 +54,18 @@ impl ScriptedBroker {
         name_servers: &[SocketAddr],
     ) -> Self {
         let port = TcpListener::bind(at).await.expect("its port is free");
-        Self::new(name, format!("{host}:{}", at.port()), name_servers, Some(port))
+        let address = format!("{host}:{}", port.local_addr().expect("it is bound").port());
+        Self { port: Some(port), ..Self::new(name, address, name_servers) }
     }
 
-    fn new(
-        name: &str,
-        address: String,
-        name_servers: &[SocketAddr],
-        port: Option<TcpListener>,
-    ) -> Self {
-        let client = Client::new(ClientOptions::default());
+    fn new(name: &str, address: String, name_servers: &[SocketAddr]) -> Self {
         let (name, name_servers) = (name.to_owned(), name_servers.to_vec());
-        Self { name, address, name_servers, lease: None, port, client }
+        Self { name, address, name_servers, lease: None, port: None, client: client() }
     }
 
     /// A further connection of the same process, which can be closed by itself.
     pub(crate) fn connection_to(&self, name_server: SocketAddr) -> Self {
-        Self::new(&self.name, self.address.clone(), &[name_server], None)
+        Self::new(&self.name, self.address.clone(), &[name_server])
     }
 
     /// The same, and it lives for so long after it was heard last.

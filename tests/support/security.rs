@@ -7,6 +7,8 @@ use std::sync::Arc;
 use signpost_client::types::SigningKey;
 use signpost_client::{Client, Options, TlsDialer};
 use signpost_remoting::{Client as RemotingClient, ClientOptions, DialTls};
+use signpost_testkit::credentials;
+use signpost_testkit::wait::until;
 use signpost_tls::{ServerCheck, TlsClient, TlsFiles, TlsKeys};
 use tempfile::TempDir;
 
@@ -34,9 +36,10 @@ impl Certificates {
         self.0.path()
     }
 
-    /// Issues a certificate to `replica ID`, `broker NAME` or `client NAME`. Returns what the command says.
-    pub(crate) async fn issue(&self, owner: &str) -> String {
-        self.issue_to(owner, &self.dir(owner)).await
+    /// Issues a certificate to `replica ID`, `broker NAME` or `client NAME`. Returns its directory.
+    pub(crate) async fn issue(&self, owner: &str) -> PathBuf {
+        self.issue_to(owner, &self.dir(owner)).await;
+        self.dir(owner)
     }
 
     /// The directory with the certificate that was issued to this owner.
@@ -68,7 +71,8 @@ impl Certificates {
         RemotingClient::new(options).signing_with(Some(Arc::new(key)))
     }
 
-    async fn issue_to(&self, owner: &str, dir: &Path) -> String {
+    /// Issues a certificate into this directory. Returns what the command says.
+    pub(crate) async fn issue_to(&self, owner: &str, dir: &Path) -> String {
         // Nobody connects to a client.
         let host = if owner.starts_with("client ") { "" } else { "--host 127.0.0.1" };
         let (authority, out) = (self.authority().display(), dir.display());
@@ -94,6 +98,19 @@ impl Cluster {
         let keys = TlsKeys::load(TlsFiles::in_dir(dir)).expect("what `signpost certs` has made");
         let dialer = TlsDialer::new(TlsClient::new(keys, ServerCheck::Host));
         Client::with_dialer(replicas, options, Arc::new(dialer)).expect("addresses")
+    }
+
+    /// Enforces access control on all replicas, with the credentials of benchmarks. The upgrade must be finished.
+    pub(crate) async fn enforce_for_benchmarks(&self) {
+        let admin = self.admin(1);
+        until("access control is enforced", || credentials::enforce(&admin)).await;
+        self.converged().await;
+    }
+
+    /// `signpost access …` that writes a token or a key. Returns its file, which has this name.
+    pub(crate) async fn mint(&self, name: &str, words: &str) -> PathBuf {
+        self.access(&format!("{words} --out {}", self.path(name).display())).await.ok();
+        self.path(name)
     }
 
     /// `signpost access …` by whoever can read the admin token of a replica that is up.

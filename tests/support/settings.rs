@@ -1,20 +1,25 @@
 //! How the replicas of a test are set up.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use signpost_local::plan::CommandOptions;
+use signpost_local::plan::{CommandOptions, options};
 
 use super::security::Certificates;
+
+/// Options with which a leader stays on a busy machine, for tests that are not about elections.
+pub(crate) const CALM: [(&str, &str); 2] =
+    [("election-timeout", "1s..2s"), ("heartbeat-interval", "200ms")];
 
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) replicas: u64,
-    /// How long a broker lives without a heartbeat, unless it asks for another time.
-    pub(crate) lease_ttl: Duration,
-    /// Between two looks for silent brokers.
-    pub(crate) scan_interval: Duration,
-    /// Further options, for all replicas alike.
+    /// The program that replicas and brokers run.
+    pub(crate) program: PathBuf,
+    /// Whether the replicas write journals, and those and their logs are checked in the end.
+    pub(crate) is_checked: bool,
+    /// The options of all replicas.
     pub(crate) options: CommandOptions,
     /// Environment variables of all replicas.
     pub(crate) environment: BTreeMap<String, String>,
@@ -28,16 +33,17 @@ pub(crate) struct Settings {
 
 impl Default for Settings {
     fn default() -> Self {
-        Self {
+        let settings = Self {
             replicas: 3,
-            lease_ttl: Duration::from_secs(60),
-            scan_interval: Duration::from_millis(100),
-            options: CommandOptions::new(),
+            program: env!("CARGO_BIN_EXE_signpost").into(),
+            is_checked: true,
+            options: options([("cluster-id", "test"), ("lease-ttl", "60s")]),
             environment: BTreeMap::new(),
             certificates: None,
             planted: BTreeMap::new(),
             allowed: Vec::new(),
-        }
+        };
+        settings.scan_every(Duration::from_millis(100))
     }
 }
 
@@ -49,7 +55,27 @@ impl Settings {
 
     /// Leases this short, scanned for ten times in each.
     pub(crate) fn ttl(lease_ttl: Duration) -> Self {
-        Self { lease_ttl, scan_interval: lease_ttl / 10, ..Self::default() }
+        let millis = format!("{}ms", lease_ttl.as_millis());
+        Self::default().option("lease-ttl", millis).scan_every(lease_ttl / 10)
+    }
+
+    /// Replicas with the options [`CALM`]. Other tests judge what they warn of on a busy machine.
+    pub(crate) fn calm() -> Self {
+        let settings = Self::default().allow(" WARN ");
+        CALM.into_iter().fold(settings, |settings, (name, value)| settings.option(name, value))
+    }
+
+    /// For benchmarks: the program's own defaults, and no journals. `SIGNPOST_PROGRAM` may name another build.
+    pub(crate) fn measured() -> Self {
+        let (usual, options) = (Self::default(), options([("cluster-id", "bench")]));
+        let program = std::env::var_os("SIGNPOST_PROGRAM").map_or(usual.program, PathBuf::from);
+        Self { program, is_checked: false, options, ..usual }
+    }
+
+    /// With this time between two looks for silent brokers.
+    pub(crate) fn scan_every(self, interval: Duration) -> Self {
+        let millis = format!("{}ms", interval.as_millis());
+        self.option("scan-interval", &millis).option("first-scan", millis)
     }
 
     pub(crate) fn option(mut self, name: &str, value: impl ToString) -> Self {
@@ -81,18 +107,5 @@ impl Settings {
     /// With the warnings that belong to the removal of a replica.
     pub(crate) fn allow_removals(self) -> Self {
         self.allow("this replica was removed from the cluster").allow_refusals()
-    }
-
-    /// All options that each replica is given.
-    pub(super) fn options(&self) -> CommandOptions {
-        let millis = |duration: Duration| format!("{}ms", duration.as_millis());
-        let own = [
-            ("cluster-id", "test".to_owned()),
-            ("lease-ttl", millis(self.lease_ttl)),
-            ("scan-interval", millis(self.scan_interval)),
-            ("first-scan", millis(self.scan_interval)),
-        ];
-        let own = own.map(|(name, value)| (name.to_owned(), value));
-        own.into_iter().chain(self.options.clone()).collect()
     }
 }

@@ -3,13 +3,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use signpost_client::ReadMode;
-use signpost_client::types::GroupEntry;
-use signpost_testkit::wait::{throughout, until, until_true, until_within};
+use signpost_client::types::{ClusterStatus, GroupEntry};
+use signpost_testkit::wait::{throughout, until, until_seen, until_true, until_within};
 use tokio::time::Instant;
 
 use super::cluster::Cluster;
-use super::http::{self, Answered};
+use super::http::Answered;
+use super::{http, patient};
 
 impl Cluster {
     pub(crate) async fn ready(&self, id: u64) {
@@ -18,11 +20,8 @@ impl Cluster {
 
     /// Waits until this replica answers `path` with this status.
     pub(crate) async fn answers(&self, id: u64, path: &str, status: u16) -> Answered {
-        until(&format!("replica {id} answers {path} with {status}"), || async {
-            let answered = http::get(self.http(id), path).await?;
-            if answered.status == status { Ok(answered) } else { Err(answered.text()) }
-        })
-        .await
+        let what = format!("replica {id} answers {path} with {status}");
+        until_seen(&what, || http::get(self.http(id), path), |seen| seen.status == status).await
     }
 
     /// The first answer to a `GET` that is not 503. A linearizable read gets 503 whenever the machine stalls for longer
@@ -44,11 +43,8 @@ impl Cluster {
     /// Waits until all replicas that are up have applied the log up to this index.
     pub(crate) async fn until_applied(&self, index: u64) {
         for id in self.up() {
-            until(&format!("replica {id} applies entry {index}"), || async {
-                let applied = self.status(id).await?.applied;
-                if applied >= index { Ok(()) } else { Err(format!("{applied}")) }
-            })
-            .await;
+            let what = format!("replica {id} applies entry {index}");
+            until_seen(&what, || self.status(id), |status| status.applied >= index).await;
         }
     }
 
@@ -97,23 +93,30 @@ impl Cluster {
     /// Waits until one of those that are up leads and the others that are up follow it. Answers its
     /// number and term.
     pub(crate) async fn leader(&self) -> (u64, u64) {
-        until("one replica leads all that are up", || async {
-            let mut seen = Vec::new();
-            for id in self.up() {
-                let status = self.status(id).await?;
-                seen.push((id, status.role, status.term, status.leader));
-            }
-            let leads = seen.iter().find(|(_, role, _, _)| role == "leader").cloned();
-            match leads {
-                Some((id, _, term, _))
-                    if seen.iter().all(|(_, _, t, leader)| *t == term && *leader == Some(id)) =>
-                {
-                    Ok((id, term))
-                }
-                _ => Err(format!("{seen:?}")),
-            }
-        })
-        .await
+        let is_led = |all: &Vec<ClusterStatus>| {
+            let leader = all.iter().find(|one| one.role == "leader");
+            let led = leader.map(|leader| (Some(leader.node_id), leader.term));
+            all.iter().all(|one| Some((one.leader, one.term)) == led)
+        };
+        let all = until_seen("one replica leads all that are up", || self.statuses(), is_led).await;
+        (all[0].leader.expect("it has one"), all[0].term)
+    }
+
+    async fn statuses(&self) -> Result<Vec<ClusterStatus>, String> {
+        try_join_all(self.up().into_iter().map(|id| self.status(id))).await
+    }
+
+    /// Waits for a leader of three, and returns it and its followers.
+    pub(crate) async fn roles(&self) -> (u64, [u64; 2]) {
+        let (leader, _) = self.leader().await;
+        (leader, self.others(leader).try_into().expect("two followers"))
+    }
+
+    /// Writes a value in the namespace `test`, which may take several attempts while leaders change. Returns an index
+    /// that has it.
+    pub(crate) async fn put(&self, key: &str, value: &str) -> u64 {
+        let client = self.client();
+        until("a write", || client.put_kv("test", key, value, None)).await.value.index
     }
 
     /// Waits for a leader, and returns the first of the others.
@@ -123,7 +126,8 @@ impl Cluster {
 
     /// Finishes the upgrade, which broker groups, drains and credentials need.
     pub(crate) async fn finish_upgrade(&self) {
-        until("the upgrade is finished", || self.command(1, "finish-upgrade")).await;
+        patient::until("the upgrade is finished", || self.command(1, "finish-upgrade")).await;
+        self.converged().await;
     }
 
     /// Waits until the first broker group is as wished.
@@ -144,20 +148,11 @@ impl Cluster {
     /// Waits until all that are up have applied the same log and hold the same tables; answers that
     /// index.
     pub(crate) async fn converged(&self) -> u64 {
-        until("equal tables at an equal index on all that are up", || async {
-            let mut seen = Vec::new();
-            for id in self.up() {
-                let status = self.status(id).await?;
-                seen.push((status.applied, status.digest));
-            }
-            let first = seen.first().cloned().expect("one is up");
-            if seen.iter().all(|each| *each == first) {
-                Ok(first.0)
-            } else {
-                Err(format!("{seen:?}"))
-            }
-        })
-        .await
+        let are_equal = |all: &Vec<ClusterStatus>| {
+            all.iter().all(|one| one.applied == all[0].applied && one.digest == all[0].digest)
+        };
+        let what = "equal tables at an equal index on all that are up";
+        until_seen(what, || self.statuses(), are_equal).await[0].applied
     }
 
     /// Sees to it that every replica would know after kill -9 and by itself that what has been
@@ -167,10 +162,7 @@ impl Cluster {
         self.converged().await;
         let client = self.client();
         for id in self.up() {
-            let syncs = async || {
-                let metrics = self.get(id, "/metrics").await;
-                metrics.metric::<u64>("signpost_log_syncs_total").expect("a counter")
-            };
+            let syncs = async || self.metric(id, "signpost_log_syncs_total").await.unwrap();
             // A replica can apply entries while its own sync stalls. Syncs are counted when they begin, so the second
             // one shows that the first has ended.
             let wanted = syncs().await + 2;
@@ -191,18 +183,10 @@ impl Cluster {
         path: &str,
         accept: impl Fn(&Answered) -> bool,
     ) -> Answered {
-        until(&format!("the same answer to {path} everywhere"), || async {
-            let mut seen = Vec::new();
-            for id in self.up() {
-                seen.push(http::get(self.http(id), path).await?);
-            }
-            let first = seen.first().cloned().expect("one is up");
-            if accept(&first) && seen.iter().all(|each| each.content() == first.content()) {
-                Ok(first)
-            } else {
-                Err(format!("{:?}", seen.iter().map(Answered::content).collect::<Vec<_>>()))
-            }
-        })
-        .await
+        let ask = || try_join_all(self.up().into_iter().map(|id| http::get(self.http(id), path)));
+        let are_same = |all: &Vec<Answered>| {
+            accept(&all[0]) && all.iter().all(|one| one.content() == all[0].content())
+        };
+        until_seen(&format!("the same answer to {path} everywhere"), ask, are_same).await.remove(0)
     }
 }

@@ -22,8 +22,9 @@ use crate::lock;
 use crate::random::Random;
 
 /// What a replica does to whoever comes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Mode {
+    #[default]
     Up,
     /// Refuses connections, and has closed those it had.
     Dead,
@@ -73,6 +74,7 @@ pub struct SeenRequest {
     pub token: Option<String>,
 }
 
+#[derive(Clone, Default)]
 pub struct Replica {
     pub mode: Mode,
     /// It has applied no more than this index.
@@ -81,6 +83,7 @@ pub struct Replica {
     pub script: VecDeque<Scripted>,
 }
 
+#[derive(Default)]
 pub struct State {
     pub cluster: String,
     pub tables: Tables,
@@ -99,19 +102,8 @@ pub struct FakeCluster {
 
 impl FakeCluster {
     pub fn new(replicas: usize) -> Self {
-        let replica = || Replica {
-            mode: Mode::Up,
-            frozen_at: None,
-            quorum_age_ms: 0,
-            script: VecDeque::new(),
-        };
-        let state = State {
-            cluster: "first".into(),
-            tables: Tables::default(),
-            replicas: (0..replicas).map(|_| replica()).collect(),
-            members: None,
-            log: Vec::new(),
-        };
+        let replicas = vec![Replica::default(); replicas];
+        let state = State { cluster: "first".into(), replicas, ..State::default() };
         Self { state: Arc::new(Mutex::new(state)), changed: watch::Sender::new(0) }
     }
 

@@ -1,6 +1,5 @@
 //! How the replicas answer: by the contract of docs/HTTP.md, unless a test has said otherwise.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -21,11 +20,7 @@ impl FakeCluster {
     /// Serves one connection to a replica.
     pub async fn serve(self, replica: usize, stream: BoxedStream) {
         let mut changed = self.changed.subscribe();
-        let fake = self.clone();
-        let service = service_fn(move |request| {
-            let fake = fake.clone();
-            async move { fake.answer(replica, request).await }
-        });
+        let service = service_fn(|request| self.clone().answer(replica, request));
         let connection = hyper::server::conn::http1::Builder::new()
             .serve_connection(TokioIo::new(stream), service);
         tokio::select! {
@@ -93,10 +88,9 @@ impl FakeCluster {
             let problem = r#"{"status":409,"reason":"other-history"}"#;
             return self.respond(seen, 409, None, problem.to_owned());
         }
-        let query = Query::parse(&seen.query);
         match (&seen.method, seen.path.as_str()) {
             (&Method::GET, path) if path.starts_with("/v1/routes") => {
-                let (status, modified, body) = self.read_routes(seen, path, &query).await;
+                let (status, modified, body) = self.read_routes(seen, path).await;
                 self.respond(seen, status, modified, body)
             }
             (&Method::GET, "/v1/cluster") => {
@@ -108,26 +102,23 @@ impl FakeCluster {
             }
             (&Method::GET, _) => self.respond(seen, 200, None, r#"{"ok":true}"#.to_owned()),
             _ => {
-                let (status, body) = self.change(|state| write(&mut state.tables, seen, &query));
+                let (status, body) = self.change(|state| write(&mut state.tables, seen));
                 self.respond(seen, status, None, body)
             }
         }
     }
 
     /// Status, index of the last change, and body.
-    async fn read_routes(
-        &self,
-        seen: &SeenRequest,
-        path: &str,
-        query: &Query,
-    ) -> (u16, Option<u64>, String) {
+    async fn read_routes(&self, seen: &SeenRequest, path: &str) -> (u16, Option<u64>, String) {
         let one = path.strip_prefix("/v1/routes/").map(str::to_owned);
         let topics: Vec<String> = match &one {
             Some(topic) => vec![topic.clone()],
-            None => query.text("topics").unwrap_or_default().split(',').map(Into::into).collect(),
+            None => {
+                seen.parameter("topics").unwrap_or_default().split(',').map(Into::into).collect()
+            }
         };
-        let index = query.number("index");
-        let floor = query.number("min_index").max(index);
+        let index = seen.number("index");
+        let floor = seen.number("min_index").max(index);
         let deadline = Duration::from_millis(seen.deadline_ms.unwrap_or(3000));
         let mut changed = self.changed.subscribe();
         if let Some(floor) = floor {
@@ -137,20 +128,20 @@ impl FakeCluster {
                 return (503, None, problem.to_owned());
             }
         }
-        let wait = query.text("wait").and_then(|text| text.strip_suffix("ms")?.parse().ok());
+        let wait = seen.parameter("wait").and_then(|text| text.strip_suffix("ms")?.parse().ok());
         if let (Some(index), Some(wait)) = (index, wait) {
             let news = changed.wait_for(|_| self.modified(seen.replica, &topics) > index);
             let _ = timeout(Duration::from_millis(wait), news).await;
         }
         let modified = Some(self.modified(seen.replica, &topics));
         let state = self.state();
-        let routes = state.tables.routes_at(state.applied(seen.replica));
+        let route = |topic| state.tables.route_at(state.applied(seen.replica), topic);
         if one.is_none() {
-            let routes = topics.iter().map(|topic| (topic.clone(), routes.get(topic).cloned()));
+            let routes = topics.iter().map(|topic| (topic.clone(), route(topic).cloned()));
             let body = Routes { routes: routes.collect() };
             return (200, modified, serde_json::to_string(&body).unwrap());
         }
-        match routes.get(&topics[0]) {
+        match route(&topics[0]) {
             Some(route) => (200, modified, serde_json::to_string(route).unwrap()),
             None => (404, modified, r#"{"status":404,"code":17}"#.to_owned()),
         }
@@ -190,16 +181,16 @@ impl FakeCluster {
     }
 }
 
-fn write(tables: &mut Tables, seen: &SeenRequest, query: &Query) -> (u16, String) {
+fn write(tables: &mut Tables, seen: &SeenRequest) -> (u16, String) {
     let is_broker = seen.path.starts_with("/v1/brokers");
     match seen.method {
         Method::POST if seen.path.ends_with("/heartbeat") => tables.heartbeat(seen.json()),
         Method::PATCH => tables.patch(&seen.json()),
         Method::PUT if is_broker => {
-            tables.register(seen.json(), query.text("takeover") == Some("true"))
+            tables.register(seen.json(), seen.parameter("takeover") == Some("true"))
         }
         Method::DELETE if is_broker => {
-            let number = |name| query.number(name);
+            let number = |name| seen.number(name);
             tables.unregister(number("incarnation"), number("seq"), number("epoch"))
         }
         _ => {
@@ -210,27 +201,15 @@ fn write(tables: &mut Tables, seen: &SeenRequest, query: &Query) -> (u16, String
 }
 
 impl SeenRequest {
-    fn json<T: DeserializeOwned>(&self) -> T {
-        serde_json::from_str(&self.body).expect("the body that this call has")
-    }
-}
-
-struct Query(BTreeMap<String, String>);
-
-impl Query {
-    fn parse(text: &str) -> Self {
-        let pair = |pair: &str| {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (name.to_owned(), value.to_owned())
-        };
-        Self(text.split('&').filter(|text| !text.is_empty()).map(pair).collect())
-    }
-
-    fn text(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
+    fn parameter(&self, name: &str) -> Option<&str> {
+        self.query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
     }
 
     fn number(&self, name: &str) -> Option<u64> {
-        self.text(name).and_then(|text| text.parse().ok())
+        self.parameter(name)?.parse().ok()
+    }
+
+    fn json<T: DeserializeOwned>(&self) -> T {
+        serde_json::from_str(&self.body).expect("the body that this call has")
     }
 }

@@ -25,23 +25,15 @@ impl Tables {
         self.index
     }
 
-    pub fn routes_at(&self, index: u64) -> BTreeMap<String, Route> {
-        let mut routes = BTreeMap::new();
-        for (at, topic, route) in &self.changes {
-            if *at <= index {
-                match route {
-                    Some(route) => routes.insert(topic.clone(), route.clone()),
-                    None => routes.remove(topic),
-                };
-            }
-        }
-        routes
+    pub(super) fn route_at(&self, index: u64, topic: &String) -> Option<&Route> {
+        let (.., route) = self.changes.iter().rfind(|(at, of, _)| *at <= index && of == topic)?;
+        route.as_ref()
     }
 
     /// Index of the last change of any of `topics`, as known at `index`.
     pub fn modified(&self, index: u64, topics: &[String]) -> u64 {
         let last =
-            self.changes.iter().rev().find(|(at, topic, _)| *at <= index && topics.contains(topic));
+            self.changes.iter().rfind(|(at, topic, _)| *at <= index && topics.contains(topic));
         last.map_or(0, |(at, _, _)| *at)
     }
 

@@ -171,15 +171,9 @@ impl Replay {
     /// return while it runs count as not covered: whether they are is luck.
     fn synced(&mut self, file: i64, called_at: usize) {
         if let Some(inode) = self.inode_of(file) {
-            let mut rest = Vec::new();
-            for (at, complete, change) in std::mem::take(&mut inode.pending) {
-                if complete && at < called_at {
-                    apply(&mut inode.durable, &change);
-                } else {
-                    rest.push((at, complete, change));
-                }
-            }
-            inode.pending = rest;
+            let covered =
+                inode.pending.extract_if(.., |(at, complete, _)| *complete && *at < called_at);
+            covered.for_each(|(.., change)| apply(&mut inode.durable, &change));
         } else if let Some(directory) = self.open.get(&file).map(|open| open.path.clone()) {
             let within = |path: &Path| path.parent() == Some(&directory);
             self.durable_names.retain(|path, _| !within(path));

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signpost_client::types::AccessMode;
-use signpost_client::{Client, Options, ReadMode};
+use signpost_client::{CallError, Client, Options, ReadMode};
 use signpost_local::ports::Ports;
-use signpost_testkit::wait::until;
+use signpost_local::usage::resident_memory;
+use signpost_testkit::wait::{until, until_seen};
 use signpost_tls::TlsClient;
 use signpost_tls::issue::Authority;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
@@ -36,12 +37,12 @@ async fn a_thousand_unfinished_handshakes_cost_little_memory_and_no_honest_clien
     raise_limit_on_open_files();
     let certificates = Certificates::create().await;
     let cluster = Cluster::start_alone(Settings::default().certified(&certificates)).await;
-    certificates.issue("client honest").await;
-    let honest = certificates.dir("client honest");
+    let honest = certificates.issue("client honest").await;
     let honest = cluster.encrypted_client(&honest, Options::default());
     register(&honest, "broker", &["topic"], (1, 1)).await.expect("a write");
     let (leader, _) = cluster.leader().await;
-    let before = cluster.resident_memory(leader);
+    let memory = || resident_memory(cluster.pid(leader)).expect("it runs").0;
+    let before = memory();
 
     let hello = client_hello(&certificates.anonymous()).await;
     let ports = [cluster.remoting(leader), cluster.http(leader)];
@@ -57,7 +58,7 @@ async fn a_thousand_unfinished_handshakes_cost_little_memory_and_no_honest_clien
     register(&honest, "broker", &["topic"], (1, 2)).await.expect("a write beside them");
     cluster.converged().await;
     let (mut p50, mut p99) = honest_reads(&honest).await;
-    let more = cluster.resident_memory(leader).saturating_sub(before);
+    let more = memory().saturating_sub(before);
     if p99 > P99_MAX {
         // The machine may have stalled. The handshakes would delay the next calls as well.
         (p50, p99) = honest_reads(&honest).await;
@@ -119,35 +120,25 @@ async fn a_certificate_that_has_ended_proves_nothing_and_is_named() {
     register(&ops, "broker", &[], (1, 1)).await.expect("an administrator may");
 
     end(&certificates, OPS, "ops.client.signpost");
-    until("it proves nothing any more", || async {
+    let refusal = async || {
         // Each client reads the files anew.
         let late = cluster.encrypted_client(&certificates.dir(OPS), Options::default());
-        match register(&late, "broker", &[], (1, 2)).await {
-            Err(refused)
-                if refused.status() == Some(401) && refused.to_string().contains("has expired") =>
-            {
-                Ok(())
-            }
-            other => Err(other),
-        }
-    })
-    .await;
+        register(&late, "broker", &[], (1, 2)).await.err().ok_or("it is accepted")
+    };
+    let is_named =
+        |why: &CallError| why.status() == Some(401) && why.to_string().contains("has expired");
+    until_seen("it proves nothing any more", refusal, is_named).await;
 
-    certificates.issue("client reader").await;
     cluster.kill(1);
     end(&certificates, "replica 1", "1.replica.signpost");
     cluster.start_replica(1).await;
-    let reader = certificates.dir("client reader");
+    let reader = certificates.issue("client reader").await;
     let replica = cluster.http(1);
     let line =
         format!("brokers --timeout 1s --namesrv https://{replica} --tls-dir {}", reader.display());
     // It ends with the second in which it was issued.
-    let refused = until("the replica's certificate is refused", || async {
-        let listed = signpost(&line, &[]).await;
-        if listed.code == 0 { Err(listed) } else { Ok(listed) }
-    })
-    .await;
-    refused.says(&["expired"]);
+    let refusal = async || signpost(&line, &[]).await.result().err().ok_or("it is accepted");
+    until("the replica's certificate is refused", refusal).await.says(&["expired"]);
     let told = || async {
         let alarms = cluster.signpost("cluster alarms").await.stdout;
         let log = cluster.log(1);

@@ -8,14 +8,14 @@ use hyper::Method;
 use serde_json::{Value, json};
 use signpost_client::types::{AccessMode, Refusals, Secret};
 use signpost_client::{Client, Options, ReadMode};
-use signpost_local::http::{self, Request};
-use signpost_remoting::{Client as RemotingClient, RemotingCommand, response};
-use signpost_testkit::wait::{PATIENCE, until};
+use signpost_local::http;
+use signpost_local::http::Request;
+use signpost_testkit::wait::{PATIENCE, until_seen};
 use tokio::time::sleep;
 
 use super::{administered, set_mode};
 use crate::support::brokers::{CLUSTER, register};
-use crate::support::calls::{ask, refusal};
+use crate::support::calls::done;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::load::Load;
 use crate::support::scripted::ScriptedBroker;
@@ -31,8 +31,7 @@ type Outcome = (&'static str, &'static str, bool);
 async fn what_is_listed_while_observing_is_refused_when_enforced_and_nothing_else() {
     let (_certificates, cluster, ops) = administered(Settings::default()).await;
     for (name, more) in [("reader", ""), ("broker", "--brokers C/own"), ("admin", "")] {
-        let token = cluster.path(name).display().to_string();
-        cluster.access(&format!("add {name} --role {name} {more} --out {token}")).await.ok();
+        cluster.mint(name, &format!("add {name} --role {name} {more}")).await;
     }
 
     set_mode(&ops, AccessMode::Observe, false).await.expect("nothing speaks against it");
@@ -107,26 +106,17 @@ async fn digest(cluster: &Cluster) -> String {
 #[tokio::test]
 async fn a_revoked_proof_proves_nothing_from_its_index_on() {
     let (certificates, cluster, ops) = administered(Settings::default()).await;
-    let token = cluster.path("token");
-    cluster.access(&format!("add writer --role admin --out {}", token.display())).await.ok();
-    let [old, new] = ["old", "new"].map(|name| cluster.path(name));
-    for (words, key) in [
-        (format!("add signer --role broker --brokers {CLUSTER}/*"), &old),
-        ("rotate signer".to_owned(), &new),
-    ] {
-        let words = format!("{words} --mint signing-key --out {}", key.display());
-        cluster.access(&words).await.ok();
-    }
+    let token = cluster.mint("token", "add writer --role admin").await;
+    let add = format!("add signer --role broker --brokers {CLUSTER}/* --mint signing-key");
+    let old = cluster.mint("old", &add).await;
+    let new = cluster.mint("new", "rotate signer --mint signing-key").await;
     set_mode(&ops, AccessMode::Enforced, false).await.expect("nothing speaks against it");
 
     let writes = writing(&cluster, &token);
     writes.until_more(30).await;
     for replica in ["0", "1", "2"] {
-        until("each replica has taken a write", || async {
-            let written = ops.kv("writer", replica, ReadMode::Linearizable).await;
-            written.ok().and_then(|answer| answer.value).ok_or("not yet")
-        })
-        .await;
+        let read = || ops.kv("writer", replica, ReadMode::Linearizable);
+        until_seen("each replica has taken a write", read, |read| read.value.is_some()).await;
     }
     let revoked = ops.remove_credential("writer").await.expect("revoked").value.index;
     writes.until_more(30).await;
@@ -134,10 +124,7 @@ async fn a_revoked_proof_proves_nothing_from_its_index_on() {
     for (replica, index) in writes.stop().await {
         match index {
             Ok(index) => {
-                assert!(
-                    index < revoked,
-                    "replica {replica}: a write at {index}, not below {revoked}"
-                );
+                assert!(index < revoked, "replica {replica}: {index} is not below {revoked}");
                 written[replica as usize] += 1;
             }
             Err(status) => assert!(is_refusal(status), "replica {replica}: {status:?}"),
@@ -148,19 +135,17 @@ async fn a_revoked_proof_proves_nothing_from_its_index_on() {
     // Replicas know this registration by its hash when it comes again.
     let broker = ScriptedBroker::start("signed", &cluster.name_servers()).await;
     let [signed_by_old, signed_by_new] = [&old, &new].map(|key| certificates.signing_client(key));
-    for _ in 0..3 {
-        for answer in registered(&cluster, &signed_by_old, &broker).await {
-            assert_eq!(answer.code, response::SUCCESS, "{}", refusal(&answer));
-        }
+    for server in cluster.name_servers().repeat(3) {
+        done(&signed_by_old, server, broker.registration(0)).await.expect("its key holds");
     }
     let label = format!("key:{}", signing_key(&old).access_key);
     ops.remove_proof("signer", &label).await.expect("revoked");
-    for answer in registered(&cluster, &signed_by_old, &broker).await {
-        let refusal = refusal(&answer);
+    for server in cluster.name_servers() {
+        let refusal = done(&signed_by_old, server, broker.registration(0)).await.unwrap_err();
         assert!(refusal.starts_with("code 16: access denied by Signpost: "), "{refusal}");
     }
-    for answer in registered(&cluster, &signed_by_new, &broker).await {
-        assert_eq!(answer.code, response::SUCCESS, "{}", refusal(&answer));
+    for server in cluster.name_servers() {
+        done(&signed_by_new, server, broker.registration(0)).await.expect("the new key holds");
     }
 }
 
@@ -174,30 +159,12 @@ fn writing(cluster: &Cluster, token: &Path) -> Load<(u64, Result<u64, Option<u16
         client.set_token(Some(Secret::from(token.trim())));
         client
     });
-    let clients: Vec<Client> = clients.collect();
-    Load::start(clients.len() as u64, move |replica, turn| {
-        let client = clients[replica as usize].clone();
-        async move {
-            let (key, value) = (replica.to_string(), turn.to_string());
-            let written = client.put_kv("writer", &key, &value, None).await;
-            let index = written.map(|written| written.value.index);
-            sleep(Duration::from_millis(5)).await;
-            (replica, index.map_err(|error| error.status()))
-        }
+    Load::with(Vec::from_iter(clients), 3, |clients, replica, turn| async move {
+        let (key, value) = (replica.to_string(), turn.to_string());
+        let written = clients[replica as usize].put_kv("writer", &key, &value, None).await;
+        sleep(Duration::from_millis(5)).await;
+        (replica, written.map(|written| written.value.index).map_err(|error| error.status()))
     })
-}
-
-/// The answers of all name servers to the registration of this broker.
-async fn registered(
-    cluster: &Cluster,
-    client: &RemotingClient,
-    broker: &ScriptedBroker,
-) -> Vec<RemotingCommand> {
-    let mut answers = Vec::new();
-    for server in cluster.name_servers() {
-        answers.push(ask(client, server, broker.registration(0)).await.expect("an answer"));
-    }
-    answers
 }
 
 #[tokio::test]
@@ -205,14 +172,11 @@ async fn nobody_can_lock_himself_out() {
     let (_certificates, cluster, ops) = administered(Settings::default()).await;
     let down = cluster.follower().await;
     register(&cluster.client(), "early", &[], (1, 1)).await.expect("everybody may");
-    let unobserved = cluster.access("mode enforced").await;
-    assert_ne!(unobserved.code, 0, "{unobserved:?}");
-    unobserved.says(&["mode observe` first"]);
+    cluster.access("mode enforced").await.exits(1, &["mode observe` first"]);
     cluster.access("mode observe").await.ok();
     cluster.kill(down);
     let refused = cluster.access("mode enforced").await;
-    assert_ne!(refused.code, 0, "{refused:?}");
-    refused.says(&[&format!("replica {down} does not say"), "--force"]);
+    refused.exits(1, &[&format!("replica {down} does not say"), "--force"]);
     cluster.access("mode enforced --force").await.ok();
     cluster.start_replica(down).await;
 

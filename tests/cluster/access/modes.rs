@@ -2,13 +2,14 @@
 //! the replicas get new certificates. No registration is lost, no read fails, no connection breaks; and from the index
 //! on at which the rules are enforced, nothing is applied that a stranger has asked for.
 
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use signpost_client::types::{AccessMode, Registration};
 use signpost_client::{Client, LeaseKeeper, Options, ReadMode};
 use signpost_remoting::{Client as RemotingClient, response};
-use signpost_testkit::wait::{PATIENCE, until};
+use signpost_testkit::wait::{PATIENCE, until, until_seen};
 use signpost_tls::TlsClient;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
@@ -77,11 +78,8 @@ async fn modes_change_under_load_and_only_strangers_notice() {
     strangers.until_more(CALLS).await;
 
     for (at, connection, former) in connected {
-        until("the new certificate is shown", || async {
-            let now = shown_certificate(&tls, at).await?;
-            if now == former { Err("it is the former one".to_owned()) } else { Ok(()) }
-        })
-        .await;
+        let shown = || shown_certificate(&tls, at);
+        until_seen("the new certificate is shown", shown, |now| *now != former).await;
         assert!(!connection.is_closed(), "{at}: a connection was closed");
     }
     reads.stop().await;
@@ -106,11 +104,9 @@ async fn modes_change_under_load_and_only_strangers_notice() {
 /// One credential with two proofs: a certificate, with which a broker keeps a lease over HTTP, and a signing key, with
 /// which the returned client signs.
 async fn brokers(cluster: &Cluster, certificates: &Certificates) -> (LeaseKeeper, RemotingClient) {
-    certificates.issue("broker leased").await;
-    let dir = certificates.dir("broker leased");
-    let file = cluster.path("signing-key");
+    let dir = certificates.issue("broker leased").await;
     let add = format!("add brokers --role broker --brokers {CLUSTER}/* --mint signing-key");
-    cluster.access(&format!("{add} --out {}", file.display())).await.ok();
+    let file = cluster.mint("signing-key", &add).await;
     cluster.access("rotate brokers --certificate-name leased.broker.signpost").await.ok();
     let registration = Registration {
         lease_ttl_ms: Some(LEASE.as_millis() as u64),
@@ -126,14 +122,11 @@ fn registering(
     client: &RemotingClient,
     broker: &ScriptedBroker,
 ) -> Load<Option<String>> {
-    let (client, servers) = (client.clone(), cluster.name_servers());
-    let registration = broker.registration(0);
-    Load::start(servers.len() as u64, move |server, _| {
-        let (client, registration) = (client.clone(), registration.clone());
-        let server = servers[server as usize];
+    let tools = (client.clone(), cluster.name_servers(), broker.registration(0));
+    Load::with(tools, 3, |(client, servers, registration), server, _| {
         async move {
             // No answer is no refusal: brokers try again, too.
-            let answer = ask(&client, server, registration).await;
+            let answer = ask(&client, servers[server as usize], registration).await;
             sleep(PAUSE).await;
             let refusal = answer.ok().filter(|answer| answer.code == response::NO_PERMISSION);
             refusal.and_then(|answer| answer.remark)
@@ -144,36 +137,26 @@ fn registering(
 /// Reads routes, of which each must be there each time.
 fn reading(cluster: &Cluster, topics: [&'static str; 2]) -> Load<()> {
     let client = cluster.client_with(Options { call_timeout: PATIENCE, ..Options::default() });
-    Load::start(topics.len() as u64, move |topic, _| {
-        let (client, topic) = (client.clone(), topics[topic as usize]);
-        async move {
-            let route = client.route(topic, ReadMode::Linearizable).await.expect("a read");
-            assert!(route.value.is_some(), "{topic} has lost its broker");
-            sleep(PAUSE).await;
-        }
+    Load::with(client, topics.len() as u64, move |client, topic, _| async move {
+        let topic = topics[topic as usize];
+        let route = client.route(topic, ReadMode::Linearizable).await.expect("a read");
+        assert!(route.value.is_some(), "{topic} has lost its broker");
+        sleep(PAUSE).await;
     })
 }
 
 /// Registers brokers without any proof, each time another one. Returns the statuses of failures.
 fn strangers(cluster: &Cluster) -> Load<Option<u16>> {
-    let client = cluster.client();
-    Load::start(1, move |_, turn| {
-        let client = client.clone();
-        async move {
-            let registered = register(&client, &format!("stranger-{turn}"), &[], (1, 1)).await;
-            sleep(PAUSE).await;
-            registered.err().and_then(|error| error.status())
-        }
+    Load::with(cluster.client(), 1, |client, _, turn| async move {
+        let registered = register(&client, &format!("stranger-{turn}"), &[], (1, 1)).await;
+        sleep(PAUSE).await;
+        registered.err().and_then(|error| error.status())
     })
 }
 
 /// The certificate that a new connection to this server is shown.
-async fn shown_certificate(tls: &TlsClient, server: SocketAddr) -> Result<Vec<u8>, String> {
-    let connected = async {
-        let stream = TcpStream::connect(server).await?;
-        tls.connect(stream, &server.to_string()).await
-    };
-    let stream = connected.await.map_err(|error| error.to_string())?;
+async fn shown_certificate(tls: &TlsClient, server: SocketAddr) -> io::Result<Vec<u8>> {
+    let stream = tls.connect(TcpStream::connect(server).await?, &server.to_string()).await?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-    chain.first().map(|own| own.to_vec()).ok_or_else(|| "it has none".to_owned())
+    chain.first().map(|own| own.to_vec()).ok_or_else(|| io::Error::other("it has none"))
 }

@@ -2,9 +2,8 @@
 
 use std::fs;
 
-use signpost_client::ReadMode;
-
 use super::{OPS, administered};
+use crate::support::brokers::listed;
 use crate::support::cluster::Settings;
 use crate::support::program::signpost;
 
@@ -13,14 +12,12 @@ const NOT_ENOUGH_IS_KNOWN: i32 = 2;
 #[tokio::test]
 async fn an_administrator_observes_over_tls_and_others_are_told_what_they_lack() {
     let (certificates, cluster, ops) = administered(Settings::default().allow_refusals()).await;
-    let token = cluster.path("observer-token");
-    cluster.access(&format!("add observer --role admin --out {}", token.display())).await.ok();
+    let token = cluster.mint("observer-token", "add observer --role admin").await;
     cluster.access("mode enforced --force").await.ok();
     cluster.converged().await;
 
-    let urls: Vec<String> =
-        cluster.ids().into_iter().map(|id| format!("https://{}", cluster.http(id))).collect();
-    let (urls, report) = (urls.join(","), cluster.path("report.html"));
+    let (urls, report) =
+        (cluster.namesrv().replace("http:", "https:"), cluster.path("report.html"));
     let observe = async |options: &str| {
         let report = report.display();
         signpost(&format!("chaos --observe {urls} --duration 4s --report {report} {options}"), &[])
@@ -41,13 +38,8 @@ async fn an_administrator_observes_over_tls_and_others_are_told_what_they_lack()
             ended = observe(&proof).await;
         }
         let report = fs::read_to_string(&report).expect("a report");
-        assert!(
-            [&report, &ended.stdout, &ended.stderr]
-                .iter()
-                .all(|text| !text.contains(secret.trim()))
-        );
+        assert!(!format!("{report}{}{}", ended.stdout, ended.stderr).contains(secret.trim()));
         ended.ok();
     }
-    let left = ops.brokers(ReadMode::Linearizable).await.expect("a list").value.brokers;
-    assert_eq!(left, [], "the runs have taken their brokers away");
+    assert_eq!(listed(&ops).await, [], "the runs have taken their brokers away");
 }

@@ -4,12 +4,11 @@
 use std::time::Duration;
 
 use signpost_client::{Client, Options, ReadMode};
-use signpost_remoting::{Client as RemotingClient, ClientOptions};
 use signpost_testkit::wait::PATIENCE;
 use tokio::time::sleep;
 
 use crate::support::brokers::{listed, register};
-use crate::support::calls::{ask, refusal};
+use crate::support::calls::{client, done};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
 use crate::support::load::Load;
@@ -26,8 +25,7 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
     // openraft's words when a peer's call arrives while it is being stopped.
     let settings = Settings::default().allow("ERROR openraft::raft::raft_inner");
     let (certificates, cluster) = tokio::join!(Certificates::create(), Cluster::start(settings));
-    certificates.issue("client reader").await;
-    let dir = certificates.dir("client reader");
+    let dir = certificates.issue("client reader").await;
     let patient = Options { call_timeout: PATIENCE, ..Options::default() };
 
     let load = registering_and_reading(cluster.client_with(patient.clone()), 1);
@@ -57,10 +55,9 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
     assert_eq!(refused.status(), Some(403), "{refused}");
     assert!(refused.to_string().contains("TLS"), "{refused}");
     let broker = ScriptedBroker::start("plain", &[]).await;
-    let client = RemotingClient::new(ClientOptions::default());
     for id in cluster.ids() {
-        let answer = ask(&client, cluster.remoting(id), broker.registration(0)).await;
-        let refusal = refusal(&answer.expect("an answer"));
+        let refusal =
+            done(&client(), cluster.remoting(id), broker.registration(0)).await.unwrap_err();
         assert!(refusal.starts_with("code 16: ") && refusal.contains("TLS"), "{refusal}");
         // Probes and stock clients that look for name servers know no TLS.
         for path in ["/livez", "/readyz", "/metrics", "/rocketmq/nsaddr"] {
@@ -82,15 +79,12 @@ async fn give_certificate(cluster: &Cluster, certificates: &Certificates, id: u6
 
 /// Registers a broker again and again, each time with another topic, and reads its route.
 fn registering_and_reading(client: Client, incarnation: u64) -> Load<()> {
-    Load::start(1, move |_, turn| {
-        let client = client.clone();
-        async move {
-            let topic = format!("topic-{}", turn % 2);
-            let claim = (incarnation, turn + 1);
-            register(&client, "broker", &[&topic], claim).await.expect("a write");
-            let route = client.route(&topic, ReadMode::Linearizable).await.expect("a read");
-            assert!(route.value.is_some(), "{topic} has no route");
-            sleep(PAUSE).await;
-        }
+    Load::with(client, 1, move |client, _, turn| async move {
+        let topic = format!("topic-{}", turn % 2);
+        let claim = (incarnation, turn + 1);
+        register(&client, "broker", &[&topic], claim).await.expect("a write");
+        let route = client.route(&topic, ReadMode::Linearizable).await.expect("a read");
+        assert!(route.value.is_some(), "{topic} has no route");
+        sleep(PAUSE).await;
     })
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{PATIENT, busy, put};
+use super::{PATIENT, busy};
 use crate::support::cluster::{Cluster, Settings};
 
 async fn export(cluster: &Cluster) -> Value {
@@ -18,7 +18,7 @@ async fn export(cluster: &Cluster) -> Value {
 async fn an_edited_export_is_imported_into_another_cluster_with_one_replica_down() {
     let (cluster, broker) = Cluster::with_broker(Settings::single()).await;
     cluster.signpost("topic create orders --read-queues 4 --write-queues 3 --order").await.ok();
-    put(&cluster, "größe/1 %", "two\nlines").await;
+    cluster.put("größe/1 %", "two\nlines").await;
     let mut document = export(&cluster).await;
     let queues = json!({ "readQueueNums": 4, "writeQueueNums": 3, "perm": 6, "topicSysFlag": 0, "order": true });
     let kv = json!({ "test": { "größe/1 %": "two\nlines" } });

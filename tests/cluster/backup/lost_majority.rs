@@ -6,7 +6,7 @@ use std::time::Duration;
 use signpost_testkit::wait::until;
 use tokio::time::Instant;
 
-use super::{busy, files_in, lose_disk, on_replica, put, values};
+use super::{busy, files_in, lose_disk, on_replica, values};
 use crate::support::cluster::{Cluster, Settings};
 
 async fn uuid(cluster: &Cluster, id: u64) -> String {
@@ -19,12 +19,11 @@ async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
     let settings = busy(Settings::default()).allow_refusals();
     let cluster = Cluster::start(settings).await;
     let former = uuid(&cluster, 1).await;
-    let (leader, _) = cluster.leader().await;
-    let (left, other) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    let (leader, [left, other]) = cluster.roles().await;
     // So the disk that is left has acknowledged every write. It may not know that the last one is committed.
     cluster.kill(other);
     for key in 0..20 {
-        put(&cluster, &key.to_string(), "acknowledged").await;
+        cluster.put(&key.to_string(), "acknowledged").await;
     }
     cluster.kill_all();
     let lost = [leader, other].map(|id| lose_disk(&cluster, id));
@@ -39,7 +38,7 @@ async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
     let words = format!("force-new-cluster --confirm {former} --wait-for-peers 30s -o json");
     let forced = on_replica(&cluster, left, &words).await.json();
     cluster.start_all().await;
-    put(&cluster, "after", "v").await;
+    cluster.put("after", "v").await;
     cluster.converged().await;
     let took = begun.elapsed();
     eprintln!("three voters have equal tables and take writes after {took:?}");
@@ -59,11 +58,7 @@ async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
     fs::rename(&lost[0], cluster.data_dir(leader)).expect("moved");
     cluster.give_option(leader, "journal", cluster.path("former journal").display());
     cluster.launch(leader);
-    until("the handshake refuses it", || async {
-        let is_refused = cluster.log(leader).contains("refused a replica's connection");
-        is_refused.then_some(()).ok_or("not yet")
-    })
-    .await;
+    cluster.until_logged(leader, "refused a replica's connection").await;
     assert_eq!(uuid(&cluster, leader).await, former);
     assert_eq!(cluster.get(leader, "/v1/kv/test/after?consistency=local").await.status, 404);
     let client = cluster.admin(left);
@@ -73,7 +68,7 @@ async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
 #[tokio::test]
 async fn nothing_is_changed_unless_everything_is_ready() {
     let cluster = Cluster::start(busy(Settings::default())).await;
-    put(&cluster, "key", "v").await;
+    cluster.put("key", "v").await;
     cluster.converged().await;
     let force = format!("force-new-cluster --confirm {}", uuid(&cluster, 1).await);
     let refused = async |words: &str, why: &str| {

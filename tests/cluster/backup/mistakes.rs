@@ -5,7 +5,7 @@ use std::fs;
 use signpost_client::ReadMode;
 use signpost_testkit::wait::until;
 
-use super::{PATIENT, files_in, lose_disk, put, save};
+use super::{PATIENT, files_in, lose_disk, save};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::program;
 
@@ -16,7 +16,7 @@ async fn the_last_good_backup_outlives_a_scheduled_job_and_is_restored_by_a_past
     let file = dir.join("nightly");
     let nightly = format!("backup save {} --overwrite {PATIENT} -o json", file.display());
     cluster.as_admin(1, &nightly).await.ok();
-    put(&cluster, "key", "value").await;
+    cluster.put("key", "value").await;
     let good = cluster.as_admin(1, &nightly).await.json();
     assert_eq!(files_in(&dir).len(), 1, "one of the same cluster is replaced");
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use signpost_client::types::{PENDING_TOPICS, Registration, TopicConfig};
-use signpost_client::{LeaseKeeper, LeaseOptions, ReadMode, TopicChange, WatchOptions};
+use signpost_client::{ReadMode, TopicChange, WatchOptions};
 use signpost_raft::store::journal::read_journal;
 use signpost_testkit::wait::until;
 
-use super::{PATIENT, busy, lose_disk, on_replica, put, restore, save, values};
-use crate::support::brokers::{identity, register, registration, status};
+use super::{PATIENT, busy, lose_disk, on_replica, restore, save, values};
+use crate::support::brokers::{keep_as, register, registration, status};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::load::Load;
 use crate::support::security::Certificates;
@@ -24,9 +24,9 @@ async fn a_backup_under_load_gives_a_fresh_cluster_equal_tables() {
     let topics: Vec<String> = (0..2000).map(|number| format!("topic-{number}")).collect();
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
     let epoch = register(&client, "broker-a", &topics, (1, 1)).await.expect("registered").epoch;
-    let load = Load::start(4, move |task, turn| {
-        let (client, key) = (client.clone(), format!("{task}-{turn}"));
-        async move { Some((client.put_kv("test", &key, "v", None).await.ok()?.value.index, key)) }
+    let load = Load::with(client, 4, |client, task, turn| async move {
+        let key = format!("{task}-{turn}");
+        Some((client.put_kv("test", &key, "v", None).await.ok()?.value.index, key))
     });
     load.until_more(50).await;
     let saved = save(&cluster, 3, &file).await;
@@ -51,7 +51,7 @@ async fn a_backup_under_load_gives_a_fresh_cluster_equal_tables() {
     for (at, key) in &written {
         assert_eq!(restored.contains_key(key), *at <= index, "{key} was written at {at}");
     }
-    assert!(put(&cluster, "after", "v").await > index);
+    assert!(cluster.put("after", "v").await > index);
     let client = cluster.client();
     let next = until("it registers", || register(&client, "broker-a", &["t"], (2, 1))).await;
     assert!(next.epoch > epoch);
@@ -59,7 +59,7 @@ async fn a_backup_under_load_gives_a_fresh_cluster_equal_tables() {
     cluster.same_everywhere("/rocketmq/nsaddr", |seen| seen.text().contains(&remoting)).await;
 
     cluster.kill(2);
-    put(&cluster, "without the first", "v").await;
+    cluster.put("without the first", "v").await;
     cluster.start_replica(2).await;
     cluster.converged().await;
 }
@@ -71,8 +71,7 @@ async fn brokers_and_clients_of_the_former_cluster_bring_back_what_the_backup_la
     // This one sends no heartbeat during the test, so another call of its client meets the new cluster first.
     let shared = cluster.client();
     let content = Registration { lease_ttl_ms: Some(3_600_000), ..registration("quiet", &["old"]) };
-    let options = LeaseOptions { incarnation: 1, takeover: false, seed: Some(1) };
-    let keeper = LeaseKeeper::start(shared.clone(), identity("quiet"), content, options);
+    let keeper = keep_as(shared.clone(), "quiet", content).await;
     status(&keeper, "it is registered", |status| status.settled).await;
     let add_topic = async |topic: &str| {
         let topics = BTreeMap::from([(topic.to_owned(), Some(TopicConfig::default()))]);
@@ -87,7 +86,7 @@ async fn brokers_and_clients_of_the_former_cluster_bring_back_what_the_backup_la
     let watch = cluster.client().watch(["after-the-restore"], WatchOptions::default());
     let watch = watch.expect("few topics");
     for turn in 0..30 {
-        put(&cluster, "the former index is far ahead", &turn.to_string()).await;
+        cluster.put("the former index is far ahead", &turn.to_string()).await;
     }
     until("a read", || shared.topics(ReadMode::Local)).await;
 
@@ -143,10 +142,7 @@ async fn access_control_comes_back_and_keys_that_cannot_be_decrypted_are_named()
     let certificates = Certificates::create().await;
     let cluster = Cluster::start(secured(&certificates)).await;
     cluster.finish_upgrade().await;
-    let key = dir.path().join("key");
-    let add =
-        format!("add tools --role admin --mint signing-key --out {} {PATIENT}", key.display());
-    cluster.access(&add).await.ok();
+    cluster.mint("key", &format!("add tools --role admin --mint signing-key {PATIENT}")).await;
     cluster.access(&format!("mode enforced --force {PATIENT}")).await.ok();
     assert_eq!(save(&cluster, 1, &file).await["signingKeys"], 1);
     cluster.kill_all();
@@ -161,6 +157,5 @@ async fn access_control_comes_back_and_keys_that_cannot_be_decrypted_are_named()
     let one = Settings { replicas: 1, ..secured(&Certificates::create().await) };
     let cluster = Cluster::prepare(one).await;
     let restored = on_replica(&cluster, 1, &format!("restore {}", file.display())).await;
-    restored.says(&["cannot decrypt", "secrets.key", "of the credential tools"]);
-    restored.ok();
+    restored.exits(0, &["cannot decrypt", "secrets.key", "of the credential tools"]);
 }

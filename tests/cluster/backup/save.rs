@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use super::{PATIENT, busy, files_in, on_replica, put, save};
+use super::{PATIENT, busy, files_in, on_replica, save};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::program::signpost;
 
@@ -17,7 +17,7 @@ async fn with_one_replica_down_then_with_two_and_then_from_a_directory() {
     cluster.kill(1);
     let mut written = 0;
     for key in 0..12 {
-        written = put(&cluster, &key.to_string(), "value").await;
+        written = cluster.put(&key.to_string(), "value").await;
     }
     let whole = save(&cluster, 2, &dir.join("whole")).await;
     assert!(whole["index"].as_u64() >= Some(written), "{whole}");
@@ -55,7 +55,7 @@ async fn with_one_replica_down_then_with_two_and_then_from_a_directory() {
 #[tokio::test]
 async fn a_flipped_byte_and_a_used_directory_are_refused_and_nothing_is_changed() {
     let cluster = Cluster::start(Settings::single()).await;
-    put(&cluster, "key", "value").await;
+    cluster.put("key", "value").await;
     let (good, bad) = (cluster.path("good"), cluster.path("bad"));
     save(&cluster, 1, &good).await;
     signpost(&format!("backup verify {}", good.display()), &[]).await.says(&["is intact"]);

@@ -1,21 +1,24 @@
 //! `signpost config check` says what a start would, and a start says it in the same words.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
 use super::addresses;
+use crate::rollout::read;
 use crate::support::program::run;
 
+/// Writes a configuration file, and returns its path.
+fn written(dir: &TempDir, text: &str) -> String {
+    let path = dir.path().join("signpost.toml");
+    fs::write(&path, text).expect("written");
+    path.display().to_string()
+}
+
 /// A sample of `deploy/`, with hosts that are looked up nowhere.
-fn sample(name: &str, dir: &TempDir) -> PathBuf {
-    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy").join(name));
-    let text =
-        text.expect("a sample").replace("name-", "127.0.0.").replace("broker-a.", "127.0.0.1.");
-    let path = dir.path().join(name);
-    fs::write(&path, text.replace(".example", "")).expect("written");
-    path
+fn sample(name: &str) -> String {
+    let text = read(&format!("deploy/{name}"));
+    text.replace("name-", "127.0.0.").replace("broker-a.", "127.0.0.1.").replace(".example", "")
 }
 
 #[tokio::test]
@@ -25,8 +28,7 @@ async fn the_samples_are_accepted_and_shown() {
         ("signpost.toml", "namesrv", ["node-id", "data-dir"], ("cluster-id", "production")),
         ("broker.toml", "broker", ["name", "data-dir"], ("cluster", "DefaultCluster")),
     ] {
-        let path = sample(file, &dir);
-        let words = ["config", "check", "-o", "json", path.to_str().expect("a path")];
+        let words = ["config", "check", "-o", "json", &written(&dir, &sample(file))];
         let json = run(words, &[]).await.json();
         let verdict = &json["services"][0];
         assert_eq!((&verdict["service"], &verdict["ok"]), (&service.into(), &true.into()));
@@ -41,7 +43,7 @@ async fn the_samples_are_accepted_and_shown() {
 #[tokio::test]
 async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
     let dir = TempDir::new().expect("a directory");
-    let (file, data) = (dir.path().join("signpost.toml"), dir.path().join("data"));
+    let data = dir.path().join("data");
     let (_ports, [peer, http, remoting]) = addresses();
     let text = format!(
         "[namesrv]\nnode-id = 4\ncluster-id = \"c\"\ndata-dir = \"{}\"\nlease-ttl = 120\n\
@@ -50,8 +52,7 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
          [namesrv.peers]\n1 = \"{peer}\"\n",
         data.display()
     );
-    fs::write(&file, text).expect("written");
-    let file = file.to_str().expect("a path");
+    let file = &*written(&dir, &text);
     let checked = run(["config", "check", file], &[]).await;
     checked.exits(64, &["namesrv would not start", "lease-ttl: ", "\"namesrv.scan_interval\""]);
     let started = run(["namesrv", "--config", file], &[]).await;
@@ -61,7 +62,6 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
     }
 
     // Without those, what does not fit together.
-    let text = fs::read_to_string(file).expect("read");
     let text = text.replace("lease-ttl = 120\n", "").replace("scan_interval = \"1s\"\n", "");
     fs::write(file, text).expect("written");
     let checked = run(["config", "check", file], &[]).await;
@@ -82,15 +82,13 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
 #[tokio::test]
 async fn what_is_left_open_hides_no_mistake_and_makes_none() {
     let dir = TempDir::new().expect("a directory");
-    let file = dir.path().join("one.toml");
     let broker = "[broker]\nnamesrv = \"127.0.0.1:8876\"\n";
     for (text, said) in [
         ("[namesrv]\ncluster-id = \"c\"\nheartbeat-interval = \"200ms\"\n", "heartbeat"),
         (&format!("{broker}retention = \"1h\"\n"), "retention"),
         (&format!("{broker}name = \"my broker\"\n"), "`name`"),
     ] {
-        fs::write(&file, text).expect("written");
-        let ended = run(["config", "check", file.to_str().expect("a path")], &[]).await;
+        let ended = run(["config", "check", &written(&dir, text)], &[]).await;
         ended.exits(64, &[said]);
         assert!(!ended.stdout.contains("required argument"), "{ended:?}");
     }
@@ -99,8 +97,7 @@ async fn what_is_left_open_hides_no_mistake_and_makes_none() {
 #[tokio::test]
 async fn variables_count_when_they_are_filled_in_and_are_named_when_they_are_wrong() {
     let dir = TempDir::new().expect("a directory");
-    let file = sample("signpost.toml", &dir);
-    let check = ["config", "check", file.to_str().expect("a path")];
+    let check = ["config", "check", &written(&dir, &sample("signpost.toml"))];
     let ended = run(check, &[("SIGNPOST_LEASE_TTL", ""), ("SIGNPOST_SCAN_INTERVAL", "7s")]).await;
     assert_eq!(ended.code, 0, "{ended:?}");
     let line = |option: &str| {
@@ -126,14 +123,12 @@ async fn variables_count_when_they_are_filled_in_and_are_named_when_they_are_wro
 #[tokio::test]
 async fn a_service_that_does_not_understand_its_options_says_so_as_its_log_is_written() {
     let dir = TempDir::new().expect("a directory");
-    let file = dir.path().join("broker.toml");
     let (_ports, [namesrv, listen]) = addresses();
     let text = format!(
         "log-format = \"json\"\n[broker]\nname = \"a\"\nretention = 7\nnamesrv = \"{namesrv}\"\n\
          listen = \"{listen}\"\n"
     );
-    fs::write(&file, text).expect("written");
-    let ended = run(["broker", "--config", file.to_str().expect("a path")], &[]).await;
+    let ended = run(["broker", "--config", &written(&dir, &text)], &[]).await;
     assert_eq!((ended.code, ended.stderr.lines().count()), (64, 1), "{ended:?}");
     let line: serde_json::Value = serde_json::from_str(&ended.stderr).expect("JSON");
     let message = line["fields"]["message"].as_str().expect("a text");

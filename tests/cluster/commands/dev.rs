@@ -1,16 +1,16 @@
 //! `signpost dev` keeps what its screen promises.
 
-use std::net::{Ipv4Addr, TcpListener};
-use std::path::Path;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::{until, until_seen};
+use tempfile::TempDir;
 
-use crate::support::cluster::share_machine;
+use crate::support::cluster::{MachineGuard, share_machine};
 use crate::support::process::Process;
-use crate::support::program::signpost;
+use crate::support::program::{Ended, signpost};
 
 /// The ports of a cluster that is not shifted.
 const PORTS: [u16; 18] = [
@@ -18,24 +18,49 @@ const PORTS: [u16; 18] = [
     10917, 10918, 10921,
 ];
 
-/// Offsets with which all ports are free: above those of other tests, below those that Linux gives to
+/// A directory and free ports for `dev`.
+pub(crate) struct Site {
+    pub(crate) dir: TempDir,
+    offset: u16,
+    _machine: MachineGuard,
+}
+
+impl Site {
+    pub(crate) async fn new() -> Self {
+        let _machine = share_machine().await;
+        Self { dir: TempDir::new().expect("a directory"), offset: free_offset(), _machine }
+    }
+
+    /// Where `dev` serves here what it usually serves at this port.
+    pub(crate) fn at(&self, port: u16) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, port + self.offset).into()
+    }
+
+    /// Starts `dev`, and waits until it says what to try.
+    pub(crate) async fn dev(&self, more: &[&str]) -> Process {
+        let (dir, offset) = (self.dir.path(), self.offset.to_string());
+        let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
+        command.args(["dev", "--port-offset", &offset]).args(more).env("TMPDIR", dir);
+        let mut process = Process::start("dev", command, &dir.join(format!("dev-{offset}.log")));
+        process.says("Ctrl-C stops everything").await;
+        process
+    }
+
+    /// Runs a command at the first replica.
+    pub(crate) async fn signpost(&self, line: &str) -> Ended {
+        signpost(line, &[("SIGNPOST_NAMESRV", &self.at(8876).to_string())]).await
+    }
+}
+
+/// An offset with which all ports are free: above those of other tests, below those that Linux gives to
 /// outgoing connections. Tests run side by side: none is given twice.
-pub(crate) fn free_offsets() -> impl Iterator<Item = u16> {
+fn free_offset() -> u16 {
     static TURN: AtomicU16 = AtomicU16::new(0);
     let start = u16::try_from(std::process::id() % 96).expect("small");
     let turns = (0..96).map(|_| TURN.fetch_add(1, Ordering::Relaxed));
-    let offsets = turns.map(move |turn| 12_000 + (start + turn) % 96 * 100);
+    let mut offsets = turns.map(|turn| 12_000 + (start + turn) % 96 * 100);
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    offsets.filter(move |offset| PORTS.iter().all(|port| is_free(port + offset)))
-}
-
-/// Starts `dev`, and waits until it says what to try.
-pub(crate) async fn dev(dir: &Path, offset: u16, more: &[&str]) -> Process {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
-    command.args(["dev", "--port-offset", &offset.to_string()]).args(more).env("TMPDIR", dir);
-    let mut process = Process::start("dev", command, &dir.join(format!("dev-{offset}.log")));
-    process.says("Ctrl-C stops everything").await;
-    process
+    offsets.find(|offset| PORTS.iter().all(|port| is_free(port + offset))).expect("free ports")
 }
 
 /// The process id in the row of this process.
@@ -47,10 +72,8 @@ fn pid_of(log: &str, name: &str) -> Pid {
 
 #[tokio::test]
 async fn what_was_started_again_as_told_stops_with_it() {
-    let _machine = share_machine().await;
-    let dir = tempfile::tempdir().expect("a directory of the test's own");
-    let offset = free_offsets().next().expect("free ports");
-    let mut dev = dev(dir.path(), offset, &[]).await;
+    let site = Site::new().await;
+    let mut dev = site.dev(&[]).await;
     let mut restarted = Vec::new();
     for name in ["namesrv-2", "broker-a"] {
         kill_process(pid_of(&dev.log(), name), Signal::KILL).expect("it runs");
@@ -63,7 +86,8 @@ async fn what_was_started_again_as_told_stops_with_it() {
         .await;
         let mut command = Command::new("sh");
         command.args(["-c", &format!("exec {line}")]);
-        restarted.push(Process::start(name, command, &dir.path().join(format!("{name}.log"))));
+        let log = site.dir.path().join(format!("{name}.log"));
+        restarted.push(Process::start(name, command, &log));
     }
     dev.says("replica 2 answers again").await;
     dev.says("broker-a is registered anew").await;
@@ -73,31 +97,26 @@ async fn what_was_started_again_as_told_stops_with_it() {
         let ended = process.end();
         assert_eq!(ended.and_then(|status| status.code()), Some(0), "{}", process.log());
     }
-    let left = std::fs::read_dir(dir.path()).expect("a directory").flatten();
+    let left = std::fs::read_dir(site.dir.path()).expect("a directory").flatten();
     let left: Vec<_> = left.filter(|entry| entry.path().is_dir()).collect();
     assert!(left.is_empty(), "the temporary data is removed: {left:?}");
 }
 
 #[tokio::test]
 async fn kept_data_opens_again_at_other_ports() {
-    let _machine = share_machine().await;
-    let dir = tempfile::tempdir().expect("a directory of the test's own");
-    let data = dir.path().join("kept");
+    let mut site = Site::new().await;
+    let data = site.dir.path().join("kept");
     let data = ["--data-dir", data.to_str().expect("a path")];
     let mut shown = Vec::new();
-    for (round, offset) in free_offsets().take(2).enumerate() {
-        let mut dev = dev(dir.path(), offset, &data).await;
-        let namesrv = format!("127.0.0.1:{}", 8886 + offset);
-        let variables = [("SIGNPOST_NAMESRV", &*namesrv)];
+    for round in 0..2 {
+        site.offset = free_offset();
+        let mut dev = site.dev(&data).await;
         if round == 0 {
-            signpost(
-                "produce orders --count 20 --attempt-timeout 30s --send-timeout 30s",
-                &variables,
-            )
-            .await
-            .ok();
+            let produce = "produce orders --count 20 --attempt-timeout 30s --send-timeout 30s";
+            site.signpost(produce).await.ok();
         }
-        let consumed = signpost("consume orders", &variables).await.ok();
+        let consumed =
+            site.signpost(&format!("consume orders --namesrv {}", site.at(8886))).await.ok();
         let mut lines: Vec<String> = consumed.lines().map(str::to_owned).collect();
         lines.sort();
         assert_eq!(lines.len(), 20, "{consumed:?}");
@@ -109,13 +128,9 @@ async fn kept_data_opens_again_at_other_ports() {
 
 #[tokio::test]
 async fn a_master_that_is_killed_as_told_is_replaced_and_no_message_is_lost() {
-    let _machine = share_machine().await;
-    let dir = tempfile::tempdir().expect("a directory of the test's own");
-    let offset = free_offsets().next().expect("free ports");
-    let mut dev = dev(dir.path(), offset, &["--replicated"]).await;
-    let namesrv = format!("127.0.0.1:{}", 8876 + offset);
-    let variables = [("SIGNPOST_NAMESRV", &*namesrv)];
-    let succeeds = async |command: &str| signpost(command, &variables).await.result();
+    let site = Site::new().await;
+    let mut dev = site.dev(&["--replicated"]).await;
+    let succeeds = async |command: &str| site.signpost(command).await.result();
     until("messages are sent", || succeeds("produce orders --count 20")).await;
     // A busy machine may have made the producer send some twice.
     let before = until("they are read", || succeeds("consume orders")).await;
@@ -131,11 +146,8 @@ async fn a_master_that_is_killed_as_told_is_replaced_and_no_message_is_lost() {
     assert!(screen.contains(&advice), "{screen}");
     kill_process(pid, Signal::KILL).expect("it runs");
     dev.says(&format!("{slave} is the master of broker-a")).await;
-    until("all messages are there", || async {
-        let after = succeeds("consume orders").await.map_err(|ended| format!("{ended:?}"))?;
-        before.lines().all(|line| after.contains(line)).then_some(()).ok_or(after)
-    })
-    .await;
+    let has_all = |after: &String| before.lines().all(|line| after.contains(line));
+    until_seen("all messages are there", || succeeds("consume orders"), has_all).await;
     dev.stop().await;
 }
 
@@ -150,26 +162,24 @@ async fn data_of_single_brokers_is_not_served_by_groups() {
 
 #[tokio::test]
 async fn a_secure_cluster_is_changed_by_its_operator_alone() {
-    let _machine = share_machine().await;
-    let dir = tempfile::tempdir().expect("a directory of the test's own");
-    let data = dir.path().join("kept");
+    let mut site = Site::new().await;
+    let data = site.dir.path().join("kept");
     let kept = ["--data-dir", data.to_str().expect("a path")];
     let config = data.join("signpost.toml");
     let operator = [("SIGNPOST_CONFIG", config.to_str().expect("a path"))];
     // The second start is secure without being told, because its data is.
-    for (more, offset) in [&["--secure"][..], &[]].into_iter().zip(free_offsets()) {
-        let mut dev = dev(dir.path(), offset, &[&kept[..], more].concat()).await;
+    for more in [&["--secure"][..], &[]] {
+        site.offset = free_offset();
+        let mut dev = site.dev(&[&kept[..], more].concat()).await;
         assert!(dev.log().contains(operator[0].1), "it names the file: {}", dev.log());
         signpost("produce orders --count 5", &operator).await.ok();
         signpost("topic create mine", &operator).await.ok();
         signpost("access status", &operator).await.says(&["mode: enforced"]);
 
-        let replica = format!("127.0.0.1:{}", 8876 + offset);
-        let nobody = [("SIGNPOST_NAMESRV", &*replica)];
-        signpost("route orders", &nobody).await.ok();
-        let refused = signpost("topic delete mine", &nobody).await;
-        assert_eq!(refused.code, 1, "{refused:?}");
-        signpost("route mine", &nobody).await.ok();
+        // These prove nothing.
+        site.signpost("route orders").await.ok();
+        site.signpost("topic delete mine").await.exits(1, &[]);
+        site.signpost("route mine").await.ok();
 
         dev.stop().await;
     }

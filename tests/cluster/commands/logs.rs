@@ -4,7 +4,6 @@
 use std::fs::{self, File};
 
 use signpost_local::log::LogOutput;
-use signpost_testkit::wait::until;
 use tempfile::TempDir;
 
 use crate::support::cluster::{Cluster, Settings};
@@ -19,19 +18,13 @@ async fn services_go_on_whatever_becomes_of_their_logs() {
     }
     cluster.start_all().await;
     let leader = cluster.kill_leader().await;
-    let client = cluster.client();
-    until("the others elect and serve", || client.put_kv("n", "elected", "", None)).await;
+    cluster.put("elected", "").await;
     cluster.start_replica(leader).await;
-    cluster.same_everywhere("/v1/kv/n/elected", |seen| seen.status == 200).await;
+    cluster.same_everywhere("/v1/kv/test/elected", |seen| seen.status == 200).await;
 
     let listen = cluster.port();
-    let line = format!(
-        "broker --name a --namesrv {} --listen {listen} --data-dir {}",
-        cluster.namesrv(),
-        cluster.path("broker").display()
-    );
-    let to_full_device = ["sh", "-c", "exec \"$@\" 2>/dev/full", "sh"];
-    let mut broker = Process::signpost("broker", &to_full_device, &line, &cluster.path("out"));
+    let to_full_device = ["sh", "-c", "exec \"$@\" 2>/dev/full", "sh"].map(str::to_owned);
+    let mut broker = cluster.start_broker_by(&to_full_device, "a", listen, &[]);
     cluster.registered_at("a", listen).await;
     broker.stop().await;
     for (id, output) in (1..).zip(outputs) {
@@ -50,9 +43,8 @@ async fn a_replica_serves_although_its_journal_is_damaged() {
     // The journals of all replicas are compared at the end.
     File::create(cluster.journal(1)).expect("created");
     cluster.start_all().await;
-    let client = cluster.client();
-    until("a write is acknowledged", || client.put_kv("n", "key", "", None)).await;
-    cluster.same_everywhere("/v1/kv/n/key", |seen| seen.status == 200).await;
+    cluster.put("key", "").await;
+    cluster.same_everywhere("/v1/kv/test/key", |seen| seen.status == 200).await;
     cluster.until_logged(1, WARNING).await;
 }
 
@@ -68,10 +60,9 @@ async fn the_last_line_of_a_service_looks_like_its_log() {
             "namesrv --node-id 1 --cluster-id c --peers 1=127.0.0.1:1 --data-dir {} --log-format={format}",
             file.display()
         );
-        let mut process = Process::signpost(format, &[], &line, &log);
+        let mut process = Process::signpost(format, &line, &log);
         assert_eq!(process.ended().await.code(), Some(1));
-        let said = fs::read_to_string(&log).expect("a log");
-        messages.push(said.lines().last().expect("a last line").to_owned());
+        messages.push(process.log().lines().last().expect("a last line").to_owned());
     }
     let json: serde_json::Value = serde_json::from_str(&messages[0]).expect("JSON");
     assert_eq!(json["level"], "ERROR");

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::until_seen;
 
 use super::bodies;
 use crate::support::cluster::{Cluster, Settings};
@@ -42,17 +42,13 @@ async fn following_goes_on_over_restarts_of_everybody_until_it_is_told_to_stop()
     let line = format!("consume orders --follow -o json --namesrv {}", cluster.namesrv());
     let shown = cluster.path("shown");
     let mut following = Process::command("consume", &line, &shown);
-    let bodies_shown = || {
-        let text = fs::read_to_string(&shown).expect("what it says");
+    let bodies_shown = async || {
+        let text = fs::read_to_string(&shown)?;
         let lines: Vec<&str> = text.lines().filter(|line| line.starts_with('{')).collect();
-        bodies(&lines.join("\n"))
+        std::io::Result::Ok(bodies(&lines.join("\n")))
     };
     let until_shown = async |expected: &[&str]| {
-        until("all is shown once", || async {
-            let shown = bodies_shown();
-            if shown == expected { Ok(()) } else { Err(shown) }
-        })
-        .await;
+        until_seen("all is shown once", bodies_shown, |shown| shown == expected).await;
     };
     until_shown(&["one"]).await;
 
@@ -97,9 +93,7 @@ async fn without_a_quorum_messages_are_shown_and_other_answers_say_how_to_read_a
     let strict = "consume orders --consistency linearizable";
     for line in ["route orders", "brokers", "topic list", strict] {
         let ended = cluster.signpost(&format!("{line} --timeout 2s")).await;
-        assert_eq!(ended.code, 1, "{line}: {ended:?}");
-        let replica = cluster.http(leader).to_string();
-        ended.says(&[&replica, "503", "--consistency local"]);
+        ended.exits(1, &[&cluster.http(leader).to_string(), "503", "--consistency local"]);
         assert!(!ended.stderr.contains("surely not done"), "a read does nothing: {ended:?}");
     }
     cluster.signpost("brokers --consistency local").await.ok();

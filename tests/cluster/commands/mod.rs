@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use signpost_local::ports::Ports;
 
 /// The bodies of what `signpost consume -o json` shows, in this order.
-fn bodies(lines: &str) -> Vec<String> {
+pub(crate) fn bodies(lines: &str) -> Vec<String> {
     let body = |line: &str| {
         let json: serde_json::Value = serde_json::from_str(line).expect("JSON");
         json["body"].as_str().expect("a text").to_owned()

@@ -1,18 +1,12 @@
 //! A replica goes on when clients open more connections than it may have files.
 
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::{until, until_seen};
 use tokio::net::TcpStream;
 
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::http;
 
 /// Clients that connect and say nothing.
 const CLIENTS: u64 = 300;
-
-async fn metric(cluster: &Cluster, name: &str) -> Result<u64, String> {
-    let metrics = http::get(cluster.http(1), "/metrics").await?;
-    metrics.metric(name).ok_or_else(|| format!("no {name} in {}", metrics.text()))
-}
 
 #[tokio::test]
 async fn health_checks_are_answered_while_clients_hold_all_connections_that_there_are_files_for() {
@@ -29,13 +23,10 @@ async fn health_checks_are_answered_while_clients_hold_all_connections_that_ther
             let client = TcpStream::connect(cluster.remoting(1)).await;
             clients.push(client.expect("accepted, or in the backlog"));
         }
-        let max = metric(&cluster, "signpost_remoting_connections_max").await.expect("a number");
+        let max = cluster.metric(1, "signpost_remoting_connections_max").await.expect("a number");
         assert_eq!(max > CLIENTS, has_room, "{ulimit}: {max}");
-        until("as many are served as there may be", || async {
-            let open = metric(&cluster, "signpost_remoting_connections").await?;
-            if open >= CLIENTS.min(max) { Ok(()) } else { Err(format!("{open} of {max}")) }
-        })
-        .await;
+        let open = || cluster.metric(1, "signpost_remoting_connections");
+        until_seen("as many as may be are served", open, |open| *open >= CLIENTS.min(max)).await;
         cluster.get(1, "/livez").await.ok();
         cluster.terminate(1).ended().await;
         let log = cluster.log(1);

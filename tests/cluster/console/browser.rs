@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
 use serde_json::{Value, json};
 use signpost_local::http::{self, Request};
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::{until, until_seen};
 
 use crate::support::process::Process;
 
@@ -120,11 +120,8 @@ impl Browser {
 
     /// Waits until the page says all this.
     pub(super) async fn shows(&self, expected: &[&str]) {
-        until(&format!("the page shows {expected:?}"), || async {
-            let text = self.text().await?;
-            if expected.iter().all(|one| text.contains(one)) { Ok(()) } else { Err(text) }
-        })
-        .await;
+        let has_all = |text: &String| expected.iter().all(|one| text.contains(one));
+        until_seen(&format!("the page shows {expected:?}"), || self.text(), has_all).await;
     }
 
     /// Clicks the link or button with this text, as soon as there is one.

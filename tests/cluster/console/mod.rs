@@ -11,12 +11,12 @@ use std::time::Duration;
 use serde_json::json;
 use signpost_remoting::broker::UpdateConsumerOffsetHeader;
 use signpost_remoting::namesrv::RegisterBrokerHeader;
-use signpost_remoting::{Client, ClientOptions, RemotingCommand, request};
+use signpost_remoting::{Client, RemotingCommand, request};
 use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::wait::{throughout, until};
 
 use self::browser::{Browser, ENTER};
-use crate::support::calls::{done, messages, register_broker};
+use crate::support::calls::{client, done, messages, register_broker};
 use crate::support::cluster::{Cluster, Settings};
 
 const ODD_BROKER: &str = r#""><xss>'&amp;"#;
@@ -39,18 +39,15 @@ async fn an_operator_sees_and_changes_everything_in_a_browser() {
         return;
     }
     // An election would lose the alarm, and fail an action. What a busy machine makes replicas warn of is not the subject.
-    let settings = Settings { lease_ttl: Duration::from_secs(600), ..Settings::default() };
+    let settings = Settings::default().option("lease-ttl", "600s");
     let settings = settings.option("election-timeout", "3s..4s").allow(" WARN ");
     let mut cluster = Cluster::start_alone(settings).await;
     let browser = Browser::start(&cluster.directory("browser")).await;
     cluster.finish_upgrade().await;
-    let broker_a = cluster.port();
-    let _a = cluster.start_broker("broker-a", broker_a, &[]);
+    let (_a, broker_a) = cluster.broker_with("broker-a", &[]).await;
     let _b = cluster.registered_broker("broker-b").await;
-    cluster.registered_at("broker-a", broker_a).await;
     let at = cluster.follower().await;
-    let scene =
-        Scene { browser, cluster, at, broker_a, client: Client::new(ClientOptions::default()) };
+    let scene = Scene { browser, cluster, at, broker_a, client: client() };
 
     scene.logs_in_and_creates_a_topic_by_keyboard().await;
     scene.sees_changes_arrive().await;
@@ -135,11 +132,8 @@ impl Scene {
     async fn sees_the_lag_and_changes_the_topic(&self) {
         let browser = &self.browser;
         self.cluster.produce_once("orders --count 20 --concurrency 1").await;
-        let stored = async |queue| {
-            until("it is read", || messages(&self.client, self.broker_a, "orders", queue))
-                .await
-                .len()
-        };
+        let read = |queue| messages(&self.client, self.broker_a, "orders", queue);
+        let stored = async |queue| until("it is read", || read(queue)).await.len();
         let behind = stored(0).await + stored(1).await - 1;
         let (consumer_group, topic) = (ODD_GROUP.to_owned(), "orders".to_owned());
         let header =

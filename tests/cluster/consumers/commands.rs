@@ -2,9 +2,8 @@
 
 use std::process::{Command, Stdio};
 
-use serde_json::Value;
-
 use super::settings;
+use crate::commands::bodies;
 use crate::support::cluster::Cluster;
 use crate::support::consumers::program;
 use crate::support::program::signpost;
@@ -18,10 +17,8 @@ async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
     // This is the group of `produce`, and must not count here.
     let environment = [("SIGNPOST_GROUP", "billing")];
     let run = async |line: &str| signpost(&format!("{line} {target}"), &environment).await;
-    let bodies = async |options: &str| -> String {
-        let shown = run(&format!("consume orders -o json {options}")).await.ok();
-        let body = |line| serde_json::from_str::<Value>(line).expect("JSON")["body"].to_string();
-        shown.lines().map(body).collect::<String>().replace('"', "")
+    let bodies = async |options: &str| {
+        bodies(&run(&format!("consume orders -o json {options}")).await.ok()).concat()
     };
     assert_eq!(bodies("").await, "abc");
     assert_eq!(bodies("--group billing --count 1").await, "a");

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use serde_json::Value;
 use signpost_mq::{Client, Message};
 use signpost_testkit::wait::{PATIENCE, until, until_within};
 use tokio::time::{Instant, sleep};
@@ -100,25 +99,13 @@ fn is_in_order(processed: &[Processed]) {
 
 /// What a `signpost consume -o json` has written.
 fn written(process: &Process) -> Vec<Processed> {
-    let log = process.log();
-    let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let read = |line: Value| {
-        Some(Processed {
-            broker: line["broker"].as_str()?.to_owned(),
-            queue_id: line["queueId"].as_u64()?.try_into().ok()?,
-            offset: line["queueOffset"].as_i64()?,
-            body: line["body"].as_str()?.to_owned(),
-        })
-    };
-    lines.filter_map(read).collect()
+    process.log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
 }
 
 #[tokio::test]
 async fn groups_lose_nothing_whoever_comes_stops_or_is_killed() {
     let (mut cluster, _broker_a) = Cluster::with_broker(settings()).await;
-    let address = cluster.port();
-    let mut broker_b = cluster.start_broker("broker-b", address, &[]);
-    cluster.registered_at("broker-b", address).await;
+    let (mut broker_b, address) = cluster.broker_with("broker-b", &[]).await;
     let mq = program::connect(&cluster.namesrv()).await;
     program::create(&mq, TOPIC, 3, 2).await;
     let load = Load { mq: mq.clone(), sent: Mutex::default() };

@@ -14,15 +14,11 @@ use crate::support::process::Process;
 
 /// Starts the broker at a new address with the data directory of this name, and sends it these messages.
 async fn new_master(cluster: &mut Cluster, data: &str, bodies: &[&'static str]) -> Process {
-    let (address, names, dir) = (cluster.port(), cluster.namesrv(), cluster.path(data));
-    let line = format!(
-        "broker --namesrv {names} --name broker-a --takeover --listen {address} --advertise {address} \
-         --segment-size 8MiB --data-dir {}",
-        dir.display()
-    );
-    let broker = Process::signpost(data, &[], &line, &dir.with_extension("log"));
+    let (address, dir) = (cluster.port(), cluster.path(data).display().to_string());
+    let takeover = ["env", "SIGNPOST_TAKEOVER=true"].map(str::to_owned);
+    let broker = cluster.start_broker_by(&takeover, "broker-a", address, &[("data-dir", &dir)]);
     cluster.registered_at("broker-a", address).await;
-    let mq = &program::connect(&names).await;
+    let mq = &program::connect(&cluster.namesrv()).await;
     program::create(mq, "orders", 1, 1).await;
     let (producer, address) = (program::producer(mq), address.to_string());
     let is_routed = |table: &RouteTable| {
@@ -44,9 +40,7 @@ async fn new_master(cluster: &mut Cluster, data: &str, bodies: &[&'static str]) 
 async fn members_go_back_to_where_the_new_master_has_other_messages() {
     let mut cluster = Cluster::start(settings()).await;
     let mq = program::connect(&cluster.namesrv()).await;
-    let mut broker = new_master(&mut cluster, "master", &["both 0", "both 1"]).await;
-    broker.terminate();
-    broker.ended().await;
+    new_master(&mut cluster, "master", &["both 0", "both 1"]).await.stop().await;
     let (data, copy) = (cluster.path("master"), cluster.path("slave"));
     assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().expect("cp").success());
 

@@ -16,12 +16,10 @@ async fn tls_works_with_a_token_and_with_a_signing_key() {
     let certificates = Certificates::create().await;
     let mut cluster = Cluster::start(settings().certified(&certificates)).await;
     cluster.command(1, "finish-upgrade").await.expect("credentials need it");
-    certificates.issue("broker a").await;
-    let (address, urls) = (cluster.port(), cluster.namesrv().replace("http:", "https:"));
-    let dir = certificates.dir("broker a").display().to_string();
+    let urls = cluster.namesrv().replace("http:", "https:");
+    let dir = certificates.issue("broker a").await.display().to_string();
     let options = [("tls-dir", &*dir), ("listen-tls", "tls"), ("namesrv", &*urls)];
-    let _broker = cluster.start_broker("a", address, &options);
-    cluster.registered_at("a", address).await;
+    let (_broker, address) = cluster.broker_with("a", &options).await;
     let tls = Some(certificates.anonymous());
     let anonymous = Options { name_tls: tls.clone(), broker_tls: tls, ..program::patient() };
     let mq = Client::connect(&urls, anonymous.clone()).await.expect("connected");
@@ -32,15 +30,11 @@ async fn tls_works_with_a_token_and_with_a_signing_key() {
     let refused = plain.consumer("plain").subscribe("orders", "*").start().await;
     assert!(refused.expect_err("plain text").to_string().contains(&address.to_string()));
 
-    let (token, key) = (cluster.path("token"), cluster.path("key"));
-    for words in [
-        "add a --role broker --brokers */a --certificate-name a.broker.signpost".to_owned(),
-        format!("add by-token --role reader --out {}", token.display()),
-        format!("add by-key --role reader --mint signing-key --out {}", key.display()),
-        "mode enforced --anonymous-reads off --force".to_owned(),
-    ] {
-        cluster.access(&words).await.ok();
-    }
+    let add = "add a --role broker --brokers */a --certificate-name a.broker.signpost";
+    cluster.access(add).await.ok();
+    let token = cluster.mint("token", "add by-token --role reader").await;
+    let key = cluster.mint("key", "add by-key --role reader --mint signing-key").await;
+    cluster.access("mode enforced --anonymous-reads off --force").await.ok();
     let token = Some(fs::read_to_string(token).expect("a token").trim().into());
     let key = signing_key(&key);
     let signing_key = Some(Arc::new(SigningKey::new(key.access_key, key.secret_key.reveal())));

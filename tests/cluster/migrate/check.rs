@@ -1,7 +1,6 @@
 //! Each step that the check asks for brings it nearer to its success.
 
 use std::fs;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -12,7 +11,7 @@ use crate::support::security::Certificates;
 
 /// Leases that outlast the test.
 fn settings() -> Settings {
-    Settings { lease_ttl: Duration::from_secs(3600), ..Settings::default() }
+    Settings::default().option("lease-ttl", "1h")
 }
 
 /// Each difference in a line.
@@ -52,8 +51,7 @@ async fn clients_may_move_when_nothing_is_missing_and_back_when_nothing_is_missi
 
     assert_eq!(migrate(&cluster, &format!("kv {}", file.display())).await.0, 0);
     register(&ours, "b", &["orders"], (1, 1)).await.unwrap();
-    let (leader, _) = cluster.leader().await;
-    let down = cluster.others(leader)[0];
+    let (leader, [down, _]) = cluster.roles().await;
     cluster.kill(down);
     let ended = cluster.signpost(&format!("migrate check --from {stock} {PATIENT}")).await;
     ended.says(&[
@@ -108,9 +106,7 @@ async fn both_sides_may_speak_tls_alone_and_ours_may_refuse_strangers() {
         register(client, "a", &["orders"], (1, 1)).await.unwrap();
     }
     cluster.command(1, "finish-upgrade").await.unwrap();
-    let key = cluster.path("tools.yml");
-    let add = format!("add reader --role reader --mint signing-key --out {}", key.display());
-    cluster.access(&add).await.ok();
+    let key = cluster.mint("tools.yml", "add reader --role reader --mint signing-key").await;
     cluster.access("mode enforced --anonymous-reads off --force").await.ok();
 
     let check = format!(

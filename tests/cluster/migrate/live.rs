@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use signpost_remoting::{
-    Client, ClientOptions, Connection, Handler, RemotingCommand, Reply, ServerLimits, request,
-    response, serve,
+    Client, Connection, Handler, RemotingCommand, Reply, ServerLimits, request, response, serve,
 };
 use signpost_testkit::wait::PATIENCE;
 use tokio::net::TcpListener;
@@ -15,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{migrate, patient};
 use crate::support::brokers::register;
+use crate::support::calls::client;
 use crate::support::cluster::{Cluster, Settings};
 
 const TOPICS: usize = 1000;
@@ -46,8 +45,7 @@ impl Handler for Mirror {
 async fn check(cluster: &Cluster, script: Script) -> (i32, Value, usize) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let words = format!("check --from {}", listener.local_addr().unwrap());
-    let (replica, client) =
-        (cluster.remoting(1).to_string(), Client::new(ClientOptions::default()));
+    let (replica, client) = (cluster.remoting(1).to_string(), client());
     let mirror = Arc::new(Mirror { replica, client, script, routes_asked: AtomicUsize::new(0) });
     let stop = CancellationToken::new();
     tokio::spawn(serve(listener, mirror.clone(), ServerLimits::default(), stop.clone()));
@@ -63,8 +61,7 @@ fn other_route() -> RemotingCommand {
 
 #[tokio::test]
 async fn only_lasting_differences_count_and_an_unfinished_comparison_fails() {
-    let lease_ttl = Duration::from_secs(3600);
-    let cluster = Cluster::start(Settings { replicas: 1, lease_ttl, ..Settings::default() }).await;
+    let cluster = Cluster::start(Settings::single().option("lease-ttl", "1h")).await;
     let topics: Vec<String> = (0..TOPICS).map(|n| format!("t-{n}")).collect();
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
     register(&cluster.client_with(patient()), "a", &topics, (1, 1)).await.unwrap();

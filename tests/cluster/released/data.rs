@@ -4,23 +4,20 @@
 //! `answers` holds what they had answered last. `SIGNPOST_ROUNDS` sets how often this is tried.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request};
+use signpost_remoting::{ExtFields, RemotingCommand, request};
 use signpost_testkit::random::{Random, number_from};
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::{until, until_seen};
 use tokio::time::sleep;
 
-use crate::commands::dev::{dev, free_offsets};
-use crate::support::calls::ask;
-use crate::support::cluster::share_machine;
+use crate::commands::dev::Site;
+use crate::support::calls::{ask, client};
 use crate::support::http;
 use crate::support::process::Process;
-use crate::support::program::signpost;
 
 const ROUNDS: u64 = 2;
 /// How often each process is started and killed in a round.
@@ -30,18 +27,17 @@ const LIFE_BITS: usize = 11;
 
 #[tokio::test]
 async fn released_data_opens_whole_after_starts_that_were_killed() {
-    let _machine = share_machine().await;
     let mut random = Random::of_environment();
     for _ in 0..number_from("SIGNPOST_ROUNDS").unwrap_or(ROUNDS) {
-        let dir = tempfile::tempdir().expect("a directory of the test's own");
-        let (data, offset) = (dir.path().join("data"), free_offsets().next().expect("free ports"));
-        unpack(dir.path());
+        let site = Site::new().await;
+        let data = site.dir.path().join("data");
+        unpack(site.dir.path());
         for _ in 0..KILLS {
-            start_and_kill(&data, offset, &mut random).await;
+            start_and_kill(&data, &site, &mut random).await;
         }
-        let mut dev = dev(dir.path(), offset, &["--data-dir", &data.to_string_lossy()]).await;
-        assert_answers(&dir.path().join("answers"), offset).await;
-        assert_consumer_offsets(offset).await;
+        let mut dev = site.dev(&["--data-dir", &data.to_string_lossy()]).await;
+        assert_answers(&site.dir.path().join("answers"), &site).await;
+        assert_consumer_offsets(&site).await;
         dev.stop().await;
     }
 }
@@ -52,13 +48,9 @@ fn unpack(dir: &Path) {
     assert!(status.expect("tar starts").success());
 }
 
-fn loopback(port: u16) -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, port).into()
-}
-
 /// Starts the five processes at the ports that `dev` will use, and kills each at a moment of its own.
-async fn start_and_kill(data: &Path, offset: u16, random: &mut Random) {
-    let at = |first_port: u16, number: u16| loopback(offset + first_port + 10 * (number - 1));
+async fn start_and_kill(data: &Path, site: &Site, random: &mut Random) {
+    let at = |first_port: u16, number: u16| site.at(first_port + 10 * (number - 1));
     let peers = [1, 2, 3].map(|id| format!("{id}={}", at(7876, id))).join(",");
     let replicas = [1, 2, 3].map(|id| {
         let (peer, http, remoting) = (at(7876, id), at(8876, id), at(9876, id));
@@ -81,8 +73,7 @@ async fn start_and_kill(data: &Path, offset: u16, random: &mut Random) {
         let life = Duration::from_micros(random.below(1_000 * longest_ms) as u64);
         let line = format!("{line} --data-dir {}", data.join(&name).display());
         async move {
-            let mut process =
-                Process::signpost(&name, &[], &line, &data.join(format!("{name}.log")));
+            let mut process = Process::signpost(&name, &line, &data.join(format!("{name}.log")));
             sleep(life).await;
             assert_eq!(process.end(), None, "{name} has ended by itself");
             process.kill();
@@ -91,7 +82,7 @@ async fn start_and_kill(data: &Path, offset: u16, random: &mut Random) {
     join_all(lives).await;
 }
 
-async fn assert_answers(answers: &Path, offset: u16) {
+async fn assert_answers(answers: &Path, site: &Site) {
     let answer = |name: &str| fs::read_to_string(answers.join(name)).expect("an answer of then");
     let mut calls = vec![("/v1/clusters".to_owned(), "clusters.json".to_owned())];
     for topic in ["orders", "delayed", "hand", "made-by-operator"] {
@@ -104,18 +95,14 @@ async fn assert_answers(answers: &Path, offset: u16) {
         for (path, file) in &calls {
             // The brokers have moved to this test's ports.
             let expected = answer(file)
-                .replace(":14211", &format!(":{}", offset + 10911))
-                .replace(":14221", &format!(":{}", offset + 10921));
-            until(&format!("{path} answers {expected}"), || async {
-                let answered = http::get(loopback(offset + port), path).await?.text();
-                if answered == expected { Ok(()) } else { Err(answered) }
-            })
-            .await;
+                .replace(":14211", &format!(":{}", site.at(10911).port()))
+                .replace(":14221", &format!(":{}", site.at(10921).port()));
+            let (what, ask) = (format!("{path}: {expected}"), || http::get(site.at(port), path));
+            until_seen(&what, ask, |seen| seen.text() == expected).await;
         }
     }
-    let namesrv = loopback(offset + 8876);
-    let line = format!("consume orders --from earliest -o json --namesrv {namesrv}");
-    let consumed = until("it consumes", || async { signpost(&line, &[]).await.result() }).await;
+    let consume = async || site.signpost("consume orders --from earliest -o json").await.result();
+    let consumed = until("it consumes", consume).await;
     assert_eq!(sorted_lines(&consumed), sorted_lines(&answer("orders.jsonl")));
 }
 
@@ -126,8 +113,8 @@ fn sorted_lines(text: &str) -> Vec<&str> {
 }
 
 /// Asks the brokers how far the consumer group has read each queue.
-async fn assert_consumer_offsets(offset: u16) {
-    let client = Client::new(ClientOptions::default());
+async fn assert_consumer_offsets(site: &Site) {
+    let client = client();
     for (port, offsets) in [(10911, ["2", "3", "3", "3"]), (10921, ["3", "2", "2", "2"])] {
         for (queue, expected) in offsets.into_iter().enumerate() {
             let fields = ExtFields::new()
@@ -135,7 +122,7 @@ async fn assert_consumer_offsets(offset: u16) {
                 .with("topic", "GoProbe1797563901302")
                 .with("queueId", queue.to_string());
             let query = RemotingCommand::request(request::QUERY_CONSUMER_OFFSET).with_ext(fields);
-            let answer = ask(&client, loopback(offset + port), query).await.expect("an answer");
+            let answer = ask(&client, site.at(port), query).await.expect("an answer");
             assert_eq!(answer.ext.get("offset"), Some(expected), "queue {queue} at {port}");
         }
     }

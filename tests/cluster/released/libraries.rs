@@ -8,7 +8,7 @@ use signpost_client::types::TopicConfig;
 use signpost_client::{Client, Consistency, Options, ReadMode, WatchOptions};
 use signpost_producer::{ByKey, Message, Producer, ProducerConfig, SendError, split_into_batches};
 
-use crate::commands::dev::{dev, free_offsets};
+use crate::commands::dev::Site;
 
 async fn program(replicas: &[String]) -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::new(replicas.iter().map(String::as_str), Options::default())?
@@ -53,11 +53,9 @@ async fn program(replicas: &[String]) -> Result<(), Box<dyn std::error::Error>> 
 
 #[tokio::test]
 async fn a_program_for_the_released_libraries_works() {
-    let _machine = crate::support::cluster::share_machine().await;
-    let dir = tempfile::tempdir().expect("a directory of the test's own");
-    let offset = free_offsets().next().expect("free ports");
-    let mut dev = dev(dir.path(), offset, &[]).await;
-    let replicas = [8876, 8886, 8896].map(|port| format!("127.0.0.1:{}", port + offset));
+    let site = Site::new().await;
+    let mut dev = site.dev(&[]).await;
+    let replicas = [8876, 8886, 8896].map(|port| site.at(port).to_string());
     program(&replicas).await.expect("everything works");
     dev.stop().await;
 }

@@ -4,12 +4,11 @@ use signpost_broker::{log_id, store};
 use signpost_client::BrokerIdentity;
 use signpost_remoting::{RemotingCommand, request};
 
-use super::members::{
-    Member, NAME, STEP_WITHIN, TOPIC, done, equal_logs, insist, led_by, send, settings, until,
-    upgrade,
-};
 use super::{client, pair, serves};
-use crate::support::cluster::Cluster;
+use crate::support::calls::done;
+use crate::support::cluster::{Cluster, Settings};
+use crate::support::group::{Member, NAME, TOPIC, equal_logs, insist, led_by, send};
+use crate::support::patient::{STEP_WITHIN, until};
 
 #[tokio::test]
 async fn a_former_master_cuts_off_what_nobody_was_told_and_no_consumer_has_seen() {
@@ -73,8 +72,8 @@ async fn stop_and_unregister(cluster: &Cluster, master: &mut Member) {
 
 #[tokio::test]
 async fn an_old_store_may_begin_a_group_and_is_never_cut_as_a_slave() {
-    let (mut cluster, client) = (Cluster::start(settings()).await, client());
-    upgrade(&cluster).await;
+    let (mut cluster, client) = (Cluster::start(Settings::calm()).await, client());
+    cluster.finish_upgrade().await;
     let [mut first, mut empty, mut other] = [(); 3].map(|()| Member::prepare(&mut cluster));
     for (member, body) in [(&mut other, "other"), (&mut first, "old")] {
         member.start_alone("");
@@ -87,10 +86,8 @@ async fn an_old_store_may_begin_a_group_and_is_never_cut_as_a_slave() {
     other.start("");
     led_by(&cluster, first.address, 2).await;
     serves(&client, empty.address, TOPIC, &["old"]).await;
-    other
-        .process()
-        .says("this store holds messages that the master's log does not begin with")
-        .await;
+    let why = "this store holds messages that the master's log does not begin with";
+    other.process().says(why).await;
     other.stop().await;
     let kept = store::read_all(&other.data_dir, log_id(&other.data_dir).unwrap()).unwrap();
     assert!(!kept.is_empty() && kept.iter().all(|message| message.body == "other"));
@@ -98,11 +95,8 @@ async fn an_old_store_may_begin_a_group_and_is_never_cut_as_a_slave() {
     // A later group of the same name has an epoch 1 at the offset 0, too.
     empty.stop().await;
     stop_and_unregister(&cluster, &mut first).await;
-    until("the group is forgotten", || async {
-        let ended = cluster.signpost(&format!("groups clean {NAME} --force")).await;
-        if ended.code == 0 { Ok(()) } else { Err(ended.stderr) }
-    })
-    .await;
+    let clean = async || cluster.signpost(&format!("groups clean {NAME} --force")).await.result();
+    until("the group is forgotten", clean).await;
     let mut new = Member::prepare(&mut cluster);
     new.start("");
     insist(&client, new.address, send(TOPIC, "", "new")).await;

@@ -4,9 +4,10 @@ use signpost_broker::{log_id, store};
 use signpost_remoting::{ExtFields, RemotingCommand, request};
 use tokio::net::TcpListener;
 
-use super::members::{Member, STEP_WITHIN, TOPIC, send, until};
 use super::{client, once, pair};
 use crate::support::calls::messages;
+use crate::support::group::{Member, TOPIC, led_by, send};
+use crate::support::patient::{STEP_WITHIN, until};
 
 #[tokio::test]
 async fn a_member_says_that_its_ha_port_is_taken_and_that_its_master_has_another_mode() {
@@ -15,11 +16,7 @@ async fn a_member_says_that_its_ha_port_is_taken_and_that_its_master_has_another
     let _taken = TcpListener::bind(third.ha).await.expect("a port of this test");
     third.start("");
     assert!(!third.process().ended().await.success());
-    let said = third.process().log();
-    assert!(
-        said.contains("the port after --listen: choose another one with --ha-listen"),
-        "{said}"
-    );
+    third.process().says("the port after --listen: choose another one with --ha-listen").await;
 
     third.start("--replicate async --ha-listen 127.0.0.1:0");
     third.process().says("this member has --replicate async, and its master sync").await;
@@ -60,7 +57,7 @@ async fn explain_names_no_dead_master_as_a_target() {
     let explain = format!("explain {TOPIC}");
     cluster.signpost(&explain).await.says(&["producers send to broker-a;"]);
     slave.kill();
-    super::members::led_by(&cluster, master.address, 1).await;
+    led_by(&cluster, master.address, 1).await;
     master.kill();
     let explained = until("the master is known to be dead", || async {
         let ended = cluster.signpost(&explain).await;

@@ -3,12 +3,14 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use signpost_remoting::body::json;
-use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
+use signpost_remoting::pull::PullResponse;
 use signpost_remoting::{Client, ExtFields, RemotingCommand, request, response};
+use signpost_testkit::requests;
 
-use super::members::{TOPIC, done, insist, led_by, send, until};
 use super::{client, once, pair};
+use crate::support::calls::fetch;
+use crate::support::group::{TOPIC, insist, led_by, send};
+use crate::support::patient::until;
 
 /// Three of the messages of these tests are more, and two are less.
 const OPTIONS: &str = "--slave-reads --slave-reads-behind 25KiB";
@@ -23,17 +25,7 @@ async fn fill(client: &Client, master: SocketAddr, slave: SocketAddr) {
 
 /// Pulls one message, and lets the broker hold the pull for longer than the call waits. Returns the code and the suggestion.
 async fn pull(client: &Client, broker: SocketAddr, from: i64) -> Result<(i32, i64), String> {
-    let header = PullHeader {
-        consumer_group: "g".to_owned(),
-        topic: TOPIC.to_owned(),
-        queue_offset: from,
-        max_msg_nums: 1,
-        sys_flag: sys_flag::SUBSCRIPTION | sys_flag::SUSPEND,
-        suspend_timeout_ms: 60_000,
-        subscription: Some("*".to_owned()),
-        ..PullHeader::default()
-    };
-    let asked = RemotingCommand::request(request::PULL_MESSAGE).with_ext(header.to_ext());
+    let asked = requests::pull("g", (TOPIC, 0), from, 1, 60_000);
     let answer = client.invoke(&broker.to_string(), asked, Duration::from_secs(40)).await;
     let answer = answer.map_err(|error| error.to_string())?;
     let place = PullResponse::from_ext(&answer.ext).map_err(|error| error.to_string())?;
@@ -89,14 +81,10 @@ async fn both_members_tell_how_far_the_copy_is() {
     let ((_cluster, master, slave), client) = (pair("").await, client());
     fill(&client, master.address, slave.address).await;
     suggests(&client, master.address, 0, 0).await;
-    let body = async |broker, code| -> Result<serde_json::Value, String> {
-        let answer = done(&client, broker, RemotingCommand::request(code)).await?;
-        json::parse(&answer.body).map_err(|error| error.to_string())
-    };
     until("their reports agree", || async {
-        let of_master = body(master.address, request::GET_BROKER_HA_STATUS).await?;
-        let of_slave = body(slave.address, request::GET_BROKER_HA_STATUS).await?;
-        let epochs = body(slave.address, request::GET_BROKER_EPOCH_CACHE).await?;
+        let of_master = fetch(&client, master.address, request::GET_BROKER_HA_STATUS).await?;
+        let of_slave = fetch(&client, slave.address, request::GET_BROKER_HA_STATUS).await?;
+        let epochs = fetch(&client, slave.address, request::GET_BROKER_EPOCH_CACHE).await?;
         let end = &of_master["masterCommitLogMaxOffset"];
         let (sent, got) = (&of_master["haConnectionInfo"][0], &of_slave["haClientRuntimeInfo"]);
         let ends =

@@ -7,10 +7,12 @@ use signpost_testkit::needs::{Need, skipped};
 use yaml_rust2::Yaml;
 
 use super::pods::{Engine, list, object, objects, of_compose, of_kubernetes, text};
-use super::{CALM, path, read, until};
+use super::{path, read};
 use crate::support::http;
+use crate::support::patient::until;
 use crate::support::program::{Ended, signpost};
 use crate::support::security::Certificates;
+use crate::support::settings::CALM;
 
 /// Runs `signpost` as if inside a container. Returns what it has printed, if it has succeeded.
 async fn try_exec(engine: &Engine, id: u64, line: &str) -> Result<String, Ended> {

@@ -1,14 +1,15 @@
 //! `signpost health`, at replicas whose ports speak TLS alone.
 
-use super::{calm, until};
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, Settings};
+use crate::support::patient::until;
 use crate::support::program::{Ended, signpost};
 use crate::support::security::Certificates;
 
 #[tokio::test]
 async fn it_tells_live_from_ready_from_a_quorum_without_a_certificate() {
     let certificates = Certificates::create().await;
-    let cluster = Cluster::prepare(calm().certified(&certificates).option("http-tls", "tls")).await;
+    let cluster =
+        Cluster::prepare(Settings::calm().certified(&certificates).option("http-tls", "tls")).await;
     // As in a container: the variable that tells the replica where to listen.
     let listens = format!("0.0.0.0:{}", cluster.http(1).port());
     let health = async |words: &str| {

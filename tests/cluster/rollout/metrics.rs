@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use signpost_remoting::body::heartbeat::{ConsumerData, Heartbeat};
-use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request};
+use signpost_remoting::{ExtFields, RemotingCommand, request};
 
-use super::{calm, read, until};
-use crate::support::calls::{ask, done, messages};
-use crate::support::cluster::Cluster;
+use super::read;
+use crate::support::calls::{ask, client, done, messages};
+use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
+use crate::support::patient::until;
 use crate::support::scripted::ScriptedBroker;
 
 #[tokio::test]
@@ -51,14 +52,13 @@ fn names<'a>(lines: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
 /// The metrics of a replica and a broker. Those with labels appear only when something has happened, so everything
 /// happens once.
 async fn served() -> String {
-    let mut cluster = Cluster::start(calm()).await;
-    let (broker, metrics) = (cluster.port(), cluster.port());
-    let _broker = cluster.start_broker("a", broker, &[("metrics-listen", &metrics.to_string())]);
-    cluster.registered_at("a", broker).await;
+    let mut cluster = Cluster::start(Settings::calm()).await;
+    let metrics = cluster.port();
+    let (_a, broker) = cluster.broker_with("a", &[("metrics-listen", &metrics.to_string())]).await;
     let produce = async || cluster.signpost("produce orders --count 16").await.result();
     until("messages are sent", produce).await;
 
-    let client = Client::new(ClientOptions::default());
+    let client = client();
     for queue in 0..4 {
         until("messages are read", || messages(&client, broker, "orders", queue)).await;
     }

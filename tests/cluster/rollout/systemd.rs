@@ -3,16 +3,16 @@
 use std::cell::RefCell;
 use std::os::unix::net::UnixDatagram;
 
-use super::{calm, until};
-use crate::support::cluster::Cluster;
-use crate::support::process::Process;
+use crate::support::cluster::{Cluster, Settings};
+use crate::support::patient::until;
 
 const READY: &str = "READY=1";
 
 /// The socket of one start, and all lines that have arrived there.
 struct NotifySocket {
     socket: UnixDatagram,
-    variable: String,
+    /// Words before a command that make it report here.
+    launcher: [String; 2],
     lines: RefCell<Vec<String>>,
 }
 
@@ -21,13 +21,14 @@ impl NotifySocket {
         let path = cluster.path(&format!("{name}.sock"));
         let socket = UnixDatagram::bind(&path).expect("a socket");
         socket.set_nonblocking(true).expect("a socket");
-        Self { socket, variable: format!("NOTIFY_SOCKET={}", path.display()), lines: vec![].into() }
+        let launcher = ["env".to_owned(), format!("NOTIFY_SOCKET={}", path.display())];
+        Self { socket, launcher, lines: RefCell::default() }
     }
 
     /// Starts a replica that reports to a new socket.
     fn launch(cluster: &Cluster, id: u64, name: &str) -> Self {
         let socket = Self::open(cluster, name);
-        cluster.launch_by(id, ["env".to_owned(), socket.variable.clone()]);
+        cluster.launch_by(id, socket.launcher.clone());
         socket
     }
 
@@ -55,7 +56,7 @@ impl NotifySocket {
 
 #[tokio::test]
 async fn no_start_waits_for_another_machine_and_a_restart_ends_when_the_replica_serves() {
-    let cluster = Cluster::prepare(calm()).await;
+    let cluster = Cluster::prepare(Settings::calm()).await;
     // As an operator does who goes from one machine to the next.
     let mut first = Vec::new();
     for id in cluster.ids() {
@@ -86,14 +87,9 @@ async fn no_start_waits_for_another_machine_and_a_restart_ends_when_the_replica_
 
 #[tokio::test]
 async fn a_broker_is_started_when_it_listens_even_without_a_name_cluster() {
-    let mut cluster = Cluster::prepare(calm()).await;
+    let mut cluster = Cluster::prepare(Settings::calm()).await;
     let (address, socket) = (cluster.port(), NotifySocket::open(&cluster, "broker"));
-    let line = format!(
-        "broker --name a --namesrv {} --listen {address} --data-dir {} --segment-size 8MiB",
-        cluster.namesrv(),
-        cluster.path("a").display()
-    );
-    let _broker = Process::signpost("a", &["env", &socket.variable], &line, &cluster.path("a.log"));
+    let _broker = cluster.start_broker_by(&socket.launcher, "a", address, &[]);
     assert_eq!(socket.until_told(READY).await, format!("STATUS=serving on {address}"));
     std::net::TcpStream::connect(address).expect("it listens");
 }

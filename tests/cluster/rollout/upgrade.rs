@@ -7,11 +7,10 @@ use signpost_testkit::needs::{Need, former_program, skipped};
 use tokio::time::Instant;
 
 use super::upgrade_load::UpgradeLoad;
-use super::{calm, until};
 use crate::support::brokers::{keep, listed};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
-use crate::support::process::Process;
+use crate::support::patient::until;
 
 #[derive(Debug, Clone, Copy)]
 enum Release {
@@ -33,11 +32,13 @@ async fn up_and_back_and_up_again_under_load() {
     if skipped(&[Need::FormerProgram]) {
         return;
     }
-    let settings = Settings { lease_ttl: Duration::from_secs(20), ..calm() };
+    let settings = Settings::calm().option("lease-ttl", "20s");
     let settings = settings.option("snapshot-every", 80).option("log-keep", 20);
     let mut cluster = Cluster::prepare(settings).await;
-    start_all(&cluster, Release::Former).await;
-    let _former_broker = start_former_broker(&mut cluster).await;
+    start_former(&cluster).await;
+    let address = cluster.port();
+    let _former_broker = cluster.start_broker_by(&former_launcher(), "former", address, &[]);
+    cluster.registered_at("former", address).await;
     let _present_broker = cluster.registered_broker("present").await;
     let _keeper = keep(cluster.client(), "kept", &["kept"]).await;
     let load = UpgradeLoad::start(&cluster).await;
@@ -76,8 +77,9 @@ async fn the_former_program_stops_once_the_upgrade_is_finished() {
     if skipped(&[Need::FormerProgram]) {
         return;
     }
-    let mut cluster = Cluster::prepare(calm().option("log-keep", 0).allow(" ERROR ")).await;
-    start_all(&cluster, Release::Former).await;
+    let mut cluster =
+        Cluster::prepare(Settings::calm().option("log-keep", 0).allow(" ERROR ")).await;
+    start_former(&cluster).await;
     for id in cluster.ids() {
         cluster.terminate(id).ended().await;
         cluster.start_replica(id).await;
@@ -124,26 +126,9 @@ fn launch(cluster: &Cluster, id: u64, release: Release) {
     }
 }
 
-async fn start_all(cluster: &Cluster, release: Release) {
-    cluster.ids().into_iter().for_each(|id| launch(cluster, id, release));
-    for id in cluster.ids() {
-        cluster.ready(id).await;
-    }
-}
-
-async fn start_former_broker(cluster: &mut Cluster) -> Process {
-    let address = cluster.port();
-    let line = format!(
-        "broker --name former --namesrv {} --listen {address} --advertise {address} --data-dir {} \
-         --segment-size 8MiB",
-        cluster.namesrv(),
-        cluster.path("former").display()
-    );
-    let launcher = former_launcher();
-    let launcher: Vec<&str> = launcher.iter().map(String::as_str).collect();
-    let broker = Process::signpost("former", &launcher, &line, &cluster.path("former.log"));
-    cluster.registered_at("former", address).await;
-    broker
+async fn start_former(cluster: &Cluster) {
+    cluster.ids().into_iter().for_each(|id| launch(cluster, id, Release::Former));
+    cluster.start_all().await;
 }
 
 /// Restarts one replica with this release. Then each replica leads for a while, so that each release serves the other.
@@ -166,9 +151,8 @@ async fn replace(
             let missed = cluster.status(leader).await.expect("a status").applied + 10;
             for other in cluster.others(id) {
                 until("the log is purged of what the replica lacks", || async {
-                    let metrics = cluster.get(other, "/metrics").await;
-                    let purged = metrics.metric::<u64>("signpost_log_purged_index");
-                    if purged > Some(missed) { Ok(()) } else { Err(purged) }
+                    let purged = cluster.metric(other, "signpost_log_purged_index").await?;
+                    if purged > missed { Ok(()) } else { Err(purged.to_string()) }
                 })
                 .await;
             }

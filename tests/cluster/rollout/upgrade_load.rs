@@ -38,19 +38,15 @@ impl UpgradeLoad {
         let client = cluster.client();
         client.put_kv(NAMESPACE, "first", "first", None).await.expect("a write");
         let written = Arc::new(Mutex::new(vec!["first".to_owned()]));
-        let keys = Arc::clone(&written);
-        let writes = Load::start(3, move |task, turn| {
-            write(client.clone(), format!("{task}-{turn}"), Arc::clone(&keys))
+        let tools = || (cluster.client(), Arc::clone(&written));
+        let writes = Load::with(tools(), 3, |(client, keys), task, turn| {
+            write(client, format!("{task}-{turn}"), keys)
         });
-        let (client, keys) = (cluster.client(), Arc::clone(&written));
-        let reads = Load::start(1, move |_, _| read(client.clone(), latest(&keys)));
-        let client = cluster.client();
-        let registrations = Load::start(1, move |_, turn| change_topics(client.clone(), turn));
-        let replicas: Vec<_> = cluster.ids().into_iter().map(|id| cluster.http(id)).collect();
-        let keys = Arc::clone(&written);
-        let direct_reads = Load::start(replicas.len() as u64, move |task, _| {
-            read_at(replicas[task as usize], latest(&keys))
-        });
+        let reads = Load::with(tools(), 1, |(client, keys), _, _| read(client, latest(&keys)));
+        let registrations = Load::with(client, 1, |client, _, turn| change_topics(client, turn));
+        let (replicas, keys) = (cluster.http_servers(), Arc::clone(&written));
+        let direct_reads =
+            Load::start(3, move |task, _| read_at(replicas[task as usize], latest(&keys)));
         Self { written, writes, reads, registrations, direct_reads, failovers: Mutex::default() }
     }
 

@@ -5,39 +5,35 @@
 use std::path::Path;
 use std::time::Duration;
 
-use signpost_client::ReadMode;
-use signpost_client::types::RefusedCalls;
-use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request, response};
-use signpost_testkit::wait::until;
+use signpost_client::types::{RefusedCalls, SigningKey};
+use signpost_remoting::{request, response};
+use signpost_testkit::requests::{self, command};
+use signpost_testkit::wait::{until, until_seen};
 
-use super::clients::{TOPIC, Traffic, signed_reads_pass_where_anonymous_ones_do_not};
 use super::{start, tls};
 use crate::routes::{Watch, of, shown};
-use crate::support::calls::{ask, done};
+use crate::support::calls::{ask, client, done};
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::security::signing_key;
+use crate::support::security::{Certificates, signing_key};
 use crate::support::stock::broker::Broker;
+use crate::support::stock::clients::{Clients, EACH_SECOND};
 use crate::support::stock::{CLUSTER, Version};
 
+const TOPIC: &str = "orders";
 /// Brokers register every ten seconds.
 const SHOWN_WITHIN: Duration = Duration::from_secs(15);
 
 #[tokio::test]
 async fn brokers_register_under_their_own_names_and_no_other() {
     let Some((mut cluster, certificates)) = start(Settings::default()).await else { return };
-    let key = cluster.path("five.key");
-    let mint = format!("--mint signing-key --out {}", key.display());
-    let advice = certificates.issue("broker four").await;
-    for (name, proof) in [("five", &*mint), ("four", "--certificate-name four.broker.signpost")] {
-        let add = format!("add {name} --role broker --brokers {CLUSTER}/{name} {proof}");
-        cluster.access(&add).await.ok();
-    }
+    let add = |name, proof| format!("add {name} --role broker --brokers {CLUSTER}/{name} {proof}");
+    let key = cluster.mint("five.key", &add("five", "--mint signing-key")).await;
+    cluster.access(&add("four", "--certificate-name four.broker.signpost")).await.ok();
 
-    let with_certificate = java_options(&advice, &certificates.dir("broker four"));
-    let five = Broker::prepare(&mut cluster, Version::Five, "five", 0);
-    let mut five = five.with_settings(signing(&key), tls());
+    let with_certificate = java_options(&certificates, "broker four").await;
+    let mut five = signing(Broker::prepare(&mut cluster, Version::Five, "five", 0), &key);
     let four = Broker::prepare(&mut cluster, Version::Four, "four", 0);
-    let mut four = four.with_settings(Vec::new(), with_certificate.clone());
+    let mut four = four.with_java_options(with_certificate.clone());
     tokio::join!(five.run(), four.run());
     let servers = cluster.name_servers();
     for broker in [&five, &four] {
@@ -49,7 +45,11 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     let both = of([&five, &four]);
     shown(&servers, TOPIC, &both, SHOWN_WITHIN).await;
     let watch = Watch::start(&servers, TOPIC, &both);
-    let traffic = Traffic::start(&cluster).await;
+    // A client that has no route yet tries one name server only, so none may die before their first sends.
+    let mut traffic = sending(&cluster, ["new", "old"], None).await;
+    for clients in &mut traffic {
+        clients.begin(&["load", "20", "1"]).await;
+    }
 
     cluster.access("mode observe").await.ok();
     // A new topic makes a broker register at once.
@@ -63,10 +63,9 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     cluster.leader().await;
 
     // Each with the proof of the other one's name.
-    let as_four = Broker::prepare(&mut cluster, Version::Five, "false-four", 0);
-    let mut as_four = as_four.with_settings(signing(&key), tls());
+    let mut as_four = signing(Broker::prepare(&mut cluster, Version::Five, "false-four", 0), &key);
     let as_five = Broker::prepare(&mut cluster, Version::Four, "false-five", 0);
-    let mut as_five = as_five.with_settings(Vec::new(), with_certificate);
+    let mut as_five = as_five.with_java_options(with_certificate);
     (as_four.name, as_five.name) = ("four".to_owned(), "five".to_owned());
     tokio::join!(as_four.run(), as_five.run());
     cluster.start_replica(leader).await;
@@ -84,8 +83,9 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     }
     as_four.kill();
     as_five.kill();
-    let (stranger, key) = (Client::new(ClientOptions::default()), "written-by-a-stranger");
-    let write = || RemotingCommand::request(request::PUT_KV_CONFIG).with_ext(kv_header(key));
+    let (stranger, key) = (client(), "written-by-a-stranger");
+    let fields = [("namespace", "n"), ("key", key), ("value", "v")];
+    let write = || command(request::PUT_KV_CONFIG, &fields);
     for server in &servers {
         // The replica that has just started may not be ready to say it yet.
         until("a stranger's write is refused", || async {
@@ -95,38 +95,34 @@ async fn brokers_register_under_their_own_names_and_no_other() {
         })
         .await;
     }
-    let written =
-        async || cluster.client().kv("n", key, ReadMode::Linearizable).await.expect("read").value;
-    assert_eq!(written().await, None);
+    assert_eq!(cluster.value("n", key).await, None);
 
     cluster.access("mode open").await.ok();
     until("a stranger may write again", || done(&stranger, servers[0], write())).await;
-    assert!(written().await.is_some());
-    traffic.end().await;
+    assert!(cluster.value("n", key).await.is_some());
+    for mut clients in traffic {
+        clients.order(&["halt"]).await;
+        has_sent_and_received(&clients).await;
+    }
     watch.stop().await;
     signed_reads_pass_where_anonymous_ones_do_not(&cluster).await;
 }
 
-fn kv_header(key: &str) -> ExtFields {
-    [("namespace", "n"), ("key", key), ("value", "v")].into_iter().collect()
-}
-
-/// The settings with which a broker of 5.3 and later signs what it sends.
-fn signing(key: &Path) -> Vec<(&'static str, String)> {
+/// Makes a broker of 5.3 and later sign what it sends, over TLS.
+fn signing(broker: Broker, key: &Path) -> Broker {
     let key = serde_json::to_string(&signing_key(key)).expect("JSON");
     let provider =
         "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider";
-    vec![
-        ("innerClientAuthenticationCredentials", key),
-        // Without this a broker that has such credentials does not start.
-        ("authenticationMetadataProvider", provider.to_owned()),
-    ]
+    let broker = broker.with_java_options(tls()).with("innerClientAuthenticationCredentials", key);
+    // Without this a broker that has such credentials does not start.
+    broker.with("authenticationMetadataProvider", provider)
 }
 
-/// The properties that `signpost certs broker` tells its user to set.
-fn java_options(advice: &str, dir: &Path) -> Vec<String> {
+/// Issues a certificate, and returns the properties that `signpost certs broker` tells its user to set.
+async fn java_options(certificates: &Certificates, owner: &str) -> Vec<String> {
+    let advice = certificates.issue_to(owner, &certificates.dir(owner)).await;
     let properties = advice.split_whitespace().filter(|word| word.starts_with("-D"));
-    let dir = dir.display().to_string();
+    let dir = certificates.dir(owner).display().to_string();
     let properties: Vec<String> =
         properties.map(|property| property.replace("DIRECTORY", &dir)).collect();
     assert!(properties.iter().any(|property| property.contains("tls.client.certPath")), "{advice}");
@@ -137,4 +133,40 @@ fn java_options(advice: &str, dir: &Path) -> Vec<String> {
 async fn refused(cluster: &Cluster) -> Vec<RefusedCalls> {
     let refusals = cluster.admin(cluster.up()[0]).refusals().await.expect("a list");
     refusals.value.refusals
+}
+
+/// Producers and consumers of both versions, which have sent their first messages.
+async fn sending(
+    cluster: &Cluster,
+    [new, old]: [&str; 2],
+    key: Option<&SigningKey>,
+) -> [Clients; 2] {
+    let start = async |version, name| {
+        let words = [&cluster.namesrv_addr(), TOPIC, name, EACH_SECOND];
+        let mut clients = Clients::start_pair(version, &words, key, &cluster.directory(name)).await;
+        clients.order(&["send", "4", name]).await;
+        clients
+    };
+    tokio::join!(start(Version::Five, new), start(Version::Four, old)).into()
+}
+
+/// Closes the cluster for anonymous readers. Clients that sign still find their routes.
+async fn signed_reads_pass_where_anonymous_ones_do_not(cluster: &Cluster) {
+    let key = cluster.mint("reader.key", "add reader --role reader --mint signing-key").await;
+    cluster.access("mode enforced --anonymous-reads off --force").await.ok();
+    let anonymous = client();
+    for server in cluster.name_servers() {
+        let lookup = || ask(&anonymous, server, requests::route(TOPIC));
+        until_seen("it is refused", lookup, |answer| answer.code == response::NO_PERMISSION).await;
+    }
+    for clients in sending(cluster, ["new-signing", "old-signing"], Some(&signing_key(&key))).await
+    {
+        has_sent_and_received(&clients).await;
+    }
+}
+
+async fn has_sent_and_received(clients: &Clients) {
+    let heard = clients.heard();
+    assert!(heard.failed.is_empty() && !heard.sent.is_empty(), "{:#?}", heard.failed);
+    clients.receive_all_of(&[clients]).await;
 }

@@ -3,8 +3,6 @@
 
 use std::path::Path;
 
-use signpost_client::ReadMode;
-
 use super::{start, tls};
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
@@ -25,7 +23,7 @@ async fn clients_are_known_by_the_certificates_that_they_show() {
     let settings = Settings::default().option("remoting-tls", "tls");
     let Some((cluster, certificates)) = start(settings).await else { return };
     register(&cluster.client(), "broker-a", &["orders"], (1, 1)).await.expect("a route");
-    certificates.issue("client admin").await;
+    let own = certificates.issue("client admin").await;
     let add = "add admin --role admin --certificate-name admin.client.signpost";
     cluster.access(add).await.ok();
     cluster.access("mode enforced --force").await.ok();
@@ -34,7 +32,6 @@ async fn clients_are_known_by_the_certificates_that_they_show() {
     foreign.issue("client admin").await;
 
     let trusted = certificates.authority().join("ca.crt");
-    let own = certificates.dir("client admin");
     for (name, options, may) in [
         ("tls-alone", tls(), May::Read),
         ("verified", showing(&own, &trusted), May::Write),
@@ -66,14 +63,11 @@ fn showing(dir: &Path, trusted: &Path) -> Vec<String> {
 
 /// Has a client with these options read a route and write a value under its name, and looks at the tables.
 async fn call(cluster: &Cluster, version: Version, name: String, options: &[String], may: May) {
-    let home = cluster.directory(&name);
-    let name_servers = cluster.namesrv_addr();
-    let mut client = Mqadmin::start_with(version, &name_servers, &home, options).await;
+    let mut client = Mqadmin::start(cluster, version, &name, options).await;
     let read = client.try_call(&["topicRoute", "-t", "orders"]).await;
     assert_eq!(read.out.contains("broker-a"), may != May::Nothing, "{name}: {read:?}");
     let write = client.try_call(&["updateKvConfig", "-s", "tls", "-k", &name, "-v", "new"]).await;
-    let written = cluster.client().kv("tls", &name, ReadMode::Linearizable).await;
-    let is_written = written.expect("a read").value.is_some();
+    let is_written = cluster.value("tls", &name).await.is_some();
     assert_eq!(is_written, may == May::Write, "{name}: {write:?}");
     let told = match may {
         May::Write => return,

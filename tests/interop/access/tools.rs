@@ -3,8 +3,6 @@
 use std::fs;
 use std::path::Path;
 
-use signpost_client::ReadMode;
-
 use super::{start, tls};
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
@@ -34,11 +32,8 @@ async fn mqadmin_does_what_its_key_allows_and_says_why_it_does_no_more() {
 
 async fn use_keys(cluster: &Cluster, version: Version) {
     let number = version.number();
-    let home = cluster.directory(&format!("mqadmin-{number}"));
-    fs::create_dir_all(home.join("conf")).expect("made");
-    let tools_yml = home.join("conf/tools.yml");
-    let name_servers = cluster.namesrv_addr();
-    let mut tool = Mqadmin::start_with(version, &name_servers, &home, &tls()).await;
+    let mut tool = Mqadmin::start(cluster, version, number, &tls()).await;
+    let tools_yml = cluster.path(number).join("conf/tools.yml");
     for (key, may_read, told) in [
         (SHIPPED, true, Some("no credential has the AccessKey")),
         (OWN, true, None),
@@ -50,8 +45,7 @@ async fn use_keys(cluster: &Cluster, version: Version) {
 
         let write = ["updateKvConfig", "-s", "mqadmin", "-k", number, "-v", key[1]];
         let said = tool.try_call(&write).await;
-        let written = cluster.client().kv("mqadmin", number, ReadMode::Linearizable).await;
-        let written = written.expect("a read").value.map(|kv| kv.value);
+        let written = cluster.value("mqadmin", number).await;
         match told {
             None => assert_eq!(written.as_deref(), Some(key[1]), "{number}: {said:?}"),
             Some(why) => {

@@ -173,10 +173,11 @@ impl Stage<'_> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stock_broker_5_on_the_name_cluster_serves_the_program_and_mixed_groups_of_six() {
     let Some(mut cluster) = start_cluster().await else { return };
-    let mut broker = Broker::prepare(&mut cluster, Version::Five, "broker-a", 0).with_settings(
-        vec![("channelExpiredTimeout", FORGOTTEN_MS.to_string())],
-        vec![format!("-Drocketmq.broker.rebalance.lockMaxLiveTime={FORGOTTEN_MS}")],
-    );
+    let mut broker = Broker::prepare(&mut cluster, Version::Five, "broker-a", 0)
+        .with("channelExpiredTimeout", FORGOTTEN_MS)
+        .with_java_options(vec![format!(
+            "-Drocketmq.broker.rebalance.lockMaxLiveTime={FORGOTTEN_MS}"
+        )]);
     broker.run().await;
     let mq = program::connect(&cluster.namesrv()).await;
     program::run(&mq, true).await;

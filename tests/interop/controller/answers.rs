@@ -1,24 +1,26 @@
 //! The same requests, and the same commands of `mqadmin`, go to a stock controller and to the name cluster.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::Value;
+use signpost_remoting::body::json;
 use signpost_remoting::{RemotingCommand, request};
 use signpost_testkit::group_broker::{CLUSTER, GroupBroker};
 use signpost_testkit::wait::until;
 
 use super::{NAME, upgraded};
+use crate::support::stock::Version;
 use crate::support::stock::mqadmin::Mqadmin;
-use crate::support::stock::{Version, controller};
+use crate::support::stock::servers::controller;
 
 #[tokio::test]
 async fn requests_and_mqadmin_are_answered_as_by_a_stock_controller() {
     let Some(mut cluster) = upgraded().await else { return };
     let (stock, home) = (cluster.port(), cluster.directory("controller"));
-    let _controller = controller::start(&[stock], 0, &home, &[]).await;
-    let tools = cluster.directory("mqadmin");
-    let mut mqadmin = Mqadmin::start(Version::Five, &cluster.namesrv_addr(), &tools).await;
+    let _controller = controller(&[stock], 0, &home, &[]).await;
+    let mut mqadmin = Mqadmin::start(&cluster, Version::Five, "mqadmin", &[]).await;
 
     let expected = script(stock, &mut mqadmin).await;
     let (leader, _) = cluster.leader().await;
@@ -132,11 +134,6 @@ fn shown(answer: &RemotingCommand) -> String {
     if ![0, 2011].contains(&answer.code) {
         return answer.code.to_string();
     }
-    let mut fields: Vec<_> = answer.ext.iter().collect();
-    fields.sort_unstable();
-    let body = (1..=3).fold(String::from_utf8_lossy(&answer.body).into_owned(), |body, id| {
-        body.replace(&format!("{{{id}:"), &format!("{{\"{id}\":"))
-            .replace(&format!(",{id}:"), &format!(",\"{id}\":"))
-    });
-    format!("{} {fields:?} {}", answer.code, serde_json::from_str(&body).unwrap_or(Value::Null))
+    let fields = BTreeSet::from_iter(answer.ext.iter());
+    format!("{} {fields:?} {}", answer.code, json::parse(&answer.body).unwrap_or(Value::Null))
 }

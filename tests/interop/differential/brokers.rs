@@ -9,9 +9,8 @@ use signpost_remoting::body::{DataVersion, RegisterBody, TopicConfig, TopicQueue
 use signpost_remoting::namesrv::{
     BrokerHeartbeatHeader, BrokerIdentityHeader, RegisterBrokerHeader,
 };
-use signpost_remoting::{ExtFields, HeaderKind, RemotingCommand, request};
-
-use super::sides::Wire;
+use signpost_remoting::{Client, ExtFields, HeaderKind, RemotingCommand, request};
+use signpost_testkit::requests::command;
 
 /// A master and its slaves. They have the same topics, as slaves copy them.
 pub(crate) struct Group {
@@ -42,11 +41,12 @@ pub(crate) struct Kind {
     pub(crate) filter_servers: Option<Vec<String>>,
 }
 
+#[derive(Default)]
 pub(crate) struct ScriptedMember {
     pub(crate) id: u64,
     pub(crate) address: String,
     /// Its connections, while it is up.
-    pub(crate) wire: Option<Wire>,
+    pub(crate) wire: Option<Client>,
     /// Its port, as long as its process lives. It is this host's: the replica dials whoever connects.
     pub(crate) port: Option<TcpListener>,
     /// What it registered last.
@@ -67,11 +67,6 @@ impl ScriptedMember {
 }
 
 impl Kind {
-    /// Before 3.0.11 a registration is the bare table.
-    fn is_bare(&self) -> bool {
-        self.version < signpost_remoting::body::REGISTER_BODY_VERSION
-    }
-
     /// Compressed registrations have no place for a topic's flag.
     pub(crate) fn may_list(&self, number: u64) -> bool {
         !self.compressed || flag_of(number) == 0
@@ -115,16 +110,7 @@ impl Group {
         port: &mut u16,
         random: &mut Random,
     ) -> Self {
-        let member = |id: &u64| {
-            let address = new_address(port);
-            ScriptedMember {
-                id: *id,
-                address,
-                wire: None,
-                port: None,
-                stored: DataVersion::default(),
-            }
-        };
+        let member = |&id| ScriptedMember { id, address: new_address(port), ..Default::default() };
         let mut group = Self {
             cluster,
             name,
@@ -195,8 +181,9 @@ impl Group {
         (self.members[first].id == 0 || self.kind.acting.is_some()).then_some(first)
     }
 
-    pub(crate) fn has_master(&self) -> bool {
-        self.up().into_iter().any(|at| self.members[at].id == 0)
+    /// The master, if it is up.
+    pub(crate) fn master(&self) -> Option<usize> {
+        self.up().into_iter().find(|at| self.members[*at].id == 0)
     }
 
     /// Creates or changes a topic. The data version stays.
@@ -258,7 +245,6 @@ impl Group {
             data_version,
             filter_servers: self.kind.filter_servers.clone(),
         };
-        let compressed = compressed && !self.kind.is_bare();
         let body =
             if compressed { body.encode_compressed(version) } else { body.encode_json(version) };
         let ScriptedMember { id, address, .. } = &self.members[at];
@@ -350,8 +336,7 @@ pub(crate) fn kinds() -> [(&'static str, &'static str, &'static [u64], Kind); 5]
 }
 
 pub(crate) fn members_of(cluster: &str, name: &str) -> RemotingCommand {
-    let ext = ExtFields::new().with("clusterName", cluster).with("brokerName", name);
-    RemotingCommand::request(request::GET_BROKER_MEMBER_GROUP).with_ext(ext)
+    command(request::GET_BROKER_MEMBER_GROUP, &[("clusterName", cluster), ("brokerName", name)])
 }
 
 /// The same request with another value of a field, or without that field.

@@ -5,12 +5,13 @@ mod lives;
 mod registrations;
 
 use signpost_chaos::random::Random;
-use signpost_remoting::{ExtFields, RemotingCommand, request, response};
+use signpost_remoting::{Client, ExtFields, RemotingCommand, request, response};
 
 use super::answer::Answer;
 use super::brokers::{Group, kinds};
 use super::differences::Difference;
-use super::sides::{Sides, Wire};
+use super::sides::Sides;
+use crate::support::calls::client;
 
 /// So few brokers may be down at a time that nobody takes it for a cut network.
 const DOWN_MAX: usize = 3;
@@ -20,7 +21,7 @@ pub(crate) struct Game {
     pub(crate) random: Random,
     pub(crate) groups: Vec<Group>,
     /// What operators and clients use.
-    pub(crate) tool: Wire,
+    pub(crate) tool: Client,
     /// The last port given to a broker.
     port: u16,
 }
@@ -33,7 +34,7 @@ impl Game {
             Group::new(cluster, name, kind, ids, &mut port, &mut random)
         });
         let groups = groups.into();
-        let mut game = Self { sides, random, groups, tool: Wire::new(), port };
+        let mut game = Self { sides, random, groups, tool: client(), port };
         for group in 0..game.groups.len() {
             for at in 0..game.groups[group].members.len() {
                 game.start(group, at).await;
@@ -43,17 +44,15 @@ impl Game {
     }
 
     /// A group, and one of the members that `which` names.
-    fn some(&mut self, which: impl Fn(&Group) -> Vec<usize>) -> Option<(usize, usize)> {
+    fn some<I: IntoIterator<Item = usize>>(
+        &mut self,
+        which: fn(&Group) -> I,
+    ) -> Option<(usize, usize)> {
         let groups = self.groups.iter().enumerate();
         let members =
             groups.flat_map(|(of, group)| which(group).into_iter().map(move |at| (of, at)));
         let all: Vec<(usize, usize)> = members.collect();
         (!all.is_empty()).then(|| *self.random.pick(&all))
-    }
-
-    /// A group whose topics somebody can change, and who can.
-    fn some_contributor(&mut self) -> Option<(usize, usize)> {
-        self.some(|group| group.contributor().into_iter().collect())
     }
 
     /// Sends a request on a member's connection, and compares.
@@ -90,20 +89,19 @@ impl Game {
         self.groups[group].members[at].stored = self.groups[group].data_version;
     }
 
-    /// The others learn what the contributor has changed.
+    /// The others learn what the contributor has changed. Then both name servers must show the same group.
     async fn sync(&mut self, group: usize, but: usize) {
-        for at in self.groups[group].up() {
-            if at != but {
-                self.register(group, at).await;
-            }
+        for at in self.groups[group].up().into_iter().filter(|at| *at != but) {
+            self.register(group, at).await;
         }
+        self.look(group).await;
     }
 
     /// A member that is down begins, on a connection of its own.
     pub(crate) async fn start(&mut self, group: usize, at: usize) {
         let alone = self.groups[group].up().is_empty();
         self.groups[group].members[at].listen();
-        self.groups[group].members[at].wire = Some(Wire::new());
+        self.groups[group].members[at].wire = Some(client());
         if alone || self.groups[group].contributor() == Some(at) {
             // All that it lists is applied by both.
             self.groups[group].touched.clear();

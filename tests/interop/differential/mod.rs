@@ -23,7 +23,6 @@ mod game;
 mod sides;
 mod tools;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use signpost_chaos::random::Random;
@@ -33,7 +32,8 @@ use signpost_testkit::random::number_from;
 use self::game::Game;
 use self::sides::Sides;
 use crate::support::cluster::Settings;
-use crate::support::stock::{Version, name_server, start_cluster};
+use crate::support::stock::servers::name_server;
+use crate::support::stock::{Version, start_cluster};
 
 /// Names the seed of a run.
 pub(crate) const SEED_VARIABLE: &str = "SIGNPOST_DIFFERENTIAL_SEED";
@@ -50,7 +50,7 @@ const LOOK_INTERVAL: u64 = 100;
 const NONSENSE: i32 = 0;
 
 /// Every code, and how often a step of its kind is taken.
-const CODES: [(i32, u64); 24] = [
+const CODES: [(i32, usize); 24] = [
     (request::PUT_KV_CONFIG, 3),
     (request::GET_KV_CONFIG, 2),
     (request::DELETE_KV_CONFIG, 2),
@@ -82,7 +82,7 @@ async fn answers_are_those_of_a_stock_name_server() {
     let Some(mut cluster) = start_cluster(settings()).await else { return };
     let (stock, home) = (cluster.port(), cluster.directory("stock"));
     let more = [("orderMessageEnable", "true"), ("supportActingMaster", "true")];
-    let _stock = name_server::start(Version::Five, stock, &home, &more).await;
+    let _stock = name_server(Version::Five, stock, &home, &more).await;
 
     let seed = number_from(SEED_VARIABLE).unwrap_or_else(|| u64::from(std::process::id()));
     let requests = number_from(REQUESTS_VARIABLE).unwrap_or(REQUESTS);
@@ -110,7 +110,7 @@ async fn play(game: &mut Game, requests: u64) {
             None if game.sides.unmet().is_empty() || game.sides.total() > 4 * requests => return,
             None => some_code(&mut game.random),
         };
-        game.sides.tale(format!("-- step {steps}"));
+        game.sides.log(format!("-- step {steps}"));
         step(game, code).await;
         steps += 1;
         if steps.is_multiple_of(LOOK_INTERVAL) {
@@ -120,15 +120,7 @@ async fn play(game: &mut Game, requests: u64) {
 }
 
 fn some_code(random: &mut Random) -> i32 {
-    let all = CODES.iter().map(|(_, weight)| weight).sum();
-    let mut at = random.below(all);
-    for (code, weight) in CODES {
-        if at < weight {
-            return code;
-        }
-        at -= weight;
-    }
-    NONSENSE
+    *random.pick(&CODES.map(|(code, weight)| vec![code; weight]).concat())
 }
 
 async fn step(game: &mut Game, code: i32) {
@@ -179,8 +171,7 @@ async fn register(game: &mut Game) {
 /// A name service of one replica, as much like a stock one as it can be.
 fn settings() -> Settings {
     let switches = ["SIGNPOST_ORDER_MESSAGES", "SIGNPOST_ACTING_MASTERS"];
-    let environment: BTreeMap<String, String> =
-        switches.map(|name| (name.to_owned(), "true".to_owned())).into();
+    let environment = switches.map(|name| (name.to_owned(), "true".to_owned())).into();
     Settings { replicas: 1, environment, ..Settings::ttl(Duration::from_secs(120)) }
         // A broker that hangs up is gone as soon as from a stock name server, nearly.
         .option("close-grace", "10ms")

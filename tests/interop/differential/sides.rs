@@ -4,34 +4,23 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use signpost_remoting::client::{Client, ClientOptions};
+use signpost_remoting::client::Client;
 use signpost_remoting::{RemotingCommand, request};
 
 use super::answer::Answer;
-use super::differences::{self, Difference, INTENDED};
+use super::differences::{Difference, INTENDED};
 
 /// For an answer; far more than one takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How many of the last requests are told when answers differ.
 const STORY_MAX: usize = 40;
 
-/// One connection to each name server: what a broker or a tool has.
-pub(crate) struct Wire {
-    ours: Client,
-    stock: Client,
-}
-
-impl Wire {
-    pub(crate) fn new() -> Self {
-        let open = || Client::new(ClientOptions::default());
-        Self { ours: open(), stock: open() }
-    }
-}
-
-/// Both name servers, and what has been asked of them.
+/// Both name servers, and what has been asked of them. A `wire` is the client of a broker or a tool, with one connection
+/// to each.
+#[derive(Default)]
 pub(crate) struct Sides {
-    ours: SocketAddr,
-    stock: SocketAddr,
+    ours: String,
+    stock: String,
     seed: u64,
     /// Requests by code.
     counts: BTreeMap<i32, u64>,
@@ -43,15 +32,14 @@ pub(crate) struct Sides {
 
 impl Sides {
     pub(crate) fn new(ours: SocketAddr, stock: SocketAddr, seed: u64) -> Self {
-        let (counts, story, met) = (BTreeMap::new(), VecDeque::new(), BTreeMap::new());
-        Self { ours, stock, seed, counts, story, met }
+        Self { ours: ours.to_string(), stock: stock.to_string(), seed, ..Self::default() }
     }
 
     /// Asks both, and answers what both said.
     ///
     /// # Panics
     /// When they said different things, and no difference that is intended explains it.
-    pub(crate) async fn ask(&mut self, wire: &Wire, request: RemotingCommand) -> Answer {
+    pub(crate) async fn ask(&mut self, wire: &Client, request: RemotingCommand) -> Answer {
         let (mut ours, mut stock) = self.ask_each(wire, request.clone()).await;
         let said = (ours.clone(), stock.clone());
         for difference in INTENDED {
@@ -72,7 +60,7 @@ impl Sides {
     /// Asks both, and answers what each said, ours first.
     pub(crate) async fn ask_each(
         &mut self,
-        wire: &Wire,
+        wire: &Client,
         request: RemotingCommand,
     ) -> (Answer, Answer) {
         self.note(&request);
@@ -80,11 +68,14 @@ impl Sides {
     }
 
     /// The same for a request that is made again and again, and does not count.
-    pub(crate) async fn peek(&mut self, wire: &Wire, request: RemotingCommand) -> (Answer, Answer) {
-        let (ours, stock) = (self.ours.to_string(), self.stock.to_string());
+    pub(crate) async fn peek(
+        &mut self,
+        wire: &Client,
+        request: RemotingCommand,
+    ) -> (Answer, Answer) {
         let (ours, stock) = tokio::join!(
-            wire.ours.invoke(&ours, request.clone(), PATIENCE),
-            wire.stock.invoke(&stock, request.clone(), PATIENCE),
+            wire.invoke(&self.ours, request.clone(), PATIENCE),
+            wire.invoke(&self.stock, request.clone(), PATIENCE),
         );
         match (ours, stock) {
             (Ok(ours), Ok(stock)) => (Answer::of(&ours), Answer::of(&stock)),
@@ -95,13 +86,12 @@ impl Sides {
     }
 
     /// Tells both, one-way.
-    pub(crate) async fn tell(&mut self, wire: &Wire, mut request: RemotingCommand) {
+    pub(crate) async fn tell(&mut self, wire: &Client, mut request: RemotingCommand) {
         request.mark_oneway();
         self.note(&request);
-        let (ours, stock) = (self.ours.to_string(), self.stock.to_string());
         let (ours, stock) = tokio::join!(
-            wire.ours.notify(&ours, request.clone(), PATIENCE),
-            wire.stock.notify(&stock, request, PATIENCE),
+            wire.notify(&self.ours, request.clone(), PATIENCE),
+            wire.notify(&self.stock, request, PATIENCE),
         );
         self.check(ours.is_ok() && stock.is_ok(), || format!("not sent: {ours:?}, {stock:?}"));
     }
@@ -110,7 +100,7 @@ impl Sides {
     pub(crate) async fn until(
         &mut self,
         what: &str,
-        wire: &Wire,
+        wire: &Client,
         request: RemotingCommand,
         is_so: impl Fn(&Answer) -> bool,
     ) {
@@ -138,8 +128,8 @@ impl Sides {
         self.counts.values().sum()
     }
 
-    /// Puts a line into the story that is told on a failure.
-    pub(crate) fn tale(&mut self, line: String) {
+    /// Adds a line to the last requests, which are shown on a failure.
+    pub(crate) fn log(&mut self, line: String) {
         if self.story.len() == STORY_MAX {
             self.story.pop_front();
         }
@@ -167,18 +157,15 @@ impl Sides {
         let counts: Vec<String> =
             self.counts.iter().map(|(code, count)| format!("{code}: {count}")).collect();
         eprintln!("{} requests ({})", self.total(), counts.join(", "));
-        for difference in differences::INTENDED {
-            let met = self.met.get(difference.what).copied().unwrap_or_default();
-            eprintln!(
-                "differs on purpose, {met} times: {}; {}",
-                difference.what, difference.because
-            );
+        for Difference { what, because, .. } in INTENDED {
+            let met = self.met.get(what).copied().unwrap_or_default();
+            eprintln!("differs on purpose, {met} times: {what}; {because}");
         }
     }
 
     /// Differences of the list that were never met: they are none any more.
     pub(crate) fn unmet(&self) -> Vec<&'static str> {
-        let all = differences::INTENDED.iter().map(|difference| difference.what);
+        let all = INTENDED.iter().map(|difference| difference.what);
         all.filter(|what| !self.met.contains_key(what)).collect()
     }
 
@@ -188,6 +175,6 @@ impl Sides {
         let body: String = String::from_utf8_lossy(body).chars().take(1_500).collect();
         let (name, oneway) =
             (request::name(*code), if request.is_oneway() { " one-way" } else { "" });
-        self.tale(format!("{code} {name}{oneway} v{version} {ext:?} {body}"));
+        self.log(format!("{code} {name}{oneway} v{version} {ext:?} {body}"));
     }
 }

@@ -2,12 +2,13 @@
 
 use signpost_remoting::body::{QueueData, TopicRouteData};
 use signpost_remoting::{ExtFields, HeaderKind, RemotingCommand, request, response};
+use signpost_testkit::requests::command;
 
 use super::answer::Answer;
 use super::brokers::{TOPICS, flag_of, members_of, topic_name, with};
 use super::differences::ALL_OR_NOTHING;
 use super::game::Game;
-use super::sides::Wire;
+use crate::support::calls::client;
 
 /// A code that no name server serves.
 pub(crate) const UNKNOWN: i32 = 7_777;
@@ -131,9 +132,9 @@ impl Game {
         let oneway = self.random.percent(10);
         match written {
             Some(value) if oneway => {
-                let ext = ExtFields::new().with("namespace", namespace).with("key", &key);
                 self.sides.tell(&self.tool, request).await;
-                let get = RemotingCommand::request(request::GET_KV_CONFIG).with_ext(ext);
+                let get =
+                    command(request::GET_KV_CONFIG, &[("namespace", namespace), ("key", &key)]);
                 let is_so = move |answer: &Answer| answer.ext.get("value") == Some(&value);
                 self.sides.until("a one-way write", &self.tool, get, is_so).await;
             }
@@ -240,13 +241,9 @@ impl Game {
     /// Requests that lack something, or have a body that is none.
     pub(crate) async fn nonsense(&mut self) {
         let some = |field: &str| ExtFields::new().with(field, "x");
-        let whose = self.groups.iter().find(|group| !group.up().is_empty());
-        let Some((registration, query)) = whose.map(|group| {
-            let at = group.up()[0];
-            (group.registration(at), group.query(at, group.data_version))
-        }) else {
-            return;
-        };
+        let Some(group) = self.groups.iter().find(|group| !group.up().is_empty()) else { return };
+        let at = group.up()[0];
+        let (registration, query) = (group.registration(at), group.query(at, group.data_version));
         let request = match self.random.below(22) {
             0 => RemotingCommand::request(UNKNOWN).with_ext(some("topic")),
             1 => self.tool_request(request::PUT_KV_CONFIG).with_ext(some("namespace")),
@@ -276,7 +273,7 @@ impl Game {
         };
         // A connection of its own: whoever has said anything of a broker on one that is still open
         // speaks for that broker.
-        self.sides.ask(&Wire::new(), request).await;
+        self.sides.ask(&client(), request).await;
     }
 
     /// Nobody knows this code.

@@ -33,46 +33,40 @@ async fn send(client: &mut Clients, topic: &str, prefix: &str, count: usize) {
 }
 
 /// Two members share the queues and read each message once; when one dies the other has them all.
-pub(super) async fn quiet_and_takeover(side: &mut Side) {
+pub(super) async fn quiet_and_takeover(side: &mut Side, cluster: &Cluster) {
     let (topic, group) = (side.named("shared"), side.named("shared-group"));
-    let (one, mut two) = (&mut side.one, side.two.take().expect("it runs"));
+    let (home, one) = (cluster.directory(&side.named("two")), &mut side.one);
+    let mut two = Clients::start(side.version, &cluster.namesrv_addr(), &home).await;
     one.order(&["sync", &topic, "x", "x", "makes the topic"]).await;
     for client in [&mut *one, &mut two] {
-        client.order(&["listen", &group, &topic, "*", "2", "concurrently"]).await;
+        client.listen(&group, &topic).await;
     }
+    let received = async |members: &[&Clients], prefix: &str, count: usize| {
+        let has_all = |all: &[Heard]| {
+            let got = counts(all, &group, &topic, prefix);
+            if got.len() == count { Ok(got) } else { Err(got.len().to_string()) }
+        };
+        heard(&format!("all of {prefix} are received"), members, has_all).await
+    };
     // Until the queues are shared out.
-    let mut round = 0;
-    loop {
+    for round in 1.. {
         let prefix = format!("probe{round}");
         send(one, &topic, &prefix, 20).await;
-        let shares = heard("a round of probes is received", &[one, &two], |all| {
-            let got = counts(all, &group, &topic, &prefix);
-            let share = |at: usize| counts(&all[at..=at], &group, &topic, &prefix).len();
-            if got.len() == 20 { Ok([share(0), share(1)]) } else { Err(format!("{}", got.len())) }
-        })
-        .await;
+        received(&[one, &two], &prefix, 20).await;
+        let shares = [&*one, &two].map(|of| counts(&[of.heard()], &group, &topic, &prefix).len());
         if shares == [10, 10] {
             break;
         }
-        round += 1;
         assert!(round < 50, "the queues are never shared out evenly: {shares:?}");
     }
     send(one, &topic, "quiet", MESSAGES).await;
-    let got = heard("all are received", &[one, &two], |all| {
-        let got = counts(all, &group, &topic, "quiet");
-        if got.len() == MESSAGES { Ok(got) } else { Err(format!("{}", got.len())) }
-    })
-    .await;
+    let got = received(&[one, &two], "quiet", MESSAGES).await;
     assert!(got.values().all(|count| *count == 1), "exactly once: {got:?}");
 
     drop(two);
     let dead = Instant::now();
     send(one, &topic, "after", MESSAGES).await;
-    heard("the one that is left has taken over", &[one], |all| {
-        let got = counts(all, &group, &topic, "after");
-        if got.len() == MESSAGES { Ok(()) } else { Err(format!("{}", got.len())) }
-    })
-    .await;
+    received(&[one], "after", MESSAGES).await;
     eprintln!("{}: taken over, and all received, after {:?}", side.name, dead.elapsed());
 
     // Tags: only what was asked for.
@@ -95,7 +89,7 @@ pub(super) async fn quiet_and_takeover(side: &mut Side) {
 pub(super) async fn failures(side: &mut Side, broker: &Ours) {
     let (topic, group) = (side.named("failing"), side.named("failing-group"));
     let one = &mut side.one;
-    one.order(&["listen", &group, &topic, "*", "2", "concurrently"]).await;
+    one.listen(&group, &topic).await;
     one.order(&["sync", &topic, "x", "poison-key", "poison"]).await;
     one.order(&["sync", &topic, "x", "x", "healthy"]).await;
     let got = heard("it has come three times", &[one], |all| {
@@ -139,7 +133,7 @@ pub(super) async fn go_on(side: &mut Side) {
     let (topic, group) = (side.named("shared"), side.named("shared-group"));
     let one = &mut side.one;
     let before = one.heard().of(&group, &topic).len();
-    one.order(&["listen", &group, &topic, "*", "2", "concurrently"]).await;
+    one.listen(&group, &topic).await;
     send(one, &topic, "later", MESSAGES).await;
     let got = heard("what comes later is received", &[one], |all| {
         let got = all[0].of(&group, &topic).split_off(before);

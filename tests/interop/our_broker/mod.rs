@@ -17,8 +17,6 @@ mod sends;
 mod tools;
 mod whole;
 
-use std::path::PathBuf;
-
 use self::ours::Ours;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::clients::Clients;
@@ -29,24 +27,17 @@ struct Side {
     version: Version,
     /// Goes into the names of its topics and groups.
     name: &'static str,
-    name_servers: String,
-    /// For its tools, and for a test's own files.
-    home: PathBuf,
-    /// The two members of its group.
     one: Clients,
-    two: Option<Clients>,
 }
 
 impl Side {
-    async fn start(cluster: &Cluster, version: Version, name: &'static str) -> Self {
-        let name_servers = cluster.namesrv_addr();
-        let home = |of: &str| cluster.directory(&format!("clients-{name}/{of}"));
-        let (first, second) = (home("one"), home("two"));
-        let (one, two) = tokio::join!(
-            Clients::start(version, &name_servers, &first),
-            Clients::start(version, &name_servers, &second),
-        );
-        Self { version, name, name_servers, home: home("tools"), one, two: Some(two) }
+    /// The sides of 4.9.7 and of 5.5.0.
+    async fn start_both(cluster: &Cluster) -> (Self, Self) {
+        let start = async |version, name| {
+            let (servers, home) = (cluster.namesrv_addr(), cluster.directory(name));
+            Self { version, name, one: Clients::start(version, &servers, &home).await }
+        };
+        tokio::join!(start(Version::Four, "four"), start(Version::Five, "five"))
     }
 
     /// A topic or group of this side.
@@ -59,12 +50,12 @@ impl Side {
 async fn stock_clients_are_served_by_our_broker() {
     let Some(mut cluster) = start_cluster(Settings::default()).await else { return };
     let mut broker = Ours::start(&mut cluster).await;
-    let (mut four, mut five) = tokio::join!(
-        Side::start(&cluster, Version::Four, "four"),
-        Side::start(&cluster, Version::Five, "five"),
-    );
+    let (mut four, mut five) = Side::start_both(&cluster).await;
     tokio::join!(sends::all_kinds(&mut four), sends::all_kinds(&mut five));
-    tokio::join!(groups::quiet_and_takeover(&mut four), groups::quiet_and_takeover(&mut five));
+    tokio::join!(
+        groups::quiet_and_takeover(&mut four, &cluster),
+        groups::quiet_and_takeover(&mut five, &cluster)
+    );
     tokio::join!(groups::failures(&mut four, &broker), groups::failures(&mut five, &broker));
     // One after the other: both change the permission of the same broker.
     tools::mqadmin(&four, &broker, &cluster).await;

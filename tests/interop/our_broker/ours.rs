@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 
 use serde_json::Value;
 use signpost_remoting::message::StoredMessage;
-use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request};
-use signpost_testkit::wait::until;
+use signpost_remoting::{Client, RemotingCommand, request};
+use signpost_testkit::requests::command;
+use signpost_testkit::wait::{until, until_seen};
 
-use crate::support::calls;
+use crate::support::calls::{self, client};
 use crate::support::cluster::Cluster;
 use crate::support::logs;
 use crate::support::process::Process;
@@ -29,18 +30,15 @@ impl Ours {
         let address = cluster.port();
         let process = cluster.start_broker(NAME, address, &[DELAY_LEVELS]);
         cluster.same_everywhere("/v1/routes/TBW102", |seen| seen.status == 200).await;
-        Self { address, process, client: Client::new(ClientOptions::default()) }
+        Self { address, process, client: client() }
     }
 
     /// kill -9, another start, and its first answer.
     pub(super) async fn kill_and_restart(&mut self, cluster: &Cluster) {
         self.process.kill();
         self.process = cluster.start_broker(NAME, self.address, &[DELAY_LEVELS]);
-        until("our broker answers", || {
-            let asked = RemotingCommand::request(request::GET_BROKER_RUNTIME_INFO);
-            calls::ask(&self.client, self.address, asked)
-        })
-        .await;
+        let asked = || RemotingCommand::request(request::GET_BROKER_RUNTIME_INFO);
+        until("our broker answers", || calls::ask(&self.client, self.address, asked())).await;
     }
 
     /// Its log has no warning that does not belong to what happens here.
@@ -51,8 +49,7 @@ impl Ours {
 
     /// An offset that one of 14, 30 and 31 answers; none if there is none.
     pub(super) async fn offset(&self, code: i32, fields: &[(&str, &str)]) -> Option<i64> {
-        let ext: ExtFields = fields.iter().copied().collect();
-        let asked = RemotingCommand::request(code).with_ext(ext);
+        let asked = command(code, fields);
         let answer = calls::ask(&self.client, self.address, asked).await.expect("an answer");
         answer.ext.get("offset").and_then(|offset| offset.parse().ok())
     }
@@ -83,11 +80,8 @@ impl Ours {
 
     /// The first message of a topic of one queue, once it is there.
     pub(super) async fn first(&self, topic: &str) -> StoredMessage {
-        until(&format!("a message comes to {topic}"), || async {
-            // The topic may be created with its first message.
-            let messages = calls::messages(&self.client, self.address, topic, 0).await?;
-            messages.into_iter().next().ok_or("none yet".to_owned())
-        })
-        .await
+        // The topic may be created with its first message.
+        let read = || calls::messages(&self.client, self.address, topic, 0);
+        until_seen(&format!("{topic} has a message"), read, |all| !all.is_empty()).await.remove(0)
     }
 }

@@ -16,7 +16,7 @@ pub(super) async fn all_kinds(side: &mut Side) {
     let one = &mut side.one;
     one.order(&["sync", &topic, "TagA", "key-sync-3", "sync-3"]).await;
     one.order(&["batch", &topic, "TagB", "batched", "10"]).await;
-    one.order(&["listen", &group, &topic, "*", "2", "concurrently"]).await;
+    one.listen(&group, &topic).await;
     ordered(side).await;
     delayed(side).await;
 }

@@ -1,7 +1,5 @@
 //! `mqadmin` of both versions.
 
-use signpost_client::ReadMode;
-
 use super::Side;
 use super::ours::{NAME, Ours};
 use crate::support::cluster::Cluster;
@@ -9,7 +7,7 @@ use crate::support::stock::mqadmin::Mqadmin;
 use crate::support::stock::{CLUSTER, Version};
 
 pub(super) async fn mqadmin(side: &Side, broker: &Ours, cluster: &Cluster) {
-    let mut tool = Mqadmin::start(side.version, &side.name_servers, &side.home).await;
+    let mut tool = Mqadmin::start(cluster, side.version, &side.named("tools"), &[]).await;
     let address = broker.address.to_string();
     let (topic, group) = (side.named("shared"), side.named("shared-group"));
 
@@ -58,15 +56,10 @@ pub(super) async fn mqadmin(side: &Side, broker: &Ours, cluster: &Cluster) {
         tool.call(&[command, "-b", NAME]).await;
         assert_eq!(tool.route(&made).await.queue_datas[0].perm, perm, "{command}");
     }
-    let key = ["-s", "NAMESPACE", "-k", &*made];
-    let updated = [&["updateKvConfig"][..], &key, &["-v", "value 1"]].concat();
-    for (command, value) in
-        [(updated, Some("value 1")), ([&["deleteKvConfig"][..], &key].concat(), None)]
-    {
-        tool.call(&command).await;
-        let read = cluster.client().kv("NAMESPACE", &made, ReadMode::Linearizable).await;
-        assert_eq!(read.expect("an answer").value.map(|kv| kv.value).as_deref(), value);
-    }
+    tool.call(&["updateKvConfig", "-s", "NAMESPACE", "-k", &made, "-v", "value 1"]).await;
+    assert_eq!(cluster.value("NAMESPACE", &made).await.as_deref(), Some("value 1"));
+    tool.call(&["deleteKvConfig", "-s", "NAMESPACE", "-k", &made]).await;
+    assert_eq!(cluster.value("NAMESPACE", &made).await, None);
 
     let said = tool.call(&["deleteTopic", "-c", CLUSTER, "-t", &made]).await;
     assert!(said.contains("success"), "{said}");

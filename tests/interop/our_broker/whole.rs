@@ -15,12 +15,12 @@ use signpost_producer::{
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_testkit::wait::{PATIENCE, until_within};
 
-use self::bodies::{LARGEST_BYTES, bodies_and_kinds, compresses, is_worth_it};
+use self::bodies::{LARGEST_BYTES, bodies_and_kinds, compresses};
 use super::Side;
 use super::ours::Ours;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::clients::{RECEIVED_WITHIN, Received, heard};
-use crate::support::stock::{Version, start_cluster};
+use crate::support::stock::start_cluster;
 
 /// The tag whose bodies `java/Exchange.java` writes to files.
 const TAG: &str = "whole";
@@ -101,13 +101,7 @@ type All = BTreeMap<String, Expected>;
 async fn messages_are_the_same_byte_for_byte_in_both_directions() {
     let Some(mut cluster) = start_cluster(Settings::default()).await else { return };
     let broker = Ours::start(&mut cluster).await;
-    let (mut four, mut five) = tokio::join!(
-        Side::start(&cluster, Version::Four, "four"),
-        Side::start(&cluster, Version::Five, "five"),
-    );
-    for side in [&mut four, &mut five] {
-        side.two = None;
-    }
+    let (mut four, mut five) = Side::start_both(&cluster).await;
     let expected = ours(&cluster, &broker, &mut four, &mut five).await;
     eprintln!("{} of ours, read by stock consumers 4.9.7 and 5.5.0 and by our own", expected.len());
     for side in [&mut four, &mut five] {
@@ -134,9 +128,11 @@ async fn ours(cluster: &Cluster, broker: &Ours, four: &mut Side, five: &mut Side
         let producer = Producer::start(&cluster.client(), config).expect("a producer");
         for (what, body, kind) in bodies_and_kinds() {
             let key = format!("{name}-{kind}-{what}");
-            let compressed = compresses(&body) && kind != "batch" && is_worth_it(what);
+            // Ours leaves a body as it is that would only grow.
+            let compressed = compresses(&body) && kind != "batch" && what != "noise";
             let sys_flag = if compressed { flag } else { 0 };
-            for (key, told) in send(&producer, TOPIC, kind, &key, &body).await {
+            let sent = send(&producer, TOPIC, kind, &key, &body).await;
+            for (key, told) in sent.unwrap_or_else(|error| panic!("{key}: {error}")) {
                 let body = body.clone();
                 expected.insert(key, Expected { body, kind, sys_flag, told });
             }
@@ -146,7 +142,7 @@ async fn ours(cluster: &Cluster, broker: &Ours, four: &mut Side, five: &mut Side
     for side in [&mut *four, &mut *five] {
         // Groups of the same name at one broker would share the messages.
         let group = side.named(GROUP);
-        side.one.order(&["listen", &group, TOPIC, "*", "2", "concurrently"]).await;
+        side.one.listen(&group, TOPIC).await;
     }
     for side in [four, five] {
         let group = side.named(GROUP);
@@ -178,7 +174,7 @@ async fn theirs(cluster: &Cluster, broker: &Ours, side: &mut Side) -> All {
         side.one.order(&["codec", name]).await;
         for (what, body, kind) in bodies_and_kinds() {
             let key = format!("{name}-{kind}-{what}");
-            let file = side.home.join(what);
+            let file = cluster.path(what);
             fs::write(&file, &body).expect("a file of the test's own");
             let (file, flags) = (file.display().to_string(), FLAG.to_string());
             let own = OWN.map(|(name, value)| [name.to_owned(), hex(value)]);
@@ -287,31 +283,27 @@ async fn send(
     kind: &'static str,
     key: &str,
     body: &Bytes,
-) -> Vec<(String, SendReceipt)> {
+) -> Result<Vec<(String, SendReceipt)>, SendError> {
     let message = |key: &str| {
         let mut message = Message::new(topic, body.clone()).with_tag(TAG).with_key(key);
         message.flag = FLAG;
         OWN.iter().fold(message, |message, (name, value)| message.with_property(*name, *value))
     };
     let one = message(key);
-    let sent: Result<Vec<Sent>, SendError> = match kind {
-        "sync" => producer.send(&one).await.map(|sent| vec![sent]),
-        "async" => match producer.send_async(&one).await {
-            Ok(pending) => pending.await.map(|sent| vec![sent]),
-            Err(error) => Err(error),
-        },
-        "oneway" => producer.send_oneway(&one).await.map(|()| Vec::new()),
-        "ordered" => producer.send(&one.with_order_key(key)).await.map(|sent| vec![sent]),
-        "delayed" => producer.send(&one.with_delay_level(1)).await.map(|sent| vec![sent]),
-        _ => producer.send_batch(&[one, message(&format!("{key}-twin"))]).await,
+    let sent = match kind {
+        "sync" => vec![producer.send(&one).await?],
+        "async" => vec![producer.send_async(&one).await?.await?],
+        "oneway" => {
+            producer.send_oneway(&one).await?;
+            return Ok(vec![(key.to_owned(), SendReceipt::default())]);
+        }
+        "ordered" => vec![producer.send(&one.with_order_key(key)).await?],
+        "delayed" => vec![producer.send(&one.with_delay_level(1)).await?],
+        _ => producer.send_batch(&[one, message(&format!("{key}-twin"))]).await?,
     };
-    let sent = sent.unwrap_or_else(|error| panic!("{key}: {error}"));
-    if kind == "oneway" {
-        return vec![(key.to_owned(), SendReceipt::default())];
-    }
     let keys = [key.to_owned(), format!("{key}-twin")];
     let told = sent.into_iter().map(|sent| SendReceipt::by_ours(kind, sent));
-    keys.into_iter().zip(told).collect()
+    Ok(keys.into_iter().zip(told).collect())
 }
 
 fn unhex(text: &str) -> Vec<u8> {

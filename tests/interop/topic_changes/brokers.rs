@@ -43,9 +43,7 @@ pub(crate) struct Broker {
     /// Whether a message may make its topic here.
     pub(crate) makes_topics: bool,
     pub(crate) trouble: Option<Trouble>,
-    /// The command that starts it.
-    line: String,
-    process: Option<Process>,
+    process: Process,
     /// Between it and the name cluster, both ways.
     proxies: [Proxy; 2],
 }
@@ -53,31 +51,14 @@ pub(crate) struct Broker {
 impl Broker {
     pub(crate) async fn start(cluster: &mut Cluster, name: &str, makes_topics: bool) -> Self {
         let address = cluster.port();
-        let replicas: Vec<SocketAddr> =
-            cluster.ids().into_iter().map(|id| cluster.http(id)).collect();
         // A client that is given one address keeps to it, as with a load balancer.
-        let proxies = [Proxy::start(&replicas).await, Proxy::start(&[address]).await];
-        let line = format!(
-            "broker --namesrv http://{} --name {name} --listen {address} --advertise {} \
-             --data-dir {} --segment-size 8MiB --auto-create-topics={makes_topics}",
-            proxies[0].address,
-            proxies[1].address,
-            cluster.path(name).display()
-        );
-        let name = name.to_owned();
-        let (trouble, process) = (None, None);
-        let mut broker = Self { name, address, makes_topics, trouble, line, process, proxies };
-        broker.run(cluster);
-        broker
-    }
-
-    fn run(&mut self, cluster: &Cluster) {
-        let log = cluster.path(&format!("logs/{}.log", self.name));
-        self.process = Some(Process::signpost(&self.name, &[], &self.line, &log));
+        let proxies = [Proxy::start(&cluster.http_servers()).await, Proxy::start(&[address]).await];
+        let process = launch(cluster, name, address, makes_topics, &proxies);
+        Self { name: name.to_owned(), address, makes_topics, trouble: None, process, proxies }
     }
 
     pub(crate) async fn suffer(&mut self, trouble: Trouble) {
-        let process = self.process.as_mut().expect("it runs");
+        let process = &mut self.process;
         match trouble {
             Trouble::Killed => process.kill(),
             Trouble::Stopped => {
@@ -97,22 +78,30 @@ impl Broker {
     pub(crate) fn recover(&mut self, cluster: &Cluster) {
         match self.trouble.take() {
             None => {}
-            Some(Trouble::Killed | Trouble::Stopped) => self.run(cluster),
-            Some(Trouble::Frozen) => self.process.as_mut().expect("it runs").resume(),
+            Some(Trouble::Killed | Trouble::Stopped) => {
+                self.process =
+                    launch(cluster, &self.name, self.address, self.makes_topics, &self.proxies)
+            }
+            Some(Trouble::Frozen) => self.process.resume(),
             Some(Trouble::CutOff) => self.proxies.iter().for_each(Proxy::restore),
         }
     }
 
     /// Nothing in its log is unexpected, and it runs.
-    pub(crate) fn is_sound(&mut self) -> Result<(), String> {
-        let process = self.process.as_mut().expect("it was started");
-        if let Some(end) = process.end() {
-            return Err(format!("{} ended by itself: {end}", self.name));
-        }
-        let unexpected = logs::unexpected(&process.log(), ALLOWED);
-        match unexpected.is_empty() {
-            true => Ok(()),
-            false => Err(format!("{} said: {}", self.name, unexpected.join("\n"))),
-        }
+    pub(crate) fn assert_sound(&mut self) {
+        assert_eq!(self.process.end(), None, "{} ended by itself", self.name);
+        assert_eq!(logs::unexpected(&self.process.log(), ALLOWED), [""; 0], "{}", self.name);
     }
+}
+
+fn launch(
+    cluster: &Cluster,
+    name: &str,
+    at: SocketAddr,
+    creates: bool,
+    by: &[Proxy; 2],
+) -> Process {
+    let switch = ["env".to_owned(), format!("SIGNPOST_AUTO_CREATE_TOPICS={creates}")];
+    let (namesrv, advertise) = (format!("http://{}", by[0].address), by[1].address.to_string());
+    cluster.start_broker_by(&switch, name, at, &[("namesrv", &namesrv), ("advertise", &advertise)])
 }

@@ -21,14 +21,19 @@ fn view(queues: Option<Queues>, messages: &[u64]) -> View {
 /// A topic of four queues with two acknowledged messages, 0 and 1.
 fn model() -> Model {
     let mut model = Model::default();
-    model.happened(&place(), &[Event::Put(FOUR.into())]).unwrap();
+    create(&mut model);
     (0..2).for_each(|_| send(&mut model));
     model
 }
 
-fn send(model: &mut Model) {
+fn message(model: &mut Model, is_kept: bool) -> u64 {
     let number = model.number();
-    model.sent(&place(), number, 0, true);
+    model.sent(&place(), number, 0, is_kept);
+    number
+}
+
+fn send(model: &mut Model) {
+    let number = message(model, true);
     model.happened(&place(), &[Event::Sent(number)]).unwrap();
 }
 
@@ -154,8 +159,7 @@ fn an_unknown_change_may_come_later_than_what_was_asked_for_after_it() {
 #[test]
 fn of_two_calls_at_once_either_may_come_first() {
     let mut model = model();
-    let number = model.number();
-    model.sent(&place(), number, 0, true);
+    let number = message(&mut model, true);
     model.happened(&place(), &[Event::Deleted, Event::Sent(number)]).unwrap();
     assert_eq!(model.certain(&place()), Some(None), "it was sent before, or refused");
     model.happened(&place(), &[Event::Deleted, Event::Put(FOUR.into())]).unwrap();
@@ -170,8 +174,7 @@ fn of_two_calls_at_once_either_may_come_first() {
 fn a_message_of_unknown_outcome_is_there_or_not_and_then_stays_so() {
     for (first, then) in [(&[0, 1][..], &[0, 1, 2][..]), (&[0, 1, 2], &[0, 1])] {
         let mut model = model();
-        let number = model.number();
-        model.sent(&place(), number, 0, false);
+        message(&mut model, false);
         assert_eq!(model.judge(&view(Some(FOUR), first)), []);
         model.accept(&view(Some(FOUR), first));
         assert_eq!(model.judge(&view(Some(FOUR), first)), []);
@@ -182,8 +185,7 @@ fn a_message_of_unknown_outcome_is_there_or_not_and_then_stays_so() {
 #[test]
 fn a_message_of_unknown_outcome_may_come_late_into_the_next_topic_of_that_name() {
     let mut model = model();
-    let number = model.number();
-    model.sent(&place(), number, 0, false);
+    let number = message(&mut model, false);
     delete(&mut model);
     create(&mut model);
     let seen = view(Some(FOUR), &[number]);
@@ -198,8 +200,7 @@ fn a_message_of_unknown_outcome_may_come_late_into_the_next_topic_of_that_name()
 fn a_message_may_make_its_topic() {
     let mut model = model();
     delete(&mut model);
-    let number = model.number();
-    model.sent(&place(), number, 0, true);
+    let number = message(&mut model, true);
     model.happened(&place(), &[Event::SentOrMade(number, EIGHT)]).unwrap();
     assert_eq!(model.judge(&view(Some(EIGHT), &[number])), []);
     assert_eq!(model.judge(&view(None, &[])), broken(Wrong::Vanished(EIGHT)));

@@ -1,15 +1,15 @@
-//! Producers, consumers and whoever asks a broker for its own table, over RocketMQ's protocol.
+//! Producers, and whoever asks a broker for its own table, over RocketMQ's protocol.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use signpost_remoting::send::SendHeader;
-use signpost_remoting::{Client, ExtFields, InvokeError, RemotingCommand, request, response};
+use signpost_remoting::{Client, InvokeError, RemotingCommand, request, response};
 use signpost_testkit::requests::{self, send_header};
 use signpost_testkit::wait::PATIENCE;
 
 use super::share::Queues;
-use crate::support::calls::{self, ask, refusal};
+use crate::support::calls::{ask, refusal};
 
 /// How long a call may take while there is trouble: a frozen broker costs each caller so much.
 const TROUBLED_TIMEOUT: Duration = Duration::from_secs(1);
@@ -76,35 +76,11 @@ pub(crate) async fn queues(
     broker: SocketAddr,
     topic: &str,
 ) -> Result<Option<Queues>, String> {
-    let ext = ExtFields::new().with("topic", topic).with("lo", true);
-    let asked = RemotingCommand::request(request::GET_TOPIC_CONFIG).with_ext(ext);
+    let asked = requests::command(request::GET_TOPIC_CONFIG, &[("topic", topic), ("lo", "true")]);
     let answer = ask(client, broker, asked).await?;
     match answer.code {
-        response::TOPIC_NOT_EXIST => return Ok(None),
-        response::SUCCESS => {}
-        _ => return Err(refusal(&answer)),
+        response::TOPIC_NOT_EXIST => Ok(None),
+        response::SUCCESS => serde_json::from_slice(&answer.body).map_err(|why| why.to_string()),
+        _ => Err(refusal(&answer)),
     }
-    let config: serde_json::Value =
-        serde_json::from_slice(&answer.body).map_err(|error| error.to_string())?;
-    let number = |name: &str| {
-        let number = config[name].as_u64().and_then(|number| u32::try_from(number).ok());
-        number.ok_or_else(|| format!("{name} of {config}"))
-    };
-    let (read, write) = (number("readQueueNums")?, number("writeQueueNums")?);
-    Ok(Some(Queues { read, write, perm: number("perm")? }))
-}
-
-/// The numbers of all messages that a consumer reads in a queue, from its beginning on.
-pub(crate) async fn messages(
-    client: &Client,
-    broker: SocketAddr,
-    topic: &str,
-    queue: u32,
-) -> Result<Vec<u64>, String> {
-    let messages = calls::messages(client, broker, topic, queue.cast_signed()).await?;
-    let number = |body: &[u8]| String::from_utf8_lossy(body).parse().ok();
-    let numbers = messages.iter().map(|message| {
-        number(&message.body).ok_or_else(|| format!("a strange body: {:?}", message.body))
-    });
-    numbers.collect()
 }

@@ -8,7 +8,8 @@ use super::brokers::Broker;
 use super::clients;
 use super::model::{Fault, Table, View, differences};
 use super::plan::TOPICS;
-use super::share::{Queues, READ};
+use super::share::Queues;
+use crate::support::calls::messages;
 use crate::support::cluster::Cluster;
 
 /// Looks at everything.
@@ -20,26 +21,24 @@ pub(crate) async fn look(
     brokers: &[Broker],
     client: &Client,
 ) -> Result<View, Vec<Fault>> {
-    let mut view = seen(tables(cluster, brokers, client).await)?;
+    let unseen = |why| vec![Fault::Unseen(why)];
+    let mut view = tables(cluster, brokers, client).await.map_err(unseen)?;
     let faults = differences(&view.routes, &view.brokers);
     if !faults.is_empty() {
         return Err(faults);
     }
-    for ((topic, name), queues) in &view.brokers {
+    for (place @ (topic, name), queues) in &view.brokers {
         let broker = brokers.iter().find(|broker| broker.name == *name).expect("one of ours");
-        let readable = if queues.perm & READ == 0 { 0 } else { queues.read };
-        let mut all = Vec::new();
-        for queue in 0..readable {
-            let numbers = seen(clients::messages(client, broker.address, topic, queue).await)?;
-            all.extend(numbers.into_iter().map(|number| (number, queue)));
+        let all = view.messages.entry(place.clone()).or_default();
+        for queue in (0..queues.read).filter(|queue| queues.shows(*queue)) {
+            let read = messages(client, broker.address, topic, queue.cast_signed()).await;
+            for message in read.map_err(unseen)? {
+                let body = String::from_utf8_lossy(&message.body);
+                all.push((body.parse().map_err(|_| unseen(format!("the body {body:?}")))?, queue));
+            }
         }
-        view.messages.insert((topic.clone(), name.clone()), all);
     }
     Ok(view)
-}
-
-fn seen<T>(looked: Result<T, String>) -> Result<T, Vec<Fault>> {
-    looked.map_err(|why| vec![Fault::Unseen(why)])
 }
 
 async fn tables(cluster: &Cluster, brokers: &[Broker], client: &Client) -> Result<View, String> {

@@ -31,6 +31,7 @@ mod run;
 mod share;
 mod tally;
 
+use clap::ValueEnum as _;
 use signpost_testkit::needs::{self, Need};
 use signpost_testkit::random::number_from;
 
@@ -50,16 +51,10 @@ async fn topics_are_one_thing() {
     let steps = number_from("SIGNPOST_STEPS").unwrap_or(STEPS);
     let names = std::env::var("SIGNPOST_OPERATORS").unwrap_or_else(|_| OPERATORS.to_owned());
     eprintln!("SIGNPOST_SEED={seed} SIGNPOST_STEPS={steps} SIGNPOST_OPERATORS={names}");
+    let operator = |name| Operator::from_str(name, false).expect(OPERATORS);
     let operators: Vec<Operator> = names.split(',').map(operator).collect();
     let mut run = run::Run::start(seed, operators.clone()).await;
-    if let Err(report) = run.steps(steps).await {
-        panic!("{report}");
-    }
+    run.steps(steps).await;
     eprintln!("{}", run.tally);
     assert_eq!(run.tally.lacking(&operators), Vec::<String>::new(), "too little happened");
-}
-
-fn operator(name: &str) -> Operator {
-    let known = Operator::ALL.into_iter().find(|(known, _)| *known == name);
-    known.unwrap_or_else(|| panic!("{name:?} is none of {:?}", Operator::ALL)).1
 }

@@ -11,14 +11,15 @@ use std::collections::BTreeMap;
 use signpost_client::types::TopicSettings;
 use signpost_client::{CallError, Client as NameClient, Options};
 use signpost_remoting::body::ClusterInfo;
-use signpost_remoting::{ExtFields, RemotingCommand, request, response};
+use signpost_remoting::{RemotingCommand, request, response};
+use signpost_testkit::requests::command;
 
 use super::clients::{Caller, Outcome, call};
 use super::share::Wish;
 use crate::support::calls::update_topic;
 use crate::support::cluster::Cluster;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(crate) enum Operator {
     Http,
     CommandLine,
@@ -40,9 +41,6 @@ pub(crate) enum Change {
 pub(crate) type Told = BTreeMap<String, Outcome>;
 
 impl Operator {
-    pub(crate) const ALL: [(&'static str, Self); 3] =
-        [("http", Self::Http), ("command-line", Self::CommandLine), ("mqadmin", Self::Mqadmin)];
-
     /// Makes the change. `all`: the names of all brokers.
     pub(crate) async fn change(
         self,
@@ -52,19 +50,17 @@ impl Operator {
         change: &Change,
         all: &[String],
     ) -> Told {
-        let (outcome, missing) = match (self, change) {
-            (Self::Http, _) => over_http(cluster, topic, change).await,
-            (Self::CommandLine, _) => on_the_command_line(cluster, topic, change).await,
-            (Self::Mqadmin, Change::Put { brokers, wish }) => {
-                return MqadminCalls { cluster, caller }.update_topic(topic, brokers, *wish).await;
-            }
-            (Self::Mqadmin, Change::Delete | Change::DeleteUnrouted) => {
-                return MqadminCalls { cluster, caller }.delete_topic(topic, all).await;
-            }
-        };
         let concerned = match change {
             Change::Put { brokers, .. } => brokers,
             Change::Delete | Change::DeleteUnrouted => all,
+        };
+        let (outcome, missing) = match self {
+            Self::Http => over_http(cluster, topic, change).await,
+            Self::CommandLine => on_the_command_line(cluster, topic, change).await,
+            Self::Mqadmin => match as_mqadmin(cluster, caller, topic, change, concerned).await {
+                Ok(told) => return told,
+                Err(why) => (Outcome::Failed(why), Missing::new()),
+            },
         };
         let of = |broker: &String| {
             let later = missing.get(broker).map(|why| Outcome::Later(why.clone()));
@@ -132,97 +128,71 @@ async fn on_the_command_line(
     (outcome, missing.map(|(broker, why)| (broker.to_owned(), why.to_owned())).collect())
 }
 
-/// `mqadmin` with all replicas as its name servers.
-struct MqadminCalls<'a> {
-    cluster: &'a Cluster,
-    caller: Caller<'a>,
+/// `updateTopic -t TOPIC -b ADDRESS -r N -w N -p PERM` for each of these brokers, or `deleteTopic -t TOPIC -c CLUSTER`,
+/// with all replicas as the name servers. An error means that it has not begun.
+async fn as_mqadmin(
+    cluster: &Cluster,
+    caller: Caller<'_>,
+    topic: &str,
+    change: &Change,
+    brokers: &[String],
+) -> Result<Told, String> {
+    let addresses = masters(cluster, caller).await?;
+    let deletion = |code| command(code, &[("topic", topic)]);
+    let (asked, name_servers) = match change {
+        Change::Put { wish, .. } => {
+            let named = |value: Option<u32>| value.expect("mqadmin names everything");
+            (update_topic(topic, named(wish.read), named(wish.write), named(wish.perm)), Vec::new())
+        }
+        _ if brokers.iter().all(|broker| addresses.contains_key(broker)) => {
+            (deletion(request::DELETE_TOPIC_IN_BROKER), cluster.name_servers())
+        }
+        _ => return Err("a broker is away, and would not be told".to_owned()),
+    };
+    let mut told = Told::new();
+    for broker in brokers {
+        let outcome = match addresses.get(broker) {
+            Some(address) => call(caller, address, asked.clone()).await,
+            None => Outcome::Failed("the name servers do not know it".to_owned()),
+        };
+        told.insert(broker.clone(), outcome);
+        if !told[broker].is_done() {
+            return Ok(told);
+        }
+    }
+    for server in name_servers.iter().map(ToString::to_string) {
+        let outcome = call(caller, &server, deletion(request::DELETE_TOPIC_IN_NAMESRV)).await;
+        if matches!(outcome, Outcome::Unknown(_)) {
+            // A replica that stands still reads the call later, and deletes what was created meanwhile.
+            told.values_mut().for_each(|told| told.clone_from(&outcome));
+        }
+        if !outcome.is_done() {
+            break;
+        }
+    }
+    Ok(told)
 }
 
-impl MqadminCalls<'_> {
-    /// `updateTopic -t TOPIC -b ADDRESS -r N -w N -p PERM`, for each broker.
-    async fn update_topic(&self, topic: &str, brokers: &[String], wish: Wish) -> Told {
-        let addresses = match self.addresses().await {
-            Ok(addresses) => addresses,
-            Err(why) => return not_begun(brokers, &why),
-        };
-        let Wish { read: Some(read), write: Some(write), perm: Some(perm) } = wish else {
-            panic!("mqadmin names everything: {wish:?}");
-        };
-        let mut told = Told::new();
-        for broker in brokers {
-            let asked = update_topic(topic, read, write, perm);
-            let outcome = match addresses.get(broker) {
-                Some(address) => call(self.caller, address, asked).await,
-                None => Outcome::Failed("the name servers do not know it".to_owned()),
-            };
-            let goes_on = outcome.is_done();
-            told.insert(broker.clone(), outcome);
-            if !goes_on {
-                break;
+/// GET_BROKER_CLUSTER_INFO (106) at the first name server that answers: the masters' addresses.
+async fn masters(
+    cluster: &Cluster,
+    caller: Caller<'_>,
+) -> Result<BTreeMap<String, String>, String> {
+    let mut why = String::new();
+    for server in cluster.name_servers() {
+        let asked = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
+        match caller.client.invoke(&server.to_string(), asked, caller.timeout).await {
+            Ok(answer) if answer.code == response::SUCCESS => {
+                let info = ClusterInfo::from_json(&answer.body);
+                let brokers = info.map_err(|error| error.to_string())?.broker_addr_table;
+                let masters = brokers.iter().filter_map(|(name, broker)| {
+                    Some((name.clone(), broker.broker_addrs.get(&0)?.clone()))
+                });
+                return Ok(masters.collect());
             }
+            Ok(answer) => why = format!("code {}: {:?}", answer.code, answer.remark),
+            Err(error) => why = error.to_string(),
         }
-        told
     }
-
-    /// `deleteTopic -t TOPIC -c CLUSTER`, if all brokers are there: it does not tell the others.
-    async fn delete_topic(&self, topic: &str, all: &[String]) -> Told {
-        let addresses = match self.addresses().await {
-            Ok(addresses) => addresses,
-            Err(why) => return not_begun(all, &why),
-        };
-        if !all.iter().all(|broker| addresses.contains_key(broker)) {
-            return not_begun(all, "a broker is away");
-        }
-        let asked =
-            |code| RemotingCommand::request(code).with_ext(ExtFields::new().with("topic", topic));
-        let mut told = Told::new();
-        for (broker, address) in addresses {
-            let outcome = call(self.caller, &address, asked(request::DELETE_TOPIC_IN_BROKER)).await;
-            let goes_on = outcome.is_done();
-            told.insert(broker, outcome);
-            if !goes_on {
-                return told;
-            }
-        }
-        for replica in self.cluster.ids() {
-            let address = self.cluster.remoting(replica).to_string();
-            let outcome =
-                call(self.caller, &address, asked(request::DELETE_TOPIC_IN_NAMESRV)).await;
-            if matches!(outcome, Outcome::Unknown(_)) {
-                // A replica that stands still reads the call later, and deletes what was created meanwhile.
-                told.values_mut().for_each(|told| told.clone_from(&outcome));
-            }
-            if !outcome.is_done() {
-                break;
-            }
-        }
-        told
-    }
-
-    /// GET_BROKER_CLUSTER_INFO (106) at the first name server that answers: the masters.
-    async fn addresses(&self) -> Result<BTreeMap<String, String>, String> {
-        let mut why = String::new();
-        for replica in self.cluster.ids() {
-            let address = self.cluster.remoting(replica).to_string();
-            let asked = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
-            match self.caller.client.invoke(&address, asked, self.caller.timeout).await {
-                Ok(answer) if answer.code == response::SUCCESS => {
-                    let info = ClusterInfo::from_json(&answer.body);
-                    let brokers = info.map_err(|error| error.to_string())?.broker_addr_table;
-                    let masters = brokers.iter().filter_map(|(name, broker)| {
-                        Some((name.clone(), broker.broker_addrs.get(&0)?.clone()))
-                    });
-                    return Ok(masters.collect());
-                }
-                Ok(answer) => why = format!("code {}: {:?}", answer.code, answer.remark),
-                Err(error) => why = error.to_string(),
-            }
-        }
-        Err(why)
-    }
-}
-
-fn not_begun(brokers: &[String], why: &str) -> Told {
-    let failed = |broker: &String| (broker.clone(), Outcome::Failed(why.to_owned()));
-    brokers.iter().map(failed).collect()
+    Err(why)
 }

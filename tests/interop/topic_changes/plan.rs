@@ -17,10 +17,8 @@ pub(crate) enum Step {
     Send { topic: &'static str, count: u32, turn: u32 },
     /// One is sent to this broker without asking for the route, as with one from before.
     SendByOldRoute { topic: &'static str, broker: usize },
-    /// An operator creates, changes or deletes a topic.
-    Change { topic: &'static str, by: Operator, change: Change },
-    /// The same, while a message is sent.
-    ChangeWhileSending { topic: &'static str, by: Operator, change: Change, turn: u32 },
+    /// An operator creates, changes or deletes a topic. If there is a turn, a message is sent meanwhile.
+    Change { topic: &'static str, by: Operator, change: Change, turn: Option<u32> },
     /// A broker gets this trouble, or the one that it has ends.
     Broker { broker: usize, trouble: Trouble },
     /// A replica is killed or frozen, or the one that is away comes back.
@@ -38,16 +36,14 @@ pub(crate) fn step(
     let topic = *chance.pick(&TOPICS);
     let by = *chance.pick(operators);
     let (broker, turn) = (chance.below(brokers.len() as u64) as usize, chance.below(1000) as u32);
+    let change = |change, turn| Step::Change { topic, by, change, turn };
     match chance.below(100) {
         0..40 => Step::Send { topic, count: chance.below(8) as u32 + 1, turn },
         40..46 => Step::SendByOldRoute { topic, broker },
-        46..68 => Step::Change { topic, by, change: put(&mut chance, by, brokers) },
-        68..78 => Step::Change { topic, by, change: Change::Delete },
-        78..82 => {
-            let change = put(&mut chance, by, brokers);
-            Step::ChangeWhileSending { topic, by, change, turn }
-        }
-        82..86 => Step::ChangeWhileSending { topic, by, change: Change::Delete, turn },
+        46..68 => change(put(&mut chance, by, brokers), None),
+        68..78 => change(Change::Delete, None),
+        78..82 => change(put(&mut chance, by, brokers), Some(turn)),
+        82..86 => change(Change::Delete, Some(turn)),
         _ if is_calm => Step::Send { topic, count: 1, turn },
         86..97 => Step::Broker { broker, trouble: *chance.pick(&Trouble::ALL) },
         _ => Step::Replica { replica: chance.below(3) + 1, is_frozen: chance.percent(50) },

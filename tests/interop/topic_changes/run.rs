@@ -6,17 +6,18 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use signpost_client::{Client as NameClient, ReadMode};
-use signpost_remoting::{Client, ClientOptions};
+use signpost_remoting::Client;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::brokers::{Broker, Trouble};
 use super::clients::{self, Caller, MADE, Outcome};
 use super::look::look;
-use super::model::{Fault, Model, Place, View};
+use super::model::{Model, Place, View};
 use super::operators::{Change, Operator};
 use super::plan::{self, Step};
 use super::share::{Event, Queues};
 use super::tally::Tally;
+use crate::support::calls::client;
 use crate::support::cluster::{Cluster, Settings};
 
 /// Steps from one quiet moment to the next; nothing is broken in the first ones.
@@ -26,9 +27,6 @@ const CALM: u64 = 15;
 const AGREED_WITHIN: Duration = Duration::from_secs(20);
 /// How long a broker lives without a heartbeat.
 const LEASE: Duration = Duration::from_secs(2);
-
-/// What is wrong, and all that led to it.
-pub(crate) type Report = String;
 
 /// Where a message goes.
 #[derive(Debug, Clone, Copy)]
@@ -80,7 +78,7 @@ impl Run {
             names: cluster.client(),
             cluster,
             brokers,
-            client: Client::new(ClientOptions::default()),
+            client: client(),
             model: Model::default(),
             is_calm: true,
             term,
@@ -92,22 +90,20 @@ impl Run {
         }
     }
 
-    pub(crate) async fn steps(&mut self, count: u64) -> Result<(), Report> {
-        self.quiet_moment().await?;
+    pub(crate) async fn steps(&mut self, count: u64) {
+        self.quiet_moment().await;
         let names: Vec<String> = self.brokers.iter().map(|broker| broker.name.clone()).collect();
         for number in 0..count {
             let is_calm = number % ROUND < CALM;
             let step = plan::step((self.seed, number), is_calm, &self.operators, &names);
-            let taken = self.take(step, &names).await;
-            taken.map_err(|faults| self.report(number, &faults))?;
+            self.take(step, &names).await;
             if number % ROUND == ROUND - 1 || number == count - 1 {
-                self.quiet_moment().await?;
+                self.quiet_moment().await;
             }
         }
-        Ok(())
     }
 
-    async fn take(&mut self, step: Step, all: &[String]) -> Result<(), Vec<Fault>> {
+    async fn take(&mut self, step: Step, all: &[String]) {
         self.tally.steps += 1;
         match step {
             Step::Send { topic, count, turn } => {
@@ -117,9 +113,9 @@ impl Run {
                     let outcome = self.send(topic, way, number).await;
                     self.excuse_by_election([&outcome]).await;
                     let event = self.note_send(topic, way, number, &outcome, true);
-                    self.happened(topic, &all[way.broker], event.as_slice())?;
+                    self.happened(topic, &all[way.broker], event.as_slice());
                     if !self.told_by_mqadmin.contains(topic) {
-                        self.must_be_done(topic, &all[way.broker], &outcome)?;
+                        self.must_be_done(topic, &all[way.broker], &outcome);
                     }
                 }
             }
@@ -132,17 +128,11 @@ impl Run {
                 // One that is cut off serves what it knows; that may have been deleted since.
                 let is_in_touch = self.is_calm;
                 let event = self.note_send(topic, way, number, &outcome, is_in_touch);
-                self.happened(topic, &all[broker], event.as_slice())?;
+                self.happened(topic, &all[broker], event.as_slice());
             }
-            Step::Change { topic, by, change } => {
+            Step::Change { topic, by, change, turn } => {
                 let change = self.certain(topic, by, change).await;
-                let told = by.change(&self.cluster, self.caller(), topic, &change, all).await;
-                self.excuse_by_election(told.values()).await;
-                self.note_change(topic, by, &change, &told, None)?;
-            }
-            Step::ChangeWhileSending { topic, by, change, turn } => {
-                let change = self.certain(topic, by, change).await;
-                let way = self.way(topic, turn).await;
+                let way = if let Some(turn) = turn { self.way(topic, turn).await } else { None };
                 let caller = Caller::new(&self.client, self.is_calm);
                 let changing = by.change(&self.cluster, caller, topic, &change, all);
                 let Some(way) = way else {
@@ -156,12 +146,11 @@ impl Run {
                 self.excuse_by_election(told.values().chain([&outcome])).await;
                 let event = self.note_send(topic, way, number, &outcome, true);
                 let sent = event.map(|event| (all[way.broker].as_str(), event));
-                self.note_change(topic, by, &change, &told, sent)?;
+                self.note_change(topic, by, &change, &told, sent);
             }
             Step::Broker { broker, trouble } => self.trouble_broker(broker, trouble).await,
             Step::Replica { replica, is_frozen } => self.trouble_replica(replica, is_frozen).await,
         }
-        Ok(())
     }
 
     /// A busy machine may cause an election, which is trouble like any other. Only a call that was not done makes this
@@ -208,13 +197,10 @@ impl Run {
         Some(Way { broker, queue: turn % write.max(1), made })
     }
 
-    fn caller(&self) -> Caller<'_> {
-        Caller::new(&self.client, self.is_calm)
-    }
-
     async fn send(&self, topic: &str, way: Way, number: u64) -> Outcome {
         let address = self.brokers[way.broker].address;
-        clients::send(self.caller(), address, topic, way.queue, number).await
+        let caller = Caller::new(&self.client, self.is_calm);
+        clients::send(caller, address, topic, way.queue, number).await
     }
 
     async fn trouble_broker(&mut self, broker: usize, trouble: Trouble) {
@@ -223,7 +209,7 @@ impl Run {
         match broker.trouble {
             Some(_) => broker.recover(&self.cluster),
             None => {
-                self.tally.trouble(trouble);
+                self.tally.count(format!("brokers {trouble:?}"));
                 broker.suffer(trouble).await;
             }
         }
@@ -239,7 +225,7 @@ impl Run {
             return;
         }
         self.history[1].push(("", format!("replica {replica} is away, frozen: {is_frozen}")));
-        self.tally.replicas += 1;
+        self.tally.count("replicas away".to_owned());
         match is_frozen {
             true => self.cluster.pause(replica).await,
             false => self.cluster.kill(replica),
@@ -257,37 +243,37 @@ impl Run {
     }
 
     /// Looks until replicas, brokers and the model agree.
-    async fn agreed_view(&self) -> Result<View, Report> {
+    async fn agreed_view(&self) -> View {
         let deadline = Instant::now() + AGREED_WITHIN;
         loop {
             let faults = match look(&self.cluster, &self.brokers, &self.client).await {
                 Ok(view) => match self.model.judge(&view) {
-                    faults if faults.is_empty() => return Ok(view),
+                    faults if faults.is_empty() => return view,
                     faults => faults,
                 },
                 Err(faults) => faults,
             };
             if Instant::now() > deadline {
-                return Err(self.report(self.tally.steps, &faults));
+                self.fail(&faults);
             }
             sleep(Duration::from_millis(20)).await;
         }
     }
 
     /// Everything is whole again, and soon all agree.
-    async fn quiet_moment(&mut self) -> Result<(), Report> {
+    async fn quiet_moment(&mut self) {
         self.recover_replica().await;
         for broker in &mut self.brokers {
             broker.recover(&self.cluster);
         }
         (_, self.term) = self.cluster.leader().await;
         let begun = Instant::now();
-        let mut view = self.agreed_view().await?;
+        let mut view = self.agreed_view().await;
         let agreed_after = begun.elapsed();
         if !self.is_calm {
             // An expiry, or a request that was held up by the trouble, may still be waiting for a disk.
             sleep_until(begun + LEASE).await;
-            view = self.agreed_view().await?;
+            view = self.agreed_view().await;
         }
         self.model.accept(&view);
         self.tally.quiet_moment(&view, agreed_after);
@@ -297,10 +283,7 @@ impl Run {
         self.is_calm = true;
         self.told_by_mqadmin.clear();
         self.unconfirmed.clear();
-        for broker in &mut self.brokers {
-            broker.is_sound()?;
-        }
-        Ok(())
+        self.brokers.iter_mut().for_each(Broker::assert_sound);
     }
 }
 

@@ -7,12 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// RocketMQ's permission to read.
-pub(crate) const READ: u32 = 4;
+const READ: u32 = 4;
 
 /// How a topic stands in a route, and in a broker's own table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
 pub(crate) struct Queues {
+    #[serde(rename = "readQueueNums")]
     pub(crate) read: u32,
+    #[serde(rename = "writeQueueNums")]
     pub(crate) write: u32,
     pub(crate) perm: u32,
 }

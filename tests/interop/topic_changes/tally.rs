@@ -12,8 +12,6 @@ use super::operators::{Operator, Told};
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) steps: u64,
-    /// Troubles of replicas.
-    pub(crate) replicas: u64,
     counts: BTreeMap<String, u64>,
     quiet_moments: u64,
     messages_read: usize,
@@ -21,7 +19,7 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    fn count(&mut self, what: String) {
+    pub(crate) fn count(&mut self, what: String) {
         *self.counts.entry(what).or_default() += 1;
     }
 
@@ -32,10 +30,6 @@ impl Tally {
     pub(crate) fn change(&mut self, by: Operator, told: &Told) {
         let least = told.values().find(|outcome| !outcome.is_done()).unwrap_or(&Outcome::Done);
         self.count(format!("changes by {by:?} {}", word(least)));
-    }
-
-    pub(crate) fn trouble(&mut self, trouble: Trouble) {
-        self.count(format!("brokers {trouble:?}"));
     }
 
     pub(crate) fn quiet_moment(&mut self, view: &View, took: Duration) {
@@ -70,7 +64,7 @@ impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} steps, {} quiet moments", self.steps, self.quiet_moments)?;
         write!(f, " (the slowest after {:.1} s)", self.slowest.as_secs_f64())?;
-        write!(f, ", {} messages read; replicas away {}", self.messages_read, self.replicas)?;
+        write!(f, ", {} messages read", self.messages_read)?;
         self.counts.iter().try_for_each(|(what, count)| write!(f, "; {what} {count}"))
     }
 }

@@ -2,8 +2,6 @@
 
 use signpost_local::log::LogOutput;
 use signpost_local::plan::{Membership, ReplicaPlan};
-use signpost_local::usage;
-use signpost_testkit::small_disk;
 use signpost_testkit::wait::until;
 
 use super::Cluster;
@@ -31,11 +29,6 @@ impl Cluster {
         self.local.start_replica_as(id, &plan).expect("it starts");
     }
 
-    /// Starts one whose files may have no more than so many KiB each: to it, that is a full disk.
-    pub(crate) fn launch_on_small_disk(&self, id: u64, kibibytes: u64) {
-        self.launch_by(id, small_disk::launcher(kibibytes));
-    }
-
     /// From its next start on this replica writes its log there.
     pub(crate) fn log_to(&self, id: u64, output: LogOutput) {
         self.local.plan_replica(id, ReplicaPlan { output, ..self.replica(id) });
@@ -53,10 +46,8 @@ impl Cluster {
         self.local.replica_args(id, &self.replica(id)).split_off(1)
     }
 
-    /// The resident memory of a replica that runs, in bytes.
-    pub(crate) fn resident_memory(&self, id: u64) -> u64 {
-        let pid = self.local.pid(id).unwrap_or_else(|| panic!("replica {id} does not run"));
-        usage::resident_memory(pid).expect("it runs").0
+    pub(crate) fn pid(&self, id: u64) -> u32 {
+        self.local.pid(id).unwrap_or_else(|| panic!("replica {id} does not run"))
     }
 
     /// A new replica of its own number, which waits to be added.
@@ -83,11 +74,6 @@ impl Cluster {
     pub(crate) fn start_unlisted(&self, id: u64) {
         let plan = self.replica(id);
         self.local.plan_replica(id, ReplicaPlan { membership: Membership::Joined, ..plan });
-    }
-
-    /// kill -9 of one that was removed from the cluster: its disk is lost, too.
-    pub(crate) async fn discard(&self, id: u64) {
-        self.local.discard(id).await;
     }
 
     /// kill -9.

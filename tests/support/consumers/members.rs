@@ -4,16 +4,18 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use signpost_mq::{Client, ConsumerBuilder, Error, MessageQueue};
+use signpost_mq::{Client, Error, MessageQueue};
 use signpost_testkit::wait::{PATIENCE, until_within};
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{interval, sleep};
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Processed {
     pub(crate) broker: String,
     pub(crate) queue_id: u32,
+    #[serde(rename = "queueOffset")]
     pub(crate) offset: i64,
     pub(crate) body: String,
 }
@@ -45,16 +47,13 @@ impl Members {
         Self { mq: mq.clone(), group, topic, is_ordered, members, processed }
     }
 
-    fn builder(&self) -> ConsumerBuilder {
-        let builder = self.mq.consumer(self.group).subscribe(self.topic, "*");
-        let builder =
-            builder.commit_interval(Duration::from_millis(200)).handover_timeout(PATIENCE);
-        if self.is_ordered { builder.ordered() } else { builder }
-    }
-
     /// Starts one. Its messages take different times, so they are finished in another order than they were delivered.
     pub(crate) async fn add(&mut self) {
-        let mut consumer = self.builder().start().await.expect("started");
+        let builder =
+            self.mq.consumer(self.group).subscribe(self.topic, "*").handover_timeout(PATIENCE);
+        let builder = builder.commit_interval(Duration::from_millis(200));
+        let builder = if self.is_ordered { builder.ordered() } else { builder };
+        let mut consumer = builder.start().await.expect("started");
         let ((stop, mut stopped), (tell, queues)) =
             (oneshot::channel(), watch::channel(Vec::new()));
         let processed = Arc::clone(&self.processed);

@@ -4,11 +4,15 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use signpost_mq::{Client, Consumer, Delivery, Error, Message, Options, Producer, StartFrom};
-use signpost_mq::{ProducerConfig, PullConsumer};
-use signpost_remoting::{ClientOptions, ExtFields, RemotingCommand, request};
+use signpost_mq::{
+    Client, Consumer, Delivery, Error, Message, Options, Producer, ProducerConfig, PullConsumer,
+    StartFrom,
+};
+use signpost_remoting::{ExtFields, RemotingCommand, request};
 use signpost_testkit::wait::{PATIENCE, until};
 use tokio::time::{sleep, timeout};
+
+use crate::support::calls::client;
 
 /// Options with deadlines for a busy machine.
 pub(crate) fn patient() -> Options {
@@ -54,12 +58,18 @@ pub(crate) async fn next(consumer: &mut Consumer) -> Delivery {
     next.unwrap_or_else(|_| panic!("no message: {consumer:?} has {:?}", consumer.queues()))
 }
 
+/// Acknowledges the next message, and returns its body.
+async fn take(consumer: &mut Consumer) -> String {
+    let delivery = next(consumer).await;
+    let body = delivery.text().expect("text");
+    delivery.ack();
+    body
+}
+
 /// The next messages have these bodies, and are acknowledged.
 pub(crate) async fn gets(consumer: &mut Consumer, bodies: &[&str]) {
     for body in bodies {
-        let delivery = next(consumer).await;
-        assert_eq!(delivery.text().expect("text"), *body);
-        delivery.ack();
+        assert_eq!(take(consumer).await, *body);
     }
 }
 
@@ -178,9 +188,7 @@ async fn dead_letters(mq: &Client, group: &str, count: usize) -> Vec<String> {
     let mut reader = member(mq, &format!("{group}-dead"), &format!("%DLQ%{group}")).await;
     let mut bodies = Vec::new();
     while bodies.len() < count {
-        let letter = next(&mut reader).await;
-        bodies.push(letter.text().expect("text"));
-        letter.ack();
+        bodies.push(take(&mut reader).await);
     }
     bodies.sort();
     bodies
@@ -255,9 +263,7 @@ async fn a_topic_created_again(mq: &Client) {
         in_work.ack();
         let mut missing = BTreeSet::from(bodies);
         while !missing.is_empty() {
-            let delivery = next(&mut consumer).await;
-            missing.remove(&*delivery.text().expect("text"));
-            delivery.ack();
+            missing.remove(&*take(&mut consumer).await);
         }
     }
 }
@@ -339,18 +345,10 @@ pub(crate) async fn follows_a_reset(mq: &Client, broker: &str) {
     let ext = ExtFields::new().with("group", "replay").with("topic", "replayed");
     let ext = ext.with("timestamp", 1).with("isForce", true).with("queueId", -1);
     let reset = RemotingCommand::request(request::INVOKE_BROKER_TO_RESET_OFFSET).with_ext(ext);
-    let operator = signpost_remoting::Client::new(ClientOptions::default());
-    let answer = operator.invoke(broker, reset, PATIENCE).await.expect("an answer");
+    let answer = client().invoke(broker, reset, PATIENCE).await.expect("an answer");
     assert_eq!(answer.code, 0, "{answer:?}");
     // This ends the pull that a stock broker holds. The message may be delivered before the reset is known, too.
     producer.send(&Message::new("replayed", "c")).await.expect("sent");
-    loop {
-        let delivery = next(&mut consumer).await;
-        let offset = delivery.offset();
-        delivery.ack();
-        if offset == 0 {
-            break;
-        }
-    }
+    while take(&mut consumer).await != "a" {}
     gets(&mut consumer, &["b", "c"]).await;
 }

@@ -24,17 +24,12 @@ impl Version {
 
     /// Its classes and ours, as `java -cp` takes them. They are fetched and compiled unless that was done before.
     pub(crate) async fn class_path(self) -> &'static str {
-        static FOUR: OnceCell<String> = OnceCell::const_new();
-        static FIVE: OnceCell<String> = OnceCell::const_new();
-        let cell = match self {
-            Self::Four => &FOUR,
-            Self::Five => &FIVE,
-        };
+        static PATHS: [OnceCell<String>; 2] = [const { OnceCell::const_new() }; 2];
         let made = async || {
             let make = move || make_class_path(self);
             tokio::task::spawn_blocking(make).await.unwrap_or_else(|error| panic!("{error}"))
         };
-        cell.get_or_init(made).await
+        PATHS[self as usize].get_or_init(made).await
     }
 }
 

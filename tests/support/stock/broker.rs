@@ -1,16 +1,15 @@
 //! One stock broker.
 
-use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use signpost_remoting::{Client, ClientOptions, response};
+use signpost_remoting::response;
 use signpost_testkit::wait::until;
 
-use super::CLUSTER;
 use super::artifacts::Version;
-use super::java::{Memory, add_options, boot, stock_program};
-use crate::support::calls::{ask, update_topic};
+use super::java::{ATTACHED, Memory, add_options, boot, java};
+use super::{CLUSTER, list};
+use crate::support::calls::{ask, client, update_topic};
 use crate::support::cluster::Cluster;
 use crate::support::process::Process;
 
@@ -24,7 +23,8 @@ pub(crate) struct Broker {
     pub(crate) id: i64,
     /// Separated by `;`; or `http://` and an address server that knows them, which it asks after ten seconds.
     name_servers: String,
-    listen: SocketAddr,
+    /// What clients dial, as it registers it.
+    pub(crate) address: SocketAddr,
     /// Where slaves follow.
     ha: SocketAddr,
     home: PathBuf,
@@ -37,13 +37,13 @@ pub(crate) struct Broker {
 impl Broker {
     /// One that has never run, and will register with all replicas.
     pub(crate) fn prepare(cluster: &mut Cluster, version: Version, name: &str, id: i64) -> Self {
-        let [listen, ha] = cluster.broker_ports();
+        let [address, ha] = cluster.broker_ports();
         Self {
             version,
             name: name.to_owned(),
             id,
             name_servers: cluster.namesrv_addr(),
-            listen,
+            address,
             ha,
             home: cluster.directory(&format!("brokers/{name}-{id}")),
             settings: Vec::new(),
@@ -52,13 +52,21 @@ impl Broker {
         }
     }
 
-    /// The same with further settings, and options of its JVM.
-    pub(crate) fn with_settings(
-        self,
-        settings: Vec<(&'static str, String)>,
-        java_options: Vec<String>,
-    ) -> Self {
-        Self { settings, java_options, ..self }
+    /// The same with a further setting.
+    pub(crate) fn with(mut self, name: &'static str, value: impl ToString) -> Self {
+        self.settings.push((name, value.to_string()));
+        self
+    }
+
+    pub(crate) fn with_java_options(self, java_options: Vec<String>) -> Self {
+        Self { java_options, ..self }
+    }
+
+    /// The same in a group whose master acknowledges only what all members in sync have.
+    pub(crate) fn with_controllers(self, controllers: &[SocketAddr]) -> Self {
+        self.with("enableControllerMode", true)
+            .with("controllerAddr", list(controllers))
+            .with("allAckInSyncStateSet", true)
     }
 
     /// The same with other name servers, or an address server.
@@ -69,19 +77,14 @@ impl Broker {
     /// Starts it, for the first time or once more, with the store that it left, and waits until it
     /// has registered and serves.
     pub(crate) async fn run(&mut self) {
-        assert!(self.process.is_none(), "{} does not run", self.title());
+        assert!(self.process.is_none(), "{} runs already", self.name);
         let memory = Memory { heap_mib: 256, direct_mib: 128 };
         let main = "org.apache.rocketmq.broker.BrokerStartup";
         let config = [self.config(), self.settings.clone()].concat();
-        let mut command = stock_program(self.version, &self.home, memory, main, &config).await;
+        let config: Vec<_> = config.iter().map(|(name, value)| (*name, &**value)).collect();
+        let mut command = java(self.version, &self.home, memory, ATTACHED).await;
         add_options(&mut command, &self.java_options);
-        let starts = self.home.join(format!("broker-{}.log", log_count(&self.home)));
-        self.process = Some(boot(&self.title(), command, &starts).await);
-    }
-
-    /// What clients dial, as it registers it.
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.listen
+        self.process = Some(boot(command, main, &self.home, &config).await);
     }
 
     /// kill -9.
@@ -91,8 +94,8 @@ impl Broker {
 
     /// Creates a topic with so many queues, as `mqadmin updateTopic -b` does.
     pub(crate) async fn create_topic(&self, topic: &str, queues: u32) {
-        let client = Client::new(ClientOptions::default());
-        let create = || ask(&client, self.listen, update_topic(topic, queues, queues, 6));
+        let client = client();
+        let create = || ask(&client, self.address, update_topic(topic, queues, queues, 6));
         assert_eq!(until("an answer", create).await.code, response::SUCCESS);
     }
 
@@ -113,10 +116,6 @@ impl Broker {
         self.process.as_mut().expect("it runs").resume();
     }
 
-    fn title(&self) -> String {
-        format!("stock broker {} {} ({})", self.name, self.id, self.version.number())
-    }
-
     fn config(&self) -> Vec<(&'static str, String)> {
         let store = self.home.join("store");
         let address_server = self.name_servers.strip_prefix("http://");
@@ -131,9 +130,9 @@ impl Broker {
                 Some(address) => ("rmqAddressServerDomain", address.to_owned()),
                 None => ("namesrvAddr", self.name_servers.clone()),
             },
-            ("listenPort", self.listen.port().to_string()),
+            ("listenPort", self.address.port().to_string()),
             ("haListenPort", self.ha.port().to_string()),
-            ("brokerIP1", self.listen.ip().to_string()),
+            ("brokerIP1", self.address.ip().to_string()),
             ("brokerIP2", self.ha.ip().to_string()),
             // As often as a stock broker can.
             ("registerNameServerPeriod", "10000".to_owned()),
@@ -157,10 +156,4 @@ impl Broker {
             ("diskMaxUsedSpaceRatio", "95".to_owned()),
         ]
     }
-}
-
-/// Each start has a log of its own, so that `boot success` is this start's.
-fn log_count(home: &Path) -> usize {
-    let names = fs::read_dir(home).expect("it is there").filter_map(Result::ok);
-    names.filter(|entry| entry.file_name().to_string_lossy().ends_with(".log")).count()
 }

@@ -23,6 +23,9 @@ use super::program::{Program, tell};
 /// 30 s later, and tried again 3 s after that.
 pub(crate) const RECEIVED_WITHIN: Duration = Duration::from_secs(60);
 
+/// Clients look at the route each second instead of every 30 s: more questions for the name servers, and more to go wrong.
+pub(crate) const EACH_SECOND: &str = "1000";
+
 const MEMORY: Memory = Memory { heap_mib: 128, direct_mib: 128 };
 
 /// A message that a consumer was given, with when that was heard.
@@ -89,54 +92,27 @@ pub(crate) struct Clients {
 impl Clients {
     /// A producer, and as many consumers as it is told to start, with their own directory `home`.
     pub(crate) async fn start(version: Version, name_servers: &str, home: &Path) -> Self {
-        Self::run(version, "signpost.stock.Exchange", &[name_servers], home).await
-    }
-
-    /// A producer and a consumer of one topic, with groups of this `name`; `name_servers` may be
-    /// `http://` and an address server instead. They look at the route each second instead of
-    /// every 30 s: more questions for the name servers, and more to go wrong.
-    pub(crate) async fn start_pair(
-        version: Version,
-        name_servers: &str,
-        topic: &str,
-        name: &str,
-        home: &Path,
-    ) -> Self {
-        let args = [name_servers, topic, name, "1000"];
-        Self::run(version, "signpost.stock.Traffic", &args, home).await
-    }
-
-    /// The same as one of several that take over the groups of this `name` from each other. Its messages
-    /// are named after the `instance`.
-    pub(crate) async fn start_instance(
-        version: Version,
-        name_servers: &str,
-        topic: &str,
-        (name, instance): (&str, &str),
-        home: &Path,
-    ) -> Self {
-        let args = [name_servers, topic, name, "1000", instance];
-        Self::run(version, "signpost.stock.Traffic", &args, home).await
-    }
-
-    /// The same as [`Clients::start_pair`], but both sign their requests with this key.
-    pub(crate) async fn start_signing_pair(
-        version: Version,
-        name_servers: &str,
-        topic: &str,
-        (name, key): (&str, &SigningKey),
-        home: &Path,
-    ) -> Self {
-        let mut command = java(version, home, MEMORY, "signpost.stock.Traffic").await;
-        command.args([name_servers, topic, name, "1000"]);
-        command.env("ACCESS_KEY", &key.access_key).env("SECRET_KEY", key.secret_key.reveal());
+        let mut command = java(version, home, MEMORY, "signpost.stock.Exchange").await;
+        command.arg(name_servers);
         Self::launch(version, command, home).await
     }
 
-    /// Runs a class of `java/` with these words.
-    pub(crate) async fn run(version: Version, main: &str, args: &[&str], home: &Path) -> Self {
-        let mut command = java(version, home, MEMORY, main).await;
-        command.args(args);
+    /// A producer and a consumer of one topic, which sign their requests if there is a key.
+    ///
+    /// The `words` are: the name servers, or `http://` and an address server; the topic; the name of their groups; the
+    /// milliseconds between two looks at the route; and a name for its messages, if several instances take over the
+    /// groups from each other.
+    pub(crate) async fn start_pair(
+        version: Version,
+        words: &[&str],
+        key: Option<&SigningKey>,
+        home: &Path,
+    ) -> Self {
+        let mut command = java(version, home, MEMORY, "signpost.stock.Traffic").await;
+        command.args(words);
+        if let Some(key) = key {
+            command.env("ACCESS_KEY", &key.access_key).env("SECRET_KEY", key.secret_key.reveal());
+        }
         Self::launch(version, command, home).await
     }
 
@@ -191,6 +167,11 @@ impl Clients {
         let heard = self.heard.borrow();
         let answer = heard.sent.get(body).cloned();
         answer.unwrap_or_else(|| panic!("{body} was not sent: {:?}", heard.failed))
+    }
+
+    /// Starts a concurrent consumer of all messages of a topic, which allows two retries.
+    pub(crate) async fn listen(&mut self, group: &str, topic: &str) {
+        self.order(&["listen", group, topic, "*", "2", "concurrently"]).await;
     }
 
     /// Waits until these have received all that any of `senders` has sent.

@@ -6,7 +6,10 @@ use std::path::Path;
 use std::process::Command;
 
 use super::artifacts::Version;
+use crate::support::cluster::Pairs;
 use crate::support::process::Process;
+
+pub(super) const ATTACHED: &str = "signpost.stock.Attached";
 
 /// 4.9 does not start without these files; console output is what tests read.
 const LOGBACK: &str = r#"<configuration>
@@ -72,25 +75,23 @@ pub(crate) async fn java(version: Version, home: &Path, memory: Memory, main: &s
     command
 }
 
-/// The same for a stock program's own main class, started so that it ends with us (`java/Attached.java`).
-pub(crate) async fn stock_program(
-    version: Version,
-    home: &Path,
-    memory: Memory,
+/// Starts a stock server so that it ends with us (`java/Attached.java`), and waits until it serves. `command` runs
+/// [`ATTACHED`].
+pub(super) async fn boot(
+    mut command: Command,
     main: &str,
-    config: &[(&str, String)],
-) -> Command {
-    let mut command = java(version, home, memory, "signpost.stock.Attached").await;
+    home: &Path,
+    config: Pairs<'_>,
+) -> Process {
     let path = home.join("program.conf");
     let lines: String = config.iter().map(|(name, value)| format!("{name}={value}\n")).collect();
     fs::write(&path, lines).expect("a file of the test's own");
     command.args([main, "-c"]).arg(path);
-    command
-}
-
-/// Starts a stock program, and waits until it serves.
-pub(super) async fn boot(name: &str, command: Command, log: &Path) -> Process {
-    let mut process = Process::start(name, command, log);
+    // Each start has a log of its own, so that `boot success` is this start's.
+    let log =
+        (0..u32::MAX).map(|start| home.join(format!("{start}.log"))).find(|log| !log.exists());
+    let name = format!("{main} in {}", home.display());
+    let mut process = Process::start(&name, command, &log.expect("a free name"));
     process.says("boot success").await;
     process
 }

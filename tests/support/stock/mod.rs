@@ -6,8 +6,7 @@
 //! | --- | --- |
 //! | [`artifacts`] | the jars of a version, fetched by Maven (`maven/VERSION/pom.xml`), and our few classes beside them (`java/`) |
 //! | [`java`] | how a JVM is started: modest, with its own home, ending with us |
-//! | [`name_server`] | one stock name server |
-//! | [`controller`] | one stock controller, alone or as one of several |
+//! | [`servers`] | stock name servers and controllers |
 //! | [`broker`] | one stock broker, master or slave: start, stop, kill, pause, another role |
 //! | [`program`] | a program that is told things on stdin and answers lines of JSON |
 //! | [`mqadmin`] | many `mqadmin` calls in one JVM, and what they printed |
@@ -16,18 +15,17 @@
 pub(crate) mod artifacts;
 pub(crate) mod broker;
 pub(crate) mod clients;
-pub(crate) mod controller;
 pub(crate) mod java;
 pub(crate) mod mqadmin;
-pub(crate) mod name_server;
 pub(crate) mod program;
+pub(crate) mod servers;
 
 use std::net::SocketAddr;
 
-pub(crate) use artifacts::Version;
 use signpost_testkit::needs;
 
 use super::cluster::{Cluster, Settings};
+pub(crate) use artifacts::Version;
 
 /// The RocketMQ cluster of all stock brokers.
 pub(crate) const CLUSTER: &str = "DefaultCluster";
@@ -55,13 +53,4 @@ impl Cluster {
 /// These name servers, as stock programs take them.
 pub(crate) fn list(name_servers: &[SocketAddr]) -> String {
     name_servers.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(";")
-}
-
-/// The settings of a stock broker in a group whose master acknowledges only what all members in sync have.
-pub(crate) fn controller_mode(controllers: &[SocketAddr]) -> Vec<(&'static str, String)> {
-    vec![
-        ("enableControllerMode", "true".to_owned()),
-        ("controllerAddr", list(controllers)),
-        ("allAckInSyncStateSet", "true".to_owned()),
-    ]
 }

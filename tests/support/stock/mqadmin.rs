@@ -1,6 +1,5 @@
 //! Many `mqadmin` calls in one JVM.
 
-use std::path::Path;
 use std::time::Duration;
 
 use signpost_remoting::body::TopicRouteData;
@@ -9,6 +8,7 @@ use tokio::time::sleep;
 use super::artifacts::Version;
 use super::java::{Memory, add_options, java};
 use super::program::Program;
+use crate::support::cluster::Cluster;
 
 /// Longer than any call takes, its client's own timeouts included.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -16,8 +16,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct Mqadmin {
     program: Program,
-    /// Separated by `;`.
-    name_servers: String,
+    /// Where calls go, separated by `;`.
+    pub(crate) name_servers: String,
 }
 
 /// What one call printed. Its exit code would tell nothing: it is 0 when it failed, too.
@@ -30,29 +30,20 @@ pub(crate) struct Printed {
 }
 
 impl Mqadmin {
-    /// Starts the JVM, with its own directory `home`.
-    pub(crate) async fn start(version: Version, name_servers: &str, home: &Path) -> Self {
-        Self::start_with(version, name_servers, home, &[]).await
-    }
-
-    /// The same with further options of the JVM.
-    pub(crate) async fn start_with(
+    /// Starts the JVM with further options, in a directory of this name. It asks all replicas.
+    pub(crate) async fn start(
+        cluster: &Cluster,
         version: Version,
-        name_servers: &str,
-        home: &Path,
+        name: &str,
         java_options: &[String],
     ) -> Self {
+        let home = &cluster.directory(name);
         let memory = Memory { heap_mib: 128, direct_mib: 64 };
         let mut command = java(version, home, memory, "signpost.stock.Admin").await;
         add_options(&mut command, java_options);
         let name = format!("stock mqadmin {}", version.number());
         let program = Program::start(&name, command, &home.join("mqadmin.log")).await;
-        Self { program, name_servers: name_servers.to_owned() }
-    }
-
-    /// Later calls go to these name servers.
-    pub(crate) fn use_name_servers(&mut self, name_servers: &str) {
-        name_servers.clone_into(&mut self.name_servers);
+        Self { program, name_servers: cluster.namesrv_addr() }
     }
 
     /// One call.

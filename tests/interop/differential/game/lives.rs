@@ -1,15 +1,12 @@
 //! Brokers that stop, start again, move and take each other's place.
 
-use std::collections::BTreeMap;
-
-use signpost_remoting::body::TopicConfig;
-use signpost_remoting::{RemotingCommand, request, response};
+use signpost_remoting::{Client, request, response};
 
 use super::super::answer::Answer;
-use super::super::brokers::{Group, members_of, new_address};
+use super::super::brokers::{Group, members_of, new_address, with};
 use super::super::differences::{CUT_IS_NO_END, Difference, LATE_UNREGISTER, NEVER_HALF_VISIBLE};
-use super::super::sides::Wire;
 use super::{DOWN_MAX, Game};
+use crate::support::calls::client;
 
 impl Game {
     /// A member ends: it says so, or its connections close, or an answer was an error before.
@@ -59,8 +56,7 @@ impl Game {
 
     async fn kill(&mut self, group: usize, at: usize) {
         // The last answer is none that would make the end of the connection doubtful.
-        let heartbeat = self.groups[group].heartbeat(at);
-        self.say(group, at, heartbeat).await;
+        self.say(group, at, self.groups[group].heartbeat(at)).await;
         self.left(group, at);
         self.gone(group, at).await;
     }
@@ -98,8 +94,7 @@ impl Game {
 
     /// A connection ends after an error, and another one begins.
     async fn cut(&mut self, group: usize, at: usize) {
-        let mut bad = self.groups[group].registration(at);
-        bad.ext.insert("bodyCrc32", "1");
+        let bad = with(self.groups[group].registration(at), "bodyCrc32", Some("1"));
         self.say(group, at, bad).await;
         self.groups[group].members[at].wire = None;
         self.leaves_stock_only(group, at, &CUT_IS_NO_END).await;
@@ -112,32 +107,23 @@ impl Game {
     /// Another connection is there before the former one ends: nothing is taken away.
     pub(crate) async fn reconnect(&mut self) {
         let Some((group, at)) = self.some(Group::up) else { return };
-        let former = self.groups[group].members[at].wire.replace(Wire::new());
+        let former = self.groups[group].members[at].wire.replace(client());
         if self.groups[group].contributor() == Some(at) {
             self.groups[group].change_any(&mut self.random);
             self.groups[group].bump();
         }
         self.register(group, at).await;
-        let contributes = self.groups[group].contributor() == Some(at);
-        if contributes && self.random.percent(50) {
-            let late = self.groups[group].unregistration(at);
-            self.late_unregistration(former.expect("it was up"), late, group, at).await;
+        if self.groups[group].contributor() == Some(at) && self.random.percent(50) {
+            self.late_unregistration(former.expect("it was up"), group, at).await;
         } else {
             drop(former);
         }
         self.sync(group, at).await;
-        self.look(group).await;
     }
 
     /// The former process unregisters after the new one has registered.
-    async fn late_unregistration(
-        &mut self,
-        former: Wire,
-        late: RemotingCommand,
-        group: usize,
-        at: usize,
-    ) {
-        self.sides.ask(&former, late).await;
+    async fn late_unregistration(&mut self, former: Client, group: usize, at: usize) {
+        self.sides.ask(&former, self.groups[group].unregistration(at)).await;
         drop(former);
         self.leaves_stock_only(group, at, &LATE_UNREGISTER).await;
         // Changed in all that it lists, for here nothing had gone.
@@ -159,17 +145,9 @@ impl Game {
 
     /// A slave comes back as master, at the same address, and the former master as slave.
     pub(crate) async fn promote(&mut self) {
-        let lost = (0..self.groups.len()).filter(|of| {
-            let group = &self.groups[*of];
-            !group.has_master() && !group.up().is_empty()
-        });
-        let lost: Vec<usize> = lost.collect();
-        if lost.is_empty() {
-            return;
-        }
-        let group = *self.random.pick(&lost);
-        let (slaves, of) = (self.groups[group].up(), &mut self.groups[group]);
-        let at = *self.random.pick(&slaves);
+        let without_master = |of: &Group| if of.master().is_none() { of.up() } else { Vec::new() };
+        let Some((group, at)) = self.some(without_master) else { return };
+        let of = &mut self.groups[group];
         let id = std::mem::take(&mut of.members[at].id);
         let master = (0..of.members.len()).find(|other| *other != at && of.members[*other].id == 0);
         of.members[master.expect("each group has one")].id = id;
@@ -183,9 +161,8 @@ impl Game {
     /// An incremental registration that comes before the first whole one.
     async fn one_topic_first(&mut self, group: usize, at: usize) {
         let of = &mut self.groups[group];
-        of.members[at].wire = Some(Wire::new());
-        let one: BTreeMap<String, TopicConfig> =
-            of.topics.iter().take(1).map(|(topic, of)| (topic.clone(), of.clone())).collect();
+        of.members[at].wire = Some(client());
+        let one = of.topics.clone().into_iter().take(1).collect();
         let request = of.registration_of(at, one, of.data_version);
         let answer = self.say(group, at, request).await;
         self.sides.check(answer.code == response::SYSTEM_ERROR, || format!("{answer:?}"));

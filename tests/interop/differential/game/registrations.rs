@@ -10,8 +10,8 @@ use super::super::brokers::{
     Group, TOPICS, changed, flag_of, new_address, some_config, topic_name, with,
 };
 use super::super::differences::{DELETED_STAYS, OLDER_IS_LATE, WIPED_STAYS};
-use super::super::sides::Wire;
 use super::Game;
+use crate::support::calls::client;
 
 impl Game {
     /// A member says the same again, one-way sometimes.
@@ -20,21 +20,19 @@ impl Game {
         if self.groups[group].members[at].stored == self.groups[group].data_version
             && self.random.percent(10)
         {
-            let request = self.groups[group].registration(at);
-            self.tell(group, at, request).await;
+            self.tell(group, at, self.groups[group].registration(at)).await;
         }
         self.register(group, at).await;
         if self.groups[group].kind.compressed && self.random.percent(40) {
             // A stock name server refuses it; it says nothing new.
-            let mut lying = self.groups[group].registration(at);
-            lying.ext.insert("compressed", "false");
+            let lying = with(self.groups[group].registration(at), "compressed", Some("false"));
             self.say(group, at, lying).await;
         }
     }
 
     /// Topics are changed, made, and made as they were before.
     pub(crate) async fn change(&mut self) {
-        let Some((group, at)) = self.some_contributor() else { return };
+        let Some((group, at)) = self.some(Group::contributor) else { return };
         let whole = self.random.percent(50);
         let topic = self.change_some(group, !whole);
         self.groups[group].bump();
@@ -59,7 +57,6 @@ impl Game {
         self.registered(group, at);
         self.route(&topic).await;
         self.sync(group, at).await;
-        self.look(group).await;
     }
 
     /// Changes a topic of a group, or makes one; answers which. `alike`: one that it had may be made
@@ -83,7 +80,7 @@ impl Game {
 
     /// The topics in two registrations, each of its own data version.
     pub(crate) async fn split(&mut self) {
-        let Some((group, at)) = self.some_contributor() else { return };
+        let Some((group, at)) = self.some(Group::contributor) else { return };
         self.change_some(group, false);
         self.groups[group].change_touched();
         let all: Vec<(String, TopicConfig)> =
@@ -97,12 +94,11 @@ impl Game {
             self.registered(group, at);
         }
         self.sync(group, at).await;
-        self.look(group).await;
     }
 
     /// Something else under the same data version: a change is ignored, a new topic is taken.
     pub(crate) async fn same_version(&mut self) {
-        let Some((group, at)) = self.some_contributor() else { return };
+        let Some((group, at)) = self.some(Group::contributor) else { return };
         let of = &self.groups[group];
         if of.members[at].stored != of.data_version {
             return;
@@ -113,7 +109,6 @@ impl Game {
         topics.insert(topic.clone(), changed(&topics[&topic]));
         let number = self.random.below(TOPICS);
         let new = topic_name(number);
-        let of = &self.groups[group];
         // One that it had and deleted would be one that was deleted and repeated.
         let is_known = of.topics.contains_key(&new) || of.former.contains_key(&new);
         let is_new = of.kind.may_list(number) && !is_known;
@@ -132,7 +127,7 @@ impl Game {
 
     /// An older data version, with other topics.
     pub(crate) async fn older(&mut self) {
-        let Some((group, at)) = self.some_contributor() else { return };
+        let Some((group, at)) = self.some(Group::contributor) else { return };
         self.groups[group].change_touched();
         self.register(group, at).await;
         let of = &self.groups[group];
@@ -154,34 +149,24 @@ impl Game {
         of.bump();
         self.register(group, at).await;
         self.sync(group, at).await;
-        self.look(group).await;
     }
 
     /// A master of a former term claims the place of the live one.
     pub(crate) async fn conflict(&mut self) {
-        let with_master =
-            (0..self.groups.len()).filter(|of| self.groups[*of].data_version.state_version > 0);
-        let with_master: Vec<usize> =
-            with_master.filter(|of| self.groups[*of].has_master()).collect();
-        if with_master.is_empty() {
-            return;
-        }
-        let group = *self.random.pick(&with_master);
+        let master = |of: &Group| of.master().filter(|_| of.data_version.state_version > 0);
+        let Some((group, at)) = self.some(master) else { return };
         let of = &mut self.groups[group];
-        let at = (0..of.members.len()).find(|at| of.members[*at].id == 0).expect("a master");
         let live = std::mem::replace(&mut of.members[at].address, new_address(&mut self.port));
         let former = DataVersion { state_version: 1, ..of.data_version };
         let request = of.registration_of(at, of.topics.clone(), former);
         of.members[at].address = live;
-        let ghost = Wire::new();
-        self.sides.ask(&ghost, request).await;
-        drop(ghost);
+        self.sides.ask(&client(), request).await;
         self.look(group).await;
     }
 
     /// A topic is deleted in the name server alone, and its broker repeats itself.
     pub(crate) async fn delete_and_repeat(&mut self) {
-        let Some((group, at)) = self.some_contributor() else { return };
+        let Some((group, at)) = self.some(Group::contributor) else { return };
         let of = &self.groups[group];
         let deletable =
             of.topics.keys().filter(|topic| topic.starts_with('T') && !of.is_own(topic));
@@ -192,8 +177,7 @@ impl Game {
         let topic = self.random.pick(&deletable).clone();
         self.delete(&topic, None).await;
         self.route(&topic).await;
-        let request = self.groups[group].registration(at);
-        self.say(group, at, request).await;
+        self.say(group, at, self.groups[group].registration(at)).await;
         self.differs_in_route(&DELETED_STAYS, &topic).await;
         self.delete(&topic, None).await;
         self.forget_topic(&topic, None);
@@ -202,10 +186,7 @@ impl Game {
 
     /// A permission is wiped, and its broker changes another topic.
     pub(crate) async fn wipe_and_change(&mut self) {
-        let Some((group, at)) = self.some_contributor() else { return };
-        if !self.groups[group].has_master() {
-            return;
-        }
+        let Some((group, at)) = self.some(Group::master) else { return };
         let name = self.groups[group].name;
         let all: Vec<String> = self.groups[group].topics.keys().cloned().collect();
         // A topic that surely has a write permission to lose.
@@ -226,7 +207,6 @@ impl Game {
         self.groups[group].bump();
         self.register(group, at).await;
         self.sync(group, at).await;
-        self.look(group).await;
     }
 
     /// 322, true or not, one-way or not; or 904.

@@ -1,6 +1,7 @@
 //! What is sent.
 
 use bytes::Bytes;
+use signpost_testkit::random::Random;
 
 /// The longest body that a broker takes.
 pub(super) const LARGEST_BYTES: usize = 4 << 20;
@@ -23,14 +24,8 @@ pub(super) fn bodies_and_kinds() -> Vec<(&'static str, Bytes, &'static str)> {
 /// Bodies that a wire, a store or a compression may spoil.
 fn bodies() -> Vec<(&'static str, Bytes)> {
     let repeating = |bytes: usize| -> Bytes { (0..bytes).map(|n| (n / 7 % 251) as u8).collect() };
-    let mut state = 1_u64;
-    let mut noise = |bytes: usize| -> Bytes {
-        let byte = || {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (state >> 56) as u8
-        };
-        std::iter::repeat_with(byte).take(bytes).collect()
-    };
+    let mut random = Random::new(1);
+    let mut noise = |bytes: usize| -> Bytes { (0..bytes).map(|_| random.number() as u8).collect() };
     let half = LARGEST_BYTES / 2;
     vec![
         ("zero", Bytes::from_static(&[0])),
@@ -46,9 +41,4 @@ fn bodies() -> Vec<(&'static str, Bytes)> {
 
 pub(super) fn compresses(body: &[u8]) -> bool {
     body.len() >= COMPRESSED_FROM_BYTES
-}
-
-/// Ours leaves a body as it is that would only grow.
-pub(super) fn is_worth_it(what: &str) -> bool {
-    what != "noise"
 }

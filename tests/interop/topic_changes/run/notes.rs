@@ -1,9 +1,6 @@
 //! What callers were told, for the model and for reports.
 
-use std::collections::BTreeSet;
-use std::fmt::Write as _;
-
-use super::{Report, Run, Way, place};
+use super::{Run, Way, place};
 use crate::topic_changes::clients::Outcome;
 use crate::topic_changes::model::Fault;
 use crate::topic_changes::operators::{Change, Operator, Told};
@@ -48,7 +45,7 @@ impl Run {
         change: &Change,
         told: &Told,
         mut sent: Option<(&str, Event)>,
-    ) -> Result<(), Vec<Fault>> {
+    ) {
         self.history[1].push((topic, format!("{by:?}: {change:?}: {told:?}")));
         self.tally.change(by, told);
         if by == Operator::Mqadmin {
@@ -59,7 +56,7 @@ impl Run {
             Change::Delete | Change::DeleteUnrouted => Event::Deleted,
         };
         for (broker, outcome) in told {
-            self.must_be_done(topic, broker, outcome)?;
+            self.must_be_done(topic, broker, outcome);
             let sent_here = sent.take_if(|(to, _)| *to == broker.as_str());
             let mut together = Vec::from_iter(sent_here.map(|(_, event)| event));
             let place = place(topic, broker);
@@ -74,57 +71,41 @@ impl Run {
                 let earlier = self.unconfirmed.iter().filter(|(of, _)| *of == place);
                 earlier.for_each(|(_, event)| self.model.may_happen(&place, *event));
             }
-            self.happened(topic, broker, &together)?;
+            self.happened(topic, broker, &together);
             if by != Operator::Mqadmin && !self.is_calm && !matches!(outcome, Outcome::Failed(_)) {
                 let later = self.model.as_told_later(&place, event).into_iter().chain([event]);
                 self.unconfirmed.extend(later.map(|event| (place.clone(), event)));
             }
         }
-        match sent {
-            Some((broker, event)) => self.happened(topic, broker, &[event]),
-            None => Ok(()),
+        if let Some((broker, event)) = sent {
+            self.happened(topic, broker, &[event]);
         }
     }
 
-    pub(super) fn happened(
-        &mut self,
-        topic: &str,
-        broker: &str,
-        events: &[Event],
-    ) -> Result<(), Vec<Fault>> {
-        if events.is_empty() {
-            return Ok(());
+    pub(super) fn happened(&mut self, topic: &str, broker: &str, events: &[Event]) {
+        if !events.is_empty()
+            && let Err(fault) = self.model.happened(&place(topic, broker), events)
+        {
+            self.fail(&[fault]);
         }
-        self.model.happened(&place(topic, broker), events).map_err(|fault| vec![fault])
     }
 
     /// While nothing is broken, whatever is asked for is done.
-    pub(super) fn must_be_done(
-        &self,
-        topic: &str,
-        broker: &str,
-        outcome: &Outcome,
-    ) -> Result<(), Vec<Fault>> {
-        if outcome.is_done() || !self.is_calm {
-            return Ok(());
+    pub(super) fn must_be_done(&self, topic: &str, broker: &str, outcome: &Outcome) {
+        if self.is_calm && !outcome.is_done() {
+            let (place, why) = (place(topic, broker), format!("{outcome:?}"));
+            self.fail(&[Fault::Refused { place, why }]);
         }
-        let (place, why) = (place(topic, broker), format!("{outcome:?}"));
-        Err(vec![Fault::Refused { place, why }])
     }
 
-    /// What is wrong, and what was done to the topics that it is about.
-    pub(super) fn report(&self, step: u64, faults: &[Fault]) -> Report {
-        let mut text = format!("seed {}, step {step}:\n", self.seed);
-        let concerned: BTreeSet<&str> = faults.iter().map(Fault::topic).collect();
-        for fault in faults {
-            let _ = writeln!(text, "  {fault:?}");
-        }
-        text.push_str("What was done since the last but one quiet moment:\n");
+    /// Ends the test with what is wrong, and what was done to the topics that it is about.
+    pub(super) fn fail(&self, faults: &[Fault]) -> ! {
+        eprintln!("What was done since the last but one quiet moment:");
         for (topic, line) in self.history.iter().flatten() {
-            if topic.is_empty() || concerned.contains(topic) {
-                let _ = writeln!(text, "  {topic} {line}");
+            if topic.is_empty() || faults.iter().any(|fault| fault.topic() == *topic) {
+                eprintln!("  {topic} {line}");
             }
         }
-        text
+        panic!("seed {}, after {} steps: {faults:#?}", self.seed, self.tally.steps)
     }
 }

@@ -1,0 +1,17 @@
+//! Waiting for steps that start processes, or change the roles of brokers.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use signpost_testkit::wait::until_within;
+
+/// Stock brokers pause for 5 s at several steps of a change of roles.
+pub(crate) const STEP_WITHIN: Duration = Duration::from_secs(120);
+
+/// Looks until there is an answer, for as long as one step may take.
+pub(crate) async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
+    what: &str,
+    look: impl FnMut() -> F,
+) -> T {
+    until_within(STEP_WITHIN, what, look).await
+}
