@@ -49,6 +49,7 @@ async fn a_promoted_slave_takes_the_masters_place_at_one_index() {
     watch.stop().await;
     shown(&cluster, &promoted).await;
 
+    assert!(readers.try_join_next().is_none(), "a reader has failed");
     readers.shutdown().await;
     let states = lock(&states);
     eprintln!("what the replicas showed, by index: {states:?}");
