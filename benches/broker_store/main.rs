@@ -8,8 +8,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`sends`] | sends with synchronous and with asynchronous flush |
-//! | [`replicated`] | sends to a pair of brokers, beside sends to one |
+//! | [`sends`] | sends with synchronous and with asynchronous flush, and to a pair of brokers |
 //! | [`pulls`] | reading what is stored; from the send to the consumer |
 //! | [`stage`] | a broker with clients, a store without; one message |
 //! | [`raw`] | what they are measured beside |
@@ -21,7 +20,6 @@
 
 mod pulls;
 mod raw;
-mod replicated;
 mod sends;
 mod stage;
 
@@ -122,13 +120,13 @@ async fn run(scenario: &Scenario) -> Result<()> {
         Scenario::All(options) => {
             sends::with_sync(options).await?;
             sends::without_sync(options).await?;
-            replicated::with_copies(options).await?;
+            sends::with_copies(options).await?;
             pulls::throughput(options).await?;
             pulls::latency(options).await
         }
         Scenario::SyncSends(options) => sends::with_sync(options).await,
         Scenario::AsyncSends(options) => sends::without_sync(options).await,
-        Scenario::ReplicatedSends(options) => replicated::with_copies(options).await,
+        Scenario::ReplicatedSends(options) => sends::with_copies(options).await,
         Scenario::Pulls(options) => pulls::throughput(options).await,
         Scenario::Latency(options) => pulls::latency(options).await,
     }

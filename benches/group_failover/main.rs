@@ -9,8 +9,7 @@
 //! | module | holds |
 //! | --- | --- |
 //! | [`pair`] | the processes of one system, and their faults |
-//! | [`probe`] | the client, which asks every system the same questions |
-//! | [`java_producer`] | a stock client, which learns of a new master much later |
+//! | [`probe`] | the client, which asks every system the same questions; a stock client, which learns of a new master much later |
 //!
 //! The stock systems need a JDK and Maven, as the interop suite does. `SIGNPOST_PROGRAM` names another `signpost` than the one
 //! that was built with this. `SIGNPOST_ACCESS=enforced` enforces access control in the name cluster. A missed goal does not fail the run. A round that does not end does: its system is started
@@ -18,7 +17,6 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to whoever runs it")]
 
-mod java_producer;
 mod pair;
 mod probe;
 #[path = "../../tests/support/mod.rs"]
@@ -36,8 +34,8 @@ use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::report;
 use tokio::time::{Instant, sleep};
 
-use crate::java_producer::ROUTES_READ_EVERY;
 use crate::pair::Pair;
+use crate::probe::ROUTES_READ_EVERY;
 
 /// Measures how long a broker group takes no messages when its master fails
 #[derive(Debug, Parser)]

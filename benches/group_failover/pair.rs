@@ -7,8 +7,7 @@ use signpost_local::log::tail;
 use signpost_testkit::credentials::TOKEN;
 use tokio::time::{Instant, sleep_until};
 
-use crate::java_producer::JavaProducer;
-use crate::probe::{Probe, Roles};
+use crate::probe::{JavaProducer, Probe, Roles};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::NAME;
 use crate::support::process::Process;

@@ -7,8 +7,7 @@ use signpost_client::types::{AccessRole, NewProof, PutCredential, SigningKey as 
 use signpost_remoting::SigningKey;
 use signpost_testkit::report;
 
-use crate::compare::{Lane, compare};
-use crate::load::connect;
+use crate::load::{Lane, compare, connect};
 use crate::lookups::lookup;
 use crate::support::security::Certificates;
 use crate::{Result, cluster, frames};

@@ -13,7 +13,7 @@ use signpost_testkit::report;
 use tokio::time::{Instant, sleep};
 
 use crate::support::cluster::Cluster;
-use crate::{Result, cluster, echo};
+use crate::{Result, cluster, server};
 
 /// RocketMQ's defaults.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
     cluster.finish_upgrade().await;
 
     // It gets the heartbeats as a fourth controller, and only reads them: the least that any server must do.
-    let sink = echo::start(usize::MAX, &[]).await?;
+    let sink = server::echo(usize::MAX, &[]).await?;
     let [idle] = shares([cluster.pid(cluster.leader().await.0)], options.seconds).await?;
     let mut pairs = Vec::new();
     for number in 0..options.groups {

@@ -7,13 +7,11 @@ use clap::Args;
 use signpost_remoting::{ExtFields, RemotingCommand, request};
 use signpost_testkit::report;
 
-use crate::compare::{Lane, compare};
-use crate::etcd::Etcd;
+use crate::etcd::{Etcd, EtcdConnection, message};
 use crate::fixture::{self, BROKERS, TOPICS};
-use crate::grpc::{EtcdConnection, message};
-use crate::load::{Callers, ClientConnection as _};
+use crate::load::{Callers, ClientConnection as _, Lane, compare};
 use crate::registrations::{Broker, all_at_once};
-use crate::{Result, cluster, echo, frames, stock};
+use crate::{Result, cluster, frames, server};
 
 /// The version of a 5.x client.
 const CLIENT_VERSION: i32 = 513;
@@ -40,7 +38,7 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
     let cluster = cluster::start(&[("remoting-reads", "local")]).await;
     let (leader, _) = cluster.leader().await;
     let address = cluster.remoting(leader);
-    let stock = stock::start(&options.stock_jars).await?;
+    let stock = server::stock(&options.stock_jars).await?;
     let mut places = vec![address];
     places.extend(stock.as_ref().map(|stock| stock.address));
     let mut brokers = Vec::new();
@@ -50,7 +48,7 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
     all_at_once(&brokers).await?;
     let request = frames::bytes_of(&lookup())?;
     let answer = frames::answer(address, &request).await?;
-    let echo = echo::start(request.len(), &answer).await?;
+    let echo = server::echo(request.len(), &answer).await?;
     let mut servers =
         vec![("signpost", address, cluster.pid(leader)), ("echo", echo.address, echo.pid)];
     servers.extend(stock.as_ref().map(|stock| ("stock", stock.address, stock.pid)));

@@ -22,11 +22,10 @@
 //! | [`failover`] | kill -9 of the leader → first acknowledged write; nothing lost |
 //! | [`groups`] | heartbeats of a thousand broker groups; a master ends → its slave is told |
 //! | [`steady`] | full write load for minutes: no election |
-//! | [`cluster`], [`etcd`], [`stock`], [`bare`], [`echo`] | what is measured, started and stopped |
-//! | [`server`] | a server in a process of its own |
+//! | [`cluster`], [`etcd`] | what is measured, started and stopped |
+//! | [`server`] | a stock name server, a bare axum handler and an echo, each in a process of its own |
 //! | [`crowd`] | clients that wait, in a process of their own |
-//! | [`compare`] | several kinds of callers, measured in turn |
-//! | [`load`], [`http`], [`frames`], [`grpc`] | callers in a closed loop, cheap enough not to be the limit |
+//! | [`load`], [`http`], [`frames`] | callers in a closed loop, cheap enough not to be the limit |
 //! | [`fixture`] | registrations as JSON and as RocketMQ writes them |
 //!
 //! A missed goal is reported and does not fail the run, since figures belong to a machine; a broken
@@ -35,17 +34,13 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to whoever runs it")]
 
 mod access;
-mod bare;
 mod cluster;
-mod compare;
 mod crowd;
-mod echo;
 mod etcd;
 mod failover;
 mod fixture;
 mod frames;
 mod groups;
-mod grpc;
 mod http;
 mod load;
 mod lookups;
@@ -57,7 +52,6 @@ mod repeats;
 mod server;
 mod steady;
 mod steps;
-mod stock;
 #[path = "../../tests/support/mod.rs"]
 #[expect(dead_code, reason = "shared with suites that need all of it")]
 mod support;
@@ -122,10 +116,10 @@ enum Scenario {
     Steady(steady::SteadyArgs),
     /// Serves fixed bytes: the bare handler that reads are measured beside
     #[command(hide = true)]
-    Bare(bare::BareArgs),
+    Bare(server::BareArgs),
     /// Answers so many bytes with so many others: what lookups are measured beside
     #[command(hide = true)]
-    Echo(echo::EchoArgs),
+    Echo(server::EchoArgs),
     /// Waits for a topic, many times over
     #[command(hide = true)]
     Crowd(crowd::CrowdArgs),
@@ -137,8 +131,8 @@ async fn main() -> ExitCode {
     let cli = Cli::parse_from(std::env::args_os().filter(|arg| arg != "--bench"));
     let outcome = match cli.scenario.unwrap_or(Scenario::All) {
         Scenario::All => all().await,
-        Scenario::Bare(options) => bare::serve(options).await,
-        Scenario::Echo(options) => echo::serve(options).await,
+        Scenario::Bare(options) => server::serve_bare(options).await,
+        Scenario::Echo(options) => server::serve_echo(options).await,
         Scenario::Crowd(options) => crowd::wait(options).await,
         one => measure(one).await,
     };

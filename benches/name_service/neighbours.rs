@@ -17,8 +17,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::bare::{self, Headers};
 use crate::http::{Connection, request};
+use crate::server::{self, Headers};
 use crate::support::cluster::Cluster;
 use crate::{Result, cluster, crowd, fixture};
 
@@ -109,7 +109,7 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
     let beat_path = format!("{}/heartbeat", fixture::path(&fixture::broker(STAYS)));
     let beat = request("POST", &beat_path, json!({ "epoch": epoch }).to_string().as_bytes());
     let control =
-        bare::start(&Connection::open(at_leader).await?.ask(&read).await?, Headers::All).await?;
+        server::bare(&Connection::open(at_leader).await?.ask(&read).await?, Headers::All).await?;
     let lanes = [
         (at_leader, read.clone()),
         (cluster.http(reader), read.clone()),

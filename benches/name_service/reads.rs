@@ -6,11 +6,10 @@ use bytes::Bytes;
 use clap::Args;
 use signpost_testkit::report;
 
-use crate::bare::{self, Headers};
 use crate::cluster::{self, BesideArgs};
-use crate::compare::{Lane, compare};
 use crate::http::{Connection, request};
-use crate::load::Callers;
+use crate::load::{Callers, Lane, compare};
+use crate::server::{self, Headers};
 use crate::{Result, fixture};
 
 #[derive(Debug, Args)]
@@ -41,8 +40,8 @@ pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
     let answer = connection.ask(&read("local")).await?;
     let (head, body) = (answer.head.len(), answer.body.len());
     report::figure("answer", format!("{head} bytes of headers, {body} of body"));
-    let same_body = bare::start(&answer, Headers::ContentType).await?;
-    let same_bytes = bare::start(&answer, Headers::All).await?;
+    let same_body = server::bare(&answer, Headers::ContentType).await?;
+    let same_bytes = server::bare(&answer, Headers::All).await?;
     let others = options.beside.start().await;
     let mut lanes = vec![
         lane("signpost", address, cluster.pid(leader), "local", options).await?,

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::cluster::{self, cpu_time};
-use crate::{Result, fixture, stock};
+use crate::{Result, fixture, server};
 
 /// One registration's deadline.
 const TIMEOUT: Duration = Duration::from_secs(24);
@@ -92,7 +92,7 @@ async fn signpost(options: &RegistrationsArgs) -> Result<Shown> {
 
 /// At a stock name server just started, which keeps them in memory; None when there is none.
 async fn at_stock(options: &RegistrationsArgs) -> Result<Option<Shown>> {
-    let Some(stock) = stock::start(&options.stock_jars).await? else { return Ok(None) };
+    let Some(stock) = server::stock(&options.stock_jars).await? else { return Ok(None) };
     measure(&[stock.address], options, &[stock.pid], async || 0).await.map(Some)
 }
 

@@ -9,11 +9,9 @@ use serde_json::json;
 use signpost_testkit::report;
 
 use crate::cluster::{self, BesideArgs};
-use crate::compare::{Lane, compare};
-use crate::etcd::Etcd;
-use crate::grpc::{EtcdConnection, message};
+use crate::etcd::{Etcd, EtcdConnection, message};
 use crate::http::{Connection, request};
-use crate::load::Callers;
+use crate::load::{Callers, Lane, compare};
 use crate::support::cluster::Cluster;
 use crate::{Result, fixture};
 

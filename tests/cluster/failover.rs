@@ -2,13 +2,15 @@
 //! client that does not know the leader. Most survivors do not wait for an election timeout. No acknowledged
 //! write is lost, no local read at a survivor fails.
 
-mod stalls;
+use std::fs::File;
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::sync::mpsc::{Receiver, channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
-use std::time::Duration;
+use tokio::time::sleep;
 
-use tokio::time::{Instant, sleep};
-
-use self::stalls::Stalls;
 use crate::support::brokers::{listed, register};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
@@ -62,7 +64,7 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
         cluster.start_replica(leader).await;
         cluster.converged().await;
         times.push(done - killed);
-        let lost = stalls.between(killed.into_std(), done.into_std());
+        let lost = stalls.between(killed, done);
         own_times.push((done - killed).saturating_sub(lost));
     }
     let listed = listed(&cluster.client()).await;
@@ -102,5 +104,46 @@ impl Percentiles {
         times.sort_unstable();
         let at = |tenths: usize| times[(times.len() * tenths / 10).min(times.len() - 1)];
         Self { p50: at(5), p90: at(9), max: at(10) }
+    }
+}
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(20);
+/// What a probe takes when nothing is the matter.
+const USUAL_PROBE: Duration = Duration::from_millis(10);
+
+/// What the machine itself takes from a measurement: how long small writes to the same disk wait to be synced meanwhile,
+/// by a thread that waits for the processor like everybody else. It probes until this is dropped.
+struct Stalls {
+    /// Begin and end of each probe.
+    probes: Receiver<(Instant, Instant)>,
+    thread: JoinHandle<()>,
+}
+
+impl Stalls {
+    /// Begins to probe the disk that holds `path`.
+    fn watch(path: PathBuf) -> Self {
+        let (done, probes) = channel();
+        let mut file = File::create(path).expect("a file");
+        let thread = std::thread::spawn(move || {
+            loop {
+                let due = Instant::now() + PROBE_INTERVAL;
+                std::thread::sleep(PROBE_INTERVAL);
+                file.write_all(b"probe").and_then(|()| file.sync_data()).expect("a sync");
+                if done.send((due, Instant::now())).is_err() {
+                    return;
+                }
+            }
+        });
+        Self { probes, thread }
+    }
+
+    /// The time that was lost between these two moments. Asked a while after the second, or a
+    /// probe that is still under way is missing. All probes so far are forgotten.
+    fn between(&self, begin: Instant, end: Instant) -> Duration {
+        assert!(!self.thread.is_finished(), "the probe failed");
+        let shared = |(from, to): (Instant, Instant)| {
+            end.min(to).saturating_duration_since(begin.max(from)).saturating_sub(USUAL_PROBE)
+        };
+        self.probes.try_iter().map(shared).sum()
     }
 }

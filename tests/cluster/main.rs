@@ -24,7 +24,6 @@ mod backup;
 mod bootstrap;
 mod brake;
 mod broker_and_producer;
-mod closed_by_others;
 mod closed_connection;
 mod commands;
 mod console;

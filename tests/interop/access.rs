@@ -4,11 +4,9 @@
 //! | file | shows |
 //! | --- | --- |
 //! | `brokers` | 5.5.0 signs and 4.9.7 shows a certificate: each registers under its own name and under no other, from `open` to `enforced` and back; producers and consumers of both versions work meanwhile, with and without a signature |
-//! | `tools` | `mqadmin` reads with the key that RocketMQ ships, writes with an administrator's, and is told what is wrong |
-//! | `tls_clients` | clients over TLS, with and without certificates, and one that falls back to plain text |
+//! | `tools` | `mqadmin` reads with the key that RocketMQ ships, writes with an administrator's, and is told what is wrong; the same over TLS, with and without certificates |
 
 mod brokers;
-mod tls_clients;
 mod tools;
 
 use crate::support::cluster::{Cluster, Settings};

@@ -1,6 +1,5 @@
 //! The consumers of `signpost-mq` with stock brokers, a stock name server and stock consumers.
 
-mod journal;
 mod six;
 
 use std::collections::BTreeSet;

@@ -15,8 +15,7 @@
 //! | [`process`] | one process, with deadlines |
 //! | [`program`] | a command that is run to its end |
 //! | [`http`] | one request to one replica |
-//! | [`logs`] | what a log may say |
-//! | [`journal`] | what replicas applied, from their journals |
+//! | [`logs`] | what logs and journals may say |
 //! | [`calls`] | calls over RocketMQ's protocol |
 //! | [`security`] | certificates and keys, and clients that show them |
 //! | [`stock`] | stock RocketMQ programs |
@@ -27,7 +26,6 @@ pub(crate) mod cluster;
 pub(crate) mod consumers;
 pub(crate) mod group;
 pub(crate) mod http;
-pub(crate) mod journal;
 pub(crate) mod load;
 pub(crate) mod logs;
 pub(crate) mod patient;

@@ -4,10 +4,8 @@ mod containers;
 mod health;
 mod manuals;
 mod metrics;
-mod pods;
 mod systemd;
 mod upgrade;
-mod upgrade_load;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -18,12 +18,11 @@
 //! | [`plan`] | the next step, by chance from a seed |
 //! | [`operators`], [`clients`] | who changes topics; who sends and reads |
 //! | [`brokers`] | our brokers, and their faults |
-//! | [`run`], [`look`], [`tally`] | takes the steps; looks at everything; counts |
+//! | [`run`], [`tally`] | takes the steps; counts |
 
 mod brokers;
 mod checks;
 mod clients;
-mod look;
 mod model;
 mod operators;
 mod plan;

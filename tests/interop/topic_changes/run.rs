@@ -1,7 +1,5 @@
 //! Takes the steps, tells the model what callers were told, and looks at everything at quiet moments.
 
-mod notes;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -10,10 +8,9 @@ use signpost_remoting::Client;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::brokers::{Broker, Trouble};
-use super::clients::{self, Caller, MADE, Outcome};
-use super::look::look;
-use super::model::{Model, Place, View};
-use super::operators::{Change, Operator};
+use super::clients::{self, Caller, MADE, Outcome, look};
+use super::model::{Fault, Model, Place, View};
+use super::operators::{Change, Operator, Told};
 use super::plan::{self, Step};
 use super::share::{Event, Queues};
 use super::tally::Tally;
@@ -284,6 +281,108 @@ impl Run {
         self.told_by_mqadmin.clear();
         self.unconfirmed.clear();
         self.brokers.iter_mut().for_each(Broker::assert_sound);
+    }
+
+    /// Notes a message. Answers what its acknowledgement proves, if it was acknowledged by a broker that
+    /// is in touch with the name cluster.
+    fn note_send(
+        &mut self,
+        topic: &'static str,
+        Way { broker, queue, made }: Way,
+        number: u64,
+        outcome: &Outcome,
+        is_in_touch: bool,
+    ) -> Option<Event> {
+        let name = &self.brokers[broker].name;
+        let place = place(topic, name);
+        let text = format!("message {number} to queue {queue} of {name}: {outcome:?}");
+        self.history[1].push((topic, text));
+        self.tally.message(outcome);
+        let is_kept = outcome.is_done() && is_in_touch;
+        if !matches!(outcome, Outcome::Failed(_)) {
+            self.model.sent(&place, number, queue, is_kept);
+        }
+        match (is_kept, made) {
+            (true, Some(made)) => Some(Event::SentOrMade(number, made)),
+            (true, None) => Some(Event::Sent(number)),
+            (false, Some(made)) => {
+                self.model.may_happen(&place, Event::Made(made));
+                None
+            }
+            (false, None) => None,
+        }
+    }
+
+    /// Notes what became of a change, and of a message that was sent at the same time.
+    fn note_change(
+        &mut self,
+        topic: &'static str,
+        by: Operator,
+        change: &Change,
+        told: &Told,
+        mut sent: Option<(&str, Event)>,
+    ) {
+        self.history[1].push((topic, format!("{by:?}: {change:?}: {told:?}")));
+        self.tally.change(by, told);
+        if by == Operator::Mqadmin {
+            self.told_by_mqadmin.insert(topic);
+        }
+        let event = match change {
+            Change::Put { wish, .. } => Event::Put(*wish),
+            Change::Delete | Change::DeleteUnrouted => Event::Deleted,
+        };
+        for (broker, outcome) in told {
+            self.must_be_done(topic, broker, outcome);
+            let sent_here = sent.take_if(|(to, _)| *to == broker.as_str());
+            let mut together = Vec::from_iter(sent_here.map(|(_, event)| event));
+            let place = place(topic, broker);
+            match outcome {
+                Outcome::Failed(_) => {}
+                Outcome::Done | Outcome::Later(_) if !matches!(change, Change::DeleteUnrouted) => {
+                    together.push(event);
+                }
+                _ => self.model.may_happen(&place, event),
+            }
+            if by == Operator::Mqadmin {
+                let earlier = self.unconfirmed.iter().filter(|(of, _)| *of == place);
+                earlier.for_each(|(_, event)| self.model.may_happen(&place, *event));
+            }
+            self.happened(topic, broker, &together);
+            if by != Operator::Mqadmin && !self.is_calm && !matches!(outcome, Outcome::Failed(_)) {
+                let later = self.model.as_told_later(&place, event).into_iter().chain([event]);
+                self.unconfirmed.extend(later.map(|event| (place.clone(), event)));
+            }
+        }
+        if let Some((broker, event)) = sent {
+            self.happened(topic, broker, &[event]);
+        }
+    }
+
+    fn happened(&mut self, topic: &str, broker: &str, events: &[Event]) {
+        if !events.is_empty()
+            && let Err(fault) = self.model.happened(&place(topic, broker), events)
+        {
+            self.fail(&[fault]);
+        }
+    }
+
+    /// While nothing is broken, whatever is asked for is done.
+    fn must_be_done(&self, topic: &str, broker: &str, outcome: &Outcome) {
+        if self.is_calm && !outcome.is_done() {
+            let (place, why) = (place(topic, broker), format!("{outcome:?}"));
+            self.fail(&[Fault::Refused { place, why }]);
+        }
+    }
+
+    /// Ends the test with what is wrong, and what was done to the topics that it is about.
+    fn fail(&self, faults: &[Fault]) -> ! {
+        eprintln!("What was done since the last but one quiet moment:");
+        for (topic, line) in self.history.iter().flatten() {
+            if topic.is_empty() || faults.iter().any(|fault| fault.topic() == *topic) {
+                eprintln!("  {topic} {line}");
+            }
+        }
+        panic!("seed {}, after {} steps: {faults:#?}", self.seed, self.tally.steps)
     }
 }
 
