@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use signpost_raft::machine::{Index, NodeId, Term};
 
-use crate::access::{AccessMode, AccessRole, Identity, Secret};
+use crate::access::{AccessMode, Identity};
 use crate::routes::command::{BrokerKey, BrokerName};
 
 /// A duration as calls and answers carry it: in milliseconds, rounded down.
@@ -137,50 +137,6 @@ pub(crate) struct MissingBroker {
     pub(crate) broker: BrokerName,
     /// Why it does not have the change, and what happens next.
     pub(crate) reason: String,
-}
-
-/// The access table as operators see it. It shows no secret.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct AccessList {
-    pub(crate) mode: AccessMode,
-    pub(crate) anonymous_reads: bool,
-    /// The AccessKey with which calls to brokers are signed.
-    pub(crate) brokers_key: Option<String>,
-    /// Sorted by name.
-    pub(crate) credentials: Vec<ListedCredential>,
-    /// Why this replica cannot judge every call.
-    pub(crate) problems: Vec<String>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ListedCredential {
-    pub(crate) name: String,
-    pub(crate) role: AccessRole,
-    /// Patterns such as `DefaultCluster/*`.
-    pub(crate) brokers: Vec<String>,
-    /// The label of each proof, and the log index at which it was added. Sorted by label.
-    pub(crate) proofs: Vec<(String, Index)>,
-}
-
-/// A proof that is to be added to a credential.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum NewProof {
-    /// RocketMQ's AccessKey and SecretKey.
-    SigningKey { access_key: String, secret: Secret },
-    /// The SHA-256 of a token, as 64 hexadecimal digits.
-    TokenSha256(String),
-    /// A DNS name in client certificates.
-    Certificate(String),
-    /// Such as `10.0.0.0/8`.
-    Network(String),
-}
-
-/// The answer to a new proof.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ProofAdded {
-    pub(crate) index: Index,
-    /// How the proof is listed, and by which it is removed.
-    pub(crate) label: String,
 }
 
 /// A change of what happens to calls that the rules do not allow. What is None stays as it is.

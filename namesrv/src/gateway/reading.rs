@@ -41,10 +41,8 @@ impl Shared {
                 ReadOptions { consistency: Consistency::Linearizable, min_index: None, deadline };
             let reads = shared.service.reads();
             let view = match &needed {
-                Needed::NoTopic => reads.view_for_topics(&[], &read).await,
-                Needed::Topic(topic) => {
-                    reads.view_for_topics(std::slice::from_ref(topic), &read).await
-                }
+                Needed::NoTopic => reads.view(Some(&[]), &read).await,
+                Needed::Topic(topic) => reads.view(Some(std::slice::from_ref(topic)), &read).await,
                 Needed::AllTopics => reads.read(&read).await.map(|reading| reading.view),
             };
             match view {

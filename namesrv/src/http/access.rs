@@ -8,29 +8,25 @@ use signpost_raft::machine::NodeId;
 use super::names;
 use super::problem::HttpResult;
 use super::request::CallerRequest;
-use crate::access::{AccessMode, AccessRole, Identity, Secret};
-use crate::answers::{
-    AccessList, AccessRefusals, ListedCredential, ModeChange, NewProof, ProofAdded, RefusedCall,
-};
+use crate::access::{AccessMode, AccessRole, Credential, Identity};
+use crate::answers::{AccessRefusals, ModeChange, RefusedCall};
 
 /// `GET /v1/access`: the mode and all credentials, without their secrets.
 pub(super) async fn status(request: CallerRequest) -> HttpResult {
     let caller = request.sender.clone();
     let (view, headers) = request.view().await?;
-    let AccessList { mode, anonymous_reads, brokers_key: broker_key, credentials, problems } =
-        caller.list_access(&view.tables);
-    let mode = match mode {
+    let table = view.tables.access();
+    let mode = match table.mode() {
         AccessMode::Open => types::AccessMode::Open,
         AccessMode::Observe => types::AccessMode::Observe,
         AccessMode::Enforced => types::AccessMode::Enforced,
     };
-    let credentials = credentials.into_iter().map(credential_entry).collect();
     Ok(headers.json(types::AccessStatus {
         mode,
-        anonymous_reads,
-        broker_key,
-        credentials,
-        problems,
+        anonymous_reads: table.settings().anonymous_reads,
+        broker_key: table.brokers_key().map(|key| key.access_key.clone()),
+        credentials: table.credentials().map(|(name, of)| credential_entry(name, of)).collect(),
+        problems: caller.service().access.problems(),
     }))
 }
 
@@ -73,17 +69,8 @@ pub(super) async fn remove_credential(mut request: CallerRequest<String>) -> Htt
 pub(super) async fn add_proof(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
     let (proof, due) = request.secret_json::<types::NewProof>().await?;
-    let proof = match proof {
-        types::NewProof::TokenSha256(digits) => NewProof::TokenSha256(digits),
-        types::NewProof::SigningKey(key) => {
-            let (access_key, secret) = signing_key(&key);
-            NewProof::SigningKey { access_key, secret }
-        }
-        types::NewProof::Certificate(name) => NewProof::Certificate(name),
-        types::NewProof::Network(network) => NewProof::Network(network),
-    };
-    let ProofAdded { index, label } = request.sender.add_proof(request.path, proof, due).await?;
-    Ok(request.api.answer(index, types::ProofAdded { index, label }))
+    let added = request.sender.add_proof(request.path, proof, due).await?;
+    Ok(request.api.answer(added.index, added))
 }
 
 /// `DELETE /v1/access/credentials/{name}/proofs/{label}`: removes one proof. Succeeds also when there is none.
@@ -113,7 +100,7 @@ pub(super) async fn forget_refusals(mut request: CallerRequest) -> HttpResult {
 /// `PUT /v1/access/broker-key`: the key with which replicas sign their calls to brokers.
 pub(super) async fn set_broker_key(mut request: CallerRequest) -> HttpResult {
     let (key, due) = request.secret_json().await?;
-    let written = request.sender.set_brokers_key(Some(signing_key(&key)), due).await?;
+    let written = request.sender.set_brokers_key(Some(key), due).await?;
     Ok(request.api.written(written.index))
 }
 
@@ -124,21 +111,18 @@ pub(super) async fn remove_broker_key(mut request: CallerRequest) -> HttpResult 
     Ok(request.api.written(written.index))
 }
 
-/// AccessKey and secret, which must not be encoded any more.
-fn signing_key(key: &types::SigningKey) -> (String, Secret) {
-    (key.access_key.clone(), Secret::from(key.secret_key.reveal()))
-}
-
-fn credential_entry(listed: ListedCredential) -> types::CredentialEntry {
-    let ListedCredential { name, role, brokers, proofs } = listed;
-    let role = match role {
+fn credential_entry(name: &str, credential: &Credential) -> types::CredentialEntry {
+    let role = match credential.role {
         // No credential is anonymous.
         AccessRole::Anonymous | AccessRole::Reader => types::AccessRole::Reader,
         AccessRole::Broker => types::AccessRole::Broker,
         AccessRole::Admin => types::AccessRole::Admin,
     };
-    let proofs = proofs.into_iter().map(|(label, added)| types::ProofEntry { label, added });
-    types::CredentialEntry { name, role, brokers, proofs: proofs.collect() }
+    let brokers = credential.brokers.iter().map(ToString::to_string).collect();
+    let proofs = credential.proofs.iter();
+    let proofs =
+        proofs.map(|(label, of)| types::ProofEntry { label: label.to_string(), added: of.added });
+    types::CredentialEntry { name: name.to_owned(), role, brokers, proofs: proofs.collect() }
 }
 
 fn refusals_of(AccessRefusals { refused, missing, problems }: AccessRefusals) -> types::Refusals {

@@ -147,19 +147,6 @@ impl Reads {
         Ok(ViewWithFreshness { view, freshness })
     }
 
-    /// Like [`Reads::read`], for a caller that needs no topics other than `topics`. The returned view may be early
-    /// tables. Then other topics, and the content of the registration that is being applied, may be out of date.
-    ///
-    /// # Errors
-    /// As [`Reads::read`].
-    pub(crate) async fn view_for_topics(
-        &self,
-        topics: &[Topic],
-        read: &ReadOptions,
-    ) -> Result<Arc<View>, ServiceError> {
-        self.view(Some(topics), read).await
-    }
-
     /// The routes of these topics, all at one index. With a `wait`, it returns when one of them has changed.
     ///
     /// # Errors
@@ -272,7 +259,8 @@ impl Reads {
         });
     }
 
-    /// Tables as fresh as the read asks for. With `topics`, only these topics need to be up to date.
+    /// Tables as fresh as the read asks for. With `topics`, they may be early tables. Then other topics, and the content
+    /// of the registration that is being applied, may be out of date.
     pub(crate) async fn view(
         &self,
         topics: Option<&[Topic]>,

@@ -157,7 +157,7 @@ impl AccessControl {
     }
 
     /// Why this replica cannot judge every call.
-    pub(super) fn problems(&self) -> Vec<String> {
+    pub(crate) fn problems(&self) -> Vec<String> {
         self.secrets.problem().into_iter().collect()
     }
 

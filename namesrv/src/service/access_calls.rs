@@ -1,37 +1,18 @@
 //! The calls by which an administrator changes access control, and sees what is refused.
 
-use std::sync::Arc;
-
+use signpost_api::{NewProof, ProofAdded, SigningKey};
 use signpost_remoting::Network;
 use tokio::time::Instant;
 
 use super::caller::AdmittedCaller;
 use super::forwarding::explain_old_leader;
 use super::request::Request;
-use crate::access::{
-    AccessChange, AccessRole, BrokerPattern, BrokersKey, Credential, Need, Proof, Secret,
-};
-use crate::answers::{
-    AccessList, AccessRefusals, ListedCredential, ModeChange, NewProof, ProofAdded, Written,
-};
+use crate::access::{AccessChange, AccessRole, BrokerPattern, BrokersKey, Need, Proof, Secret};
+use crate::answers::{AccessRefusals, ModeChange, Written};
 use crate::errors::ServiceError;
-use crate::routes::RouteTables;
-use crate::routes::command::Name;
 
 /// All of these need an administrator in every mode. Otherwise anybody could become one before the rules are enforced.
 impl AdmittedCaller {
-    /// The access table in the tables of a read.
-    pub(crate) fn list_access(&self, tables: &RouteTables) -> AccessList {
-        let (table, settings) = (tables.access(), tables.access().settings());
-        AccessList {
-            mode: settings.mode,
-            anonymous_reads: settings.anonymous_reads,
-            brokers_key: settings.brokers_key.as_ref().map(|key| key.access_key.clone()),
-            credentials: table.credentials().map(listed).collect(),
-            problems: self.service.access.problems(),
-        }
-    }
-
     /// Creates a credential without proofs, or changes its role and the brokers that it may speak for. The role broker
     /// needs patterns such as `DefaultCluster/*`, and other roles have none.
     pub(crate) async fn put_credential(
@@ -94,10 +75,11 @@ impl AdmittedCaller {
     /// Sets or removes AccessKey and secret with which calls to brokers are signed.
     pub(crate) async fn set_brokers_key(
         &self,
-        key: Option<(String, Secret)>,
+        key: Option<SigningKey>,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
-        let encrypt = |(access_key, secret): (String, Secret)| {
+        let encrypt = |SigningKey { access_key, secret_key }| {
+            let secret = Secret::from(secret_key.reveal());
             let secret = self.service.access.secrets.encrypt("", &access_key, &secret)?;
             Ok::<_, ServiceError>(BrokersKey { access_key, secret })
         };
@@ -126,7 +108,8 @@ impl AdmittedCaller {
 
     fn proof(&self, credential: &str, proof: NewProof) -> Result<Proof, ServiceError> {
         Ok(match proof {
-            NewProof::SigningKey { access_key, secret } => {
+            NewProof::SigningKey(SigningKey { access_key, secret_key }) => {
+                let secret = Secret::from(secret_key.reveal());
                 let secret =
                     self.service.access.secrets.encrypt(credential, &access_key, &secret)?;
                 Proof::SigningKey { access_key, secret }
@@ -143,16 +126,6 @@ impl AdmittedCaller {
                 Proof::Network { network: network.to_string() }
             }
         })
-    }
-}
-
-fn listed((name, credential): (&Name, &Arc<Credential>)) -> ListedCredential {
-    let proofs = credential.proofs.iter().map(|(label, known)| (label.to_string(), known.added));
-    ListedCredential {
-        name: name.to_string(),
-        role: credential.role,
-        brokers: credential.brokers.iter().map(BrokerPattern::to_string).collect(),
-        proofs: proofs.collect(),
     }
 }
 

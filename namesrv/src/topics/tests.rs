@@ -213,8 +213,11 @@ async fn a_broker_that_checks_signatures_takes_the_key_for_brokers() {
     let why = &changed.missing[0].reason;
     assert!(why.contains("check signature failed") && why.contains("broker-key"), "{why}");
     let (operator, deadline) = (scene.operator(), scene.deadline());
-    let key = Some(("ak".to_owned(), "not-a-real-secret".into()));
-    operator.set_brokers_key(key, deadline).await.expect("set");
+    let key = signpost_api::SigningKey {
+        access_key: "ak".into(),
+        secret_key: "not-a-real-secret".into(),
+    };
+    operator.set_brokers_key(Some(key), deadline).await.expect("set");
     let changed = scene.change("U", put("a", Some(4))).await.expect("made");
     assert_eq!(changed.missing, []);
     assert!(asked(&broker).contains(&created("U", 4)));

@@ -2,14 +2,15 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use signpost_api::{NewProof, SigningKey};
 use signpost_raft::replica::CallFuture;
 
 use super::super::caller::AdmittedCaller;
 use super::super::forwarding::UNREADABLE_CALL;
 use super::*;
-use crate::access::{AccessMode, AccessRole, Identity, Need, Secret};
+use crate::access::{AccessMode, AccessRole, Identity, Need};
 use crate::alarms::SECRETS_KEY;
-use crate::answers::{ModeChange, NewProof, StockRenewal, StockRenewalAnswer};
+use crate::answers::{ModeChange, StockRenewal, StockRenewalAnswer};
 
 /// A replica whose secrets key consists of this byte.
 fn replica(node_id: NodeId, key: Option<u8>) -> (Arc<FakeLog>, Arc<NameService>) {
@@ -176,8 +177,10 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
     let mut pair = Pair::secured().await;
     let deadline = pair.leader.deadline();
     let key = |access_key: &str, secret: &str| {
-        let (access_key, secret) = (access_key.to_owned(), Secret::from(secret));
-        NewProof::SigningKey { access_key, secret }
+        NewProof::SigningKey(SigningKey {
+            access_key: access_key.into(),
+            secret_key: secret.into(),
+        })
     };
     let add = |service: &Arc<NameService>, proof| {
         let caller = ops(service);

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use signpost_api::NewProof;
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::time::sleep;
 
 use super::scene::{ClusterScene, HOST, Wire};
 use crate::access::{AccessMode, AccessRole};
-use crate::answers::{ModeChange, NewProof};
+use crate::answers::ModeChange;
 use crate::fake_log::{master, registration};
 use crate::gateway::stock_broker::{Stock, stock};
 use crate::service::caller::AdmittedCaller;

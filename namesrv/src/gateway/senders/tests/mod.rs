@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use signpost_api::NewProof;
 use signpost_remoting::server::SecuredListener;
 use signpost_remoting::{
     Client, ClientOptions, RemotingCommand, SigningKey, request as code, response,
@@ -17,7 +18,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::access::{AccessMode, AccessRole};
-use crate::answers::{ModeChange, NewProof};
+use crate::answers::ModeChange;
 use crate::config::NodeConfig;
 use crate::fake_log::FakeLog;
 use crate::gateway::listener::serve_on;
@@ -104,7 +105,10 @@ impl SecuredReplica {
         let brokers: Vec<String> = brokers.iter().map(|&pattern| pattern.to_owned()).collect();
         let put = operator.put_credential(name.to_owned(), role, &brokers, deadline).await;
         put.expect("created");
-        let key = NewProof::SigningKey { access_key: name.to_owned(), secret: SECRET.into() };
+        let key = NewProof::SigningKey(signpost_api::SigningKey {
+            access_key: name.to_owned(),
+            secret_key: SECRET.into(),
+        });
         for proof in [key, NewProof::Certificate(name.to_owned())] {
             operator.add_proof(name.to_owned(), proof, deadline).await.expect("added");
         }
