@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::holders::{Reach, away, holders};
 use super::locked::LockedTopic;
-use super::pending::{Todo, Todos};
+use super::pending::{self, Todo, Todos};
 use super::settings::config_of;
 use super::{TopicOverride, settings, system};
 use crate::access::Caller;
@@ -200,6 +200,14 @@ impl LockedTopic<'_> {
         missing.extend(reasons);
         if let Err(error) = self.remember().await {
             tracing::warn!(topic = self.topic, %error, "cannot remember which brokers are still to be told");
+            // This also concerns brokers that are away, and those that would be told of an older change again.
+            let stored = pending::of_topic(&self.service.published.load().tables, self.topic);
+            let names = stored.keys().chain(self.left.keys());
+            for name in names.filter(|name| stored.get(*name) != self.left.get(*name)) {
+                missing
+                    .entry(name.clone())
+                    .or_insert_with(|| "what it still has to do has changed".into());
+            }
             for reason in missing.values_mut() {
                 reason.push_str("; this could not be remembered: repeat the change");
             }

@@ -17,7 +17,9 @@ use super::pending::{self, PENDING_TOPICS, is_any};
 use crate::answers::{QueueChange, TopicChange, TopicChanged};
 use crate::config::NodeConfig;
 use crate::errors::ServiceError;
-use crate::fake_log::{FakeLog, Scene, master, put_kv, queues, registration, unregistration};
+use crate::fake_log::{
+    Decision, FakeLog, Proposals, Scene, master, put_kv, queues, registration, unregistration,
+};
 use crate::routes::command::{Register, RouteCommand};
 
 /// What a broker was asked: request code, topic, queues to write.
@@ -300,4 +302,27 @@ async fn a_deletion_is_not_remembered_after_another_leader_has_made_the_topic_an
     let changed = scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
     assert!(!scene.is_pending(), "the messages of the new topic would be deleted");
     assert!(changed.missing[0].reason.contains("could not be remembered"), "{changed:?}");
+}
+
+#[tokio::test]
+async fn a_pending_row_that_is_proposed_late_replaces_no_newer_one_and_the_caller_is_told() {
+    let scene = Scene::on_loopback(|_| ());
+    let (address, _, _serving) = listen("127.0.0.1:0", Broker::default()).await;
+    scene.register_at("away", address, &["T"]);
+    scene.log.apply(unregistration(master("away")));
+    scene.register_at("a", address, &["T"]);
+    scene.log.set_proposals(Proposals::Hold);
+    let deciding = async {
+        until_true("the deletion is proposed", || scene.log.decide(Decision::Apply)).await;
+        until_true("the row is proposed", || scene.log.held() == 1).await;
+        scene.log.apply(put_kv(PENDING_TOPICS, "T", r#"{"b":{"delete":9}}"#));
+        scene.log.decide(Decision::Apply);
+    };
+    let (changed, ()) = tokio::join!(scene.change("T", TopicChange::Delete), deciding);
+    assert!(pending::of_topic(&scene.tables(), "T").contains_key("b"));
+    let missing = &changed.expect("deleted from the routes").missing[0];
+    assert!(
+        missing.broker == "away" && missing.reason.contains("repeat the change"),
+        "{missing:?}"
+    );
 }

@@ -158,6 +158,7 @@ impl NameService {
             let brokers = [(name.clone(), queues_of(&queues))].into();
             let command = RouteCommand::PutTopic { topic: topic.clone(), brokers };
             let caller = self.own_caller(PENDING_TOPICS);
+            locked.require_same_term().map_err(failed)?;
             let Written { index, .. } =
                 self.proposals.write(&caller, command, deadline).await.map_err(failed)?;
             let mut left = Todo { put: Some(TopicPut { index, queues }), ..Todo::default() };
