@@ -25,7 +25,11 @@ use crate::support::security::Certificates;
 
 /// A cluster with a master and a slave that is in sync, both with these options.
 async fn pair(options: &str) -> (Cluster, Member, Member) {
-    let mut cluster = Cluster::start(Settings::calm()).await;
+    pair_under(Settings::calm(), options).await
+}
+
+async fn pair_under(settings: Settings, options: &str) -> (Cluster, Member, Member) {
+    let mut cluster = Cluster::start(settings).await;
     cluster.finish_upgrade().await;
     let [mut master, mut slave] = [(); 2].map(|()| Member::prepare(&mut cluster));
     master.start(options);

@@ -103,5 +103,9 @@ impl NameService {
 }
 
 fn publish(changes: &watch::Sender<GroupRoles>, now: GroupRoles) {
-    changes.send_if_modified(|roles| std::mem::replace(roles, now) != *roles);
+    changes.send_if_modified(|roles| {
+        let has_changed = *roles != now;
+        *roles = now;
+        has_changed
+    });
 }

@@ -12,8 +12,8 @@ use signpost_raft::blocking::{LARGE_BYTES, run_blocking_if};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use super::admission::header_text;
 use super::problem::{Excerpt, HttpError, HttpResult};
-use super::request::header_text;
 use crate::errors::ServiceError;
 
 /// Bodies up to this size are limited only by the number of connections.

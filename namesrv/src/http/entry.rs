@@ -20,9 +20,9 @@ use tokio::time::{Instant, timeout_at};
 use tower::{BoxError, ServiceExt};
 use uuid::Uuid;
 
+use super::admission::{RequestHead, RequestSender};
 use super::names::number;
 use super::problem::{Excerpt, HttpError, HttpResult};
-use super::request::{RequestHead, RequestSender};
 use super::server::ClientConnection;
 use super::{Api, ApiState, names};
 use crate::access::Need;

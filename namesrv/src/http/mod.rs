@@ -6,7 +6,7 @@
 //! | `server`, `connection_slots` | serves connections: who is at the other end, how many there may be, and how they end |
 //! | `peer_stream` | closes connections whose peer does not read; explains what hyper refuses |
 //! | `entry`, `answer_headers` | axum's router and a shortcut past it; what happens to every request and answer: deadline, headers, metrics, log |
-//! | `request` | who sends a request, whether that is allowed, and how handlers read it |
+//! | `admission`, `request` | who sends a request, whether that is allowed, and how handlers read it |
 //! | `brokers`, `topics`, `kv`, `routes`, `drains`, `groups`, `history`, `cluster`, `access` | the handlers under `/v1`, each with the conversions of its bodies |
 //! | `console` | `/` and `/console`: pages for people, with a table of paths of their own |
 //! | `nsaddr` | `/rocketmq/nsaddr`: where stock clients find the name servers |
@@ -18,6 +18,7 @@
 //! Handlers check the request, call the name service and answer. They decide nothing.
 
 mod access;
+mod admission;
 mod answer_headers;
 mod body;
 mod brokers;
@@ -53,6 +54,8 @@ use signpost_api::Written;
 use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
+pub use self::admission::CallRole;
+use self::admission::RequestSender;
 use self::answer_headers::AnswerHeaders;
 use self::body::BodyBudget;
 pub use self::entry::HttpApi;
@@ -61,8 +64,7 @@ use self::metrics::Metrics;
 use self::problem::{HttpError, HttpResult};
 pub use self::replica_metrics::Storage;
 use self::replica_metrics::{AskStorage, ReplicaMetrics};
-pub use self::request::CallRole;
-use self::request::{ApiRequest, PathVariables, RequestSender};
+use self::request::{ApiRequest, PathVariables};
 pub use self::server::{ServeLimits, nodelay, serve};
 pub use self::token::{ADMIN_TOKEN_FILE, AdminToken, admin_token};
 use crate::config::NodeConfig;

@@ -153,8 +153,9 @@ impl Disconnected {
             return;
         }
         if entry.due <= asked {
-            let divisor = if entry.found_gone.is_some() { 1 } else { FIRST_RETRY_DIVISOR };
-            entry.due = asked + paced.max(self.grace / divisor);
+            let is_first = entry.found_gone.is_none();
+            let pause = if is_first { self.grace / FIRST_RETRY_DIVISOR } else { self.grace };
+            entry.due = asked + paced.max(pause);
         }
         entry.found_gone.get_or_insert(asked);
     }

@@ -1,5 +1,5 @@
 //! What is remembered of brokers and topics that are gone. Their number is bounded. The one that was removed longest ago
-//! is forgotten first, on every replica alike.
+//! is forgotten first. All replicas remember the same brokers; each has its own list of topics.
 
 use std::sync::Arc;
 

@@ -13,6 +13,9 @@ async fn in_mode(mode: &str, anonymous_reads: bool) -> TestApi {
     let brokers = ["DefaultCluster/broker-x", "C/broker-new", "C/broker-pair"];
     let credential = json!({"role": "broker", "brokers": brokers});
     api.operate(&format!("PUT /v1/access/credentials/broker {credential}")).await;
+    let neighbours =
+        json!({"role": "broker", "brokers": ["DefaultCluster/broker-b", "C/broker-b"]});
+    api.operate(&format!("PUT /v1/access/credentials/other {neighbours}")).await;
     let mode = json!({"mode": mode, "anonymousReads": anonymous_reads, "force": true});
     api.operate(&format!("PUT /v1/access/mode {mode}")).await;
     api

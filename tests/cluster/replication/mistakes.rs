@@ -4,7 +4,7 @@ use signpost_broker::{log_id, store};
 use signpost_remoting::{ExtFields, RemotingCommand, request};
 use tokio::net::TcpListener;
 
-use super::{client, once, pair};
+use super::{Settings, client, once, pair, pair_under};
 use crate::support::calls::messages;
 use crate::support::group::{Member, TOPIC, led_by, send};
 use crate::support::patient::{STEP_WITHIN, until};
@@ -52,7 +52,9 @@ async fn a_send_back_whose_copies_are_not_confirmed_gets_no_answer() {
 
 #[tokio::test]
 async fn explain_names_no_dead_master_as_a_target() {
-    let (cluster, mut master, mut slave) = pair("").await;
+    // With the usual grace the dead master might leave the route before `explain` has looked.
+    let settings = Settings::calm().option("close-grace", "30s");
+    let (cluster, mut master, mut slave) = pair_under(settings, "").await;
     cluster.until_routed(TOPIC, true).await;
     let explain = format!("explain {TOPIC}");
     cluster.signpost(&explain).await.says(&["producers send to broker-a;"]);

@@ -19,7 +19,7 @@ use super::logins::Login;
 use super::page_request::PageRequest;
 use crate::access::Identity;
 use crate::http::Api;
-use crate::http::request::CallRole;
+use crate::http::admission::CallRole;
 
 /// The shortest time between two events, however many writes there are.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);

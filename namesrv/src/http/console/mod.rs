@@ -39,8 +39,8 @@ use self::logins::Logins;
 use self::page_request::PageRequest;
 use self::pages::Section;
 use super::Api;
+use super::admission::CallRole;
 use super::problem::HttpError;
-use super::request::CallRole;
 use crate::concurrency_limit::ConcurrencyLimit;
 
 const LOGIN: &str = "/console/login";
