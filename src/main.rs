@@ -96,7 +96,13 @@ fn run(cli: Cli) -> Result<u8, Failure> {
     for doubt in settings::doubtful_variables(std::env::vars_os()) {
         tracing::warn!("{doubt}");
     }
-    runtime.block_on(dispatch(cli))
+    let reads_input = matches!(cli.command, Command::Produce(_));
+    let ended = runtime.block_on(dispatch(cli));
+    if reads_input {
+        // A read of stdin or of a pipe cannot be cancelled, and dropping the runtime would wait for it.
+        runtime.shutdown_background();
+    }
+    ended
 }
 
 /// Does what was asked for, and returns the exit code.

@@ -24,9 +24,18 @@ pub(crate) fn answer<T: Serialize + ?Sized>(
     value: &T,
     for_people: impl FnOnce() -> String,
 ) -> io::Result<()> {
+    streamed(format, value, for_people).map(drop)
+}
+
+/// Prints one of many answers. Returns false if the reader has gone away: then the command should end.
+pub(crate) fn streamed<T: Serialize + ?Sized>(
+    format: Format,
+    value: &T,
+    for_people: impl FnOnce() -> String,
+) -> io::Result<bool> {
     match format {
-        Format::Table => text(&for_people()),
-        Format::Json => text(&(serde_json::to_string(value)? + "\n")),
+        Format::Table => write(&for_people()),
+        Format::Json => write(&(serde_json::to_string(value)? + "\n")),
     }
 }
 
@@ -37,10 +46,15 @@ pub(crate) fn written(format: Format, written: Written, what: String) -> io::Res
 
 /// Prints text as it is.
 pub(crate) fn text(text: &str) -> io::Result<()> {
+    write(text).map(drop)
+}
+
+/// Returns false if stdout has no reader any more.
+fn write(text: &str) -> io::Result<bool> {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        written => written,
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        written => written.map(|()| true),
     }
 }
 

@@ -67,13 +67,13 @@ pub(crate) async fn run(options: &HistoryArgs, format: Format) -> Result<u8, Fai
     };
     let found = freshness.value_of(client.events(&query, freshness.mode()).await)?;
     let is_all = options.after.is_none() && (found.events.len() as u64) < options.limit;
-    show(&found, options.after.or(is_all.then_some(0)), format)?;
+    let has_reader = show(&found, options.after.or(is_all.then_some(0)), format)?;
     if !found.names_callers {
         output::complain(
             "signpost: who makes a change is recorded only after `signpost cluster finish-upgrade`",
         );
     }
-    if options.follow {
+    if options.follow && has_reader {
         let stop = stop::on_signals()?;
         let limit = Some(LIMIT_MAX);
         let query = EventQuery { after: Some(found.next), wait: WAIT, limit, ..query };
@@ -92,7 +92,9 @@ async fn follow(
     loop {
         match client.events(&query, freshness.mode()).await {
             Ok(answer) => {
-                show(&answer.value, query.after, format)?;
+                if !show(&answer.value, query.after, format)? {
+                    return Ok(());
+                }
                 (query.after, is_waiting) = (Some(answer.value.next), false);
             }
             Err(error) if is_final(&error) => return Err(error.into()),
@@ -111,15 +113,18 @@ fn is_final(error: &CallError) -> bool {
     error.problem().is_some_and(|problem| matches!(problem.status, 400..=409))
 }
 
-/// Prints events, and says so if some of those after the index `wanted` are forgotten.
-fn show(found: &Events, wanted: Option<u64>, format: Format) -> Result<(), Failure> {
+/// Prints events, and says so if some of those after the index `wanted` are forgotten. Returns false if the reader has
+/// gone away.
+fn show(found: &Events, wanted: Option<u64>, format: Format) -> Result<bool, Failure> {
     if wanted.is_some_and(|after| after < found.floor) {
         output::complain(format!("signpost: changes up to index {} are forgotten", found.floor));
     }
     for event in &found.events {
-        output::answer(format, event, || format!("{:>7}  {}\n", event.index, line(event)))?;
+        if !output::streamed(format, event, || format!("{:>7}  {}\n", event.index, line(event)))? {
+            return Ok(false);
+        }
     }
-    Ok(())
+    Ok(true)
 }
 
 /// An event for people, without its index.

@@ -134,7 +134,9 @@ async fn watch(client: &Client, topic: &str, format: Format) -> Result<u8, Failu
         {
             let (index, rest) = (table.index, ShownRoute::default());
             let shown = ShownRoute { topic, index, route: route.as_deref(), ..rest };
-            output::answer(format, &shown, || shown.for_people() + "\n")?;
+            if !output::streamed(format, &shown, || shown.for_people() + "\n")? {
+                return Ok(OK);
+            }
             last = Some(route.clone());
         }
         let Some(changed) = stop.run_until_cancelled(changes.changed()).await else {

@@ -1,12 +1,9 @@
 //! `signpost consume --group`: reads as a member of a consumer group.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write as _};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use signpost_mq::{
-    Client, Consumer, ConsumerBuilder, MessageQueue, QueueStatus, Received, StartFrom,
-};
+use signpost_mq::{Client, Consumer, ConsumerBuilder, MessageQueue, QueueStatus, StartFrom};
 use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
 
@@ -94,10 +91,11 @@ async fn show(
         tokio::select! {
             delivery = consumer.recv() => {
                 // A reader that has gone away must not make the group pass messages that nobody has seen.
-                if let Err(error) = write(&delivery, format) {
+                let shown = ShownMessage::of(delivery.record(), &delivery.queue().broker_name);
+                let printed = output::streamed(format, &shown, || shown.for_people());
+                if !matches!(printed, Ok(true)) {
                     delivery.release();
-                    let is_gone = error.kind() == io::ErrorKind::BrokenPipe;
-                    return if is_gone { Ok(()) } else { Err(error.into()) };
+                    return Ok(printed.map(drop)?);
                 }
                 delivery.ack();
                 left -= 1;
@@ -121,15 +119,4 @@ async fn show(
 fn is_read(held: &QueueStatus, ends: &mut BTreeMap<MessageQueue, i64>) -> bool {
     let (Some(progress), Some(end)) = (held.progress, held.end) else { return false };
     progress >= end.min(*ends.entry(held.queue.clone()).or_insert(end))
-}
-
-fn write(message: &Received, format: Format) -> io::Result<()> {
-    let shown = ShownMessage::of(message.record(), &message.queue().broker_name);
-    let line = match format {
-        Format::Table => shown.for_people(),
-        Format::Json => serde_json::to_string(&shown)? + "\n",
-    };
-    let mut stdout = io::stdout().lock();
-    stdout.write_all(line.as_bytes())?;
-    stdout.flush()
 }

@@ -138,7 +138,9 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
     let mut left = options.count.unwrap_or(u64::MAX);
     while left > 0 {
         let Some(Some(message)) = stop.run_until_cancelled(arriving.recv()).await else { break };
-        output::answer(format, &message, || message.for_people())?;
+        if !output::streamed(format, &message, || message.for_people())? {
+            return Ok(OK);
+        }
         left -= 1;
     }
     // Those that have more to give see that nobody takes it.
