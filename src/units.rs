@@ -36,7 +36,9 @@ pub(crate) fn readable_duration(duration: Duration) -> String {
 
 /// A time in ms since 1970 as RFC 3339 has it, in UTC: `2026-02-28T23:59:59.999Z`.
 pub(crate) fn utc_time(since_1970_ms: i64) -> String {
-    let time = DateTime::from_timestamp_millis(since_1970_ms).unwrap_or(DateTime::<Utc>::MAX_UTC);
+    let nearest =
+        if since_1970_ms < 0 { DateTime::<Utc>::MIN_UTC } else { DateTime::<Utc>::MAX_UTC };
+    let time = DateTime::from_timestamp_millis(since_1970_ms).unwrap_or(nearest);
     time.to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
@@ -145,6 +147,7 @@ mod tests {
             assert_eq!(utc_time(ms), text);
         }
         assert!(utc_time(i64::MAX).ends_with('Z') && utc_time(i64::MIN).ends_with('Z'));
+        assert!(utc_time(i64::MAX).starts_with('+') && utc_time(i64::MIN).starts_with('-'));
     }
 
     #[test]

@@ -77,7 +77,9 @@ impl TlsOptions {
             TlsError::File { path, .. } | TlsError::Content { path, .. } => path,
             TlsError::Half | TlsError::Rustls(_) => return "tls-cert",
         };
-        let naming = self.options().into_iter().find(|(_, named)| named.as_ref() == Some(file));
+        // The first option names a directory. It is blamed only if no other option names the path.
+        let naming =
+            self.options().into_iter().skip(1).find(|(_, named)| named.as_ref() == Some(file));
         naming.map_or("tls-dir", |(option, _)| option)
     }
 }
@@ -133,6 +135,7 @@ mod tests {
         assert!(options("").load().expect("nothing to read").is_none());
         for (line, option) in [
             (format!("--tls-dir {path}/none"), "tls-dir: "),
+            (format!("--tls-dir {path} --tls-ca {path}"), "tls-ca: "),
             (format!("--tls-dir {path} --tls-ca {path}/none"), "tls-ca: "),
             (format!("--tls-dir {path} --tls-ca {path}/tls.key"), "tls-ca: "),
             (format!("--tls-cert {path}/tls.crt"), "tls-cert: "),
