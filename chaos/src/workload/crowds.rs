@@ -12,7 +12,7 @@ use signpost_remoting::namesrv::BrokerIdentityHeader;
 use signpost_remoting::{RemotingCommand, request};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::mix::SharedNames;
@@ -179,9 +179,8 @@ pub(crate) async fn register_large(
     let register = registration(&key, serves_at, &topics);
     let mebibytes = register.body.len() as f64 / f64::from(1 << 20);
     let mut wire = RemotingConnection::new(clients, replica.clone());
-    let begun = Instant::now();
     wire.ask(register, LARGE_TIMEOUT).await.map_err(Error::new)?;
-    let took = begun.elapsed().as_secs_f64();
+    let took = wire.sent_at.elapsed().as_secs_f64();
     let leave = BrokerIdentityHeader {
         broker_name: key.name,
         broker_addr: serves_at.to_string(),

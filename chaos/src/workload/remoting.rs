@@ -23,15 +23,17 @@ pub struct RemotingConnection<'a> {
     clients: &'a ClientSettings,
     address: String,
     open: Option<Framed<BoxedStream, FrameCodec>>,
-    /// The number of the latest request.
+    /// The number of the latest request. Each new connection counts from 1.
     last: i32,
+    /// When sending the latest request began, after dialling and signing.
+    pub(super) sent_at: Instant,
 }
 
 impl RemotingConnection<'_> {
     /// A connection that dials and signs as these clients do.
     #[must_use]
     pub fn new(clients: &ClientSettings, address: String) -> RemotingConnection<'_> {
-        RemotingConnection { clients, address, open: None, last: 0 }
+        RemotingConnection { clients, address, open: None, last: 0, sent_at: Instant::now() }
     }
 
     /// Sends a request and waits for its answer, which must be a success.
@@ -62,6 +64,7 @@ impl RemotingConnection<'_> {
         self.clients.proof.sign(&mut request);
         self.last += 1;
         request.opaque = self.last;
+        self.sent_at = Instant::now();
         let exchange = async move {
             frames.send(request).await.map_err(|error| error.to_string())?;
             while let Some(frame) = frames.next().await {
@@ -80,6 +83,7 @@ impl RemotingConnection<'_> {
 
     async fn connect(&mut self, within: Duration) -> io::Result<Framed<BoxedStream, FrameCodec>> {
         let stream = timeout(within, self.clients.dialer.dial.dial(&self.address)).await??;
+        self.last = 0;
         let limits = FrameLimits { max_frame_bytes: FRAME_BYTES_MAX, ..FrameLimits::default() };
         Ok(Framed::new(stream, FrameCodec::new(limits)))
     }

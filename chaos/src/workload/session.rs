@@ -193,7 +193,10 @@ impl ClientSession {
                     if self.settings.recorder.now() >= deadline {
                         return false;
                     }
-                    sleep(pause).await;
+                    // Even a sleep of zero may wait for the next tick of the timer.
+                    if !pause.is_zero() {
+                        sleep(pause).await;
+                    }
                 }
             }
         }
