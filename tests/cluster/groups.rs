@@ -161,9 +161,11 @@ async fn a_former_master_that_refuses_its_notice_is_logged_and_does_not_keep_the
         let cluster = upgraded().await;
         let [first, second] = pair(&cluster.name_servers()).await;
         first.refuse_notices();
+        let began = Instant::now();
         let elect = second.request(request::CONTROLLER_ELECT_MASTER, &[("designateElect", "true")]);
         assert_eq!(second.ask(elect).await.code, response::SUCCESS);
         second.told_of(2).await;
+        let took = began.elapsed();
         let says_what_to_do = |line: &str| {
             [REFUSED_NOTICE, &first.address, "access broker-key"]
                 .iter()
@@ -174,6 +176,7 @@ async fn a_former_master_that_refuses_its_notice_is_logged_and_does_not_keep_the
         if retry(SHORT, Duration::from_millis(10), logged).await.is_ok() {
             return;
         }
+        assert!(took >= NOTICE_WITHIN, "the refusal is not logged, and {took:?} is no stall");
     }
     panic!("no log names the broker and the remedy");
 }

@@ -156,6 +156,7 @@ impl Run {
         let is_suspect = self.is_calm && !outcomes.into_iter().all(Outcome::is_done);
         if is_suspect && self.cluster.leader().await.1 != self.term {
             self.is_calm = false;
+            self.tally.count("unplanned elections".to_owned());
             self.history[1].push(("", "an election that no step has caused".to_owned()));
         }
     }
@@ -263,7 +264,7 @@ impl Run {
         for broker in &mut self.brokers {
             broker.recover(&self.cluster);
         }
-        (_, self.term) = self.cluster.leader().await;
+        self.cluster.leader().await;
         let begun = Instant::now();
         let mut view = self.agreed_view().await;
         let agreed_after = begun.elapsed();
@@ -277,6 +278,7 @@ impl Run {
         let [earlier, since] = &mut self.history;
         since.push(("", format!("a quiet moment after {} steps", self.tally.steps)));
         *earlier = std::mem::take(since);
+        (_, self.term) = self.cluster.leader().await;
         self.is_calm = true;
         self.told_by_mqadmin.clear();
         self.unconfirmed.clear();
