@@ -11,7 +11,7 @@ use signpost_client::{CallError, Client, ReadMode};
 
 use super::Import;
 use super::export::{Document, FORMAT};
-use super::file::FileKind;
+use super::kind::FileKind;
 use crate::failure::{Failure, about};
 use crate::output::{self, Format};
 use crate::text;

@@ -1,14 +1,13 @@
 //! `signpost chaos`: parses what is wanted, enters namespaces, shows how far the run is, prints the
 //! verdict and writes the report. The run itself is the crate `signpost-chaos`'s.
 
+mod live;
 mod series;
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
-use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use signpost_chaos::access::AccessChoice;
 use signpost_chaos::faults::kind::{FaultKind, MessageRunKind};
@@ -19,14 +18,11 @@ use signpost_chaos::run::Run;
 use signpost_chaos::scenario::{BUILT_IN, RunRequest, Scenario};
 use signpost_chaos::summary::{line, quantile, removal_times};
 use signpost_chaos::verdict::Verdict;
-use signpost_chaos::watch::Watch;
 use signpost_chaos::workload::settings::ReplicaDialer;
 use signpost_chaos::{messages, report, runner};
-use signpost_local::lock;
-use tokio::sync::oneshot;
-use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
 
+use self::live::with_progress;
 use crate::cli::chaos::ChaosArgs;
 use crate::cli::cluster_access::dialer;
 use crate::failure::{FAILED, Failure, OK, UNKNOWN};
@@ -34,9 +30,6 @@ use crate::local::data_dir::DataDir;
 use crate::output::{self, Format};
 use crate::stop;
 use crate::units::readable_duration;
-
-/// Between two looks at how far the run is.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failure> {
     if let [addresses, handled] = &options.as_consumer[..] {
@@ -279,40 +272,4 @@ fn for_people(finished: &Finished, report: &Path) -> String {
     let verdict = in_words(judgement.verdict);
     let _ = writeln!(text, "{verdict}\nreport: {}\nagain:  {command}", report.display());
     text
-}
-
-/// Makes a run that lasts for `duration`, and shows meanwhile what goes on.
-async fn with_progress<T>(
-    duration: Duration,
-    run: impl AsyncFnOnce(oneshot::Sender<Watch>) -> T,
-) -> T {
-    let (live, seen) = oneshot::channel();
-    let showing = tokio::spawn(show(seen, duration));
-    let made = run(live).await;
-    showing.abort();
-    made
-}
-
-/// Shows what goes on, until it is aborted.
-async fn show(seen: oneshot::Receiver<Watch>, duration: Duration) {
-    let Ok(live) = seen.await else { return };
-    let bar = ProgressBar::with_draw_target(Some(duration.as_secs()), ProgressDrawTarget::stderr());
-    if let Ok(style) = ProgressStyle::with_template("{elapsed:>4} {wide_bar} {msg}") {
-        bar.set_style(style);
-    }
-    let mut ticks = interval(LOOK_INTERVAL);
-    loop {
-        ticks.tick().await;
-        let faults = lock(&live.clients.recorder.faults).clone();
-        let going_on: Vec<&str> =
-            faults.iter().filter(|one| one.ended.is_none()).map(|one| one.kind.name()).collect();
-        let leader = live.leader().map_or("no leader".to_owned(), |(_, id)| format!("{id} leads"));
-        bar.set_position(live.clients.recorder.now().as_secs().min(duration.as_secs()));
-        bar.set_message(format!(
-            "{} operations, {} faults, {leader}; {}",
-            live.clients.recorder.count(),
-            faults.len(),
-            if going_on.is_empty() { "all well".to_owned() } else { going_on.join(", ") }
-        ));
-    }
 }

@@ -21,7 +21,7 @@ use super::http::Answered;
 use super::process::Process;
 use super::program::{Ended, signpost};
 pub(crate) use super::settings::Settings;
-use super::{http, logs};
+use super::{http, journal, logs};
 
 /// Tests that measure times run alone; all others share the machine.
 static MACHINE: RwLock<()> = RwLock::const_new(());
@@ -328,7 +328,7 @@ impl Cluster {
             wrong.extend(lines.into_iter().map(|line| format!("replica {id} said: {line}")));
         }
         let journals: Vec<PathBuf> = self.ids().into_iter().map(|id| self.journal(id)).collect();
-        wrong.extend(logs::disagreement(&journals));
+        wrong.extend(journal::disagreement(&journals));
         wrong
     }
 }

@@ -15,7 +15,8 @@
 //! | [`process`] | one process, with deadlines |
 //! | [`program`] | a command that is run to its end |
 //! | [`http`] | one request to one replica |
-//! | [`logs`] | what logs and journals may say |
+//! | [`logs`] | what logs may say |
+//! | [`journal`] | compares the apply journals of replicas |
 //! | [`calls`] | calls over RocketMQ's protocol |
 //! | [`security`] | certificates and keys, and clients that show them |
 //! | [`stock`] | stock RocketMQ programs |
@@ -26,6 +27,7 @@ pub(crate) mod cluster;
 pub(crate) mod consumers;
 pub(crate) mod group;
 pub(crate) mod http;
+mod journal;
 pub(crate) mod load;
 pub(crate) mod logs;
 pub(crate) mod patient;

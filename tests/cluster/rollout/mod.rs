@@ -4,6 +4,7 @@ mod containers;
 mod health;
 mod manuals;
 mod metrics;
+mod pods;
 mod systemd;
 mod upgrade;
 
