@@ -81,10 +81,14 @@ pub(crate) fn escaped(text: &str, is_unsafe: impl Fn(char) -> bool) -> String {
     shown
 }
 
-/// The first ten items, each on a new line, and how many more there are. `None` means that there are none.
+/// How many items a [`short_list`] shows.
+const SHORT_LIST_ITEMS: usize = 10;
+
+/// The first few items, each on a new line, and how many more there are. `None` means that there are none.
 pub(crate) fn short_list(items: impl IntoIterator<Item = String>) -> Option<String> {
     let mut items = items.into_iter().fuse();
-    let shown: String = items.by_ref().take(10).map(|item| format!("\n  {item}")).collect();
+    let shown: String =
+        items.by_ref().take(SHORT_LIST_ITEMS).map(|item| format!("\n  {item}")).collect();
     match items.count() {
         0 => (!shown.is_empty()).then_some(shown),
         more => Some(format!("{shown}\n  … and {more} more")),

@@ -16,7 +16,7 @@ use crate::support::calls::{client, done, update_topic};
 use crate::support::group::{NAME, TOPIC, insist, send};
 use crate::support::patient::{STEP_WITHIN, until};
 use crate::support::stock::Version;
-use crate::support::stock::clients::Clients;
+use crate::support::stock::clients::{Clients, PairOptions};
 
 /// Who leads.
 #[derive(Debug, Clone, Copy)]
@@ -118,9 +118,11 @@ pub(crate) struct JavaProducer {
 impl JavaProducer {
     /// Starts it, and waits until it has read the route and sent a message.
     pub(crate) async fn start(name_servers: &str, home: &Path) -> Self {
-        let every = ROUTES_READ_EVERY.as_millis().to_string();
-        let words = [name_servers, TOPIC, "bench", &every];
-        let clients = Clients::start_pair(Version::Five, &words, None, home).await;
+        let options = PairOptions {
+            route_interval: ROUTES_READ_EVERY,
+            ..PairOptions::new(name_servers, TOPIC, "bench")
+        };
+        let clients = Clients::start_pair(Version::Five, options, home).await;
         let mut producer = Self { clients, sends: 0 };
         producer.accepted().await;
         producer

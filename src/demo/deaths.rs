@@ -131,7 +131,10 @@ impl Story<'_> {
         let watches = REPLICAS.map(watch);
         let mut routes = producer.routes();
         let heard = tokio::spawn(async move {
-            let without = |table: &Arc<RouteTable>| matches!(table.routes.get(TOPIC), Some(Some(route)) if lacks(route, victim));
+            let without = |table: &Arc<RouteTable>| {
+                let route = table.routes.get(TOPIC);
+                matches!(route, Some(Some(route)) if lacks(route, victim))
+            };
             routes.wait_for(without).await.map(|_| Instant::now()).ok()
         });
         sleep(BEFORE_KILL).await;

@@ -1,5 +1,6 @@
 //! A broker on 9876 that closes its connection to one replica and keeps the others stays; once the
-//! last is closed it is gone everywhere, long before its lease has ended.
+//! last is closed it is gone everywhere, long before its lease has ended. When a load balancer closes
+//! every connection, the brokers that are still alive stay in the routes.
 
 use std::time::Duration;
 

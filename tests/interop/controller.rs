@@ -15,7 +15,7 @@ use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::{NAME, TOPIC};
 use crate::support::patient::{STEP_WITHIN, until};
 use crate::support::stock::broker::Broker;
-use crate::support::stock::clients::{Clients, EACH_SECOND, Heard};
+use crate::support::stock::clients::{Clients, Heard, PairOptions};
 use crate::support::stock::mqadmin::Mqadmin;
 use crate::support::stock::{CLUSTER, Version, start_cluster};
 
@@ -48,9 +48,9 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
     for broker in [&master, &slave] {
         broker.create_topic(TOPIC, 1).await;
     }
-    let (words, home) =
-        ([&cluster.namesrv_addr(), TOPIC, "app", EACH_SECOND], cluster.directory("app"));
-    let mut clients = Clients::start_pair(Version::Five, &words, None, &home).await;
+    let (name_servers, home) = (cluster.namesrv_addr(), cluster.directory("app"));
+    let options = PairOptions::new(&name_servers, TOPIC, "app");
+    let mut clients = Clients::start_pair(Version::Five, options, &home).await;
     clients.begin(&["load", "50", &SENDERS.to_string()]).await;
     flowing(&clients).await;
 

@@ -14,7 +14,7 @@ use crate::routes::{Watch, WatchedRoutes, of, shown};
 use crate::support::calls::{client, done, fetch, update_topic};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::broker::Broker;
-use crate::support::stock::clients::{Clients, EACH_SECOND};
+use crate::support::stock::clients::{Clients, PairOptions};
 use crate::support::stock::{Version, list, start_cluster};
 
 const TTL: Duration = Duration::from_secs(25);
@@ -50,8 +50,8 @@ async fn no_send_fails_and_no_live_broker_leaves() {
     }
     topic_changes_reach(&cluster, &client, [&five, &four]).await;
     let start = async |version, servers: &str, name| {
-        let words = [servers, TOPIC, name, EACH_SECOND];
-        Clients::start_pair(version, &words, None, &cluster.directory(name)).await
+        let options = PairOptions::new(servers, TOPIC, name);
+        Clients::start_pair(version, options, &cluster.directory(name)).await
     };
     let own = list(&servers);
     let (mut new, mut old) = tokio::join!(

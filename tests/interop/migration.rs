@@ -21,7 +21,7 @@ use crate::support::process::Process;
 use crate::support::program::Ended;
 use crate::support::stock::broker::Broker;
 use crate::support::stock::clients::{
-    Clients, EACH_SECOND, Heard, RECEIVED_WITHIN, Received, heard,
+    Clients, Heard, PairOptions, RECEIVED_WITHIN, Received, heard,
 };
 use crate::support::stock::mqadmin::Mqadmin;
 use crate::support::stock::servers::name_server;
@@ -184,8 +184,11 @@ impl Applications {
         let start = async |version: Version| {
             let name = format!("app-{}", version.number().replace('.', "-"));
             let instance = format!("{name}-{generation}");
-            let words = [name_servers, TOPIC, &name, EACH_SECOND, &instance];
-            Clients::start_pair(version, &words, None, &cluster.directory(&instance)).await
+            let options = PairOptions {
+                instance: Some(&instance),
+                ..PairOptions::new(name_servers, TOPIC, &name)
+            };
+            Clients::start_pair(version, options, &cluster.directory(&instance)).await
         };
         let mut started: [Clients; 2] = tokio::join!(start(VERSIONS[0]), start(VERSIONS[1])).into();
         for clients in &mut started {

@@ -22,7 +22,10 @@ pub fn check(truth: &Truth, operations: &[Operation], convergences: &[Convergenc
         for ReplicaState { node, applied, .. } in replicas {
             if highest.index().is_some_and(|index| *applied < index) {
                 violations.push(format!(
-"{when}: replica {node} has applied {applied} only, and this was acknowledged:\n    {}", highest.line()));
+                    "{when}: replica {node} has applied {applied} only, and this was \
+                     acknowledged:\n    {}",
+                    highest.line()
+                ));
             }
         }
     }

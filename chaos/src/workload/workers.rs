@@ -15,7 +15,7 @@ use crate::history::Call;
 use crate::random::Random;
 use crate::scenario::Scenario;
 
-/// How long it may take at the first of many tries: one that has nobody to ask is left soon.
+/// How long a call may take at the first of many tries. A client soon leaves a replica that has no leader to ask.
 const FIRST_PATIENCE: Duration = Duration::from_millis(300);
 /// Calls in flight when the clients are stopped have ended after this time.
 const LAST_CALLS: Duration = Duration::from_secs(5);

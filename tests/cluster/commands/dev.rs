@@ -176,7 +176,7 @@ async fn a_secure_cluster_is_changed_by_its_operator_alone() {
         signpost("topic create mine", &operator).await.ok();
         signpost("access status", &operator).await.says(&["mode: enforced"]);
 
-        // These prove nothing.
+        // These commands have no credentials.
         site.signpost("route orders").await.ok();
         site.signpost("topic delete mine").await.exits(1, &[]);
         site.signpost("route mine").await.ok();

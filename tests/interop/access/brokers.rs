@@ -16,7 +16,7 @@ use crate::support::calls::{ask, client, done};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::security::{Certificates, signing_key};
 use crate::support::stock::broker::Broker;
-use crate::support::stock::clients::{Clients, EACH_SECOND};
+use crate::support::stock::clients::{Clients, PairOptions};
 use crate::support::stock::{CLUSTER, Version};
 
 const TOPIC: &str = "orders";
@@ -142,8 +142,9 @@ async fn sending(
     key: Option<&SigningKey>,
 ) -> [Clients; 2] {
     let start = async |version, name| {
-        let words = [&cluster.namesrv_addr(), TOPIC, name, EACH_SECOND];
-        let mut clients = Clients::start_pair(version, &words, key, &cluster.directory(name)).await;
+        let name_servers = cluster.namesrv_addr();
+        let options = PairOptions { key, ..PairOptions::new(&name_servers, TOPIC, name) };
+        let mut clients = Clients::start_pair(version, options, &cluster.directory(name)).await;
         clients.order(&["send", "4", name]).await;
         clients
     };

@@ -35,7 +35,7 @@ async fn send(client: &mut Clients, topic: &str, prefix: &str, count: usize) {
 /// Two members share the queues and read each message once; when one dies the other has them all.
 pub(super) async fn quiet_and_takeover(side: &mut Side, cluster: &Cluster) {
     let (topic, group) = (side.named("shared"), side.named("shared-group"));
-    let (home, one) = (cluster.directory(&side.named("two")), &mut side.one);
+    let (home, one) = (cluster.directory(&side.named("two")), &mut side.clients);
     let mut two = Clients::start(side.version, &cluster.namesrv_addr(), &home).await;
     one.order(&["sync", &topic, "x", "x", "makes the topic"]).await;
     for client in [&mut *one, &mut two] {
@@ -71,13 +71,13 @@ pub(super) async fn quiet_and_takeover(side: &mut Side, cluster: &Cluster) {
 
     // Tags: only what was asked for.
     let (topic, group) = (side.named("tagged"), side.named("tagged-group"));
-    let one = &mut side.one;
-    one.order(&["listen", &group, &topic, "A || B", "2", "concurrently"]).await;
+    let clients = &mut side.clients;
+    clients.order(&["listen", &group, &topic, "A || B", "2", "concurrently"]).await;
     for (n, tag) in ["A", "C", "B", "C", "A"].into_iter().enumerate() {
-        one.order(&["sync", &topic, tag, "k", &format!("{tag}{n}")]).await;
+        clients.order(&["sync", &topic, tag, "k", &format!("{tag}{n}")]).await;
     }
     let wanted = BTreeSet::from(["A0", "B2", "A4"].map(str::to_owned));
-    let got = heard("what was asked for is received", &[one], |all| {
+    let got = heard("what was asked for is received", &[clients], |all| {
         let got: BTreeSet<_> = counts(all, &group, &topic, "").into_keys().collect();
         if got.len() >= wanted.len() { Ok(got) } else { Err(format!("{got:?}")) }
     })
@@ -88,11 +88,11 @@ pub(super) async fn quiet_and_takeover(side: &mut Side, cluster: &Cluster) {
 /// A message that cannot be consumed comes again as often as it may, and is then a dead letter.
 pub(super) async fn failures(side: &mut Side, broker: &Ours) {
     let (topic, group) = (side.named("failing"), side.named("failing-group"));
-    let one = &mut side.one;
-    one.listen(&group, &topic).await;
-    one.order(&["sync", &topic, "x", "poison-key", "poison"]).await;
-    one.order(&["sync", &topic, "x", "x", "healthy"]).await;
-    let got = heard("it has come three times", &[one], |all| {
+    let clients = &mut side.clients;
+    clients.listen(&group, &topic).await;
+    clients.order(&["sync", &topic, "x", "poison-key", "poison"]).await;
+    clients.order(&["sync", &topic, "x", "x", "healthy"]).await;
+    let got = heard("it has come three times", &[clients], |all| {
         let got = all[0].of(&group, &topic);
         let poison: Vec<_> = got.into_iter().filter(|one| one.body() == "poison").collect();
         if poison.len() >= 3 { Ok(poison) } else { Err(format!("{poison:?}")) }
@@ -106,7 +106,7 @@ pub(super) async fn failures(side: &mut Side, broker: &Ours) {
     assert_eq!((dead.body.as_ref(), dead.reconsume_times), (&b"poison"[..], 3));
     assert_eq!(dead.property("KEYS"), Some("poison-key"));
     assert_eq!(dead.property("RETRY_TOPIC"), Some(&*topic));
-    let healthy = counts(&[one.heard()], &group, &topic, "healthy");
+    let healthy = counts(&[clients.heard()], &group, &topic, "healthy");
     assert_eq!(healthy.values().sum::<usize>(), 1);
 }
 
@@ -124,18 +124,18 @@ pub(super) async fn leave_with_offsets(side: &mut Side, broker: &Ours, cluster: 
         })
         .await;
     }
-    side.one.order(&["hush", &group]).await;
+    side.clients.order(&["hush", &group]).await;
     broker.until_written(cluster, &topic, &group).await;
 }
 
 /// After the broker's kill -9 the group goes on where it was, and reads nothing again.
 pub(super) async fn go_on(side: &mut Side) {
     let (topic, group) = (side.named("shared"), side.named("shared-group"));
-    let one = &mut side.one;
-    let before = one.heard().of(&group, &topic).len();
-    one.listen(&group, &topic).await;
-    send(one, &topic, "later", MESSAGES).await;
-    let got = heard("what comes later is received", &[one], |all| {
+    let clients = &mut side.clients;
+    let before = clients.heard().of(&group, &topic).len();
+    clients.listen(&group, &topic).await;
+    send(clients, &topic, "later", MESSAGES).await;
+    let got = heard("what comes later is received", &[clients], |all| {
         let got = all[0].of(&group, &topic).split_off(before);
         let later: BTreeSet<_> = got.iter().map(|one| one.body().to_owned()).collect();
         let later = later.iter().filter(|body| body.starts_with("later")).count();

@@ -27,7 +27,7 @@ struct Side {
     version: Version,
     /// Goes into the names of its topics and groups.
     name: &'static str,
-    one: Clients,
+    clients: Clients,
 }
 
 impl Side {
@@ -35,7 +35,7 @@ impl Side {
     async fn start_both(cluster: &Cluster) -> (Self, Self) {
         let start = async |version, name| {
             let (servers, home) = (cluster.namesrv_addr(), cluster.directory(name));
-            Self { version, name, one: Clients::start(version, &servers, &home).await }
+            Self { version, name, clients: Clients::start(version, &servers, &home).await }
         };
         tokio::join!(start(Version::Four, "four"), start(Version::Five, "five"))
     }

@@ -13,10 +13,10 @@ const DELAY: Duration = Duration::from_secs(2);
 /// sent for the tools.
 pub(super) async fn all_kinds(side: &mut Side) {
     let (topic, group) = (side.named("kinds"), side.named("kinds-group"));
-    let one = &mut side.one;
-    one.order(&["sync", &topic, "TagA", "key-sync-3", "sync-3"]).await;
-    one.order(&["batch", &topic, "TagB", "batched", "10"]).await;
-    one.listen(&group, &topic).await;
+    let clients = &mut side.clients;
+    clients.order(&["sync", &topic, "TagA", "key-sync-3", "sync-3"]).await;
+    clients.order(&["batch", &topic, "TagB", "batched", "10"]).await;
+    clients.listen(&group, &topic).await;
     ordered(side).await;
     delayed(side).await;
 }
@@ -24,13 +24,13 @@ pub(super) async fn all_kinds(side: &mut Side) {
 /// Three shards; each arrives in its order at an orderly consumer.
 async fn ordered(side: &mut Side) {
     let (topic, group) = (side.named("ordered"), side.named("ordered-group"));
-    let one = &mut side.one;
-    one.order(&["sync", &topic, "x", "x", "makes the topic"]).await;
-    one.order(&["listen", &group, &topic, "*", "2", "orderly"]).await;
+    let clients = &mut side.clients;
+    clients.order(&["sync", &topic, "x", "x", "makes the topic"]).await;
+    clients.order(&["listen", &group, &topic, "*", "2", "orderly"]).await;
     for shard in ["0", "1", "2"] {
-        one.order(&["ordered", &topic, shard, &format!("shard{shard}"), "20"]).await;
+        clients.order(&["ordered", &topic, shard, &format!("shard{shard}"), "20"]).await;
     }
-    let got = heard("all of the ordered are received", &[one], |all| {
+    let got = heard("all of the ordered are received", &[clients], |all| {
         let got = all[0].of(&group, &topic);
         if got.len() >= 61 { Ok(got) } else { Err(format!("{}", got.len())) }
     })
@@ -43,16 +43,16 @@ async fn ordered(side: &mut Side) {
     let in_order: Vec<String> = (0..20).map(|n| n.to_string()).collect();
     assert_eq!(shards.len(), 3);
     assert!(shards.values().all(|numbers| *numbers == in_order), "{shards:?}");
-    one.order(&["hush", &group]).await;
+    clients.order(&["hush", &group]).await;
 }
 
 /// Comes when it is due and not before, and has its own topic.
 async fn delayed(side: &mut Side) {
     let (topic, group) = (side.named("kinds"), side.named("kinds-group"));
-    let one = &mut side.one;
+    let clients = &mut side.clients;
     let begun = tokio::time::Instant::now();
-    one.order(&["delayed", &topic, "2", "late"]).await;
-    let late = heard("the delayed one is received", &[one], |all| {
+    clients.order(&["delayed", &topic, "2", "late"]).await;
+    let late = heard("the delayed one is received", &[clients], |all| {
         let found = all[0].of(&group, &topic).into_iter().find(|got| got.body() == "late");
         found.ok_or_else(String::new)
     })

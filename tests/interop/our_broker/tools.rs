@@ -37,7 +37,7 @@ pub(super) async fn mqadmin(side: &Side, broker: &Ours, cluster: &Cluster) {
     assert!(said.contains("CLUSTERING") && said.contains(&topic), "{said}");
 
     let kinds = side.named("kinds");
-    let sent = side.one.sent("sync-3");
+    let sent = side.clients.sent("sync-3");
     let id = |name: &str| sent[name].as_str().expect("an id").to_owned();
     // 5.x wants the topic as well, 4.9 does not know the option.
     let topic: &[&str] = if side.version == Version::Five { &["-t", &kinds] } else { &[] };

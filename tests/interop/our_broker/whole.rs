@@ -140,11 +140,11 @@ async fn ours(cluster: &Cluster, broker: &Ours, four: &mut Side, five: &mut Side
     for side in [&mut *four, &mut *five] {
         // Groups of the same name at one broker would share the messages.
         let group = side.named(GROUP);
-        side.one.listen(&group, TOPIC).await;
+        side.clients.listen(&group, TOPIC).await;
     }
     for side in [four, five] {
         let group = side.named(GROUP);
-        let got = heard("all of ours are received", &[&side.one], |all| {
+        let got = heard("all of ours are received", &[&side.clients], |all| {
             let got = all[0].of(&group, TOPIC);
             let keys: BTreeSet<_> = got.iter().map(Received::body).collect();
             let missing = expected.keys().find(|key| !keys.contains(key.as_str()));
@@ -169,7 +169,7 @@ async fn theirs(cluster: &Cluster, broker: &Ours, side: &mut Side) -> All {
     let topic = side.named("whole-theirs");
     let mut expected = All::new();
     for (name, _, flag) in CODECS {
-        side.one.order(&["codec", name]).await;
+        side.clients.order(&["codec", name]).await;
         for (what, body, kind) in bodies_and_kinds() {
             let key = format!("{name}-{kind}-{what}");
             let file = cluster.path(what);
@@ -178,10 +178,10 @@ async fn theirs(cluster: &Cluster, broker: &Ours, side: &mut Side) -> All {
             let own = OWN.map(|(name, value)| [name.to_owned(), hex(value)]);
             let mut order = vec!["whole", kind, &topic, &key, &file, &flags];
             order.extend(own.iter().flatten().map(String::as_str));
-            side.one.order(&order).await;
+            side.clients.order(&order).await;
             let told = match kind {
                 "oneway" => SendReceipt::default(),
-                _ => SendReceipt::by_stock(kind, &side.one.sent(&key)),
+                _ => SendReceipt::by_stock(kind, &side.clients.sent(&key)),
             };
             // Stock producers send grown what does not compress.
             let sys_flag = if compresses(&body) && kind != "batch" { flag } else { 0 };

@@ -72,7 +72,7 @@ impl World {
         self.now
     }
 
-    /// Begins a life of a host, which is made if there is none of this number.
+    /// Starts a process on a host that has none.
     pub(crate) fn boot<F>(&mut self, id: HostId, name: &str, program: impl FnOnce(Nic) -> F)
     where
         F: Future<Output = Ended> + 'static,

@@ -24,7 +24,7 @@ use super::program::{Program, tell};
 pub(crate) const RECEIVED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Clients look at the route each second instead of every 30 s: more questions for the name servers, and more to go wrong.
-pub(crate) const EACH_SECOND: &str = "1000";
+const ROUTE_INTERVAL: Duration = Duration::from_secs(1);
 
 const MEMORY: Memory = Memory { heap_mib: 128, direct_mib: 128 };
 
@@ -79,6 +79,34 @@ impl Heard {
     }
 }
 
+/// What [`Clients::start_pair`] starts its producer and consumer with.
+pub(crate) struct PairOptions<'a> {
+    /// The name servers, or `http://` and an address server.
+    pub(crate) name_servers: &'a str,
+    pub(crate) topic: &'a str,
+    /// The name of their groups.
+    pub(crate) group: &'a str,
+    /// The time between two looks at the route.
+    pub(crate) route_interval: Duration,
+    /// A name for the messages, if several instances take over the groups from each other.
+    pub(crate) instance: Option<&'a str>,
+    /// Both sign their requests with this key.
+    pub(crate) key: Option<&'a SigningKey>,
+}
+
+impl<'a> PairOptions<'a> {
+    pub(crate) fn new(name_servers: &'a str, topic: &'a str, group: &'a str) -> Self {
+        Self {
+            name_servers,
+            topic,
+            group,
+            route_interval: ROUTE_INTERVAL,
+            instance: None,
+            key: None,
+        }
+    }
+}
+
 /// One JVM with a producer and push consumers. Its end is theirs, as by kill -9.
 #[derive(Debug)]
 pub(crate) struct Clients {
@@ -97,19 +125,16 @@ impl Clients {
         Self::launch(version, command, home).await
     }
 
-    /// A producer and a consumer of one topic, which sign their requests if there is a key.
-    ///
-    /// The `words` are: the name servers, or `http://` and an address server; the topic; the name of their groups; the
-    /// milliseconds between two looks at the route; and a name for its messages, if several instances take over the
-    /// groups from each other.
+    /// A producer and a consumer of one topic.
     pub(crate) async fn start_pair(
         version: Version,
-        words: &[&str],
-        key: Option<&SigningKey>,
+        options: PairOptions<'_>,
         home: &Path,
     ) -> Self {
+        let PairOptions { name_servers, topic, group, route_interval, instance, key } = options;
         let mut command = java(version, home, MEMORY, "signpost.stock.Traffic").await;
-        command.args(words);
+        command.args([name_servers, topic, group]);
+        command.arg(route_interval.as_millis().to_string()).args(instance);
         if let Some(key) = key {
             command.env("ACCESS_KEY", &key.access_key).env("SECRET_KEY", key.secret_key.reveal());
         }

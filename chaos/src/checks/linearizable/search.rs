@@ -55,7 +55,7 @@ pub fn search<S: Clone + Default + Eq + Hash, C>(
         if answers_left == 0 {
             return Found::Order;
         }
-        let call = at.saturating_sub(1) / 2;
+        let call = call_at(at);
         if at == begin_of(call) {
             if let Some(next) = step(&state, &calls[call].call)
                 && tried.insert((sum ^ mark(call), next.clone()))
@@ -98,6 +98,11 @@ const HEAD: usize = 0;
 /// The place of a call's begin. Its answer has the next one.
 fn begin_of(call: usize) -> usize {
     2 * call + 1
+}
+
+/// The call whose begin or answer is at this place. [`HEAD`] belongs to no call, and gives 0.
+fn call_at(place: usize) -> usize {
+    place.saturating_sub(1) / 2
 }
 
 /// Begins and answers in the order of time, as a doubly linked ring without the calls taken. The place of an answer
