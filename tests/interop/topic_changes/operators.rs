@@ -33,7 +33,7 @@ pub(crate) enum Change {
     Put { brokers: Vec<String>, wish: Wish },
     /// Deleted everywhere.
     Delete,
-    /// The same of one that no route leads to.
+    /// The same for a topic that may have no route by then.
     DeleteUnrouted,
 }
 

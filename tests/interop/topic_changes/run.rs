@@ -171,7 +171,13 @@ impl Run {
             // Brokers that are away may have it all the same, and nobody remembers to tell them.
             Change::Delete if by != Operator::Mqadmin && !self.is_calm => {
                 let route = self.names.route(topic, ReadMode::Linearizable).await;
-                let is_routed = route.is_ok_and(|answer| answer.value.is_some());
+                let route = route.ok().and_then(|answer| answer.value);
+                // A broker in trouble may leave the route before the deletion arrives.
+                let stays = |name: &str| {
+                    self.brokers.iter().any(|of| of.name == name && of.trouble.is_none())
+                };
+                let is_routed = route
+                    .is_some_and(|route| route.queue_datas.iter().any(|of| stays(&of.broker_name)));
                 if is_routed { Change::Delete } else { Change::DeleteUnrouted }
             }
             change => change,
