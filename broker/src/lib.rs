@@ -2,7 +2,8 @@
 //! and keeps one registration with the name cluster. It syncs a message to disk before it acknowledges it, unless it runs
 //! with `--flush async`.
 //!
-//! Each layer uses those below it. `service.rs` holds, and is used by, `replication/`, `schedule.rs` and `metrics.rs`.
+//! Each layer uses those below it. `service.rs` owns the state of
+//! `replication/`, `schedule.rs` and `metrics.rs`, which call back into it.
 //!
 //! | files | hold |
 //! | --- | --- |

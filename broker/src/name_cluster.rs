@@ -99,7 +99,7 @@ impl NameCluster {
             client: client.with_timeout(LOOKUP_TIMEOUT),
             broker_name: broker_name.to_owned(),
             lookups: Mutex::default(),
-            // Not registered. The start puts the real state here.
+            // This value means "not registered". The broker's start replaces it.
             lease: watch::Sender::default().subscribe(),
             unconfirmed: TopicSet::default(),
             changed_here: TopicSet::default(),

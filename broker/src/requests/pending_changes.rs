@@ -83,7 +83,7 @@ impl Service {
         self.name_cluster.caught_up(pending);
     }
 
-    /// Lets a topic take messages again if the name cluster no longer wants its failed deletion. In a group, another member
+    /// Lets a topic take messages again if its deletion failed here and is no longer pending. In a group, another member
     /// may have deleted the topic.
     async fn abandon_unlisted_deletions(&self, pending: &PendingTopicChanges<'_>) {
         let Some(listed) = &pending.by_topic else { return };

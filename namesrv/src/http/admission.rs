@@ -64,7 +64,7 @@ pub(super) trait RequestSender: Sized + Send + 'static {
     fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Result<Self, ServiceError>;
 }
 
-/// For what this replica answers itself. While access is open, this costs one look at the mode.
+/// Admits requests that are not forwarded. While access is open, this costs one look at the mode.
 impl RequestSender for () {
     fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Result<(), ServiceError> {
         let access = &head.api.service.access;
@@ -77,7 +77,7 @@ impl RequestSender for () {
     }
 }
 
-/// For calls in the sender's name, which may go to the leader.
+/// Admits calls in the sender's name, which may go to the leader.
 impl RequestSender for AdmittedCaller {
     fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Result<Self, ServiceError> {
         let identity = identity(head.api, head.headers, head.connection);

@@ -1,5 +1,5 @@
-//! Finds the hosts at which replicas may dial brokers ([`super::address`]): where a broker calls the HTTP API from, and
-//! where its connection comes from, if it listens there. That is probed while the broker lives, so that it can be dialled
+//! Finds the hosts at which replicas may dial brokers ([`super::address`]): the source host of a broker's HTTP requests, and that of its
+//! connection if the broker listens on that host. That is probed while the broker lives, so that it can be dialled
 //! when the connection has ended.
 
 use std::net::IpAddr;

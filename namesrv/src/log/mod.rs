@@ -182,8 +182,8 @@ impl From<MemberError> for ServiceError {
     }
 }
 
-/// Proposes commands, and limits how many are in flight. Expiries and changes of broker groups have limits of their
-/// own, so that no flood of writes keeps a dead broker in the routes or a group without a master.
+/// Proposes commands, and limits how many are in flight. Expiries and changes of broker groups are not refused, but take
+/// the log's next free place. So no flood of writes keeps a dead broker in the routes or a group without a master.
 ///
 /// From cluster version [`ACCESS_VERSION`] on, each log entry names its caller. Earlier releases cannot read such
 /// entries.

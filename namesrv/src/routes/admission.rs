@@ -266,7 +266,7 @@ impl RouteTables {
         Ok(self.meant(key, incarnation, epoch)?.lease_ttl_ms)
     }
 
-    /// The live registration, if it is the one that a heartbeat, a patch or an expiry means.
+    /// Returns the live registration if its epoch and any given incarnation match.
     pub(super) fn meant(
         &self,
         key: &BrokerKey,

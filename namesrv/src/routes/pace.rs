@@ -98,7 +98,7 @@ pub fn hashes() -> usize {
     HASHES.get()
 }
 
-/// Counts hashes in tests, so that a loop is found which forgets to pause.
+/// Counts hashes, so that tests can detect loops that never pause.
 pub(super) fn count_hash() {
     #[cfg(feature = "fake-log")]
     HASHES.set(HASHES.get() + 1);

@@ -6,7 +6,7 @@
 //! | file | holds |
 //! | --- | --- |
 //! | this file | [`NameService`], and what it says about itself |
-//! | `caller` | **the entry point**: admits a caller, and has a method for each call |
+//! | `caller` | **the entry point**: admits a caller, and has the methods for most calls |
 //! | `forwarding` | takes a call to the leader, and receives it there |
 //! | `calls` | **the dispatch**: what the leader does with each call |
 //! | `request` | what can be asked and answered |

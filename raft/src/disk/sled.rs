@@ -244,7 +244,7 @@ impl Disk for SledDisk {
     }
 
     fn size_bytes(&self) -> u64 {
-        // Nothing is decided by this number, so a failure to read it is told as zero.
+        // Nothing is decided by this number, so a failed read counts as zero.
         let in_sled = self.rows.sled.database.size_on_disk().unwrap_or(0);
         // A writer holds this lock while it waits for sled.
         in_sled + run_blocking(|| lock(&self.rows.wal).file_bytes())

@@ -34,7 +34,7 @@ const CONNECTIONS_MAX: usize = 256;
 /// The largest number of calls of one peer that are in progress.
 const CALLS_MAX: usize = 4096;
 
-/// The largest number of one peer's other requests that do not count as calls: read indices, pings, and questions about
+/// This many control requests of a peer are exempt from [`CALLS_MAX`]: read indices, pings, and questions about
 /// the leader. So a burst of writes cannot make a read fail or a member seem silent. A peer has few of them in progress.
 const UNCOUNTED_MAX: usize = 64;
 

@@ -43,7 +43,7 @@ pub(super) struct RenewalQueue {
     is_sending: bool,
 }
 
-/// Handles BROKER_HEARTBEAT (904). As at stock name servers, the answer is always a success, and brokers do not wait
+/// Handles BROKER_HEARTBEAT (904). As at stock name servers, the answer is a success if the header can be read, and brokers do not wait
 /// for it.
 pub(in crate::gateway) fn heartbeat(admitted: Admitted<'_>) -> Handled {
     let Admitted { shared, connection, caller, request } = admitted;

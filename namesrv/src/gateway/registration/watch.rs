@@ -38,7 +38,7 @@ async fn follow(registrations: Arc<Registrations>, mut changes: Receiver<Registr
         match changes.recv().await {
             Ok(change) => match change.what {
                 RegistrationEvent::Began => {
-                    // A registration over HTTP takes over no connection: it has none until it shows its presence.
+                    // An HTTP registration inherits no connection. Its first one is the broker's presence request.
                     let view = service.reads().view_unchecked();
                     if LiveBroker::stock(&view.tables, &change.key).is_some() {
                         let mut known = service.liveness.connections();
@@ -61,7 +61,7 @@ async fn follow(registrations: Arc<Registrations>, mut changes: Receiver<Registr
                 tracing::debug!(missed, "too many registrations changed at once: looking at all");
                 let view = service.reads().view_unchecked();
                 let is_live = |key: &BrokerKey, epoch: Index| {
-                    // It may have begun after these tables.
+                    // The registration may be newer than these tables.
                     epoch > view.applied
                         || view.tables.registration(key).is_some_and(|live| live.epoch == epoch)
                 };

@@ -1,4 +1,4 @@
-//! What sled leaves behind when it is cut short while it opens, by a full disk or by its end.
+//! What sled leaves behind when a full disk or the end of the process interrupts its opening.
 //!
 //! sled writes a snapshot of its page table to `snap.N.generating`, synchronises it, and gives it its
 //! name, `snap.N`. One that never came so far is of no use to anybody, but the next opening would take
