@@ -48,7 +48,7 @@ impl fmt::Display for Payload {
 #[serde(transparent)]
 pub(crate) struct Reply(pub(crate) Bytes);
 
-/// What the membership says about a replica.
+/// What the membership says about a replica. Its fields are stored and sent in this order.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Peer {
     /// The address of its port for other replicas, `host:port`.

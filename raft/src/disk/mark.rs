@@ -9,14 +9,14 @@
 //! ```
 
 use std::fs::{File, OpenOptions};
-use std::io;
+use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use bytes::Buf as _;
 
-use super::MARK_BYTES_MAX;
+use super::{MARK_BYTES_MAX, invalid_data};
 use crate::lock;
 
 const BLOCK_BYTES: u64 = 4096;
@@ -28,14 +28,8 @@ const _: () = assert!(HEADER_BYTES + MARK_BYTES_MAX <= SECTOR_BYTES);
 
 #[derive(Debug)]
 pub(super) struct MarkFile {
-    file: Arc<File>,
+    pub(super) file: Arc<File>,
     last: Mutex<Option<(u64, Vec<u8>)>>,
-}
-
-enum Slot {
-    Empty,
-    Valid(u64, Vec<u8>),
-    Damaged,
 }
 
 impl MarkFile {
@@ -46,20 +40,13 @@ impl MarkFile {
     pub(super) fn open(path: &Path) -> io::Result<MarkFile> {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-        let mut last: Option<(u64, Vec<u8>)> = None;
-        let mut damaged = false;
-        for number in 0..SLOTS {
-            match read_slot(&file, number)? {
-                Slot::Empty => {}
-                Slot::Damaged => damaged = true,
-                Slot::Valid(sequence, mark) => last = last.max(Some((sequence, mark))),
-            }
-        }
-        if damaged && last.is_none() {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("no mark in {} is valid", path.display()),
-            ));
+        let mut bytes = Vec::new();
+        (&file).take(SLOTS * BLOCK_BYTES).read_to_end(&mut bytes)?;
+        bytes.resize((SLOTS * BLOCK_BYTES) as usize, 0);
+        let slots = bytes.chunks(BLOCK_BYTES as usize).map(|block| &block[..SECTOR_BYTES]);
+        let last = slots.clone().filter_map(read_slot).max();
+        if last.is_none() && slots.flatten().any(|byte| *byte != 0) {
+            return Err(invalid_data(format!("no mark in {} is valid", path.display())));
         }
         if file.metadata()?.len() < SLOTS * BLOCK_BYTES {
             // Written, not only sized: no later mark may need room, or a change of the file's extents.
@@ -92,35 +79,16 @@ impl MarkFile {
         *last = Some((sequence, mark.to_vec()));
         Ok(())
     }
-
-    /// The file, for `fdatasync`.
-    pub(super) fn file(&self) -> Arc<File> {
-        Arc::clone(&self.file)
-    }
 }
 
-fn read_slot(file: &File, number: u64) -> io::Result<Slot> {
-    let mut sector = [0; SECTOR_BYTES];
-    let mut filled = 0;
-    while filled < SECTOR_BYTES {
-        match file.read_at(&mut sector[filled..], number * BLOCK_BYTES + filled as u64) {
-            Ok(0) => break,
-            Ok(read) => filled += read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    if sector.iter().all(|byte| *byte == 0) {
-        return Ok(Slot::Empty);
-    }
-    let mut rest = &sector[..];
-    let (written, sequence) = (rest.get_u32_le(), rest.get_u64_le());
+/// The sequence and the mark in a slot, unless it is empty or damaged.
+fn read_slot(sector: &[u8]) -> Option<(u64, Vec<u8>)> {
+    let mut rest = sector;
+    let (checksum, sequence) = (rest.get_u32_le(), rest.get_u64_le());
     let length = usize::from(rest.get_u16_le());
-    let Some(mark) = rest.get(..length) else { return Ok(Slot::Damaged) };
-    if crc32fast::hash(&sector[4..HEADER_BYTES + length]) != written {
-        return Ok(Slot::Damaged);
-    }
-    Ok(Slot::Valid(sequence, mark.to_vec()))
+    let mark = rest.get(..length)?;
+    let is_valid = crc32fast::hash(&sector[4..HEADER_BYTES + length]) == checksum;
+    is_valid.then(|| (sequence, mark.to_vec()))
 }
 
 #[cfg(test)]

@@ -12,7 +12,6 @@ mod mark;
 pub mod simulated;
 pub mod sled;
 
-use std::future::Future;
 use std::io;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
@@ -103,6 +102,16 @@ pub trait Disk: Send + Sync + 'static {
 pub fn is_transient(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, Other};
     !matches!(error.kind(), InvalidData | InvalidInput | Other)
+}
+
+/// An error of the same kind and with the same text.
+pub(crate) fn copy_of(error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), error.to_string())
+}
+
+/// An error that says that bytes are not what they should be.
+pub(crate) fn invalid_data(what: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what.to_string())
 }
 
 fn check_mark(mark: &[u8]) -> io::Result<()> {

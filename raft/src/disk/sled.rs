@@ -19,14 +19,14 @@ mod database;
 mod errors;
 mod leftovers;
 mod overlay;
-mod rows;
 mod wal;
 
-use std::fs;
+use std::fs::{self, File};
 use std::io;
 use std::ops::Bound;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -34,12 +34,13 @@ use itertools::EitherOrBoth::{Both, Left, Right};
 use itertools::{Itertools as _, merge_join_by};
 use tokio::task::spawn_blocking;
 
-use self::database::SEGMENT_BYTES;
+use self::database::Sled;
 pub use self::errors::DiskOpenError;
-use self::errors::{panic_text, refused_or_damaged};
-use self::rows::SledDiskRows;
+use self::errors::{open_error, panic_text};
+use self::overlay::{Overlay, Tables};
+use self::wal::{Wal, WalFile};
 use super::mark::MarkFile;
-use super::{Disk, DiskFuture, KeyRange, Row, Table, check_mark, check_value};
+use super::{Disk, DiskFuture, KeyRange, Row, Table, check_mark, check_value, copy_of};
 use crate::blocking::run_blocking;
 use crate::{lock, planted};
 
@@ -77,12 +78,6 @@ pub struct SledOptions {
     pub flush_bytes: u64,
 }
 
-impl Default for SledOptions {
-    fn default() -> Self {
-        Self { wal: true, sled: true, flush_bytes: FLUSH_BYTES }
-    }
-}
-
 impl SledDisk {
     /// Opens the directory, which is created if need be. `cache_bytes` bounds sled's page cache; with less than 32 MiB, rows
     /// also go into sled sooner.
@@ -93,7 +88,7 @@ impl SledDisk {
     /// error says what to do; nothing is wiped.
     pub fn open(dir: &Path, cache_bytes: u64) -> Result<SledDisk, DiskOpenError> {
         let flush_bytes = (cache_bytes / 8 * 3).clamp(FLUSH_BYTES_MIN, FLUSH_BYTES);
-        SledDisk::open_with(dir, cache_bytes, SledOptions { flush_bytes, ..SledOptions::default() })
+        SledDisk::open_with(dir, cache_bytes, SledOptions { wal: true, sled: true, flush_bytes })
     }
 
     /// Like [`SledDisk::open`], but with other options. The power-cut test flushes often, and shows that it would notice
@@ -110,27 +105,23 @@ impl SledDisk {
         let options = planted::sled_options(options);
         let refused = |source| DiskOpenError::Io { dir: dir.to_owned(), source };
         fs::create_dir_all(dir).map_err(refused)?;
-        if !leftovers::clear(dir, LOCK_WAIT).map_err(|error| refused_or_damaged(dir, error))? {
+        if !leftovers::clear(dir, LOCK_WAIT).map_err(|error| open_error(dir, error))? {
             return Err(DiskOpenError::InUse { dir: dir.to_owned() });
         }
-        let mark =
-            MarkFile::open(&dir.join(MARK_FILE)).map_err(|error| refused_or_damaged(dir, error))?;
-        let config = sled::Config::new()
-            .path(dir)
-            .cache_capacity(cache_bytes)
-            .mode(sled::Mode::HighThroughput)
-            .segment_size(SEGMENT_BYTES)
-            .flush_every_ms(None);
+        let mark = MarkFile::open(&dir.join(MARK_FILE)).map_err(|error| open_error(dir, error))?;
         // On a thread of its own: sled panics on some damage, and a panic must not pass for a crash
         // of the replica.
         let opening = std::thread::Builder::new().name("sled-open".to_owned()).spawn({
             let dir = dir.to_owned();
-            move || SledDiskRows::open(&config, &dir, options)
+            move || {
+                SledDiskRows::open(&dir, cache_bytes, options)
+                    .map_err(|error| open_error(&dir, error))
+            }
         });
         match opening.map_err(refused)?.join() {
             Ok(rows) => Ok(SledDisk { rows: Arc::new(rows?), mark }),
             Err(panic) => {
-                let detail = format!("sled panicked: {}", panic_text(panic.as_ref()));
+                let detail = panic_text(panic.as_ref());
                 Err(DiskOpenError::Damaged { dir: dir.to_owned(), detail })
             }
         }
@@ -146,7 +137,7 @@ impl SledDisk {
         // Removals and `Meta` records never start this write, which may wait for sled. They are
         // small, and their callers hold locks that others need.
         if unwritten >= UNWRITTEN_BYTES_MAX && value.is_some() && table != Table::Meta {
-            run_blocking(|| SledDiskRows::write_out(&self.rows))?;
+            run_blocking(|| self.rows.write_out())?;
         }
         Ok(())
     }
@@ -217,14 +208,14 @@ impl Disk for SledDisk {
     fn sync(&self) -> DiskFuture<()> {
         let rows = Arc::clone(&self.rows);
         Box::pin(async {
-            spawn_blocking(move || SledDiskRows::write_out(&rows)?.sync())
-                .await
-                .map_err(io::Error::other)?
+            spawn_blocking(move || rows.write_out()?.sync()).await.map_err(io::Error::other)?
         })
     }
 
+    /// Whether the next flush is due although the last one has not ended.
     fn is_behind(&self) -> bool {
-        self.rows.is_behind()
+        let overlay = lock(&self.rows.overlay);
+        overlay.flushing.is_some() && overlay.current_bytes >= self.rows.flush_bytes
     }
 
     fn mark(&self) -> Option<Vec<u8>> {
@@ -237,7 +228,7 @@ impl Disk for SledDisk {
     }
 
     fn sync_mark(&self) -> DiskFuture<()> {
-        let file = self.mark.file();
+        let file = Arc::clone(&self.mark.file);
         Box::pin(async {
             spawn_blocking(move || file.sync_data()).await.map_err(io::Error::other)?
         })
@@ -249,6 +240,126 @@ impl Disk for SledDisk {
         // A writer holds this lock while it waits for sled.
         in_sled + run_blocking(|| lock(&self.rows.wal).file_bytes())
     }
+}
+
+/// The tables of a [`SledDisk`], which it shares with the threads that sync and flush.
+#[derive(Debug)]
+struct SledDiskRows {
+    sled: Sled,
+    /// Code that needs both locks takes this one before `overlay`.
+    wal: Mutex<Wal>,
+    overlay: Mutex<Overlay>,
+    /// Notified when a flush has ended.
+    flushed: Condvar,
+    flushing: Mutex<Option<JoinHandle<()>>>,
+    flush_bytes: u64,
+    /// Why rows could not be written or flushed.
+    failure: OnceLock<io::Error>,
+}
+
+impl SledDiskRows {
+    /// Opens sled, which locks the directory, and puts the log's rows into it.
+    fn open(dir: &Path, cache_bytes: u64, options: SledOptions) -> sled::Result<SledDiskRows> {
+        let sled = Sled::open(dir, cache_bytes, options.sled)?;
+        let (mut wal, changes) = Wal::open(dir, options.wal)?;
+        sled.change_durably(Tables::from_iter(changes).changes())?;
+        sync_directory(dir)?;
+        wal.clear()?;
+        Ok(SledDiskRows {
+            sled,
+            wal: Mutex::new(wal),
+            overlay: Mutex::default(),
+            flushed: Condvar::new(),
+            flushing: Mutex::default(),
+            flush_bytes: options.flush_bytes,
+            failure: OnceLock::new(),
+        })
+    }
+
+    fn check(&self) -> io::Result<()> {
+        self.failure.get().map_or(Ok(()), |failure| Err(copy_of(failure)))
+    }
+
+    /// Appends all pending changes to the write-ahead log, and returns the file that the caller must sync. If the log has
+    /// reached `flush_bytes`, this starts flushing its rows into sled.
+    ///
+    /// After a failure nothing more is written, because the log would lack the changes that failed. The check is made
+    /// under the log's lock, so that it also stops a writer that was already waiting.
+    fn write_out(self: &Arc<Self>) -> io::Result<WalFile> {
+        let mut wal = lock(&self.wal);
+        self.check()?;
+        self.append(&mut wal).inspect_err(|error| {
+            self.failure.set(copy_of(error)).ok();
+        })
+    }
+
+    fn append(self: &Arc<Self>, wal: &mut Wal) -> io::Result<WalFile> {
+        let rotates = {
+            let mut overlay = lock(&self.overlay);
+            while wal.bytes() >= 4 * self.flush_bytes && overlay.flushing.is_some() {
+                self.check()?;
+                overlay = self.flushed.wait(overlay).unwrap_or_else(PoisonError::into_inner);
+            }
+            let bytes = wal.stage(&mut overlay.unwritten);
+            let rotates = bytes >= self.flush_bytes && overlay.flushing.is_none();
+            if rotates {
+                overlay.rotate();
+            }
+            rotates
+        };
+        wal.append()?;
+        let file = wal.file();
+        if rotates {
+            // First the log must be durable, because sled changes the order of writes.
+            wal.rotate()?;
+            self.begin_flush()?;
+        }
+        Ok(file)
+    }
+
+    fn begin_flush(self: &Arc<Self>) -> io::Result<()> {
+        let rows = Arc::clone(self);
+        let flush = move || {
+            let flushed = catch_unwind(AssertUnwindSafe(|| rows.flush()))
+                .unwrap_or_else(|panic| Err(io::Error::other(panic_text(panic.as_ref()))));
+            if let Err(error) = flushed {
+                let text = format!("rows could not be moved into sled: {error}");
+                rows.failure.set(io::Error::new(error.kind(), text)).ok();
+            }
+            // Taking the lock prevents a lost wake-up: each writer that saw the flush in progress is waiting by then.
+            drop(lock(&rows.overlay));
+            rows.flushed.notify_all();
+        };
+        let thread = std::thread::Builder::new().name("sled-flush".to_owned()).spawn(flush)?;
+        // The flush before has ended, or this one would not have begun.
+        lock(&self.flushing).replace(thread).map(JoinHandle::join);
+        Ok(())
+    }
+
+    /// Moves the rows of the former generation into sled.
+    fn flush(&self) -> io::Result<()> {
+        let Some(tables) = lock(&self.overlay).flushing.clone() else { return Ok(()) };
+        self.sled.change_durably(tables.changes())?;
+        lock(&self.overlay).flushing = None;
+        Ok(())
+    }
+}
+
+/// Synchronises every file in `dir`, `dir` itself, and the directory that names it: without that a
+/// power cut can take a new database away as a whole, however well its rows were synchronised.
+fn sync_directory(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            for inner in fs::read_dir(&path)? {
+                File::open(inner?.path())?.sync_all()?;
+            }
+        }
+        File::open(path)?.sync_all()?;
+    }
+    let dir = dir.canonicalize()?;
+    File::open(&dir)?.sync_all()?;
+    dir.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
 use crate::blocking::{LARGE_BYTES, poll_blocking_if, run_blocking_if};
 use crate::codec;
+use crate::disk::invalid_data;
 use crate::network::Stream;
 
 /// The largest frame of a handshake.
@@ -87,7 +88,7 @@ impl Frames {
         let Some(frame) = self.framed.next().await else { return Ok(None) };
         let mut frame = frame?.freeze();
         if frame.len() < 8 {
-            return Err(invalid("a frame is shorter than its number"));
+            return Err(invalid_data("a frame is shorter than its number"));
         }
         if frame.len() >= LARGE_BYTES {
             renew(self.framed.read_buffer_mut());
@@ -111,16 +112,12 @@ fn renew(buffer: &mut BytesMut) {
 }
 
 pub(crate) fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
-    codec::encode(message).map_err(|error| invalid(&error.to_string()))
+    codec::encode(message).map_err(invalid_data)
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     let decoded = run_blocking_if(bytes.len() >= LARGE_BYTES, || codec::decode(bytes));
-    decoded.map_err(|error| invalid(&format!("a peer's message: {error}")))
-}
-
-fn invalid(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what.to_owned())
+    decoded.map_err(|error| invalid_data(format!("a peer's message: {error}")))
 }
 
 #[cfg(test)]

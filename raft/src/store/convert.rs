@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::codec;
 use crate::machine::{Index, NodeId, Term};
 use crate::types::{
-    Entry, EntryPayload, LogId, Membership, Payload, Peer, SnapshotMeta, StoredMembership, Vote,
-    log_id,
+    Entry, EntryPayload, LeaderId, LogId, Membership, Payload, Peer, SnapshotMeta,
+    StoredMembership, Vote, log_id,
 };
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -35,36 +35,21 @@ impl From<DiskLogId> for LogId {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct DiskVote {
     term: Term,
-    node_id: NodeId,
+    voted_for: NodeId,
     committed: bool,
 }
 
 impl From<&Vote> for DiskVote {
     fn from(vote: &Vote) -> DiskVote {
-        DiskVote {
-            term: vote.leader_id.term,
-            node_id: vote.leader_id.voted_for,
-            committed: vote.committed,
-        }
+        let LeaderId { term, voted_for } = vote.leader_id;
+        DiskVote { term, voted_for, committed: vote.committed }
     }
 }
 
 impl From<DiskVote> for Vote {
-    fn from(vote: DiskVote) -> Vote {
-        if vote.committed {
-            Vote::new_committed(vote.term, vote.node_id)
-        } else {
-            Vote::new(vote.term, vote.node_id)
-        }
+    fn from(DiskVote { term, voted_for, committed }: DiskVote) -> Vote {
+        Vote { leader_id: LeaderId { term, voted_for }, committed }
     }
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct DiskPeer {
-    peer: String,
-    http: String,
-    remoting: String,
-    disk_id: uuid::Uuid,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -72,15 +57,12 @@ pub(super) struct DiskMembership {
     /// One set of voters, or two while the membership changes (Raft paper, section 6).
     voters: Vec<BTreeSet<NodeId>>,
     /// All members; those that are in no set of voters are learners.
-    members: BTreeMap<NodeId, DiskPeer>,
+    members: BTreeMap<NodeId, Peer>,
 }
 
 impl From<&Membership> for DiskMembership {
     fn from(membership: &Membership) -> DiskMembership {
-        let members = membership.nodes().map(|(id, node)| {
-            let Peer { peer, http, remoting, disk_id } = node.clone();
-            (*id, DiskPeer { peer, http, remoting, disk_id })
-        });
+        let members = membership.nodes().map(|(id, peer)| (*id, peer.clone()));
         DiskMembership { voters: membership.get_joint_config().clone(), members: members.collect() }
     }
 }
@@ -92,12 +74,7 @@ impl DiskMembership {
             // its default has none.
             return Ok(Membership::default());
         }
-        let members = self.members.into_iter().map(|(id, node)| {
-            let DiskPeer { peer, http, remoting, disk_id } = node;
-            (id, Peer { peer, http, remoting, disk_id })
-        });
-        let members: BTreeMap<NodeId, Peer> = members.collect();
-        Membership::new(self.voters, members).map_err(|error| error.to_string())
+        Membership::new(self.voters, self.members).map_err(|error| error.to_string())
     }
 }
 

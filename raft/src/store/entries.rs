@@ -18,7 +18,9 @@ use std::io;
 
 use bytes::Buf as _;
 
-use super::record::{BODY_BYTES_MAX, checked_body, number_at, part_at, with_checksum};
+use super::record::{
+    BODY_BYTES_MAX, checked_body, end_key, head_key, number_at, part_at, part_key, with_checksum,
+};
 use super::{convert, damaged};
 use crate::codec::RECORD_BYTES_MAX;
 use crate::disk::{Disk, Row, Table};
@@ -32,20 +34,6 @@ const PARTS_MAX: u32 = (RECORD_BYTES_MAX / PIECE_BYTES_MAX as u64 + 1) as u32;
 
 /// Rows read at once: at most 2 MiB.
 const PAGE_ROWS: usize = 64;
-
-/// The key of an entry's head.
-pub(super) fn head_key(index: Index) -> Vec<u8> {
-    index.to_be_bytes().to_vec()
-}
-
-/// A key behind all rows of an entry.
-pub(super) fn end_key(index: Index) -> Vec<u8> {
-    part_key(index, u32::MAX)
-}
-
-fn part_key(index: Index, part: u32) -> Vec<u8> {
-    [&index.to_be_bytes()[..], &part.to_be_bytes()].concat()
-}
 
 /// Puts successive entries, and returns how many bytes they take.
 pub(super) fn put(disk: &dyn Disk, entries: &[Entry]) -> io::Result<u64> {
@@ -136,15 +124,14 @@ fn remove(disk: &dyn Disk, index: Index) -> io::Result<()> {
 pub(super) struct Entries<'a> {
     disk: &'a dyn Disk,
     first: Index,
-    last_index: Index,
+    last: Index,
     /// What is left of the run that was read last.
     run: VecDeque<(Entry, u64)>,
     next: Vec<u8>,
-    last: Vec<u8>,
     page: VecDeque<Row>,
     exhausted: bool,
-    /// Keys of parts that have no head.
-    orphans: Vec<Vec<u8>>,
+    /// Keys of the parts without a head that were passed so far.
+    pub(super) orphans: Vec<Vec<u8>>,
 }
 
 impl<'a> Entries<'a> {
@@ -153,10 +140,9 @@ impl<'a> Entries<'a> {
         Ok(Entries {
             disk,
             first,
-            last_index: last,
+            last,
             run: VecDeque::new(),
             next: head_key(run_start(disk, first)?.unwrap_or(first)),
-            last: end_key(last),
             page: VecDeque::new(),
             exhausted: first > last,
             orphans: Vec::new(),
@@ -168,7 +154,7 @@ impl<'a> Entries<'a> {
         loop {
             while let Some((entry, bytes)) = self.run.pop_front() {
                 let index = entry.log_id.index;
-                if index > self.last_index {
+                if index > self.last {
                     return Ok(None);
                 }
                 if index >= self.first {
@@ -185,11 +171,6 @@ impl<'a> Entries<'a> {
                 _ => return Err(misplaced(&key)),
             }
         }
-    }
-
-    /// Keys of parts without a head that were passed so far.
-    pub(super) fn orphans(self) -> Vec<Vec<u8>> {
-        self.orphans
     }
 
     fn read_run(&mut self, first: Index, key: &[u8], value: &[u8]) -> io::Result<()> {
@@ -238,7 +219,7 @@ impl<'a> Entries<'a> {
 
     fn row(&mut self) -> io::Result<Option<Row>> {
         if self.page.is_empty() && !self.exhausted {
-            let keys = self.next.clone()..=self.last.clone();
+            let keys = self.next.clone()..=end_key(self.last);
             let page = self.disk.range(Table::Log, keys, PAGE_ROWS)?;
             self.exhausted = page.len() < PAGE_ROWS;
             if let Some((key, _)) = page.last() {

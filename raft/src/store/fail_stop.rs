@@ -6,18 +6,12 @@
 use std::io;
 use std::sync::{Arc, OnceLock};
 
-use crate::disk::{Disk, DiskFuture, KeyRange, Row, Table};
+use crate::disk::{Disk, DiskFuture, KeyRange, Row, Table, copy_of};
 
 /// A disk whose writes all fail after the first failure. Reads still work.
 pub(super) struct FailStopDisk {
     disk: Arc<dyn Disk>,
-    failure: Arc<OnceLock<Failure>>,
-}
-
-#[derive(Debug)]
-struct Failure {
-    kind: io::ErrorKind,
-    text: String,
+    failure: Arc<OnceLock<io::Error>>,
 }
 
 impl FailStopDisk {
@@ -27,8 +21,7 @@ impl FailStopDisk {
 
     /// Why the disk has failed, if it has.
     pub(super) fn failure(&self) -> Option<io::Error> {
-        let failure = self.failure.get();
-        failure.map(|failure| io::Error::new(failure.kind, failure.text.clone()))
+        self.failure.get().map(copy_of)
     }
 
     /// Writes, unless the disk has failed before.
@@ -48,19 +41,18 @@ impl FailStopDisk {
     }
 
     fn check(&self) -> io::Result<()> {
-        let Some(Failure { kind, text }) = self.failure.get() else { return Ok(()) };
+        let Some(failure) = self.failure.get() else { return Ok(()) };
         let text =
-            format!("the disk has failed before ({text}) and is not used again until a restart");
-        Err(io::Error::new(*kind, text))
+            format!("the disk has failed before ({failure}) and is not used again until a restart");
+        Err(io::Error::new(failure.kind(), text))
     }
 }
 
-fn note(failure: &OnceLock<Failure>, result: io::Result<()>) -> io::Result<()> {
-    if let Err(error) = &result {
-        let failed = Failure { kind: error.kind(), text: error.to_string() };
-        if failure.set(failed).is_ok() {
-            tracing::error!(%error, "the disk failed; this replica stops");
-        }
+fn note(failure: &OnceLock<io::Error>, result: io::Result<()>) -> io::Result<()> {
+    if let Err(error) = &result
+        && failure.set(copy_of(error)).is_ok()
+    {
+        tracing::error!(%error, "the disk failed; this replica stops");
     }
     result
 }

@@ -3,16 +3,17 @@
 //! end of the log, and the committed index.
 
 use std::io;
+use std::iter::{from_fn, once};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use super::log::contents::RaftLog;
+use super::log::RaftLog;
 use super::mark::Mark;
-use crate::disk::Disk;
+use crate::disk::{Disk, copy_of};
 use crate::types::IoFlushed;
 
 /// How long a write may stay unsynced if nobody waits for it. A crash may lose such writes. After the restart, local
@@ -36,22 +37,14 @@ enum FlushRequest {
 pub(super) struct Flusher {
     // This needs no bound, because openraft limits its appends in flight.
     requests: mpsc::UnboundedSender<FlushRequest>,
-    syncs: Arc<AtomicU64>,
 }
 
 impl Flusher {
     pub(super) fn start(log: Arc<RaftLog>) -> Flusher {
         let (requests, received) = mpsc::unbounded_channel();
-        let syncs = Arc::new(AtomicU64::new(0));
-        let state = FlushState {
-            log,
-            syncs: Arc::clone(&syncs),
-            mark: None,
-            sync_at: None,
-            sync_mark_at: None,
-        };
+        let state = FlushState { log, mark: None, sync_at: None, sync_mark_at: None };
         tokio::spawn(flush(state, received));
-        Flusher { requests, syncs }
+        Flusher { requests }
     }
 
     /// Completes `appended` once everything that was written before this call is durable, or has failed.
@@ -98,11 +91,6 @@ impl Flusher {
     pub(super) fn has_ended(&self) -> bool {
         self.requests.is_closed()
     }
-
-    /// The number of syncs so far.
-    pub(super) fn syncs(&self) -> u64 {
-        self.syncs.load(Ordering::Relaxed)
-    }
 }
 
 fn stopped() -> io::Error {
@@ -112,7 +100,6 @@ fn stopped() -> io::Error {
 /// The state of the task.
 struct FlushState {
     log: Arc<RaftLog>,
-    syncs: Arc<AtomicU64>,
     /// The mark that was written last.
     mark: Option<Mark>,
     /// When writes that nobody waits for are due to be synced.
@@ -123,12 +110,12 @@ struct FlushState {
 impl FlushState {
     /// Makes everything durable that has been written, and then writes the mark.
     async fn sync(&mut self) -> io::Result<()> {
-        self.syncs.fetch_add(1, Ordering::Relaxed);
+        self.log.syncs.fetch_add(1, Ordering::Relaxed);
         self.sync_at = None;
         let mark = self.log.write_out()?;
-        self.log.disk().sync().await?;
+        self.log.disk.sync().await?;
         if self.mark != Some(mark) {
-            mark.put(&**self.log.disk())?;
+            mark.put(&*self.log.disk)?;
             self.mark = Some(mark);
             self.sync_mark_at.get_or_insert_with(|| Instant::now() + MARK_SYNC);
         }
@@ -137,7 +124,7 @@ impl FlushState {
 
     async fn sync_mark(&mut self) -> io::Result<()> {
         self.sync_mark_at = None;
-        self.log.disk().sync_mark().await
+        self.log.disk.sync_mark().await
     }
 
     /// Does the syncs that are due although nobody waits for them. After a failure the next write to the disk fails.
@@ -167,8 +154,7 @@ async fn flush(mut state: FlushState, mut received: mpsc::UnboundedReceiver<Flus
         let Some(first) = first else { break };
         let mut waiting = Vec::new();
         let (mut marking, mut closing) = (false, false);
-        let mut next = Some(first);
-        while let Some(request) = next {
+        for request in once(first).chain(from_fn(|| received.try_recv().ok())) {
             closing |= matches!(request, FlushRequest::Close(_));
             marking |= matches!(request, FlushRequest::Close(_) | FlushRequest::Mark(_));
             match request {
@@ -177,7 +163,6 @@ async fn flush(mut state: FlushState, mut received: mpsc::UnboundedReceiver<Flus
                 }
                 request => waiting.push(request),
             }
-            next = received.try_recv().ok();
         }
         if waiting.is_empty() {
             continue;
@@ -188,10 +173,7 @@ async fn flush(mut state: FlushState, mut received: mpsc::UnboundedReceiver<Flus
             result = state.sync_mark().await;
         }
         for request in waiting {
-            let result = match &result {
-                Ok(()) => Ok(()),
-                Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
-            };
+            let result = result.as_ref().copied().map_err(copy_of);
             match request {
                 FlushRequest::Append(appended) => appended.io_completed(result),
                 // Whoever stopped waiting does not need the answer.

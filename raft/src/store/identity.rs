@@ -78,17 +78,12 @@ impl IdentityStore {
     /// # Errors
     /// The disk belongs to another replica or cluster already, or it cannot be written.
     pub(crate) async fn set_home(&self, home: Home) -> io::Result<()> {
-        self.change(|identity| match &identity.home {
-            Some(former) if *former != home => Err(io::Error::other(format!(
-                "this disk belongs to node {} of cluster {:?} ({}) already",
-                former.node_id, former.cluster_name, former.cluster
-            ))),
-            _ => {
-                identity.home = Some(home);
-                Ok(())
-            }
-        })
-        .await
+        self.change(|identity| identity.home = identity.home.take().or(Some(home.clone()))).await?;
+        let Some(former) = self.get().home.filter(|former| *former != home) else { return Ok(()) };
+        Err(io::Error::other(format!(
+            "this disk belongs to node {} of cluster {:?} ({}) already",
+            former.node_id, former.cluster_name, former.cluster
+        )))
     }
 
     /// Notes that the membership at this index contains this replica.
@@ -96,20 +91,12 @@ impl IdentityStore {
         if self.get().held_at >= Some(at) {
             return Ok(());
         }
-        self.change(|identity| {
-            identity.held_at = identity.held_at.max(Some(at));
-            Ok(())
-        })
-        .await
+        self.change(|identity| identity.held_at = identity.held_at.max(Some(at))).await
     }
 
     /// Notes that this replica was removed.
     pub(crate) async fn set_removed(&self) -> io::Result<()> {
-        self.change(|identity| {
-            identity.removed = true;
-            Ok(())
-        })
-        .await
+        self.change(|identity| identity.removed = true).await
     }
 
     /// Notes the highest number of a membership.
@@ -117,18 +104,15 @@ impl IdentityStore {
         if self.get().highest_node_id >= highest {
             return Ok(());
         }
-        self.change(|identity| {
-            identity.highest_node_id = identity.highest_node_id.max(highest);
-            Ok(())
-        })
-        .await
+        self.change(|identity| identity.highest_node_id = identity.highest_node_id.max(highest))
+            .await
     }
 
-    async fn change(&self, change: impl FnOnce(&mut Identity) -> io::Result<()>) -> io::Result<()> {
+    async fn change(&self, change: impl FnOnce(&mut Identity)) -> io::Result<()> {
         {
             let mut identity = lock(&self.identity);
             let mut changed = identity.clone();
-            change(&mut changed)?;
+            change(&mut changed);
             if changed != *identity {
                 put_meta(&*self.disk, Meta::Identity, &changed)?;
                 *identity = changed;

@@ -9,6 +9,7 @@ use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, RECORD_BYTES_MAX};
+use crate::disk::invalid_data;
 use crate::machine::Index;
 
 /// One applied command.
@@ -104,8 +105,7 @@ fn scan(bytes: &[u8]) -> io::Result<(Vec<JournalRecord>, u64)> {
     while let Some(mut header) = bytes.get(at..at + 8) {
         let (length, checksum) = (header.get_u32_le(), header.get_u32_le());
         let damaged = |what: &str| {
-            let text = format!("the journal's record at byte {at} is damaged: {what}");
-            io::Error::new(io::ErrorKind::InvalidData, text)
+            invalid_data(format!("the journal's record at byte {at} is damaged: {what}"))
         };
         if u64::from(length) > RECORD_BYTES_MAX {
             return Err(damaged("it is too long"));
@@ -133,18 +133,17 @@ mod tests {
     fn records_come_back_and_a_torn_end_is_cut_off() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("journal");
-        let mut journal = FileJournal::append_to(&path).expect("opened");
-        for index in 1..=3 {
-            journal.record(&record(index)).expect("recorded");
-        }
-        journal.flush().expect("flushed");
+        let append = |indices: &[Index]| {
+            let mut journal = FileJournal::append_to(&path).expect("opened");
+            indices.iter().for_each(|index| journal.record(&record(*index)).expect("recorded"));
+            journal.flush().expect("flushed");
+        };
+        append(&[1, 2, 3]);
         let whole = std::fs::read(&path).expect("read");
         std::fs::write(&path, &whole[..whole.len() - 5]).expect("torn");
         assert_eq!(read_journal(&path).expect("read"), [record(1), record(2)]);
 
-        let mut journal = FileJournal::append_to(&path).expect("opened again");
-        journal.record(&record(4)).expect("recorded");
-        journal.flush().expect("flushed");
+        append(&[4]);
         assert_eq!(read_journal(&path).expect("read"), [record(1), record(2), record(4)]);
 
         let mut damaged = whole;

@@ -1,24 +1,32 @@
 //! openraft's log storage: entries, vote, and how far the log is committed and purged.
+//!
+//! An appended entry can be read at once, from memory. When the next sync begins, all entries that
+//! wait are written together, in one row if they fit. Waiting entries are also written before a
+//! vote, a purge or a truncation, so that the disk keeps the order of the calls.
+//!
+//! Writing a large entry may take longer than an election timeout. So the contents are not locked
+//! meanwhile, and openraft's task, which also sends and receives the heartbeats, goes on.
 
-pub(super) mod contents;
 mod open;
 mod reading;
-mod sizes;
 mod tail;
 
 use std::io;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use openraft::OptionalSend;
 use openraft::storage::RaftLogStorage;
 
-use self::contents::RaftLog;
+use self::tail::Tail;
 use super::convert::{DiskLogId, DiskVote};
-use super::entries;
+use super::fail_stop::FailStopDisk;
 use super::flusher::Flusher;
-use super::index_of;
-use super::record::{Meta, put_meta};
+use super::mark::Mark;
+use super::record::{Meta, end_key, head_key, put_meta};
 use super::sweeper::Sweeper;
+use super::{entries, index_of, lock};
+use crate::blocking::{LARGE_BYTES, run_blocking, run_blocking_if};
 use crate::codec::RECORD_BYTES_MAX;
 use crate::disk::{Disk as _, Table};
 use crate::large::LargeEntries;
@@ -34,7 +42,7 @@ const UNWRITTEN_BYTES_MAX: u64 = 2 * RECORD_BYTES_MAX;
 pub(crate) struct LogStore {
     log: Arc<RaftLog>,
     pub(super) flusher: Flusher,
-    sweeper: Sweeper,
+    pub(super) sweeper: Sweeper,
 }
 
 /// What the log has done since it was opened, for metrics.
@@ -52,13 +60,87 @@ pub struct LogCounters {
     pub purged_index: Index,
 }
 
+/// The log's state in memory, and the disk to which its entries are written.
+pub(super) struct RaftLog {
+    pub(super) disk: Arc<FailStopDisk>,
+    contents: Mutex<LogContents>,
+    /// Held while entries are written. Code that needs both locks takes this one before `contents`.
+    writing: Mutex<()>,
+    large_entries: LargeEntries,
+    /// How often the flusher has synced the disk.
+    pub(super) syncs: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct LogContents {
+    vote: Option<Vote>,
+    committed: Option<LogId>,
+    purged: Option<LogId>,
+    /// The index of the first entry: the one after the last purged entry, or else 0.
+    first: Index,
+    /// The last entry, or `purged` if there is none.
+    last: Option<LogId>,
+    tail: Tail,
+    /// The last entries, which are not completely written yet. They are in the tail, too.
+    unwritten: Vec<Entry>,
+    unwritten_bytes: u64,
+    /// How many entries and bytes were written since the log was opened.
+    appended_entries: u64,
+    appended_bytes: u64,
+}
+
+impl RaftLog {
+    fn contents(&self) -> MutexGuard<'_, LogContents> {
+        lock(&self.contents)
+    }
+
+    /// Appends an entry that follows the last one. This never waits for the disk.
+    fn append(&self, entry: Entry) {
+        let mut contents = self.contents();
+        if contents.last.is_none() {
+            contents.first = entry.log_id.index;
+        }
+        contents.last = Some(entry.log_id);
+        let bytes = tail::entry_bytes(&entry);
+        self.large_entries.note(bytes as usize);
+        contents.unwritten_bytes += bytes;
+        contents.unwritten.push(entry.clone());
+        let unwritten = contents.unwritten.len();
+        contents.tail.push(entry, unwritten);
+    }
+
+    /// Writes all entries that wait, and returns what the disk will hold after a sync.
+    pub(super) fn write_out(&self) -> io::Result<Mark> {
+        let _writing =
+            self.writing.try_lock().unwrap_or_else(|_| run_blocking(|| lock(&self.writing)));
+        let (unwritten, mark) = {
+            let contents = self.contents();
+            let LogContents { vote, committed, last, .. } = *contents;
+            (contents.unwritten.clone(), Mark { vote, last, committed: committed.min(last) })
+        };
+        let in_memory: u64 = unwritten.iter().map(tail::entry_bytes).sum();
+        let is_long = in_memory >= LARGE_BYTES as u64;
+        let bytes = run_blocking_if(is_long, || entries::put(&*self.disk, &unwritten))?;
+        let mut contents = self.contents();
+        contents.unwritten.drain(..unwritten.len());
+        contents.unwritten_bytes -= in_memory;
+        contents.appended_entries += unwritten.len() as u64;
+        contents.appended_bytes += bytes;
+        Ok(mark)
+    }
+}
+
+impl LogContents {
+    /// Whether the log has this entry, and it is written.
+    fn is_written(&self, entry: LogId) -> bool {
+        self.last >= Some(entry)
+            && self.unwritten.first().is_none_or(|first| first.log_id.index > entry.index)
+    }
+}
+
 impl LogStore {
     /// Wraps `log` for openraft, and asks the sweeper to remove purged rows.
-    pub(in crate::store) fn new(
-        log: Arc<RaftLog>,
-        flusher: Flusher,
-        sweeper: Sweeper,
-    ) -> io::Result<LogStore> {
+    pub(super) fn new(log: Arc<RaftLog>, flusher: Flusher, sweeper: Sweeper) -> io::Result<Self> {
         let log = LogStore { log, flusher, sweeper };
         log.sweep_purged()?;
         Ok(log)
@@ -97,18 +179,15 @@ impl LogStore {
 
     /// Asks the sweeper to remove all rows that hold only purged entries.
     fn sweep_purged(&self) -> io::Result<()> {
-        let (purged, last) = {
-            let contents = self.log.contents();
-            (contents.purged, contents.last)
-        };
+        let LogContents { purged, last, .. } = *self.log.contents();
         let Some(purged) = purged else { return Ok(()) };
         let upto = if last > Some(purged) {
             entries::last_key_before(&*self.log.disk, purged.index + 1)?
         } else {
-            Some(entries::end_key(purged.index))
+            Some(end_key(purged.index))
         };
         if let Some(upto) = upto {
-            self.sweeper.remove(Table::Log, entries::head_key(0), upto);
+            self.sweeper.remove(Table::Log, head_key(0), upto);
         }
         Ok(())
     }
@@ -119,15 +198,15 @@ impl LogStore {
         LogCounters {
             appended_entries: contents.appended_entries,
             appended_bytes: contents.appended_bytes,
-            syncs: self.flusher.syncs(),
-            last_index: index_of(contents.last.as_ref()).unwrap_or(0),
-            purged_index: index_of(contents.purged.as_ref()).unwrap_or(0),
+            syncs: self.log.syncs.load(Ordering::Relaxed),
+            last_index: index_of(contents.last),
+            purged_index: index_of(contents.purged),
         }
     }
 
     /// The bytes of all entries that are not purged, roughly.
     pub(crate) fn held_bytes(&self) -> u64 {
-        self.log.contents().sizes.total()
+        self.log.contents().tail.log_bytes
     }
 
     /// The large entries that this replica has appended, or is about to.
@@ -183,24 +262,19 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, kept: Option<LogId>) -> io::Result<()> {
         let first = next_index(kept.as_ref());
-        {
-            let contents = self.log.contents();
-            if first >= next_index(contents.last.as_ref()) {
-                return Ok(());
-            }
-            if let Some(committed) = &contents.committed
-                && first <= committed.index
-            {
-                return Err(refused(format!(
-                    "entry {first} must not be truncated: the log is committed up to {committed}"
-                )));
-            }
+        let LogContents { last, committed, .. } = *self.log.contents();
+        if first >= next_index(last.as_ref()) {
+            return Ok(());
+        }
+        if let Some(committed) = committed.filter(|committed| first <= committed.index) {
+            return Err(refused(format!(
+                "entry {first} must not be truncated: the log is committed up to {committed}"
+            )));
         }
         self.log.write_out()?;
         {
             let mut contents = self.log.contents();
             contents.tail.truncate(first);
-            contents.sizes.truncate(first);
             contents.last = kept.or(contents.purged);
         }
         // First the mark is lowered and synced, because the disk will hold less.
@@ -236,10 +310,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             contents.purged = Some(upto);
             contents.first = contents.first.max(upto.index + 1);
             contents.tail.purge(upto.index);
-            contents.sizes.purge(upto.index);
-            if contents.last.is_none_or(|last| last < upto) {
-                contents.last = Some(upto);
-            }
+            contents.last = contents.last.max(Some(upto));
         }
         self.sweep_purged()
     }

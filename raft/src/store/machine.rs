@@ -1,10 +1,9 @@
 //! openraft's state machine around a [`Machine`]. It applies entries in batches, and publishes each batch before it
 //! answers.
 
-use std::future::Future;
 use std::io;
 use std::pin::pin;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
@@ -18,6 +17,7 @@ use super::journal::{Journal, JournalRecord};
 use super::snapshot::{SnapshotData, SnapshotStore};
 use crate::blocking::{LARGE_BYTES, run_blocking, run_blocking_if};
 use crate::codec;
+use crate::disk::invalid_data;
 use crate::machine::{Index, Machine, NodeId, Section};
 use crate::types::{
     CommittedLeaderId, EntryPayload, LogId, Peer, Reply, SnapshotMeta, StoredMembership, TypeConfig,
@@ -37,15 +37,10 @@ pub(crate) trait EncodedMachine: Send + Sync {
         command: &'a [u8],
         wanted: bool,
     ) -> BoxFuture<'a, io::Result<Bytes>>;
-    /// See [`Machine::note_members`].
     fn note_members(&mut self, index: Index, voters: &[NodeId], learners: &[NodeId]);
-    /// See [`Machine::publish`].
     fn publish(&mut self, applied: Index);
-    /// See [`Machine::digest`].
     fn digest(&self) -> u128;
-    /// See [`Machine::freeze`].
     fn freeze(&self) -> Box<dyn Iterator<Item = Section> + Send>;
-    /// See [`Machine::restore`].
     fn restore(
         &mut self,
         index: Index,
@@ -63,14 +58,11 @@ impl<M: Machine> EncodedMachine for M {
         Box::pin(async move {
             let decoded = run_blocking_if(command.len() >= LARGE_BYTES, || codec::decode(command));
             let command = decoded.map_err(|error| {
-                io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!(
-                        "log entry {index} holds a command that this program does not know \
+                invalid_data(format!(
+                    "log entry {index} holds a command that this program does not know \
                          ({error}); skipping it would let this replica's tables diverge. Start the \
                          version that the other replicas run"
-                    ),
-                )
+                ))
             })?;
             let outcome = in_steps(self.apply_in_steps(index, command)).await;
             if !wanted {
@@ -108,10 +100,10 @@ impl<M: Machine> EncodedMachine for M {
 /// A machine that the log drives. Its tables are in memory. When a replica opens, they are built again from the latest
 /// snapshot on disk and the log entries after it.
 pub(crate) struct MachineStore {
-    machine: Box<dyn EncodedMachine>,
+    pub(super) machine: Box<dyn EncodedMachine>,
     applied: Option<LogId>,
     membership: StoredMembership,
-    snapshots: SnapshotStore,
+    snapshots: Arc<SnapshotStore>,
     journal: Option<Box<dyn Journal>>,
 }
 
@@ -120,17 +112,11 @@ impl MachineStore {
     /// is written to `journal`, if there is one.
     pub(crate) fn new(
         machine: impl EncodedMachine + 'static,
-        snapshots: SnapshotStore,
+        snapshots: Arc<SnapshotStore>,
         journal: Option<Box<dyn Journal>>,
     ) -> MachineStore {
         let membership = StoredMembership::default();
         MachineStore { machine: Box::new(machine), applied: None, membership, snapshots, journal }
-    }
-
-    /// The machine, as far as it has applied.
-    #[cfg(test)]
-    pub(crate) fn machine(&self) -> &dyn EncodedMachine {
-        &*self.machine
     }
 
     /// Applies an entry's command. Returns its encoded outcome, if it is `wanted`.
@@ -166,14 +152,13 @@ impl MachineStore {
 
     /// Replaces the tables by those of a snapshot, without publishing them.
     fn restore(&mut self, meta: &SnapshotMeta, data: &SnapshotData) -> io::Result<()> {
-        let index = index_of(meta.last_log_id.as_ref()).unwrap_or(0);
+        let index = index_of(meta.last_log_id);
         let mut sections = data.sections();
         let restored = self.machine.restore(index, &mut sections);
         // A damaged stream also makes `restore` fail. So it is reported first.
         sections.verify()?;
         let refused = |what: String| {
-            let text = format!("the snapshot at index {index} cannot be restored: {what}");
-            io::Error::new(io::ErrorKind::InvalidData, text)
+            invalid_data(format!("the snapshot at index {index} cannot be restored: {what}"))
         };
         restored.map_err(refused)?;
         let (digest, wanted) = (self.machine.digest(), data.header().tables_digest);
@@ -204,7 +189,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
             for entry in batch {
                 let (entry, responder) = entry?;
                 let log_id = entry.log_id;
-                if index_of(self.applied.as_ref()) >= Some(log_id.index) {
+                if self.applied.is_some_and(|applied| applied.index >= log_id.index) {
                     return Err(io::Error::other(format!(
                         "entry {log_id} must not be applied after {:?}",
                         self.applied
@@ -236,7 +221,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
                 self.end_journal_after(flushed);
             }
             // This comes before any answer, so that a caller with an answer finds its write in the tables.
-            self.machine.publish(index_of(self.applied.as_ref()).unwrap_or(0));
+            self.machine.publish(index_of(self.applied));
             for (responder, reply) in answers {
                 responder.send(reply);
             }
@@ -273,7 +258,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         self.snapshots.adopt(meta, data).await?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.machine.publish(index_of(self.applied.as_ref()).unwrap_or(0));
+        self.machine.publish(index_of(self.applied));
         Ok(())
     }
 
@@ -289,7 +274,7 @@ pub(crate) struct Builder {
     tables_digest: u128,
     // openraft needs a builder that is `Sync`, which the iterator need not be.
     sections: Mutex<Option<Box<dyn Iterator<Item = Section> + Send>>>,
-    snapshots: SnapshotStore,
+    snapshots: Arc<SnapshotStore>,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
@@ -302,7 +287,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let snapshot = self.snapshots.build(sections, self.tables_digest).await?;
         self.snapshots.adopt(&self.meta, snapshot.clone()).await?;
         tracing::info!(
-            index = index_of(self.meta.last_log_id.as_ref()),
+            index = index_of(self.meta.last_log_id),
             chunks = snapshot.header().chunks,
             bytes = snapshot.header().bytes,
             "built a snapshot"

@@ -54,17 +54,17 @@ impl Mark {
         disk.put_mark(&with_checksum(Table::Meta, KEY, &[&body]))
     }
 
-    /// Reads the disk's mark, if there is one.
-    pub(super) fn get(disk: &dyn Disk) -> io::Result<Option<Mark>> {
-        let Some(value) = disk.mark() else { return Ok(None) };
+    /// Reads the disk's mark. A disk without one need not hold anything.
+    pub(super) fn get(disk: &dyn Disk) -> io::Result<Mark> {
+        let Some(value) = disk.mark() else { return Ok(Mark::default()) };
         let body = checked_body(Table::Meta, KEY, &value)?;
         let mark: DiskMark =
             codec::decode(body).map_err(|error| damaged(Table::Meta, KEY, error))?;
-        Ok(Some(Mark {
+        Ok(Mark {
             vote: mark.vote.map(Into::into),
             last: mark.last.map(Into::into),
             committed: mark.committed.map(Into::into),
-        }))
+        })
     }
 
     /// Checks that the tables, which hold `held`, lack nothing that this mark names.
@@ -73,9 +73,7 @@ impl Mark {
     /// `InvalidData` if something is missing.
     pub(super) fn check(&self, held: &Mark) -> io::Result<()> {
         // Votes of one term for different candidates do not compare: one of them is forgotten.
-        let voted =
-            matches!(held.vote.partial_cmp(&self.vote), Some(Ordering::Greater | Ordering::Equal));
-        if !voted {
+        if held.vote.partial_cmp(&self.vote).is_none_or(Ordering::is_lt) {
             return Err(untrusted(format_args!(
                 "the data on this disk is damaged: its last vote is {}, but this replica has voted {}",
                 display(held.vote),

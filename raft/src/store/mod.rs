@@ -38,15 +38,14 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::disk::{Disk, Table};
+use crate::disk::{Disk, Table, invalid_data};
 use crate::lock;
 use crate::types::LogId;
 
 use fail_stop::FailStopDisk;
 use flusher::Flusher;
 use identity::IdentityStore;
-use log::LogStore;
-use log::contents::RaftLog;
+use log::{LogStore, RaftLog};
 use snapshot::SnapshotStore;
 use sweeper::Sweeper;
 
@@ -56,12 +55,10 @@ pub(crate) struct Store {
     /// Log and vote, for openraft.
     pub(crate) log: LogStore,
     /// Snapshots, for the machine and for the transfer between replicas.
-    pub(crate) snapshots: SnapshotStore,
+    pub(crate) snapshots: Arc<SnapshotStore>,
     /// Whose disk this is.
     pub(crate) identity: IdentityStore,
     disk: Arc<FailStopDisk>,
-    flusher: Flusher,
-    sweeper: Sweeper,
 }
 
 impl Store {
@@ -81,14 +78,14 @@ impl Store {
         let sweeper = Sweeper::start(Arc::clone(&disk));
         let snapshots = SnapshotStore::open(&disk, &flusher, &sweeper)?;
         log.check_against_snapshot(snapshots.last_log_id())?;
-        let log = LogStore::new(log, flusher.clone(), sweeper.clone())?;
+        let log = LogStore::new(log, flusher.clone(), sweeper)?;
         let identity = IdentityStore::open(&disk, &flusher, fresh_disk_id).await?;
-        Ok(Store { log, snapshots, identity, disk, flusher, sweeper })
+        Ok(Store { log, snapshots, identity, disk })
     }
 
     /// Makes everything durable and ends the syncs. Nothing may be written after this.
     pub(crate) async fn close(&self) -> io::Result<()> {
-        self.flusher.close().await
+        self.log.flusher.close().await
     }
 
     /// Why the disk has failed, if it has. It stays failed: the replica must stop.
@@ -98,7 +95,7 @@ impl Store {
 
     /// Whether a task of the store has ended: the store was closed, the disk has failed, or the task has panicked.
     pub(crate) fn has_ended(&self) -> bool {
-        self.flusher.has_ended() || self.sweeper.has_ended()
+        self.log.flusher.has_ended() || self.log.sweeper.has_ended()
     }
 
     /// Bytes in use on the disk.
@@ -114,18 +111,16 @@ fn damaged(table: Table, key: &[u8], what: impl std::fmt::Display) -> io::Error 
 
 /// An error that says what is wrong with the disk's content and what to do about it.
 fn untrusted(what: impl std::fmt::Display) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!(
-            "{what}. This replica's data can no longer be trusted. Move its data directory aside \
+    invalid_data(format!(
+        "{what}. This replica's data can no longer be trusted. Move its data directory aside \
              and keep it; then remove the replica from the cluster and add a new one under a new \
              node id, with an empty directory"
-        ),
-    )
+    ))
 }
 
-fn index_of(log_id: Option<&LogId>) -> Option<u64> {
-    log_id.map(|log_id| log_id.index)
+/// The index of an entry, or 0 if there is none.
+fn index_of(log_id: Option<LogId>) -> u64 {
+    log_id.map_or(0, |log_id| log_id.index)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::damaged;
 use crate::codec;
-use crate::disk::{Disk, Table, VALUE_BYTES_MAX};
+use crate::disk::{Disk, Table, VALUE_BYTES_MAX, invalid_data};
 
 const VERSION: u8 = 3;
 const HEADER_BYTES: usize = 5;
@@ -86,14 +86,11 @@ pub(super) fn checked_body<'a>(table: Table, key: &[u8], value: &'a [u8]) -> io:
     }
     if version != VERSION {
         let age = if version > VERSION { "newer" } else { "older" };
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!(
-                "the {} on this disk is of version {version}, this program knows {VERSION}: start \
+        return Err(invalid_data(format!(
+            "the {} on this disk is of version {version}, this program knows {VERSION}: start \
                  the {age} program that wrote it",
-                readable(table, key)
-            ),
-        ));
+            readable(table, key)
+        )));
     }
     Ok(body)
 }
@@ -116,6 +113,21 @@ pub(super) fn get_meta<T: DeserializeOwned>(disk: &dyn Disk, meta: Meta) -> io::
     let body = checked_body(Table::Meta, meta.key(), &value)?;
     let record = codec::decode(body).map_err(|error| damaged(Table::Meta, meta.key(), error))?;
     Ok(Some(record))
+}
+
+/// A key before all parts of the entry, or all chunks of the snapshot, with this number. An entry's head has this key.
+pub(super) fn head_key(number: u64) -> Vec<u8> {
+    number.to_be_bytes().to_vec()
+}
+
+/// The key of a part or a chunk.
+pub(super) fn part_key(number: u64, part: u32) -> Vec<u8> {
+    [&number.to_be_bytes()[..], &part.to_be_bytes()].concat()
+}
+
+/// A key behind all rows with this number.
+pub(super) fn end_key(number: u64) -> Vec<u8> {
+    part_key(number, u32::MAX)
 }
 
 /// The eight bytes of an index or a number, in the order of keys.

@@ -8,11 +8,10 @@
 //! them by number ([`SnapshotData::chunk`]), the receiver puts them on its own disk one by one
 //! ([`SnapshotWriter`]). Neither ever holds more than one in memory.
 
-mod chunks;
 mod stream;
 
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -22,14 +21,15 @@ use xxhash_rust::xxh3::Xxh3Default;
 use super::convert::DiskSnapshotMeta;
 use super::fail_stop::FailStopDisk;
 use super::flusher::Flusher;
-use super::record::{BODY_BYTES_MAX, Meta, get_meta, number_at, put_meta};
+use super::record::{
+    BODY_BYTES_MAX, Meta, checked_body, end_key, get_meta, head_key, number_at, part_key, put_meta,
+    with_checksum,
+};
 use super::sweeper::Sweeper;
 use super::{damaged, lock};
-use crate::disk::{Disk, Table};
+use crate::disk::{Disk, Table, invalid_data};
 use crate::machine::Section;
 use crate::types::{LogId, SnapshotMeta};
-use chunks::{Chunks, first_key, last_key};
-use stream::Packer;
 pub(crate) use stream::Sections;
 
 /// The largest chunk.
@@ -58,6 +58,35 @@ pub(crate) struct SnapshotHeader {
     pub(crate) tables_digest: u128,
 }
 
+/// A snapshot's rows. They are removed when this is dropped, unless they belong to the current
+/// snapshot.
+struct Chunks {
+    disk: Arc<FailStopDisk>,
+    sweeper: Sweeper,
+    number: u64,
+    obsolete: AtomicBool,
+}
+
+impl Chunks {
+    /// The rows of a snapshot that is not the current one yet.
+    fn new(disk: &Arc<FailStopDisk>, sweeper: &Sweeper, number: u64) -> Arc<Chunks> {
+        let (disk, sweeper) = (Arc::clone(disk), sweeper.clone());
+        Arc::new(Chunks { disk, sweeper, number, obsolete: AtomicBool::new(true) })
+    }
+
+    fn set_obsolete(&self, obsolete: bool) {
+        self.obsolete.store(obsolete, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Chunks {
+    fn drop(&mut self) {
+        if self.obsolete.load(Ordering::Relaxed) {
+            self.sweeper.remove(Table::Chunk, head_key(self.number), end_key(self.number));
+        }
+    }
+}
+
 /// A snapshot on a disk, read lazily. Its chunks stay for as long as there is a clone of this.
 #[derive(Clone)]
 pub(crate) struct SnapshotData {
@@ -76,7 +105,10 @@ impl SnapshotData {
     /// # Errors
     /// `InvalidData` when it is damaged or missing.
     pub(crate) fn chunk(&self, number: u32) -> io::Result<Vec<u8>> {
-        self.chunks.get(number)
+        let key = part_key(self.chunks.number, number);
+        let value = self.chunks.disk.get(Table::Chunk, &key)?;
+        let value = value.ok_or_else(|| damaged(Table::Chunk, &key, "it is missing"))?;
+        Ok(checked_body(Table::Chunk, &key, &value)?.to_vec())
     }
 
     /// Its sections, for [`Machine::restore`](crate::machine::Machine::restore).
@@ -102,17 +134,15 @@ impl SnapshotWriter {
     pub(crate) fn put(&mut self, chunk: &[u8]) -> io::Result<()> {
         let bytes = self.bytes + chunk.len() as u64;
         if chunk.is_empty() || chunk.len() > CHUNK_BYTES_MAX || bytes > SNAPSHOT_BYTES_MAX {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!(
-                    "a snapshot's chunk has 1 to {CHUNK_BYTES_MAX} bytes and all together at most \
+            return Err(invalid_data(format!(
+                "a snapshot's chunk has 1 to {CHUNK_BYTES_MAX} bytes and all together at most \
                      {SNAPSHOT_BYTES_MAX}; this one has {}, after {}",
-                    chunk.len(),
-                    self.bytes
-                ),
-            ));
+                chunk.len(),
+                self.bytes
+            )));
         }
-        self.chunks.put(self.count, chunk)?;
+        let key = part_key(self.chunks.number, self.count);
+        self.chunks.disk.put(Table::Chunk, &key, &with_checksum(Table::Chunk, &key, &[chunk]))?;
         self.hasher.update(chunk);
         self.count += 1;
         self.bytes = bytes;
@@ -138,10 +168,10 @@ impl SnapshotWriter {
     pub(crate) async fn finish_received(self, header: SnapshotHeader) -> io::Result<SnapshotData> {
         let received = self.finish(header.tables_digest).await?;
         if received.header != header {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("received {:?} instead of the announced {header:?}", received.header),
-            ));
+            return Err(invalid_data(format!(
+                "received {:?} instead of the announced {header:?}",
+                received.header
+            )));
         }
         Ok(received)
     }
@@ -156,13 +186,7 @@ struct CurrentSnapshot {
 }
 
 /// The snapshots on a disk: one that is current, and those that are being written or still read.
-/// Clones share it.
-#[derive(Clone)]
 pub(crate) struct SnapshotStore {
-    inner: Arc<Snapshots>,
-}
-
-struct Snapshots {
     disk: Arc<FailStopDisk>,
     flusher: Flusher,
     sweeper: Sweeper,
@@ -178,17 +202,16 @@ impl SnapshotStore {
         disk: &Arc<FailStopDisk>,
         flusher: &Flusher,
         sweeper: &Sweeper,
-    ) -> io::Result<SnapshotStore> {
-        let last = disk
-            .last_until(Table::Chunk, &last_key(u64::MAX))?
-            .and_then(|(key, _)| number_at(&key));
+    ) -> io::Result<Arc<SnapshotStore>> {
+        let last =
+            disk.last_until(Table::Chunk, &end_key(u64::MAX))?.and_then(|(key, _)| number_at(&key));
         let pointer: Option<CurrentSnapshot> = get_meta(&**disk, Meta::Snapshot)?;
         let number = pointer.as_ref().map(|pointer| pointer.number);
         if let Some(last) = last {
             let before = number.unwrap_or(0);
-            sweeper.remove(Table::Chunk, first_key(0), first_key(before));
+            sweeper.remove(Table::Chunk, head_key(0), head_key(before));
             let after = number.map_or(0, |number| number + 1);
-            sweeper.remove(Table::Chunk, first_key(after), last_key(last));
+            sweeper.remove(Table::Chunk, head_key(after), end_key(last));
         }
         let current = match pointer {
             None => None,
@@ -201,20 +224,19 @@ impl SnapshotStore {
                 Some((meta, SnapshotData { header, chunks }))
             }
         };
-        let inner = Snapshots {
+        Ok(Arc::new(SnapshotStore {
             disk: Arc::clone(disk),
             flusher: flusher.clone(),
             sweeper: sweeper.clone(),
             next_number: AtomicU64::new(number.max(last).map_or(1, |number| number + 1)),
             current: Mutex::new(current),
             adopting: tokio::sync::Mutex::new(()),
-        };
-        Ok(SnapshotStore { inner: Arc::new(inner) })
+        }))
     }
 
     /// Begins a new snapshot.
     pub(crate) fn begin(&self) -> SnapshotWriter {
-        let Snapshots { disk, flusher, sweeper, next_number, .. } = &*self.inner;
+        let Self { disk, flusher, sweeper, next_number, .. } = self;
         let number = next_number.fetch_add(1, Ordering::Relaxed);
         SnapshotWriter {
             chunks: Chunks::new(disk, sweeper, number),
@@ -227,12 +249,12 @@ impl SnapshotStore {
 
     /// The current snapshot.
     pub(crate) fn current(&self) -> Option<(SnapshotMeta, SnapshotData)> {
-        lock(&self.inner.current).clone()
+        lock(&self.current).clone()
     }
 
     /// The last entry that the current snapshot covers.
     pub(crate) fn last_log_id(&self) -> Option<LogId> {
-        lock(&self.inner.current).as_ref().and_then(|(meta, _)| meta.last_log_id)
+        lock(&self.current).as_ref().and_then(|(meta, _)| meta.last_log_id)
     }
 
     /// Writes a machine's sections as a new snapshot, leaving others their turn after each chunk.
@@ -241,24 +263,29 @@ impl SnapshotStore {
         sections: impl Iterator<Item = Section> + Send,
         tables_digest: u128,
     ) -> io::Result<SnapshotData> {
-        let mut packer = Packer::new(self.begin());
+        let (mut writer, mut pending) = (self.begin(), Vec::new());
         for section in sections {
-            packer.add(&section)?;
-            while packer.put_chunk()? {
-                if self.inner.disk.is_behind() {
+            stream::add(&mut pending, &section)?;
+            for chunk in pending.chunks_exact(CHUNK_BYTES_MAX) {
+                writer.put(chunk)?;
+                if self.disk.is_behind() {
                     tokio::time::sleep(CHUNK_PAUSE).await;
                 } else {
                     tokio::task::yield_now().await;
                 }
             }
+            pending.drain(..pending.len() - pending.len() % CHUNK_BYTES_MAX);
         }
-        packer.into_writer()?.finish(tables_digest).await
+        if !pending.is_empty() {
+            writer.put(&pending)?;
+        }
+        writer.finish(tables_digest).await
     }
 
     /// Makes a finished snapshot the current one, durably, and lets go of the one before. One that
     /// lies on another disk is copied first. Does nothing if the current one is newer.
     pub(crate) async fn adopt(&self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
-        let Snapshots { disk, flusher, current, adopting, .. } = &*self.inner;
+        let Self { disk, flusher, current, adopting, .. } = self;
         let _one_at_a_time = adopting.lock().await;
         if let Some((current_meta, current)) = &*lock(current)
             && (Arc::ptr_eq(&current.chunks, &data.chunks)
@@ -266,7 +293,8 @@ impl SnapshotStore {
         {
             return Ok(());
         }
-        let data = if data.chunks.is_on(disk) { data } else { self.copy(data).await? };
+        let data =
+            if Arc::ptr_eq(&data.chunks.disk, disk) { data } else { self.copy(data).await? };
         let pointer =
             CurrentSnapshot { number: data.chunks.number, meta: meta.into(), header: data.header };
         // From here on the pointer may be found on the disk, also when this is given up in the middle

@@ -15,11 +15,8 @@ use crate::disk::{Disk, Table};
 /// Rows that are removed before others get their turn.
 const STEP_ROWS: usize = 32;
 
-struct Sweep {
-    table: Table,
-    first: Vec<u8>,
-    last: Vec<u8>,
-}
+/// A table, and the first and the last key of the rows to remove.
+type Sweep = (Table, Vec<u8>, Vec<u8>);
 
 /// Takes what is to be removed. Clones share one task, which ends with the last of them.
 #[derive(Clone)]
@@ -40,7 +37,7 @@ impl Sweeper {
     /// Has the rows of `table` from `first` to `last` removed, in order.
     pub(super) fn remove(&self, table: Table, first: Vec<u8>, last: Vec<u8>) {
         // A sweeper that has stopped leaves the work to the next opening.
-        let _ = self.sweeps.send(Sweep { table, first, last });
+        let _ = self.sweeps.send((table, first, last));
     }
 
     /// Whether nothing is removed any more: the disk has failed, or a removal has panicked.
@@ -65,7 +62,7 @@ async fn sweep(
     mut received: mpsc::UnboundedReceiver<Sweep>,
     removal: Arc<RwLock<()>>,
 ) {
-    while let Some(Sweep { table, first, last }) = received.recv().await {
+    while let Some((table, first, last)) = received.recv().await {
         let mut next = Some(first);
         while let Some(first) = next {
             let (disk, removal, last) = (Arc::clone(&disk), Arc::clone(&removal), last.clone());
@@ -100,8 +97,7 @@ fn remove_step(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
+    use signpost_testkit::wait::{PATIENCE, until_true};
     use tokio::time::timeout;
 
     use super::*;
@@ -111,6 +107,15 @@ mod tests {
         u64::try_from(row).expect("few").to_be_bytes().to_vec()
     }
 
+    /// A disk with so many rows in the log, and as many chunks.
+    fn filled(rows: usize) -> Arc<FailStopDisk> {
+        let disk = FailStopDisk::new(Arc::new(SimulatedDisk::new(1)));
+        for (row, table) in itertools::iproduct!(0..rows, [Table::Log, Table::Chunk]) {
+            disk.put(table, &key(row), b"row").expect("there is room");
+        }
+        Arc::new(disk)
+    }
+
     fn rows(disk: &FailStopDisk, table: Table) -> Vec<Vec<u8>> {
         let rows = disk.range(table, key(0)..=key(usize::MAX), usize::MAX);
         rows.expect("the disk is well").into_iter().map(|(key, _)| key).collect()
@@ -118,12 +123,8 @@ mod tests {
 
     #[tokio::test]
     async fn all_that_was_handed_over_goes_and_nothing_else() {
-        let disk = Arc::new(FailStopDisk::new(Arc::new(SimulatedDisk::new(1))));
         let all = 4 * STEP_ROWS;
-        for row in 0..all {
-            disk.put(Table::Log, &key(row), b"row").expect("there is room");
-            disk.put(Table::Chunk, &key(row), b"row").expect("there is room");
-        }
+        let disk = filled(all);
         let sweeper = Sweeper::start(Arc::clone(&disk));
         sweeper.remove(Table::Log, key(0), key(3 * STEP_ROWS));
         sweeper.remove(Table::Log, key(all - 2), key(all - 2));
@@ -132,27 +133,15 @@ mod tests {
         drop(sweeper);
         let log: Vec<_> = (3 * STEP_ROWS + 1..all).filter(|row| *row != all - 2).map(key).collect();
         let chunks: Vec<_> = (0..5).chain(6 + STEP_ROWS..all).map(key).collect();
-        let done = async {
-            while (rows(&disk, Table::Log), rows(&disk, Table::Chunk))
-                != (log.clone(), chunks.clone())
-            {
-                tokio::task::yield_now().await;
-            }
-        };
-        let swept = timeout(Duration::from_secs(10), done).await;
-        swept.unwrap_or_else(|_| panic!("left: {:?}", rows(&disk, Table::Log)));
+        let is_swept = || rows(&disk, Table::Log) == log && rows(&disk, Table::Chunk) == chunks;
+        until_true("only the other rows are left", is_swept).await;
     }
 
-    #[test]
-    fn a_long_sweep_leaves_the_worker_on_its_thread() {
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let runtime = builder.worker_threads(1).enable_all().build().expect("a runtime");
-        let disk = Arc::new(FailStopDisk::new(Arc::new(SimulatedDisk::new(1))));
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_long_sweep_leaves_the_worker_on_its_thread() {
         let all = 500 * STEP_ROWS;
-        for row in 0..all {
-            disk.put(Table::Log, &key(row), b"row").expect("there is room");
-        }
-        let watching = runtime.spawn(async move {
+        let disk = filled(all);
+        let watching = tokio::spawn(async move {
             let worker = std::thread::current().id();
             Sweeper::start(Arc::clone(&disk)).remove(Table::Log, key(0), key(all));
             while disk.get(Table::Log, &key(all - 1)).expect("the disk is well").is_some() {
@@ -160,16 +149,12 @@ mod tests {
                 assert_eq!(std::thread::current().id(), worker);
             }
         });
-        let watched = runtime.block_on(async { timeout(Duration::from_secs(30), watching).await });
-        watched.expect("swept in time").expect("on one thread");
+        timeout(PATIENCE, watching).await.expect("swept in time").expect("on one thread");
     }
 
     #[test]
     fn each_step_begins_behind_the_one_before() {
-        let disk = FailStopDisk::new(Arc::new(SimulatedDisk::new(1)));
-        for row in 0..3 * STEP_ROWS {
-            disk.put(Table::Log, &key(row), b"row").expect("there is room");
-        }
+        let disk = filled(3 * STEP_ROWS);
         let last_swept = 2 * STEP_ROWS + 4;
         let mut next = Some(key(0));
         for step in 0..3 {
@@ -177,9 +162,7 @@ mod tests {
                 remove_step(&disk, Table::Log, next.expect("rows are left"), key(last_swept));
             next = left.expect("the disk is well");
             let behind = key(((step + 1) * STEP_ROWS).min(last_swept + 1));
-            let rows =
-                disk.range(Table::Log, key(0)..=key(usize::MAX), 1).expect("the disk is well");
-            assert_eq!(rows[0].0, behind);
+            assert_eq!(rows(&disk, Table::Log)[0], behind);
             assert!(
                 next.as_ref().is_none_or(|next| next[..] > key((step + 1) * STEP_ROWS - 1)[..])
             );

@@ -8,7 +8,6 @@ mod damage;
 mod damaged_file;
 mod faults;
 mod log;
-mod machine;
 mod recovery;
 mod script;
 mod snapshot;

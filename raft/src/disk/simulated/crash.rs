@@ -27,11 +27,8 @@ impl Loss {
 
 pub(super) type StoredRows = BTreeMap<(Table, Vec<u8>), Vec<u8>>;
 
-#[derive(Debug, Clone)]
-pub(super) enum Write {
-    Put(Table, Vec<u8>, Vec<u8>),
-    Remove(Table, Vec<u8>),
-}
+/// A row's table and key, and its new value. Without a value the row is removed.
+pub(super) type Write = ((Table, Vec<u8>), Option<Vec<u8>>);
 
 /// The marks that a crash may leave: the one that was synchronised last, and those put since.
 #[derive(Debug, Clone, Default)]
@@ -65,15 +62,11 @@ impl Marks {
     }
 }
 
-pub(super) fn perform(rows: &mut StoredRows, write: &Write) {
-    match write {
-        Write::Put(table, key, value) => {
-            rows.insert((*table, key.clone()), value.clone());
-        }
-        Write::Remove(table, key) => {
-            rows.remove(&(*table, key.clone()));
-        }
-    }
+pub(super) fn perform(rows: &mut StoredRows, (row, value): &Write) {
+    match value {
+        Some(value) => rows.insert(row.clone(), value.clone()),
+        None => rows.remove(row),
+    };
 }
 
 /// The rows that a crash leaves of `durable` ones and `unsynced` writes.
@@ -91,9 +84,9 @@ pub(super) fn survivors(
     for (number, write) in unsynced[..kept].iter().enumerate() {
         match write {
             _ if loss == Loss::Reordered && next(chance).is_multiple_of(2) => {}
-            Write::Put(table, key, value) if loss == Loss::Torn && number + 1 == kept => {
+            (row, Some(value)) if loss == Loss::Torn && number + 1 == kept => {
                 let cut = (next(chance) % value.len().max(1) as u64) as usize;
-                durable.insert((*table, key.clone()), value[..cut].to_vec());
+                durable.insert(row.clone(), value[..cut].to_vec());
             }
             write => perform(&mut durable, write),
         }

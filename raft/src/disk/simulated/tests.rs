@@ -1,7 +1,4 @@
-use std::io;
-
 use super::*;
-use crate::disk::Disk;
 
 fn keys(disk: &SimulatedDisk) -> Vec<u8> {
     disk.rows().into_iter().map(|(_, key, _)| key[0]).collect()

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::path::Path;
 
 use crate::disk::{Table, VALUE_BYTES_MAX};
 
@@ -9,7 +10,7 @@ use crate::disk::{Table, VALUE_BYTES_MAX};
 /// its own, which sled never synchronises, and whose failed write leaves sled's log waiting for
 /// ever. A leaf splits above 16 rows and takes in siblings of at most 3, so with two dozen of the
 /// largest rows it stays below.
-pub(super) const SEGMENT_BYTES: usize = 2 * 1024 * 1024;
+const SEGMENT_BYTES: usize = 2 * 1024 * 1024;
 const _: () = assert!(24 * (VALUE_BYTES_MAX + 256) < SEGMENT_BYTES / 4);
 
 /// So many rows go into sled between two syncs, or so many bytes of them. sled writes several times as much, because it
@@ -24,29 +25,38 @@ pub(super) type RowChange<'r> = (Table, &'r [u8], Option<&'r [u8]>);
 #[derive(Debug)]
 pub(super) struct Sled {
     pub(super) database: sled::Db,
-    pub(super) log: sled::Tree,
-    pub(super) meta: sled::Tree,
-    pub(super) chunk: sled::Tree,
+    /// The tables, by their numbers.
+    trees: [sled::Tree; Table::ALL.len()],
     /// sled's data file, opened a second time for `fdatasync`; absent in the test that shows what
     /// happens without.
-    pub(super) data: Option<File>,
+    data: Option<File>,
 }
 
 impl Sled {
-    pub(super) fn tree(&self, table: Table) -> &sled::Tree {
-        match table {
-            Table::Log => &self.log,
-            Table::Meta => &self.meta,
-            Table::Chunk => &self.chunk,
-        }
+    /// Opens sled, which locks the directory.
+    pub(super) fn open(dir: &Path, cache_bytes: u64, fdatasync: bool) -> sled::Result<Sled> {
+        // Opening may write, so the thread is pinned for the same reason as in `Sled::change_durably`.
+        let _pinned = sled::pin();
+        let database = sled::Config::new()
+            .path(dir)
+            .cache_capacity(cache_bytes)
+            .mode(sled::Mode::HighThroughput)
+            .segment_size(SEGMENT_BYTES)
+            .flush_every_ms(None)
+            .open()?;
+        let tree = |name| database.open_tree(name);
+        let trees = [tree("log")?, tree("meta")?, tree("chunk")?];
+        let data = fdatasync.then_some(File::open(dir.join("db"))?);
+        let sled = Sled { database, trees, data };
+        sled.sync()?;
+        Ok(sled)
     }
 
-    pub(super) fn change(
-        &self,
-        table: Table,
-        key: &[u8],
-        value: Option<&[u8]>,
-    ) -> sled::Result<()> {
+    pub(super) fn tree(&self, table: Table) -> &sled::Tree {
+        &self.trees[table as usize]
+    }
+
+    pub(super) fn change(&self, (table, key, value): RowChange<'_>) -> sled::Result<()> {
         match value {
             Some(value) => self.tree(table).insert(key, value)?,
             None => self.tree(table).remove(key)?,
@@ -78,7 +88,7 @@ impl Sled {
                 && bytes < STEP_BYTES
                 && let Some((table, key, value)) = changes.next()
             {
-                self.change(table, key, value)?;
+                self.change((table, key, value))?;
                 rows += 1;
                 bytes += key.len() + value.map_or(0, <[u8]>::len);
             }

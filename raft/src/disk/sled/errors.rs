@@ -40,27 +40,22 @@ pub enum DiskOpenError {
     },
 }
 
-pub(super) fn open_error(dir: &Path, error: sled::Error) -> DiskOpenError {
-    match error {
-        sled::Error::Io(source) if source.to_string().contains("could not acquire lock") => {
-            DiskOpenError::InUse { dir: dir.to_owned() }
-        }
-        sled::Error::Io(source) => refused_or_damaged(dir, source),
-        error => DiskOpenError::Damaged { dir: dir.to_owned(), detail: error.to_string() },
-    }
-}
-
-pub(super) fn refused_or_damaged(dir: &Path, source: io::Error) -> DiskOpenError {
+pub(super) fn open_error(dir: &Path, error: impl Into<sled::Error>) -> DiskOpenError {
     let dir = dir.to_owned();
-    match source.kind() {
-        io::ErrorKind::InvalidData => DiskOpenError::Damaged { dir, detail: source.to_string() },
-        _ => DiskOpenError::Io { dir, source },
+    match error.into() {
+        sled::Error::Io(source) if source.to_string().contains("could not acquire lock") => {
+            DiskOpenError::InUse { dir }
+        }
+        sled::Error::Io(source) if source.kind() == io::ErrorKind::InvalidData => {
+            DiskOpenError::Damaged { dir, detail: source.to_string() }
+        }
+        sled::Error::Io(source) => DiskOpenError::Io { dir, source },
+        error => DiskOpenError::Damaged { dir, detail: error.to_string() },
     }
 }
 
 pub(super) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
-    if let Some(text) = panic.downcast_ref::<&str>() {
-        return (*text).to_owned();
-    }
-    panic.downcast_ref::<String>().cloned().unwrap_or_else(|| "without a message".to_owned())
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    let text = panic.downcast_ref::<&str>().copied().or(formatted);
+    format!("sled panicked: {}", text.unwrap_or("without a message"))
 }

@@ -33,7 +33,8 @@ pub(super) fn clear(dir: &Path, wait: Duration) -> io::Result<bool> {
     }
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        if is_unfinished_snapshot(&entry.file_name().to_string_lossy()) {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with("snap.") && name.ends_with(".generating") {
             tracing::info!(file = %entry.path().display(), "removed what an earlier start left behind");
             fs::remove_file(entry.path())?;
         }
@@ -52,10 +53,6 @@ fn lock(data: &File) -> io::Result<bool> {
     }
 }
 
-fn is_unfinished_snapshot(name: &str) -> bool {
-    name.starts_with("snap.") && name.ends_with(".generating")
-}
-
 fn found<T>(done: io::Result<T>) -> io::Result<Option<T>> {
     match done {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -67,13 +64,9 @@ fn found<T>(done: io::Result<T>) -> io::Result<Option<T>> {
 mod tests {
     use super::*;
 
-    fn names(dir: &Path) -> Vec<String> {
+    fn names(dir: &Path) -> Vec<std::ffi::OsString> {
         let entries = fs::read_dir(dir).expect("readable");
-        let name = |entry: io::Result<fs::DirEntry>| entry.expect("readable").file_name();
-        let mut names: Vec<_> =
-            entries.map(|entry| name(entry).into_string().expect("text")).collect();
-        names.sort();
-        names
+        itertools::sorted(entries.map(|entry| entry.expect("readable").file_name())).collect()
     }
 
     #[test]

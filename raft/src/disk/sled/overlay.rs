@@ -22,10 +22,6 @@ impl Tables {
         &self.0[table as usize]
     }
 
-    fn rows_mut(&mut self, table: Table) -> &mut ChangedRows {
-        &mut self.0[table as usize]
-    }
-
     /// The last change of each row.
     pub(super) fn changes(&self) -> impl Iterator<Item = RowChange<'_>> {
         Table::ALL.into_iter().flat_map(|table| {
@@ -38,7 +34,7 @@ impl FromIterator<Change> for Tables {
     fn from_iter<I: IntoIterator<Item = Change>>(changes: I) -> Tables {
         let mut tables = Tables::default();
         for (table, key, value) in changes {
-            tables.rows_mut(table).insert(key, value);
+            tables.0[table as usize].insert(key, value);
         }
         tables
     }
@@ -63,7 +59,7 @@ impl Overlay {
         let before = self.unwritten.len();
         super::wal::add(&mut self.unwritten, table, key, value);
         self.current_bytes += (self.unwritten.len() - before) as u64;
-        self.current.rows_mut(table).insert(key.to_vec(), value.map(<[u8]>::to_vec));
+        self.current.0[table as usize].insert(key.to_vec(), value.map(<[u8]>::to_vec));
     }
 
     /// Begins a generation; what there is goes into sled.
@@ -106,9 +102,7 @@ impl Overlay {
         };
         let newer = last(self.current.rows(table));
         let older = self.flushing.as_ref().and_then(|older| last(older.rows(table)));
-        match (newer, older) {
-            (Some(newer), Some(older)) if older.0 > newer.0 => Some(older),
-            (newer, older) => newer.or(older),
-        }
+        // Of equal keys this takes the later one, which is the newer.
+        older.into_iter().chain(newer).max_by(|(key, _), (other, _)| key.cmp(other))
     }
 }

@@ -94,7 +94,7 @@ async fn rows_are_the_same_before_during_and_after_a_flush_into_sled() {
     let mut model = Model { tables: Default::default(), random: Random::of_environment() };
     let mut flushed = 0;
     for _ in 0..6 {
-        let options = SledOptions { flush_bytes: 256 * 1024, ..SledOptions::default() };
+        let options = SledOptions { wal: true, sled: true, flush_bytes: 256 * 1024 };
         let disk = SledDisk::open_with(dir.path(), CACHE_BYTES, options).expect("opens");
         for _ in 0..model.random.below(900) {
             model.change(&disk);
@@ -185,8 +185,8 @@ fn no_page_of_the_largest_rows_leaves_the_synchronised_file() {
     let value = vec![7; VALUE_BYTES_MAX];
     let key = |number: u64| number.to_be_bytes();
     let sled = &disk.rows.sled;
-    let put = |number| sled.change(Table::Log, &key(number), Some(&value)).expect("written");
-    let remove = |number| sled.change(Table::Log, &key(number), None).expect("removed");
+    let put = |number| sled.change((Table::Log, &key(number), Some(&value))).expect("written");
+    let remove = |number| sled.change((Table::Log, &key(number), None)).expect("removed");
     // Appended and swept from the left, as a log is.
     (0..200).for_each(put);
     (0..190).for_each(remove);

@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use bytes::Buf as _;
 
-use crate::disk::Table;
+use crate::disk::{Table, invalid_data};
 
 const FILES: [&str; 2] = ["wal-0", "wal-1"];
 /// A larger file counts as damaged, because the log switches files long before it reaches this size.
@@ -75,7 +75,9 @@ impl Wal {
         for (file, name) in files.iter().zip(FILES) {
             let bytes = file.metadata()?.len();
             if bytes > FILE_BYTES_MAX {
-                return Err(damaged(format_args!("{name} has {bytes} bytes, which nobody wrote")));
+                return Err(invalid_data(format_args!(
+                    "{name} has {bytes} bytes, which nobody wrote"
+                )));
             }
             found.extend(Generation::read(&std::fs::read(dir.join(name))?)?);
         }
@@ -83,7 +85,7 @@ impl Wal {
         match &found[..] {
             [_, newer] if newer.has_ended => drop(found.remove(0)),
             [older, newer] if !older.is_before(newer) => {
-                return Err(damaged(format_args!(
+                return Err(invalid_data(format_args!(
                     "the write-ahead log's generation {} breaks off before record {}, and \
                      generation {} begins with record {}",
                     older.generation, older.end, newer.generation, newer.first
@@ -225,7 +227,7 @@ impl Generation {
     /// generation. Returns `None` if the file has no record.
     fn read(mut file: &[u8]) -> io::Result<Option<Generation>> {
         let mut found: Option<Generation> = None;
-        while let Some((generation, number, body, rest)) = record(file) {
+        while let Some((generation, number, mut body, rest)) = record(file) {
             let so_far = found.get_or_insert(Generation {
                 generation,
                 first: number,
@@ -236,8 +238,12 @@ impl Generation {
             if so_far.has_ended || (generation, number) != (so_far.generation, so_far.end) {
                 break;
             }
-            read_changes(body, &mut so_far.changes)?;
             so_far.has_ended = body.is_empty();
+            while !body.is_empty() {
+                let what =
+                    "a record of the write-ahead log has a valid checksum, but cannot be read";
+                so_far.changes.push(take_change(&mut body).ok_or_else(|| invalid_data(what))?);
+            }
             so_far.end += 1;
             file = rest;
         }
@@ -261,33 +267,15 @@ fn record(bytes: &[u8]) -> Option<(u64, u64, &[u8], &[u8])> {
     is_whole.then_some((generation, number, body, rest))
 }
 
-fn read_changes(mut body: &[u8], changes: &mut Vec<Change>) -> io::Result<()> {
-    while !body.is_empty() {
-        let (change, rest) = change(body).ok_or_else(|| {
-            damaged("a record of the write-ahead log has a valid checksum, but cannot be read")
-        })?;
-        changes.push(change);
-        body = rest;
-    }
-    Ok(())
-}
-
-fn change(bytes: &[u8]) -> Option<(Change, &[u8])> {
-    let ([table, k0, k1, value_bytes @ ..], rest) = bytes.split_first_chunk::<CHANGE_BYTES>()?;
-    let table = *Table::ALL.get(usize::from(*table))?;
-    let (key, rest) = rest.split_at_checked(usize::from(u16::from_le_bytes([*k0, *k1])))?;
-    let (value, rest) = match u32::from_le_bytes(*value_bytes) {
-        REMOVED => (None, rest),
-        bytes => {
-            let (value, rest) = rest.split_at_checked(bytes as usize)?;
-            (Some(value.to_vec()), rest)
-        }
+fn take_change(body: &mut &[u8]) -> Option<Change> {
+    let mut header = body.split_off(..CHANGE_BYTES)?;
+    let table = *Table::ALL.get(usize::from(header.get_u8()))?;
+    let key = body.split_off(..usize::from(header.get_u16_le()))?;
+    let value = match header.get_u32_le() {
+        REMOVED => None,
+        bytes => Some(body.split_off(..bytes as usize)?.to_vec()),
     };
-    Some(((table, key.to_vec(), value), rest))
-}
-
-fn damaged(what: impl std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what.to_string())
+    Some((table, key.to_vec(), value))
 }
 
 #[cfg(test)]

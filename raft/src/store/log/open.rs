@@ -3,16 +3,15 @@
 use std::io;
 use std::sync::Arc;
 
-use super::contents::{LogContents, RaftLog};
-use super::{next_index, tail};
+use super::{LogContents, RaftLog, next_index};
 use crate::disk::{Disk, Table};
 use crate::machine::Index;
 use crate::store::convert::{DiskLogId, DiskVote};
 use crate::store::damaged;
-use crate::store::entries::{Entries, head_key};
+use crate::store::entries::Entries;
 use crate::store::fail_stop::FailStopDisk;
 use crate::store::mark::Mark;
-use crate::store::record::{Meta, get_meta, number_at};
+use crate::store::record::{Meta, get_meta, head_key, number_at};
 use crate::types::LogId;
 
 impl RaftLog {
@@ -22,7 +21,7 @@ impl RaftLog {
     /// `InvalidData` when a record is damaged, the log has a hole, or something is missing that was
     /// acknowledged; what the disk says otherwise.
     pub(in crate::store) fn open(disk: &Arc<FailStopDisk>) -> io::Result<RaftLog> {
-        let mark = Mark::get(&**disk)?.unwrap_or_default();
+        let mark = Mark::get(&**disk)?;
         let purged: Option<DiskLogId> = get_meta(&**disk, Meta::Purged)?;
         let vote: Option<DiskVote> = get_meta(&**disk, Meta::Vote)?;
         let purged: Option<LogId> = purged.map(Into::into);
@@ -40,7 +39,14 @@ impl RaftLog {
             // The rest of an entry whose append or removal a crash has cut short.
             disk.remove(Table::Log, &key)?;
         }
-        Ok(RaftLog::new(Arc::clone(disk), contents))
+        let (writing, large_entries, syncs) = Default::default();
+        Ok(RaftLog {
+            disk: Arc::clone(disk),
+            contents: contents.into(),
+            writing,
+            large_entries,
+            syncs,
+        })
     }
 
     /// Checks that the log and the snapshot meet: what was purged is in the snapshot.
@@ -53,15 +59,11 @@ impl RaftLog {
     ) -> io::Result<()> {
         let purged = self.contents().purged;
         if purged > snapshot {
-            return Err(damaged(
-                Table::Meta,
-                Meta::Purged.key(),
-                format!(
-                    "the log is purged up to {}, but the snapshot reaches {} only",
-                    display(purged),
-                    display(snapshot)
-                ),
-            ));
+            let (purged, snapshot) = (display(purged), display(snapshot));
+            let what = format!(
+                "the log is purged up to {purged}, but the snapshot reaches {snapshot} only"
+            );
+            return Err(damaged(Table::Meta, Meta::Purged.key(), what));
         }
         Ok(())
     }
@@ -87,10 +89,9 @@ fn read_entries(disk: &Arc<FailStopDisk>, contents: &mut LogContents) -> io::Res
             return Err(damaged(Table::Log, &head_key(wanted), what));
         }
         contents.last = Some(entry.log_id);
-        contents.sizes.push(entry.log_id.index, tail::entry_bytes(&entry));
         contents.tail.push(entry, 0);
     }
-    let orphans = entries.orphans();
+    let orphans = entries.orphans;
     for key in &orphans {
         if number_at(key) < Some(next_index(contents.last.as_ref())) {
             return Err(damaged(Table::Log, key, "its head is missing"));

@@ -1,22 +1,22 @@
 //! Reads entries for peers and for the machine: the last ones from memory, and older ones from the disk.
 
 use std::fmt::Debug;
-use std::future::ready;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 
 use futures_util::{Stream, stream};
+use itertools::Itertools as _;
 use openraft::OptionalSend;
-use openraft::errors::LeaderChanged;
-use openraft::storage::{LeaderBoundedStreamError, RaftLogReader};
+use openraft::storage::RaftLogReader;
 
 use super::{LogStore, next_index, tail};
 use crate::blocking::run_blocking;
 use crate::disk::Table;
 use crate::machine::Index;
 use crate::store::damaged;
-use crate::store::entries::{self, Entries};
-use crate::types::{Entry, LeaderId, TypeConfig, Vote};
+use crate::store::entries::Entries;
+use crate::store::record::head_key;
+use crate::types::{Entry, TypeConfig, Vote};
 
 /// One read for a peer or for the machine ends after this many entries, or after this many bytes.
 const READ_ENTRIES_MAX: u64 = 512;
@@ -58,43 +58,14 @@ impl LogStore {
             read.push(entry);
         }
         // No entry may be missing, neither at the beginning nor in between.
-        for (wanted, entry) in (first..).zip(&read) {
-            if entry.log_id.index != wanted {
-                return Err(missing(wanted));
-            }
-        }
-        let read_end = first + read.len() as u64;
-        let may_stop_early = limited && !read.is_empty();
-        if first < end && read_end < end && !may_stop_early {
-            return Err(missing(read_end));
+        let in_order = (first..).zip(&read).take_while(|(at, entry)| entry.log_id.index == *at);
+        let whole = in_order.count();
+        let read_end = first + whole as u64;
+        let may_stop_early = limited && whole > 0;
+        if whole < read.len() || (read_end < end && !may_stop_early) {
+            return Err(damaged(Table::Log, &head_key(read_end), "it is missing"));
         }
         Ok(read)
-    }
-
-    /// The entries of `first ≤ index < end`, read in steps of bounded size. `check` is called after each step is read.
-    /// If it fails, the stream ends with its error instead of these entries.
-    fn read_stream<E, F>(
-        &self,
-        (first, end): (Index, Index),
-        check: F,
-    ) -> impl Stream<Item = Result<Entry, E>> + Send + use<E, F>
-    where
-        E: From<io::Error> + Send,
-        F: Fn(&LogStore) -> Result<(), E> + Send,
-    {
-        let steps = stream::unfold(Some((self.clone(), first)), move |step| {
-            ready(step.map(|(log, first)| {
-                let read = log.read(first, end, true);
-                match check(&log).and_then(|()| Ok(read?)) {
-                    Ok(entries) => {
-                        let next = entries.last().map(|entry| (log, entry.log_id.index + 1));
-                        (stream::iter(entries.into_iter().map(Ok).collect::<Vec<_>>()), next)
-                    }
-                    Err(error) => (stream::iter(vec![Err(error)]), None),
-                }
-            }))
-        });
-        futures_util::StreamExt::flatten(steps)
     }
 }
 
@@ -118,25 +89,18 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        Box::pin(self.read_stream(bounds(&range), |_| Ok(())))
-    }
-
-    /// Ends with an error as soon as the vote is no longer this leader's: another one may truncate this log.
-    async fn leader_bounded_stream<R>(
-        &mut self,
-        leader: LeaderId,
-        range: R,
-    ) -> impl Stream<Item = Result<Entry, LeaderBoundedStreamError<TypeConfig>>> + OptionalSend
-    where
-        R: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
-        Box::pin(self.read_stream(bounds(&range), move |log| {
-            let vote = log.log.contents().vote;
-            if vote.is_some_and(|vote| vote.committed && vote.leader_id == leader) {
-                return Ok(());
-            }
-            Err(LeaderChanged::new(leader, vote).into())
-        }))
+        let (mut next, end) = bounds(&range);
+        let log = self.clone();
+        // The entries are read in steps of bounded size, until a step finds none or fails.
+        let steps = std::iter::from_fn(move || {
+            let read = log.read(next, end, true);
+            next = match &read {
+                Ok(entries) => entries.last()?.log_id.index + 1,
+                Err(_) => end,
+            };
+            Some(read)
+        });
+        stream::iter(steps.flatten_ok())
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -157,8 +121,4 @@ fn bounds(range: &impl RangeBounds<u64>) -> (Index, Index) {
         Bound::Unbounded => Index::MAX,
     };
     (first, end)
-}
-
-fn missing(index: Index) -> io::Error {
-    damaged(Table::Log, &entries::head_key(index), "it is missing")
 }

@@ -1,4 +1,5 @@
 //! The last entries of the log, kept in memory: replication and apply read what was just appended.
+//! Of the entries before them only the sizes are kept.
 
 use std::collections::VecDeque;
 
@@ -16,6 +17,10 @@ const COUNTED_BYTES_MAX: u64 = BYTES_MAX / 4 * 3;
 pub(super) struct Tail {
     entries: VecDeque<Entry>,
     bytes: u64,
+    /// The index and the size of each entry of the whole log.
+    sizes: VecDeque<(Index, u64)>,
+    /// The sum of these sizes.
+    pub(super) log_bytes: u64,
 }
 
 /// Roughly what an entry takes in memory.
@@ -39,52 +44,45 @@ impl Tail {
         debug_assert!(
             self.entries.back().is_none_or(|last| last.log_id.index + 1 == entry.log_id.index)
         );
+        self.sizes.push_back((entry.log_id.index, entry_bytes(&entry)));
+        self.log_bytes += entry_bytes(&entry);
         self.bytes += counted_bytes(&entry);
         self.entries.push_back(entry);
         while (self.entries.len() > ENTRIES_MAX || self.bytes > BYTES_MAX)
             && self.entries.len() > unwritten
+            && let Some(oldest) = self.entries.pop_front()
         {
-            self.forget_first();
+            self.bytes -= counted_bytes(&oldest);
         }
     }
 
     /// Those of `first ≤ index < end`. Only the first of them may be missing.
     pub(super) fn range(&self, first: Index, end: Index) -> Vec<Entry> {
-        let Some(base) = self.entries.front().map(|entry| entry.log_id.index) else {
-            return Vec::new();
-        };
-        let position = |index: Index| {
-            usize::try_from(index.saturating_sub(base))
-                .unwrap_or(usize::MAX)
-                .min(self.entries.len())
-        };
-        let (from, to) = (position(first), position(end));
-        if from >= to {
-            return Vec::new();
-        }
-        self.entries.range(from..to).cloned().collect()
+        self.entries.range(self.position(first)..self.position(end.max(first))).cloned().collect()
     }
 
     /// Drops `first` and all after it.
     pub(super) fn truncate(&mut self, first: Index) {
-        while self.entries.back().is_some_and(|entry| entry.log_id.index >= first) {
-            if let Some(entry) = self.entries.pop_back() {
-                self.bytes -= counted_bytes(&entry);
-            }
-        }
+        self.remove(first, Index::MAX);
     }
 
     /// Drops everything up to `last`.
     pub(super) fn purge(&mut self, last: Index) {
-        while self.entries.front().is_some_and(|entry| entry.log_id.index <= last) {
-            self.forget_first();
-        }
+        self.remove(0, last + 1);
     }
 
-    fn forget_first(&mut self) {
-        if let Some(entry) = self.entries.pop_front() {
-            self.bytes -= counted_bytes(&entry);
-        }
+    fn remove(&mut self, first: Index, end: Index) {
+        let removed = self.entries.drain(self.position(first)..self.position(end));
+        self.bytes -= removed.map(|entry| counted_bytes(&entry)).sum::<u64>();
+        let [from, to] =
+            [first, end].map(|at| self.sizes.partition_point(|(index, _)| *index < at));
+        self.log_bytes -= self.sizes.drain(from..to).map(|(_, bytes)| bytes).sum::<u64>();
+    }
+
+    /// How many of the entries in memory are before `index`.
+    fn position(&self, index: Index) -> usize {
+        let base = self.entries.front().map_or(0, |entry| entry.log_id.index);
+        index.saturating_sub(base).min(self.entries.len() as u64) as usize
     }
 }
 
@@ -107,7 +105,7 @@ mod tests {
         let mut tail = Tail::default();
         assert!(indices(&tail, 0, 10).is_empty());
         for index in 5..10 {
-            tail.push(entry(index, 1), 0);
+            tail.push(entry(index, 1 << index), 0);
         }
         assert_eq!(indices(&tail, 0, 8), [5, 6, 7]);
         assert_eq!(indices(&tail, 7, 100), [7, 8, 9]);
@@ -116,6 +114,7 @@ mod tests {
         tail.purge(5);
         tail.truncate(8);
         assert_eq!(indices(&tail, 0, 100), [6, 7]);
+        assert_eq!(tail.log_bytes, 64 + 128 + 2 * size_of::<Entry>() as u64);
         tail.truncate(0);
         assert_eq!((tail.entries.len(), tail.bytes), (0, 0));
     }
@@ -131,6 +130,10 @@ mod tests {
             tail.push(entry(ENTRIES_MAX as Index + 10 + index, 1 << 20), 0);
         }
         assert!(tail.bytes <= BYTES_MAX && tail.entries.len() == 15, "{}", tail.entries.len());
+        assert!(tail.log_bytes > 20 << 20, "entries that are not in memory count too");
+        // A snapshot from the leader may reach beyond the log.
+        tail.purge(100_000);
+        assert_eq!(tail.log_bytes, 0);
     }
 
     #[test]

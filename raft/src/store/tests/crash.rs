@@ -15,7 +15,8 @@ const OPERATIONS: usize = 50;
 async fn no_crash_loses_what_was_acknowledged() {
     let (mut points, mut refused) = (0, 0);
     for seed in [1, 2] {
-        let script = Script::after(OPERATIONS, seed).await;
+        let mut script = Script::new(seed).await;
+        script.run(OPERATIONS).await.expect("the disk is healthy");
         for steps in 0..=script.disk.steps() {
             for (number, loss) in Loss::ALL.into_iter().enumerate() {
                 let chance = seed * 1_000_000 + (steps * 10 + number) as u64;
@@ -44,7 +45,8 @@ async fn no_crash_loses_what_was_acknowledged() {
 #[tokio::test(start_paused = true)]
 async fn a_store_that_was_opened_after_a_crash_can_go_on_and_crash_again() {
     let seed = 4;
-    let script = Script::after(OPERATIONS, seed).await;
+    let mut script = Script::new(seed).await;
+    script.run(OPERATIONS).await.expect("the disk is healthy");
     for steps in (1..=script.disk.steps()).step_by(2) {
         for loss in [Loss::Lost, Loss::Kept, Loss::Prefix] {
             let context = format!("seed {seed}, crash after step {steps}, {loss:?}");

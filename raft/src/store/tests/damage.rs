@@ -70,12 +70,10 @@ async fn a_lost_row_of_the_log_or_the_snapshot_is_noticed_too() {
     let Script { disk, store, .. } = &Script::until(seed, has_both).await;
     store.close().await.expect("closed");
     let steps = disk.steps();
-    let rows = disk.rows();
-    let mut lost = 0;
+    let mut rows = disk.rows();
+    rows.retain(|row| row.0 != Table::Meta);
+    assert!(rows.len() >= 20, "only {} rows", rows.len());
     for (table, key, _) in &rows {
-        if *table == Table::Meta {
-            continue;
-        }
         let image = disk.image_at(steps, Loss::Kept, 0);
         image.remove(*table, key).expect("removed");
         let error = reopen(image).await.err().unwrap_or_else(|| {
@@ -84,7 +82,5 @@ async fn a_lost_row_of_the_log_or_the_snapshot_is_noticed_too() {
         let said = error.to_string();
         assert!(said.contains("missing") || said.contains("has acknowledged"), "{error}");
         assert!(said.contains("new node id"), "it says what to do: {error}");
-        lost += 1;
     }
-    assert!(lost >= 20, "only {lost} rows");
 }

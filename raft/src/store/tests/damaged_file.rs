@@ -2,13 +2,13 @@
 //! cut short, and what was acknowledged is dropped. The mark notices.
 
 use std::fs;
-use std::time::Duration;
 
 use openraft::storage::{RaftLogReader, RaftLogStorage};
+use signpost_testkit::wait::until;
 use tempfile::TempDir;
 
 use super::toy::{self, append, entry};
-use crate::disk::sled::{DiskOpenError, SledDisk};
+use crate::disk::sled::SledDisk;
 use crate::types::{Entry, Vote};
 
 const CACHE_BYTES: u64 = 16 << 20;
@@ -48,20 +48,8 @@ async fn closed(file: &'static str, entries: u64, entry_bytes: usize) -> Acknowl
     store.close().await.expect("closed");
     drop(store);
     let log = fs::read(dir.path().join(WAL)).expect("read");
-    let reopened = tokio::time::timeout(Duration::from_secs(10), async {
-        // The tasks of the store end by themselves.
-        loop {
-            match SledDisk::open(dir.path(), CACHE_BYTES) {
-                Ok(disk) => break drop(disk),
-                Err(DiskOpenError::InUse { .. }) => {
-                    tokio::time::sleep(Duration::from_millis(5)).await
-                }
-                Err(error) => panic!("{error}"),
-            }
-        }
-    });
-    // Opening has emptied the log into sled.
-    reopened.await.expect("it is let go of");
+    // Opening empties the log into sled. Before it, the tasks of the store must end.
+    until("it opens again", || async { SledDisk::open(dir.path(), CACHE_BYTES).map(drop) }).await;
     let data = match file {
         WAL => log,
         file => fs::read(dir.path().join(file)).expect("read"),
@@ -149,25 +137,22 @@ async fn damage_all_over(acknowledged: &Acknowledged, scars: usize) -> (usize, u
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_that_was_cut_is_refused() {
     for file in [SLED, WAL] {
-        cut_all_over(file).await;
-    }
-}
-
-async fn cut_all_over(file: &'static str) {
-    let acknowledged = &closed(file, 100, 300).await;
-    let used = 1 + acknowledged.data.iter().rposition(|byte| *byte != 0).expect("it was written");
-    for step in 0..40 {
-        let mut data = acknowledged.data.clone();
-        let at = used * step / 40;
-        // Cut short, or zeroes instead of what was there.
-        if step % 2 == 0 {
-            data.truncate(at)
-        } else {
-            data[at..].fill(0)
-        }
-        match found(acknowledged, &data, true).await {
-            Found::Refused(why) => assert!(why.contains("new node id"), "{why}"),
-            found => panic!("cut at {at} of {used}: {found:?}"),
+        let acknowledged = &closed(file, 100, 300).await;
+        let used =
+            1 + acknowledged.data.iter().rposition(|byte| *byte != 0).expect("it was written");
+        for step in 0..40 {
+            let mut data = acknowledged.data.clone();
+            let at = used * step / 40;
+            // Cut short, or zeroes instead of what was there.
+            if step % 2 == 0 {
+                data.truncate(at)
+            } else {
+                data[at..].fill(0)
+            }
+            match found(acknowledged, &data, true).await {
+                Found::Refused(why) => assert!(why.contains("new node id"), "{why}"),
+                found => panic!("cut at {at} of {used}: {found:?}"),
+            }
         }
     }
 }

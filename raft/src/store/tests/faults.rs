@@ -16,17 +16,8 @@ async fn fails_cleanly(fault: impl FnOnce(&SimulatedDisk), loss: Loss, context: 
     let mut script = Script::new(5).await;
     let disk = script.disk.clone();
     fault(&disk);
-    let mut failed = false;
-    for _ in 0..30 {
-        if let Err(error) = script.step().await {
-            failed = true;
-            assert_ne!(error.kind(), io::ErrorKind::InvalidData, "{context}: {error}");
-            break;
-        }
-    }
-    if !failed {
-        return false;
-    }
+    let Err(error) = script.run(30).await else { return false };
+    assert_ne!(error.kind(), io::ErrorKind::InvalidData, "{context}: {error}");
     let acknowledged = script.acknowledgements.len();
     let failure = script.store.failure();
     assert!(failure.is_some(), "{context}: the failure is not remembered");
@@ -48,29 +39,25 @@ async fn fails_cleanly(fault: impl FnOnce(&SimulatedDisk), loss: Loss, context: 
 
 #[tokio::test(start_paused = true)]
 async fn a_failing_write_stops_the_store_cleanly() {
-    let mut failures = 0;
     for nth in 1.. {
         let context = format!("write {nth} fails");
         let loss = [Loss::Lost, Loss::Kept, Loss::Prefix][nth as usize % 3];
         if !fails_cleanly(|disk| disk.fail_write(nth), loss, &context).await {
+            assert!(nth > 101, "only the writes before number {nth} could fail");
             break;
         }
-        failures += 1;
     }
-    assert!(failures > 100, "only {failures} writes could fail");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failing_sync_stops_the_store_cleanly() {
-    let mut failures = 0;
     for nth in 1.. {
         let context = format!("sync {nth} fails");
         if !fails_cleanly(|disk| disk.fail_sync(nth), Loss::Lost, &context).await {
+            assert!(nth > 16, "only the syncs before number {nth} could fail");
             break;
         }
-        failures += 1;
     }
-    assert!(failures > 15, "only {failures} syncs could fail");
 }
 
 #[tokio::test(start_paused = true)]

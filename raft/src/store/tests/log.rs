@@ -6,13 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use openraft::storage::{
-    IOFlushed, LeaderBoundedStreamError, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder,
-    RaftStateMachine,
+    IOFlushed, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine,
 };
 use openraft::type_config::TypeConfigExt;
+use signpost_testkit::wait::until_true;
 use tokio::time::Instant;
 
-use super::toy::{self, append, count_rows, entry, refusal, until};
+use super::toy::{self, append, count_rows, entry, refusal};
 use crate::blocking::LARGE_BYTES;
 use crate::disk::simulated::{Loss, SimulatedDisk};
 use crate::disk::{Disk, Table, VALUE_BYTES_MAX};
@@ -22,6 +22,13 @@ use crate::types::{Entry, TypeConfig, Vote, log_id};
 
 fn entries(indices: std::ops::Range<u64>, bytes: usize) -> Vec<Entry> {
     indices.map(|index| entry(1, index, bytes)).collect()
+}
+
+/// A store in which these entries are durable, and its disk.
+async fn holding(entries: Vec<Entry>) -> (SimulatedDisk, Store) {
+    let (disk, mut store) = toy::fresh().await;
+    append(&mut store.log, entries).await.expect("appended");
+    (disk, store)
 }
 
 /// The entries that a store finds on this disk.
@@ -63,54 +70,14 @@ async fn reads_that_span_disk_and_tail_have_no_hole_and_bounded_steps() {
     let streamed: Vec<_> = streamed.map(|entry| entry.expect("read").log_id.index).collect().await;
     assert!((700..9_000).eq(streamed));
 
-    let (_, mut big) = toy::fresh().await;
-    append(&mut big.log, entries(0..10, 700_000)).await.expect("appended");
+    let (_, mut big) = holding(entries(0..10, 700_000)).await;
     let read = big.log.limited_get_log_entries(0, 10).await.expect("read");
     assert_eq!(read.len(), 2, "a step ends once it has a mebibyte");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leaders_stream_ends_when_the_vote_moves_on() {
-    let (_, mut store) = toy::fresh().await;
-    append(&mut store.log, entries(0..2_000, 10)).await.expect("appended");
-    let leading = Vote::new_committed(1, 1);
-    let mut reader = store.log.get_log_reader().await;
-
-    let mut stream = reader.leader_bounded_stream(leading.leader_id, 0..2_000).await;
-    assert!(
-        matches!(stream.next().await, Some(Err(LeaderBoundedStreamError::LeaderChanged(_)))),
-        "it does not lead yet"
-    );
-    drop(stream);
-
-    store.log.save_vote(&leading).await.expect("saved");
-    let mut stream = reader.leader_bounded_stream(leading.leader_id, 0..2_000).await;
-    let mut given = 0;
-    while let Some(item) = stream.next().await {
-        match item {
-            Ok(entry) => assert_eq!(entry.log_id.index, given),
-            Err(error) => {
-                assert!(matches!(error, LeaderBoundedStreamError::LeaderChanged(_)), "{error}");
-                break;
-            }
-        }
-        given += 1;
-        if given == 100 {
-            store.log.save_vote(&Vote::new(2, 2)).await.expect("saved");
-        }
-    }
-    assert!((100..2_000).contains(&given), "it gave {given} entries after the vote had moved on");
-    drop(stream);
-
-    store.log.save_vote(&Vote::new_committed(3, 1)).await.expect("saved");
-    let stream = reader.leader_bounded_stream(Vote::new(3, 1).leader_id, 5..2_000).await;
-    assert_eq!(stream.filter(|item| std::future::ready(item.is_ok())).count().await, 1_995);
-}
-
-#[tokio::test(start_paused = true)]
 async fn what_would_break_the_log_is_refused() {
-    let (_, mut store) = toy::fresh().await;
-    append(&mut store.log, vec![entry(2, 0, 1), entry(2, 1, 1)]).await.expect("appended");
+    let (_, mut store) = holding(vec![entry(2, 0, 1), entry(2, 1, 1)]).await;
     for (wrong, why) in [
         (entry(2, 3, 1), "a hole"),
         (entry(2, 1, 1), "written twice"),
@@ -161,8 +128,7 @@ async fn one_sync_serves_all_that_wait() {
 
 #[tokio::test(start_paused = true)]
 async fn the_committed_index_becomes_durable_soon_without_anybody_waiting() {
-    let (disk, mut store) = toy::fresh().await;
-    append(&mut store.log, entries(0..5, 10)).await.expect("appended");
+    let (disk, mut store) = holding(entries(0..5, 10)).await;
     let syncs = disk.syncs();
     for index in 0..5 {
         store.log.save_committed(Some(log_id(1, index))).await.expect("saved");
@@ -177,20 +143,18 @@ async fn the_committed_index_becomes_durable_soon_without_anybody_waiting() {
 
 #[tokio::test(start_paused = true)]
 async fn purging_hides_at_once_and_frees_room_later() {
-    let (disk, mut store) = toy::fresh().await;
-    append(&mut store.log, entries(0..1_000, 1_000)).await.expect("appended");
+    let (disk, mut store) = holding(entries(0..1_000, 1_000)).await;
     let full_bytes = disk.size_bytes();
     store.log.purge(log_id(1, 899)).await.expect("purged");
     let left = store.log.try_get_log_entries(..).await.expect("read");
     assert!((900..1_000).eq(left.iter().map(|entry| entry.log_id.index)));
-    until("the rows are removed", || disk.size_bytes() <= full_bytes / 8).await;
+    until_true("the rows are removed", || disk.size_bytes() <= full_bytes / 8).await;
     assert_eq!(store.log.counters().purged_index, 899);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_log_that_was_purged_beyond_its_snapshot_is_refused() {
-    let (disk, mut store) = toy::fresh().await;
-    append(&mut store.log, entries(0..10, 10)).await.expect("appended");
+    let (disk, mut store) = holding(entries(0..10, 10)).await;
     store.log.purge(log_id(1, 4)).await.expect("purged");
     let error = refusal(disk.crash(Loss::Lost)).await;
     assert!(error.contains("the snapshot reaches the beginning only"), "{error}");
@@ -200,16 +164,11 @@ async fn a_log_that_was_purged_beyond_its_snapshot_is_refused() {
 async fn a_record_of_a_later_version_asks_for_the_later_program() {
     let (disk, store) = toy::fresh().await;
     let key = b"identity";
-    let value = disk.get(Table::Meta, key).expect("read").expect("it is there");
-    let version = value[0] + 1;
-    let mut later = vec![version];
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&[version, Table::Meta as u8]);
-    hasher.update(key);
-    hasher.update(&value[5..]);
-    later.extend(hasher.finalize().to_le_bytes());
-    later.extend(&value[5..]);
-    disk.damage(Table::Meta, key, |value| *value = later);
+    disk.damage(Table::Meta, key, |value| {
+        value[0] += 1;
+        let covered = [&[value[0], Table::Meta as u8][..], key, &value[5..]].concat();
+        value[1..5].copy_from_slice(&crc32fast::hash(&covered).to_le_bytes());
+    });
     drop(store);
     let error = refusal(disk).await;
     assert!(error.contains("newer program"), "{error}");
@@ -258,13 +217,12 @@ async fn what_one_sync_makes_durable_is_one_row_and_can_be_cut_in_its_midst() {
     store.log.purge(log_id(1, 9)).await.expect("purged");
     assert_eq!(toy::read_all(&store.log).await.expect("read"), written[10..]);
     store.log.purge(log_id(1, 19)).await.expect("purged");
-    until("the rows are removed", || rows() == 0).await;
+    until_true("the rows are removed", || rows() == 0).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_log_that_holds_less_than_was_acknowledged_is_refused() {
-    let (disk, mut store) = toy::fresh().await;
-    append(&mut store.log, entries(0..3, 10)).await.expect("appended");
+    let (disk, mut store) = holding(entries(0..3, 10)).await;
     store.log.save_vote(&Vote::new(2, 1)).await.expect("saved");
     let row = disk.rows().into_iter().find(|row| row.1 == b"vote").expect("it is there");
     append(&mut store.log, vec![entry(2, 3, 10)]).await.expect("appended");
@@ -286,8 +244,7 @@ async fn a_log_that_holds_less_than_was_acknowledged_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn a_purge_does_not_wait_for_a_large_entry_and_survives_with_it() {
-    let (disk, mut store) = toy::fresh().await;
-    append(&mut store.log, entries(0..5, 10)).await.expect("appended");
+    let (disk, mut store) = holding(entries(0..5, 10)).await;
     let (mut machine, _) = toy::machine(&store);
     toy::apply(&mut machine, entries(0..5, 10)).await.expect("applied");
     machine.get_snapshot_builder().await.build_snapshot().await.expect("built");

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
-use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
@@ -12,8 +11,8 @@ use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, Raft
 use super::toy;
 use crate::disk::simulated::SimulatedDisk;
 use crate::machine::Index;
-use crate::store::Store;
 use crate::store::machine::MachineStore;
+use crate::store::{Store, index_of};
 use crate::types::{Entry, LogId, Vote};
 
 /// What a store holds.
@@ -40,8 +39,7 @@ pub(super) struct Script {
     machine: MachineStore,
     chance: u64,
     term: u64,
-    /// What is acknowledged, and what it becomes when the running operation is.
-    acknowledged: Held,
+    /// What the store holds when the running operation is acknowledged.
     attempted: Held,
     /// After how many steps of the disk which state was acknowledged.
     pub(super) acknowledgements: Vec<(usize, Held)>,
@@ -59,7 +57,6 @@ impl Script {
             machine,
             chance: seed,
             term: 0,
-            acknowledged: Held::default(),
             attempted: Held::default(),
             acknowledgements: vec![(0, Held::default())],
         };
@@ -69,13 +66,12 @@ impl Script {
         script
     }
 
-    /// A load that has performed so many operations.
-    pub(super) async fn after(operations: usize, seed: u64) -> Script {
-        let mut script = Script::new(seed).await;
+    /// Performs so many operations.
+    pub(super) async fn run(&mut self, operations: usize) -> io::Result<()> {
         for _ in 0..operations {
-            script.step().await.expect("the disk is healthy");
+            self.step().await?;
         }
-        script
+        Ok(())
     }
 
     /// A load that has gone on until its disk holds what is `wanted`, and no obsolete rows: nobody would notice damage to
@@ -100,7 +96,7 @@ impl Script {
     }
 
     /// Performs one operation, whichever the seed says.
-    pub(super) async fn step(&mut self) -> io::Result<()> {
+    async fn step(&mut self) -> io::Result<()> {
         match self.random(20) {
             0..=9 => {
                 let count = 1 + self.random(5);
@@ -117,12 +113,11 @@ impl Script {
     }
 
     fn acknowledge(&mut self) {
-        self.acknowledged = self.attempted.clone();
-        self.acknowledgements.push((self.disk.steps(), self.acknowledged.clone()));
+        self.acknowledgements.push((self.disk.steps(), self.attempted.clone()));
     }
 
     fn new_entries(&mut self, count: u64) -> Vec<Entry> {
-        let first = self.acknowledged.last() + 1;
+        let first = self.attempted.last() + 1;
         (first..first + count)
             .map(|index| {
                 // Every tenth takes several rows.
@@ -150,10 +145,10 @@ impl Script {
     }
 
     async fn truncate(&mut self) -> io::Result<()> {
-        let applied = self.applied().await;
-        let span = self.acknowledged.last().saturating_sub(applied);
+        let applied = index_of(self.machine.applied_state().await?.0);
+        let span = self.attempted.last().saturating_sub(applied);
         let kept = applied + self.random(span + 1);
-        let Some(kept) = self.acknowledged.entries.get(&kept).map(|entry| entry.log_id) else {
+        let Some(kept) = self.attempted.entries.get(&kept).map(|entry| entry.log_id) else {
             return Ok(());
         };
         self.attempted.entries.retain(|index, _| *index <= kept.index);
@@ -163,41 +158,31 @@ impl Script {
     }
 
     async fn apply(&mut self) -> io::Result<()> {
-        let applied = self.applied().await;
-        let behind = (Excluded(applied), Unbounded);
+        let next = self.machine.applied_state().await?.0.map_or(0, |applied| applied.index + 1);
         let count = 1 + self.random(8) as usize;
-        let first = applied == 0 && self.machine.applied_state().await?.0.is_none();
-        let entries: Vec<_> = if first {
-            self.acknowledged.entries.values().take(count).cloned().collect()
-        } else {
-            self.acknowledged.entries.range(behind).take(count).map(|(_, e)| e.clone()).collect()
-        };
+        let entries = self.attempted.entries.range(next..).take(count);
+        let entries: Vec<_> = entries.map(|(_, entry)| entry.clone()).collect();
         let Some(last) = entries.last().map(|entry| entry.log_id) else { return Ok(()) };
         self.store.log.save_committed(Some(last)).await?;
         toy::apply(&mut self.machine, entries).await
     }
 
-    async fn applied(&mut self) -> Index {
-        let (applied, _) = self.machine.applied_state().await.expect("it is in memory");
-        applied.map_or(0, |applied| applied.index)
-    }
-
     async fn snapshot(&mut self) -> io::Result<()> {
         let (Some(applied), _) = self.machine.applied_state().await? else { return Ok(()) };
-        self.attempted.snapshot = Some((applied, self.machine.machine().digest()));
+        self.attempted.snapshot = Some((applied, self.machine.machine.digest()));
         self.machine.get_snapshot_builder().await.build_snapshot().await?;
         self.acknowledge();
         Ok(())
     }
 
     async fn purge(&mut self) -> io::Result<()> {
-        let Some((snapshot, _)) = self.acknowledged.snapshot else { return Ok(()) };
-        let first = self.acknowledged.purged.map_or(0, |purged| purged.index + 1);
+        let Some((snapshot, _)) = self.attempted.snapshot else { return Ok(()) };
+        let first = self.attempted.purged.map_or(0, |purged| purged.index + 1);
         if first > snapshot.index {
             return Ok(());
         }
         let upto = first + self.random(snapshot.index - first + 1);
-        let Some(upto) = self.acknowledged.entries.get(&upto).map(|entry| entry.log_id) else {
+        let Some(upto) = self.attempted.entries.get(&upto).map(|entry| entry.log_id) else {
             return Ok(());
         };
         self.purge_upto(upto).await
@@ -213,14 +198,14 @@ impl Script {
 
     /// Takes over a snapshot that another replica has built, ahead of this log.
     async fn install(&mut self) -> io::Result<()> {
-        let index = self.acknowledged.last() + 1 + self.random(5);
+        let index = self.attempted.last() + 1 + self.random(5);
         let other = toy::open(SimulatedDisk::new(index)).await?;
         let (mut leader, _) = toy::machine(&other);
         let entries = (1..=index).map(|index| toy::entry(self.term, index, 700));
         toy::apply(&mut leader, entries).await?;
         let built = leader.get_snapshot_builder().await.build_snapshot().await?;
         let last = built.meta.last_log_id.expect("it has applied");
-        self.attempted.snapshot = Some((last, leader.machine().digest()));
+        self.attempted.snapshot = Some((last, leader.machine.digest()));
         self.machine.install_snapshot(&built.meta, built.snapshot).await?;
         self.acknowledge();
         self.purge_upto(last).await
@@ -243,7 +228,7 @@ pub(super) async fn reopen(disk: SimulatedDisk) -> io::Result<(Store, Held)> {
     if let Some(snapshot) = machine.get_current_snapshot().await? {
         machine.install_snapshot(&snapshot.meta, snapshot.snapshot).await?;
         let last = snapshot.meta.last_log_id.expect("only applied tables are frozen");
-        held.snapshot = Some((last, machine.machine().digest()));
+        held.snapshot = Some((last, machine.machine.digest()));
     }
     let mut log = store.log.clone();
     held.vote = log.read_vote().await?;

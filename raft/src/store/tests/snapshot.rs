@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine, StorageHelper};
+use signpost_testkit::wait::until_true;
 
-use super::toy::{self, Cells, append, apply, count_rows, entry, until};
+use super::toy::{self, Cells, append, apply, count_rows, entry};
 use crate::codec;
 use crate::disk::Table;
 use crate::disk::simulated::{Loss, SimulatedDisk};
@@ -58,7 +59,7 @@ async fn a_restart_finds_the_tables_without_any_peer() {
 #[tokio::test(start_paused = true)]
 async fn applies_go_on_while_a_snapshot_is_built_and_do_not_leak_into_it() {
     let (_, _store, mut machine) = filled(50_000).await;
-    let frozen = machine.machine().digest();
+    let frozen = machine.machine.digest();
     let mut builder = machine.get_snapshot_builder().await;
     let building = tokio::spawn(async move { builder.build_snapshot().await });
     let mut index = 100;
@@ -76,19 +77,19 @@ async fn applies_go_on_while_a_snapshot_is_built_and_do_not_leak_into_it() {
     let (_, other) = toy::fresh().await;
     let (mut follower, _) = toy::machine(&other);
     follower.install_snapshot(&built.meta, built.snapshot).await.expect("installed");
-    assert_eq!(follower.machine().digest(), frozen);
+    assert_eq!(follower.machine.digest(), frozen);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_stops_while_a_snapshot_becomes_current_opens_again() {
     let (disk, store, mut machine) = filled(5_000).await;
-    let tables = machine.machine().digest();
-    let latency = Duration::from_millis(10);
+    let tables = machine.machine.digest();
+    let latency = Duration::from_millis(100);
     disk.set_sync_latency(Some(latency..=latency));
     let mut builder = machine.get_snapshot_builder().await;
     let building = tokio::spawn(async move { builder.build_snapshot().await });
     let pointed = || disk.rows().iter().any(|(_, key, _)| key == Meta::Snapshot.key());
-    until("the pointer is written", pointed).await;
+    until_true("the pointer is written", pointed).await;
     building.abort();
     assert!(building.await.is_err(), "given up before it was durable");
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -98,7 +99,7 @@ async fn a_replica_that_stops_while_a_snapshot_becomes_current_opens_again() {
     let (mut found, _) = toy::machine(&store);
     let (meta, data) = store.snapshots.current().expect("its pointer is durable");
     found.install_snapshot(&meta, data).await.expect("its chunks are there");
-    assert_eq!(found.machine().digest(), tables);
+    assert_eq!(found.machine.digest(), tables);
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,7 +119,7 @@ async fn a_snapshot_travels_as_header_and_chunks() {
     let (mut follower, published) = toy::machine(&other);
     follower.install_snapshot(&built.meta, received).await.expect("installed");
     assert_eq!(lock(&published).1, 99);
-    assert_eq!(follower.machine().digest(), machine.machine().digest());
+    assert_eq!(follower.machine.digest(), machine.machine.digest());
 
     // Less, other, or more than was announced.
     for wrong in 0..3 {
@@ -140,7 +141,8 @@ async fn a_snapshot_travels_as_header_and_chunks() {
     assert!(writer.put(&vec![0; CHUNK_BYTES_MAX + 1]).is_err(), "a large chunk");
     drop(writer);
     let rows = header.chunks as usize;
-    until("what was not finished leaves nothing", || count_rows(&disk, Table::Chunk) == rows).await;
+    until_true("what was not finished leaves nothing", || count_rows(&disk, Table::Chunk) == rows)
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,7 +160,7 @@ async fn an_old_snapshot_stays_for_its_readers_and_goes_with_the_last() {
     }
     assert_eq!(count_rows(&disk, Table::Chunk), 2 * chunks);
     drop(read);
-    until("the old one is removed", || count_rows(&disk, Table::Chunk) == chunks).await;
+    until_true("the old one is removed", || count_rows(&disk, Table::Chunk) == chunks).await;
     drop((store, machine));
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(count_rows(&disk, Table::Chunk), chunks, "closing removes nothing");

@@ -6,7 +6,6 @@ use tempfile::TempDir;
 
 use super::toy;
 use crate::disk::sled::SledDisk;
-use crate::store::Store;
 use crate::store::log::LogStore;
 use crate::store::machine::MachineStore;
 use crate::types::{Runtime, TypeConfig};
@@ -16,22 +15,19 @@ struct OnSimulated;
 
 type Built<G> = Result<(G, LogStore, MachineStore), StorageError<TypeConfig>>;
 
-fn parts<G>(guard: G, store: Store) -> Built<G> {
-    let (machine, _) = toy::machine(&store);
-    Ok((guard, store.log, machine))
-}
-
 impl StoreBuilder<TypeConfig, LogStore, MachineStore, TempDir> for OnSled {
     async fn build(&self) -> Built<TempDir> {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let disk = SledDisk::open(dir.path(), 16 << 20).expect("a fresh directory opens");
-        parts(dir, toy::open(disk).await.expect("an empty disk opens"))
+        let store = toy::open(disk).await.expect("an empty disk opens");
+        Ok((dir, store.log.clone(), toy::machine(&store).0))
     }
 }
 
 impl StoreBuilder<TypeConfig, LogStore, MachineStore> for OnSimulated {
     async fn build(&self) -> Built<()> {
-        parts((), toy::fresh().await.1)
+        let (_, store) = toy::fresh().await;
+        Ok(((), store.log.clone(), toy::machine(&store).0))
     }
 }
 

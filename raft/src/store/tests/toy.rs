@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage, RaftStateMachine};
@@ -14,10 +13,12 @@ use crate::codec;
 use crate::disk::simulated::SimulatedDisk;
 use crate::disk::{Disk, Table};
 use crate::machine::{Index, Machine, Section};
+use crate::peer::hello::samples::member;
+use crate::status::types::peer_of;
 use crate::store::Store;
 use crate::store::log::LogStore;
 use crate::store::machine::MachineStore;
-use crate::types::{Entry, EntryPayload, Membership, Payload, Peer, TypeConfig, log_id};
+use crate::types::{Entry, EntryPayload, Membership, Payload, TypeConfig, log_id};
 
 /// Numbered cells that hold bytes.
 #[derive(Default)]
@@ -25,7 +26,6 @@ pub(super) struct Cells {
     pub(super) cells: BTreeMap<u64, Vec<u8>>,
     /// What readers see: the cells and the applied index.
     pub(super) published: Published,
-    pub(super) publication_takes: Duration,
 }
 
 pub(super) type Published = Arc<Mutex<(BTreeMap<u64, Vec<u8>>, Index)>>;
@@ -46,9 +46,6 @@ impl Machine for Cells {
     }
 
     fn publish(&mut self, applied: Index) {
-        if !self.publication_takes.is_zero() {
-            std::thread::sleep(self.publication_takes);
-        }
         *crate::store::lock(&self.published) = (self.cells.clone(), applied);
     }
 
@@ -98,15 +95,6 @@ pub(super) fn count_rows(disk: &SimulatedDisk, table: Table) -> usize {
     disk.rows().iter().filter(|row| row.0 == table).count()
 }
 
-pub(super) async fn until(what: &str, condition: impl Fn() -> bool) {
-    let waiting = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    assert!(tokio::time::timeout(Duration::from_secs(10), waiting).await.is_ok(), "{what}");
-}
-
 pub(super) fn machine(store: &Store) -> (MachineStore, Published) {
     let cells = Cells::default();
     let published = Arc::clone(&cells.published);
@@ -125,13 +113,7 @@ pub(super) fn command_entry(term: u64, index: Index, command: Bytes) -> Entry {
 }
 
 pub(super) fn membership_entry(term: u64, index: Index) -> Entry {
-    let peer = |n: u64| Peer {
-        peer: format!("replica-{n}:7876"),
-        http: format!("replica-{n}:8876"),
-        remoting: format!("replica-{n}:9876"),
-        disk_id: Uuid::from_u128(n.into()),
-    };
-    let nodes: BTreeMap<_, _> = (1..=3).map(|n| (n, peer(n))).collect();
+    let nodes: BTreeMap<_, _> = (1..=3).map(|id| (id, peer_of(&member(id, id.into())))).collect();
     let membership = Membership::new(vec![[1, 2, 3].into()], nodes).expect("all voters are nodes");
     Entry { log_id: log_id(term, index), payload: EntryPayload::Membership(membership) }
 }
