@@ -2,7 +2,7 @@
 //! continue on another thread meanwhile. A single-threaded runtime, as in a simulation, cannot do that and runs the
 //! work directly.
 
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::pin;
 
 use tokio::runtime::{Handle, RuntimeFlavor};

@@ -115,13 +115,8 @@ pub(crate) fn next_step(
                 answer.id
             )),
             Some(Ok(answer)) => {
-                let peer = Peer {
-                    peer: address.clone(),
-                    http: answer.http.clone(),
-                    remoting: answer.remoting.clone(),
-                    disk_id: answer.disk_id,
-                };
-                members.insert(*id, peer);
+                let ReplicaInfo { http, remoting, disk_id, .. } = answer.clone();
+                members.insert(*id, Peer { peer: address.clone(), http, remoting, disk_id });
             }
         }
     }

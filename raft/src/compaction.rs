@@ -8,7 +8,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
 use crate::machine::Index;
-use crate::members::error::MemberError;
+use crate::members::MemberError;
 use crate::shared::Core;
 
 /// How often the size of the log is checked.

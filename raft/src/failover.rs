@@ -131,11 +131,10 @@ pub(crate) async fn answer(core: &Core, vote: Vote) -> PeerResponse {
     // leader may be heard once more after a first loss.
     let deadline = Instant::now() + core.config.election_timeout_min / 2;
     loop {
-        let lost = match timeout_at(deadline, losses.wait_for(is_same)).await {
-            Ok(Ok(lost)) => *lost,
-            Ok(Err(_)) | Err(_) => None,
+        let seen = async { *losses.wait_for(is_same).await.ok()? };
+        let Ok(Some(lost)) = timeout_at(deadline, seen).await else {
+            return PeerResponse::LeaderNotGone;
         };
-        let Some(lost) = lost else { return PeerResponse::LeaderNotGone };
         match find(core, &lost).await {
             Finding::Gone(last) => return PeerResponse::LeaderGone { last },
             Finding::NotGone if core.contact.is_still(&lost) => {

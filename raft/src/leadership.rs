@@ -7,7 +7,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::machine::NodeId;
-use crate::members::error::MemberError;
+use crate::members::MemberError;
 use crate::shared::Core;
 use crate::status::types::{MemberRole, Status};
 

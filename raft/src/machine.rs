@@ -1,7 +1,6 @@
 //! The deterministic state machine that a log drives.
 
 use std::fmt::Debug;
-use std::future::Future;
 use std::sync::Arc;
 
 use serde::Serialize;

@@ -1,7 +1,5 @@
 //! What an operator asks of a replica: changes of the membership, one at a time, transfers of leadership, snapshots.
 
-pub(crate) mod error;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +14,12 @@ use openraft::raft::{ClientWriteResponse, Precondition};
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep, timeout_at};
 
-pub use self::error::MemberError;
 use crate::compaction::make_snapshot;
 use crate::leadership;
 use crate::machine::{Index, NodeId};
 use crate::peer::hello::ReplicaInfo;
 use crate::relocation::peer_at;
-use crate::rounds::queue::ReadError;
+use crate::rounds::types::ReadError;
 use crate::running::RunningReplica;
 use crate::status::types::{Member, MemberRole, members_of, peer_of};
 use crate::types::{LogId, Peer, StoredMembership};
@@ -35,6 +32,29 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a change that is not possible yet is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Why an operator's request was not carried out.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum MemberError {
+    /// Only the leader can carry it out.
+    #[error("this replica does not lead")]
+    NotLeader {
+        /// The leader, if known.
+        leader: Option<NodeId>,
+    },
+    /// It does not make sense in the present state. Nothing was changed.
+    #[error("{0}")]
+    Refused(String),
+    /// No quorum has confirmed this leader, or an earlier change, in time. Nothing was changed.
+    #[error("no quorum confirmed it in time")]
+    NoQuorum,
+    /// It may still happen.
+    #[error("it is not known whether the change was or will be made: {0}")]
+    Unknown(String),
+    /// This replica is stopping.
+    #[error("this replica is stopping")]
+    Stopped,
+}
 
 fn refused<T>(why: impl Into<String>) -> Result<T, MemberError> {
     Err(MemberError::Refused(why.into()))

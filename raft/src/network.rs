@@ -3,7 +3,6 @@
 
 mod tls;
 
-use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;

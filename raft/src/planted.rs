@@ -14,6 +14,8 @@ use uuid::Uuid;
 use crate::disk::sled::SledOptions;
 use crate::machine::NodeId;
 
+const CAN_PLANT: bool = cfg!(all(feature = "planted-bugs", debug_assertions));
+
 /// Declares each bug once, with its name in `SIGNPOST_PLANTED`.
 macro_rules! bugs {
     ($($(#[$about:meta])+ $bug:ident = $name:literal,)+) => {
@@ -88,17 +90,10 @@ bugs! {
 ///
 /// # Panics
 /// When `SIGNPOST_PLANTED` names an unknown bug, which would otherwise have no effect and go unnoticed.
-#[cfg(all(feature = "planted-bugs", debug_assertions))]
+#[inline]
 #[must_use]
 pub fn planted(bug: Bug) -> bool {
-    chosen().bugs.contains(&bug)
-}
-
-/// Whether this bug is planted: never, in this build.
-#[cfg(not(all(feature = "planted-bugs", debug_assertions)))]
-#[must_use]
-pub const fn planted(_bug: Bug) -> bool {
-    false
+    CAN_PLANT && chosen().bugs.contains(&bug)
 }
 
 /// The identity of an empty data directory. With the bug, all directories of a replica have the same one.
@@ -118,32 +113,22 @@ pub(crate) fn sled_options(options: SledOptions) -> SledOptions {
 /// How long an apply that begins now is delayed. With `slow-apply=MS` applies are held up for that long, then run
 /// normally for as long, in turn. So the replica falls behind again and again and can always catch up; if each
 /// command were delayed, it would fall behind for ever.
-#[cfg(all(feature = "planted-bugs", debug_assertions))]
-#[must_use]
+#[inline]
 pub(crate) fn apply_hold_up() -> Option<Duration> {
     static STARTED: std::sync::OnceLock<tokio::time::Instant> = std::sync::OnceLock::new();
-    let hold_up = chosen().apply_hold_up?;
+    let hold_up = CAN_PLANT.then(chosen)?.apply_hold_up?;
     let running = STARTED.get_or_init(tokio::time::Instant::now).elapsed();
     let in_period = running.as_millis() % (hold_up * 2).as_millis();
     hold_up.checked_sub(Duration::from_millis(u64::try_from(in_period).ok()?))
 }
 
-/// How long an apply that begins now is delayed: not at all, in this build.
-#[cfg(not(all(feature = "planted-bugs", debug_assertions)))]
-#[must_use]
-pub(crate) const fn apply_hold_up() -> Option<Duration> {
-    None
-}
-
 /// What the environment asks for.
-#[cfg(all(feature = "planted-bugs", debug_assertions))]
 #[derive(Default)]
 struct Chosen {
     bugs: Vec<Bug>,
     apply_hold_up: Option<Duration>,
 }
 
-#[cfg(all(feature = "planted-bugs", debug_assertions))]
 fn chosen() -> &'static Chosen {
     use std::num::NonZeroU64;
 

@@ -4,7 +4,6 @@
 //! new response answers new requests only.
 
 use bytes::Bytes;
-use openraft::alias::{SnapshotMetaOf, VoteOf};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -14,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::version::PROTOCOL_VERSION;
 use crate::machine::{Index, Term};
 use crate::store::snapshot::SnapshotHeader;
-use crate::types::{Entry, EntryPayload, LogId, TypeConfig, Vote};
+use crate::types::{Entry, EntryPayload, LogId, SnapshotMeta, TypeConfig, Vote};
 
 /// A request to another replica.
 #[derive(Serialize, Deserialize)]
@@ -29,11 +28,7 @@ pub(crate) enum PeerRequest {
     /// Leadership transfer (Raft thesis, 3.10).
     Transfer(TransferLeaderRequest<TypeConfig>),
     /// Begins a snapshot. Its chunks follow.
-    SnapshotBegin {
-        vote: VoteOf<TypeConfig>,
-        meta: SnapshotMetaOf<TypeConfig>,
-        header: SnapshotHeader,
-    },
+    SnapshotBegin { vote: Vote, meta: SnapshotMeta, header: SnapshotHeader },
     /// The next chunk of the snapshot.
     SnapshotChunk(Bytes),
     /// All chunks have been sent: the snapshot is to be installed.

@@ -6,16 +6,14 @@
 //! Openraft makes a client for each vote that it requests, and drops it when the time is up. The next client takes
 //! over the connection, even if it is still being dialled.
 
-mod snapshot;
-
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::Stream;
-use openraft::alias::{SnapshotOf, VoteOf};
+use openraft::alias::SnapshotOf;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
@@ -40,10 +38,14 @@ use crate::large;
 use crate::lock;
 use crate::machine::{Index, NodeId};
 use crate::store::snapshot::SnapshotData;
-use crate::types::{Peer, TypeConfig};
+use crate::types::{Peer, TypeConfig, Vote};
 
 /// A connection that has been unused for longer is not taken over.
 const UNUSED_MAX: Duration = Duration::from_secs(2);
+
+/// How long a peer that receives a snapshot may be silent. While it works, it says so regularly. The time is short,
+/// because a connection that a partition has cut must be given up soon.
+const SNAPSHOT_SILENCE: Duration = Duration::from_secs(2);
 
 type RpcError = RPCError<TypeConfig>;
 
@@ -83,8 +85,7 @@ impl PeerClients {
     }
 
     fn take_unused(&self, id: NodeId, peer: &Peer) -> Option<Connection> {
-        let mut unused = lock(&self.unused);
-        let (known, mut connection, since) = unused.remove(&id)?;
+        let (known, mut connection, since) = lock(&self.unused).remove(&id)?;
         let usable = known == *peer && since.elapsed() < UNUSED_MAX && connection.is_usable();
         usable.then_some(connection)
     }
@@ -127,8 +128,7 @@ impl Drop for PeerClient {
         if self.target.purpose == Purpose::Log && !self.connection.is_closed() {
             let connection = std::mem::take(&mut self.connection);
             let unused = (self.target.peer.clone(), connection, Instant::now());
-            let mut connections = lock(&self.unused);
-            connections.insert(self.target.id, unused);
+            lock(&self.unused).insert(self.target.id, unused);
         }
     }
 }
@@ -171,10 +171,8 @@ impl PeerClient {
 
     fn classify(&mut self, error: DialError) -> RpcError {
         match error {
-            DialError::Io(error) => match error.kind() {
-                io::ErrorKind::InvalidData => network_error(&error),
-                _ => RPCError::Unreachable(Unreachable::new(&error)),
-            },
+            DialError::Io(io) if io.kind() == io::ErrorKind::InvalidData => network_error(&io),
+            DialError::Io(io) => RPCError::Unreachable(Unreachable::new(&io)),
             DialError::Refused { .. } => {
                 if !self.is_refused {
                     self.is_refused = true;
@@ -188,6 +186,38 @@ impl PeerClient {
     fn unexpected_response(&mut self) -> RpcError {
         self.connection.close();
         network_error(&io::Error::new(io::ErrorKind::InvalidData, "a peer answered something else"))
+    }
+
+    async fn send_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: SnapshotOf<TypeConfig, SnapshotData>,
+    ) -> Result<SnapshotResponse<TypeConfig>, RpcError> {
+        let action = RPCTypes::InstallSnapshot;
+        let header = snapshot.snapshot.header();
+        let begin = PeerRequest::SnapshotBegin { vote, meta: snapshot.meta, header };
+        self.send_part(&begin).await?;
+        for number in 0..header.chunks {
+            let chunk = snapshot.snapshot.chunk(number).map_err(|error| network_error(&error))?;
+            self.send_part(&PeerRequest::SnapshotChunk(Bytes::from(chunk))).await?;
+        }
+        // The peer verifies and stores the whole snapshot, and answers `Pong` until that is done.
+        let mut response = self.call(action, &PeerRequest::SnapshotEnd, SNAPSHOT_SILENCE).await?;
+        while matches!(response, PeerResponse::Pong) {
+            let answered = timeout(SNAPSHOT_SILENCE, self.connection.response()).await;
+            response = self.check(action, answered, SNAPSHOT_SILENCE)?;
+        }
+        match response {
+            PeerResponse::Snapshot(response) => Ok(response),
+            _ => Err(self.unexpected_response()),
+        }
+    }
+
+    async fn send_part(&mut self, part: &PeerRequest) -> Result<(), RpcError> {
+        match self.call(RPCTypes::InstallSnapshot, part, SNAPSHOT_SILENCE).await? {
+            PeerResponse::Received => Ok(()),
+            _ => Err(self.unexpected_response()),
+        }
     }
 
     /// Notes what the peer has acknowledged, and warns when it lacks some of that. The lost entries are sent again
@@ -291,7 +321,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
 
     async fn full_snapshot(
         &mut self,
-        vote: VoteOf<TypeConfig>,
+        vote: Vote,
         snapshot: SnapshotOf<TypeConfig, SnapshotData>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,

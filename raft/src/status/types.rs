@@ -127,13 +127,10 @@ impl StopReason {
 pub(crate) fn members_of(stored: &StoredMembership) -> Vec<Member> {
     let membership = stored.membership();
     let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
-    let member = |(id, peer): (&NodeId, &Peer)| Member {
-        id: *id,
-        role: if voters.contains(id) { MemberRole::Voter } else { MemberRole::Learner },
-        peer: peer.peer.clone(),
-        http: peer.http.clone(),
-        remoting: peer.remoting.clone(),
-        disk_id: peer.disk_id,
+    let member = |(&id, peer): (&NodeId, &Peer)| {
+        let role = if voters.contains(&id) { MemberRole::Voter } else { MemberRole::Learner };
+        let Peer { peer, http, remoting, disk_id } = peer.clone();
+        Member { id, role, peer, http, remoting, disk_id }
     };
     membership.nodes().map(member).collect()
 }
