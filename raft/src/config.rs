@@ -58,6 +58,30 @@ pub(crate) fn answer_timeout(election_timeout_min: Duration) -> Duration {
 }
 
 impl Config {
+    /// A replica for tests, without peers. It has the program's default times, and limits that a test does not reach by
+    /// accident.
+    #[must_use]
+    pub fn for_tests(node_id: NodeId, cluster_name: &str) -> Config {
+        Config {
+            node_id,
+            cluster_name: cluster_name.to_owned(),
+            peers: BTreeMap::new(),
+            http_advertise: format!("http-of-{node_id}:1"),
+            remoting_advertise: format!("remoting-of-{node_id}:2"),
+            join: false,
+            election_timeout_min: Duration::from_millis(150),
+            election_timeout_max: Duration::from_millis(250),
+            heartbeat_interval: Duration::from_millis(50),
+            snapshot_every_entries: 1_000_000,
+            log_keep_entries: 1_000,
+            log_bytes_max: 1 << 30,
+            proposals_max: 1_000,
+            seed: node_id,
+            fresh_disk_id: Uuid::new_v4(),
+            journal: None,
+        }
+    }
+
     /// Checks this configuration.
     ///
     /// # Errors

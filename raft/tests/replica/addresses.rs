@@ -17,7 +17,7 @@ fn member(node: &Node, id: NodeId) -> Member {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn members_that_have_all_moved_find_each_other_by_their_settings() {
-    let (mut cluster, nodes) = Cluster::started().await;
+    let (mut cluster, nodes) = Cluster::of([1, 2, 3]).started().await;
     for node in nodes {
         node.stop().await;
     }
@@ -48,8 +48,7 @@ async fn members_that_have_all_moved_find_each_other_by_their_settings() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_address_alone_proves_nothing() {
-    let mut cluster = Cluster::of([1, 2, 3]);
-    let (nodes, disks) = cluster.start_all_simulated().await;
+    let (mut cluster, nodes) = Cluster::of([1, 2, 3]).simulated().await;
     let lead = leader(&nodes).await;
     let id = if lead.id() == 2 { 3 } else { 2 };
     let refused =
@@ -64,9 +63,10 @@ async fn an_address_alone_proves_nothing() {
 
     // First another disk answers there, then a second process with a copy of the right one.
     let config = Config { http_advertise: "elsewhere:1".into(), ..cluster.config(id) };
-    for (disk, why) in
-        [(SimulatedDisk::new(77), "never given again"), (disks[&id].image(), "two processes")]
-    {
+    for (disk, why) in [
+        (SimulatedDisk::new(77), "never given again"),
+        (cluster.disks[&id].image(), "two processes"),
+    ] {
         let home = cluster.common.peers.insert(id, elsewhere.clone()).unwrap();
         let other = cluster.start_on(config.clone(), disk).await;
         cluster.common.peers.insert(id, home);

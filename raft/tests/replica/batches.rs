@@ -3,12 +3,12 @@
 use futures_util::future::{join_all, join3};
 use signpost_raft::replica::ProposeError;
 
-use crate::cluster::{Cluster, STUCK, leader, soon, until};
+use crate::cluster::{Cluster, leader, soon, until};
+use crate::machine::SLOW;
 
 #[tokio::test]
 async fn each_command_of_a_batch_gets_its_own_outcome() {
-    let mut cluster = Cluster::of([1, 2, 3]);
-    let (nodes, _disks) = cluster.start_all_simulated().await;
+    let (_cluster, nodes) = Cluster::of([1, 2, 3]).simulated().await;
     let lead = leader(&nodes).await;
     // They are more than one batch holds, and more than may wait for the next.
     let words: Vec<String> = (0..600).map(|number| format!("word {number}")).collect();
@@ -24,12 +24,9 @@ async fn each_command_of_a_batch_gets_its_own_outcome() {
 
 #[tokio::test]
 async fn a_batch_that_is_not_committed_keeps_no_later_command_out_of_the_log() {
-    let mut cluster = Cluster::patient([1, 2, 3]);
-    let (nodes, disks) = cluster.start_all_simulated().await;
+    let (cluster, nodes) = Cluster::patient([1, 2, 3]).simulated().await;
     let lead = leader(&nodes).await;
-    for (_, disk) in disks.iter().filter(|(id, _)| **id != lead.id()) {
-        disk.set_sync_latency(Some(STUCK));
-    }
+    cluster.stall_disks_except(lead);
     let last_index = || lead.replica.log_counters().last_index;
     let before = last_index();
     let later = async {
@@ -47,7 +44,7 @@ async fn a_batch_that_is_not_committed_keeps_no_later_command_out_of_the_log() {
 async fn beyond_the_limit_a_command_is_refused_unless_it_has_no_deadline() {
     let mut cluster = Cluster::patient([1, 2, 3]);
     cluster.common.proposals_max = 1;
-    let (nodes, _disks) = cluster.start_all_simulated().await;
+    let (_cluster, nodes) = cluster.simulated().await;
     let lead = leader(&nodes).await;
     let (first, second, patient) = join3(
         lead.replica.propose("first".into(), soon()),
@@ -59,4 +56,15 @@ async fn beyond_the_limit_a_command_is_refused_unless_it_has_no_deadline() {
     assert_eq!(second, Err(ProposeError::Overloaded));
     patient.expect("it has waited for that place");
     assert_eq!(lead.values(), ["before", "first", "patient"]);
+}
+
+#[tokio::test]
+async fn who_has_an_answer_finds_it_in_the_tables() {
+    let (_cluster, nodes) = Cluster::patient([1]).simulated().await;
+    for count in 2..=101 {
+        let written = nodes[0].replica.propose(SLOW.into(), soon()).await.expect("committed");
+        let published = nodes[0].words();
+        assert!(published.applied >= written.index, "{written:?} was answered first");
+        assert_eq!((&*published.words[&written.index], written.outcome), (SLOW, count));
+    }
 }

@@ -119,7 +119,11 @@ pub(crate) struct Cluster {
     pub(crate) network: Arc<dyn Network>,
     /// What the replicas that are started next speak with each other.
     pub(crate) security: PortSecurity,
-    pub(crate) dir: TempDir,
+    /// The disks of [`Self::simulated`].
+    pub(crate) disks: BTreeMap<NodeId, SimulatedDisk>,
+    /// The networks of [`Self::with_networks`], which take the place of `network`.
+    pub(crate) networks: BTreeMap<NodeId, Arc<TestNetwork>>,
+    dir: TempDir,
 }
 
 impl Cluster {
@@ -128,25 +132,15 @@ impl Cluster {
         let mut cluster = Cluster {
             listeners: BTreeMap::new(),
             common: Config {
-                node_id: 0,
-                cluster_name: "words".into(),
-                peers: BTreeMap::new(),
-                http_advertise: String::new(),
-                remoting_advertise: String::new(),
-                join: false,
                 election_timeout_min: Duration::from_millis(300),
                 election_timeout_max: Duration::from_millis(600),
                 heartbeat_interval: Duration::from_millis(60),
-                snapshot_every_entries: 1_000_000,
-                log_keep_entries: 1_000,
-                log_bytes_max: 1 << 30,
-                proposals_max: 1_000,
-                seed: 0,
-                fresh_disk_id: Uuid::nil(),
-                journal: None,
+                ..Config::for_tests(0, "words")
             },
             network: Arc::new(Tcp),
             security: PortSecurity::Plain,
+            disks: BTreeMap::new(),
+            networks: BTreeMap::new(),
             dir: TempDir::new().unwrap(),
         };
         for id in ids {
@@ -165,13 +159,6 @@ impl Cluster {
         cluster
     }
 
-    /// Three replicas that have accepted the word "before".
-    pub(crate) async fn started() -> (Cluster, Vec<Node>) {
-        let mut cluster = Cluster::of([1, 2, 3]);
-        let nodes = cluster.start_all().await;
-        (cluster, nodes)
-    }
-
     pub(crate) fn path(&self, id: NodeId) -> PathBuf {
         self.dir.path().join(id.to_string())
     }
@@ -187,28 +174,39 @@ impl Cluster {
         }
     }
 
-    /// Starts all replicas, and has them apply the word "before".
-    pub(crate) async fn start_all(&mut self) -> Vec<Node> {
+    /// Starts all replicas on real disks, and has them apply the word "before".
+    pub(crate) async fn started(mut self) -> (Cluster, Vec<Node>) {
         let mut nodes = Vec::new();
-        for id in self.common.peers.keys().copied().collect::<Vec<_>>() {
-            nodes.push(self.start(id).await);
+        for id in self.common.peers.clone().into_keys() {
+            nodes.push(match self.disks.get(&id).cloned() {
+                Some(disk) => self.start_on(self.config(id), disk).await,
+                None => self.start(id).await,
+            });
         }
-        propose_to_all(&nodes, "before").await;
-        nodes
+        let index = propose(&nodes, "before").await;
+        // Until then, a replica may not have joined.
+        until("all apply it", || nodes.iter().all(|node| node.words().applied >= index)).await;
+        (self, nodes)
     }
 
-    /// Like [`Self::start_all`], but on simulated disks.
-    pub(crate) async fn start_all_simulated(
-        &mut self,
-    ) -> (Vec<Node>, BTreeMap<NodeId, SimulatedDisk>) {
-        let (mut nodes, mut disks) = (Vec::new(), BTreeMap::new());
-        for id in self.common.peers.keys().copied().collect::<Vec<_>>() {
-            let disk = SimulatedDisk::new(id);
-            nodes.push(self.start_on(self.config(id), disk.clone()).await);
-            disks.insert(id, disk);
-        }
-        propose_to_all(&nodes, "before").await;
-        (nodes, disks)
+    /// Like [`Self::started`], but on simulated disks.
+    pub(crate) async fn simulated(mut self) -> (Cluster, Vec<Node>) {
+        self.disks = self.common.peers.keys().map(|id| (*id, SimulatedDisk::new(*id))).collect();
+        self.started().await
+    }
+
+    /// Like [`Self::simulated`], but each replica has a network of its own.
+    pub(crate) async fn with_networks(mut self) -> (Cluster, Vec<Node>) {
+        self.networks = self.common.peers.keys().map(|id| (*id, Arc::default())).collect();
+        let (cluster, nodes) = self.simulated().await;
+        until_all_read(&nodes, &["before"]).await;
+        (cluster, nodes)
+    }
+
+    /// From now on no sync ends, except on the disk of this replica.
+    pub(crate) fn stall_disks_except(&self, spared: &Node) {
+        let others = self.disks.iter().filter(|(id, _)| **id != spared.id());
+        others.for_each(|(_, disk)| disk.set_sync_latency(Some(STUCK)));
     }
 
     pub(crate) async fn start(&mut self, id: NodeId) -> Node {
@@ -265,7 +263,8 @@ impl Cluster {
     ) -> Result<Node, OpenError> {
         let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let disk = Arc::new(disk);
-        let (network, security) = (Arc::clone(&self.network), self.security.clone());
+        let own = self.networks.get(&config.node_id).map(|own| own.clone() as Arc<dyn Network>);
+        let (network, security) = (own.unwrap_or(self.network.clone()), self.security.clone());
         let machine = WordMachine::default();
         let published = machine.published.clone();
         listener.set_nonblocking(true).unwrap();
@@ -323,12 +322,6 @@ pub(crate) async fn take_leader(nodes: &mut Vec<Node>) -> Node {
     nodes.remove(nodes.iter().position(|node| node.id() == id).expect("it is there"))
 }
 
-/// Proposes a word, and waits until all nodes have applied it. Until then, a new replica may not have joined.
-async fn propose_to_all(nodes: &[Node], word: &str) {
-    let index = propose(nodes, word).await;
-    until("all have applied it", || nodes.iter().all(|node| node.words().applied >= index)).await;
-}
-
 /// Proposes a word wherever the leader is, until it is acknowledged. Returns its index.
 pub(crate) async fn propose<'a>(
     nodes: impl IntoIterator<Item = &'a Node> + Clone,
@@ -342,20 +335,4 @@ pub(crate) async fn propose<'a>(
             Err(error) => assert!(error.is_definite(), "{word}: {error}"),
         }
     }
-}
-
-/// Starts three replicas, each with a network of its own.
-pub(crate) async fn with_networks(
-    cluster: &mut Cluster,
-) -> (Vec<Node>, BTreeMap<NodeId, Arc<TestNetwork>>) {
-    let (mut nodes, mut networks) = (Vec::new(), BTreeMap::new());
-    for id in [1, 2, 3] {
-        let network = Arc::new(TestNetwork::default());
-        cluster.network = network.clone();
-        nodes.push(cluster.start_on(cluster.config(id), SimulatedDisk::new(id)).await);
-        networks.insert(id, network);
-    }
-    propose(&nodes, "before").await;
-    until_all_read(&nodes, &["before"]).await;
-    (nodes, networks)
 }

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::{
     Cluster, Node, PATIENT_ELECTION_MAX, PATIENT_ELECTION_MIN, leader, propose, soon, take_leader,
-    until_all_read, with_networks,
+    until_all_read,
 };
 use crate::network::Trouble;
 
@@ -31,29 +31,28 @@ async fn accept_at_once(nodes: &[Node], since: Instant) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_has_started_again_is_another_process() {
-    let mut cluster = Cluster::patient([1, 2, 3]);
+    let cluster = Cluster::patient([1, 2, 3]);
     // The test keeps the ports open, so that they never refuse a connection.
     let duplicate = |(id, port): (&NodeId, &TcpListener)| (*id, port.try_clone().unwrap());
     let ports: BTreeMap<NodeId, TcpListener> = cluster.listeners.iter().map(duplicate).collect();
-    let (mut nodes, disks) = cluster.start_all_simulated().await;
+    let (mut cluster, mut nodes) = cluster.simulated().await;
     until_all_read(&nodes, &["before"]).await;
     let dead = take_leader(&mut nodes).await;
     let (id, killed) = (dead.id(), Instant::now());
     drop(dead);
     cluster.listeners.extend(ports);
-    let again = cluster.start_on(cluster.config(id), disks[&id].crash(Loss::Kept)).await;
+    let again = cluster.start_on(cluster.config(id), cluster.disks[&id].crash(Loss::Kept)).await;
     accept_at_once(&nodes, killed).await;
     again.until_read(&["before", "after"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_survivor_with_the_longest_log_replaces_a_killed_leader_at_once() {
-    let mut cluster = Cluster::patient([1, 2, 3]);
-    let (mut nodes, networks) = with_networks(&mut cluster).await;
+    let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).with_networks().await;
     let dead = take_leader(&mut nodes).await;
     // If the logs were equal, the lower number would stand.
     let (behind, ahead) = (nodes[0].id(), nodes[1].id());
-    networks[&dead.id()].set(&cluster.common.peers[&behind], Trouble::Held);
+    cluster.networks[&dead.id()].set(&cluster.common.peers[&behind], Trouble::Held);
     dead.replica.propose("only at one of them".into(), soon()).await.expect("a quorum");
     let (term, killed) = (dead.replica.status().term, Instant::now());
     drop(dead);
@@ -69,7 +68,7 @@ async fn with_tls_a_killed_leader_is_replaced_at_once_too() {
     for security in [PortSecurity::Both(keys.clone()), PortSecurity::TlsOnly(keys)] {
         let mut cluster = Cluster::patient([1, 2, 3]);
         cluster.security = security;
-        let (mut nodes, _disks) = cluster.start_all_simulated().await;
+        let (_cluster, mut nodes) = cluster.simulated().await;
         // What is still on its way when a leader dies may let it be heard once more.
         until_all_read(&nodes, &["before"]).await;
         let dead = take_leader(&mut nodes).await;
@@ -82,31 +81,32 @@ async fn with_tls_a_killed_leader_is_replaced_at_once_too() {
 /// Its connections are reset, and the leader's port refuses new ones, as when a firewall separates the two.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_follower_that_is_refused_replaces_nobody() {
-    let mut cluster = Cluster::patient([1, 2, 3]);
-    let (nodes, networks) = with_networks(&mut cluster).await;
+    let (cluster, nodes) = Cluster::patient([1, 2, 3]).with_networks().await;
     let lead = leader(&nodes).await;
     let (id, term) = (lead.id(), lead.replica.status().term);
     let cut_off = if id == 1 { 2 } else { 1 };
-    networks[&cut_off].set(&cluster.common.peers[&id], Trouble::Refused);
-    networks[&id].set(&cluster.common.peers[&cut_off], Trouble::Refused);
+    cluster.networks[&cut_off].set(&cluster.common.peers[&id], Trouble::Refused);
+    cluster.networks[&id].set(&cluster.common.peers[&cut_off], Trouble::Refused);
     let end = Instant::now() + PATIENT_ELECTION_MIN;
     while Instant::now() < end {
         let now = lead.replica.status();
         assert_eq!((now.role, now.term), (Role::Leader, term));
         sleep(Duration::from_millis(5)).await;
     }
-    assert!(networks[&cut_off].refused() > 0, "nothing was refused: this test has shown nothing");
+    assert!(
+        cluster.networks[&cut_off].refused() > 0,
+        "nothing was refused: this test has shown nothing"
+    );
     lead.replica.propose("still".into(), soon()).await.expect("it leads");
 }
 
 /// The leader's heartbeats still arrive, so "no leader is known" would send an operator the wrong way.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_cannot_connect_to_the_leader_says_so_to_its_readers() {
-    let mut cluster = Cluster::patient([1, 2, 3]);
-    let (nodes, networks) = with_networks(&mut cluster).await;
+    let (cluster, nodes) = Cluster::patient([1, 2, 3]).with_networks().await;
     let lead = leader(&nodes).await.id();
     let follower = nodes.iter().find(|node| node.id() != lead).expect("a follower");
-    networks[&follower.id()].set(&cluster.common.peers[&lead], Trouble::Refused);
+    cluster.networks[&follower.id()].set(&cluster.common.peers[&lead], Trouble::Refused);
     until("a read fails with the cause", || async {
         let read = follower.replica.read_index(soon()).await;
         if read == Err(ReadError::LeaderUnreachable(lead)) { Ok(()) } else { Err(read) }

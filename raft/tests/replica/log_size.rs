@@ -1,10 +1,8 @@
 //! The limit on the bytes of the log counts all entries that the log holds, whatever has happened since they were appended.
 
-use std::time::Duration;
+use signpost_raft::disk::Table;
 
-use tokio::time::sleep;
-
-use crate::cluster::{Cluster, Node, propose, soon, take_leader, until, with_networks};
+use crate::cluster::{Cluster, Node, propose, soon, take_leader, until};
 use crate::network::Trouble;
 
 const LOG_BYTES_MAX: usize = 1024 * 1024;
@@ -12,8 +10,7 @@ const LOG_BYTES_MAX: usize = 1024 * 1024;
 async fn started() -> (Cluster, Vec<Node>) {
     let mut cluster = Cluster::of([1]);
     cluster.common.log_bytes_max = LOG_BYTES_MAX as u64;
-    let nodes = cluster.start_all().await;
-    (cluster, nodes)
+    cluster.started().await
 }
 
 /// Appends an entry that is not enough for a purge. Two of them are.
@@ -57,13 +54,15 @@ async fn entries_from_before_a_restart_count() {
 async fn a_leader_that_steps_down_while_a_purge_waits_for_a_follower_still_purges() {
     let mut cluster = Cluster::patient([1, 2, 3]);
     cluster.common.log_bytes_max = LOG_BYTES_MAX as u64;
-    let (mut nodes, networks) = with_networks(&mut cluster).await;
+    let (cluster, mut nodes) = cluster.with_networks().await;
     let former = take_leader(&mut nodes).await;
-    networks[&former.id()].set(&cluster.common.peers[&nodes[1].id()], Trouble::Held);
+    cluster.networks[&former.id()].set(&cluster.common.peers[&nodes[1].id()], Trouble::Held);
     let large = "x".repeat(LOG_BYTES_MAX);
     propose([&former], &large).await;
-    // The size of the log is checked in this time, and the entry is still on its way to the second follower.
-    sleep(Duration::from_millis(700)).await;
+    // A purge is requested after the snapshot, and the entry is still on its way to the second follower.
+    let disk = &cluster.disks[&former.id()];
+    until("it has made a snapshot", || disk.durable(Table::Meta, b"snapshot").is_some()).await;
+    propose([&former], "after the snapshot").await;
     former.replica.transfer(nodes[0].id(), soon()).await.expect("the first follower takes over");
     let index = propose(&nodes, &large).await;
     until_purged(&former, index).await;

@@ -1,6 +1,7 @@
 //! The machine of these tests: a list of words, published like the real one.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex};
 
 use signpost_raft::codec;
@@ -11,6 +12,9 @@ pub(crate) const PANIC: &str = "panic";
 
 /// The machine says that this takes long to apply.
 pub(crate) const LONG: &str = "long";
+
+/// Publishing this takes so long that an answer given first would be seen first.
+pub(crate) const SLOW: &str = "slow";
 
 /// What readers see: every word with the log index that brought it, and how far is applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,15 +44,14 @@ impl Machine for WordMachine {
     }
 
     fn publish(&mut self, applied: Index) {
+        if self.words.get(&applied).is_some_and(|word| word == SLOW) {
+            std::thread::sleep(std::time::Duration::from_millis(2));
+        }
         *self.published.lock().unwrap() = Words { words: self.words.clone(), applied };
     }
 
     fn digest(&self) -> u128 {
-        self.words.iter().fold(0, |digest, (index, word)| {
-            word.bytes().fold(digest ^ u128::from(*index), |digest, byte| {
-                digest.wrapping_mul(1_099_511_628_211).wrapping_add(u128::from(byte))
-            })
-        })
+        BuildHasherDefault::<DefaultHasher>::default().hash_one(&self.words).into()
     }
 
     fn freeze(&self) -> Box<dyn Iterator<Item = Section> + Send> {

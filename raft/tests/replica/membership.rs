@@ -19,7 +19,7 @@ fn is_member_4(status: &Status) -> bool {
 /// While a voter is down, removing another one would end the quorum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn no_replica_is_removed_that_the_others_need_for_a_quorum() {
-    let (_cluster, mut nodes) = Cluster::started().await;
+    let (_cluster, mut nodes) = Cluster::of([1, 2, 3]).started().await;
     nodes.remove(2).stop().await;
     let lead = &leader(&nodes).await.replica;
     for id in [1, 2] {
@@ -36,8 +36,7 @@ async fn no_replica_is_removed_that_the_others_need_for_a_quorum() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn members_can_be_changed_right_after_an_election() {
     // On a real disk, a follower's sync may take longer than a transfer waits for it.
-    let mut cluster = Cluster::patient([1, 2, 3]);
-    let (mut nodes, _disks) = cluster.start_all_simulated().await;
+    let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).simulated().await;
     let (new, address) = cluster.start_joining(4).await;
     let first = take_leader(&mut nodes).await;
     first.replica.add_learner(4, address, soon()).await.expect("add 4");
@@ -52,8 +51,7 @@ async fn members_can_be_changed_right_after_an_election() {
 /// The leader has found the number unused. While it waits for the new replica's answer, another leader uses the number.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_change_is_refused_if_the_members_have_changed_since_it_was_checked() {
-    let mut cluster = Cluster::patient([1, 2, 3]);
-    let (mut nodes, _disks) = cluster.start_all_simulated().await;
+    let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).simulated().await;
     let (_quick, quick_address) = cluster.start_joining(4).await;
     let (config, listener, slow_address) = cluster.joining(4);
     let first = take_leader(&mut nodes).await;
@@ -80,13 +78,10 @@ async fn take_over(from: &Node, to: &Node) {
 /// The leader sends a new replica the log as soon as it has appended the entry that adds it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_replica_whose_addition_is_not_committed_yet_does_not_say_that_it_was_removed() {
-    let mut cluster = Cluster::patient([1, 2, 3]);
-    let (mut nodes, disks) = cluster.start_all_simulated().await;
+    let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).simulated().await;
     let (new, address) = cluster.start_joining(4).await;
     let lead = take_leader(&mut nodes).await;
-    for follower in &nodes {
-        disks[&follower.id()].set_sync_latency(Some(STUCK));
-    }
+    cluster.stall_disks_except(&lead);
     let asking = async {
         new.until("it has the log", |status| status.includes(1) && status.leader.is_some()).await;
         let read = new.replica.read_index(soon()).await;
@@ -103,7 +98,7 @@ async fn a_replica_whose_addition_is_not_committed_yet_does_not_say_that_it_was_
 /// After a power cut, a replica that was just added knows only memberships from before that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_new_member_does_not_take_itself_for_removed_after_a_power_cut() {
-    let (cluster, nodes) = Cluster::started().await;
+    let (cluster, nodes) = Cluster::of([1, 2, 3]).started().await;
     let (config, listener, address) = cluster.joining(4);
     // The syncs are slow enough for a power cut between two of them.
     let slow = Some(Duration::from_millis(20)..=Duration::from_millis(20));
@@ -135,13 +130,11 @@ async fn a_new_member_does_not_take_itself_for_removed_after_a_power_cut() {
 /// The leader adds a replica, and fails before a quorum has received the change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_replica_whose_addition_was_lost_can_be_added_again() {
-    let mut cluster = Cluster::of([1, 2, 3]);
-    let (nodes, mut disks) = cluster.start_all_simulated().await;
-    let lead = leader(&nodes).await.replica.clone();
-    disks.remove(&lead.status().node_id);
-    for disk in disks.values() {
-        disk.set_sync_latency(Some(STUCK));
-    }
+    let (mut cluster, nodes) = Cluster::of([1, 2, 3]).simulated().await;
+    let lead = leader(&nodes).await;
+    cluster.stall_disks_except(lead);
+    cluster.disks.remove(&lead.id());
+    let lead = lead.replica.clone();
     let (new, address) = cluster.start_joining(4).await;
     let adding = {
         let address = address.clone();
@@ -156,7 +149,7 @@ async fn a_replica_whose_addition_was_lost_can_be_added_again() {
     let added = adding.await.unwrap();
     assert!(matches!(added, Err(MemberError::Unknown(_) | MemberError::Stopped)), "{added:?}");
     let mut nodes = Vec::new();
-    for (id, disk) in disks {
+    for (id, disk) in cluster.disks.clone() {
         nodes.push(cluster.start_on(cluster.config(id), disk.crash(Loss::Lost)).await);
     }
     let lead = leader(&nodes).await.replica.clone();
@@ -167,7 +160,7 @@ async fn a_replica_whose_addition_was_lost_can_be_added_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_leader_itself_can_be_removed_and_nobody_gets_its_number() {
-    let (cluster, mut nodes) = Cluster::started().await;
+    let (cluster, mut nodes) = Cluster::of([1, 2, 3]).started().await;
     let lead = take_leader(&mut nodes).await;
     lead.replica.remove(lead.id(), soon()).await.expect("remove");
     propose(&nodes, "after").await;

@@ -18,19 +18,18 @@ async fn ended_by_a_panic(node: &Node) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_in_openraft_ends_the_replica() {
-    let (mut nodes, disks) = Cluster::of([1, 2, 3]).start_all_simulated().await;
+    let (cluster, mut nodes) = Cluster::of([1, 2, 3]).simulated().await;
     let leader = take_leader(&mut nodes).await;
     let broken = &nodes[0];
     // Its next write is its vote in the next election, and openraft's own task writes votes.
-    disks[&broken.id()].panic_at_puts();
+    cluster.disks[&broken.id()].panic_at_puts();
     leader.replica.shutdown().await;
     ended_by_a_panic(broken).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_while_a_peer_is_served_ends_the_replica() {
-    let mut cluster = Cluster::of([1]);
-    let (nodes, _disks) = cluster.start_all_simulated().await;
+    let (cluster, nodes) = Cluster::of([1]).simulated().await;
     let (config, listener, address) = cluster.joining(2);
     let disk = SimulatedDisk::new(2);
     let broken = cluster.open(config, disk.clone(), listener).await.expect("it starts");
@@ -43,9 +42,9 @@ async fn a_panic_while_a_peer_is_served_ends_the_replica() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_in_the_log_or_in_the_machine_ends_the_replica() {
     for (word, disk_panics) in [("lost", true), (PANIC, false)] {
-        let (nodes, disks) = Cluster::of([1]).start_all_simulated().await;
+        let (cluster, nodes) = Cluster::of([1]).simulated().await;
         if disk_panics {
-            disks[&1].panic_at_puts();
+            cluster.disks[&1].panic_at_puts();
         }
         let deadline = Instant::now() + Duration::from_secs(1);
         nodes[0].replica.propose(word.into(), deadline).await.expect_err("it cannot be applied");

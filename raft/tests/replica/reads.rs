@@ -15,8 +15,7 @@ use crate::cluster::{Cluster, Node, propose, soon, take_leader, until, until_all
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_read_at_any_replica_sees_every_acknowledged_word() {
-    let mut cluster = Cluster::patient([1, 2, 3]);
-    let nodes = cluster.start_all().await;
+    let (_cluster, nodes) = Cluster::patient([1, 2, 3]).started().await;
     until_all_read(&nodes, &["before"]).await;
     for round in 0..100 {
         let index = propose(&nodes, &round.to_string()).await;
@@ -30,7 +29,7 @@ async fn a_read_at_any_replica_sees_every_acknowledged_word() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_a_quorum_says_so_and_neither_reads_nor_writes() {
-    let (mut cluster, mut nodes) = Cluster::started().await;
+    let (mut cluster, mut nodes) = Cluster::of([1, 2, 3]).started().await;
     let lead = take_leader(&mut nodes).await;
     let silent: Vec<u64> = nodes.iter().map(Node::id).collect();
     for node in nodes {
@@ -54,10 +53,9 @@ async fn a_leader_without_a_quorum_says_so_and_neither_reads_nor_writes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_one_always_has_its_quorum() {
-    let mut cluster = Cluster::of([1]);
-    let node = cluster.start_all().await.remove(0);
+    let (_cluster, nodes) = Cluster::of([1]).started().await;
     sleep(Duration::from_secs(2)).await;
-    let status = node.replica.status();
+    let status = nodes[0].replica.status();
     assert_eq!((status.role, status.leader, status.trouble), (Role::Leader, Some(1), None));
 }
 
@@ -72,8 +70,7 @@ impl CallHandler for Busy {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_reads_and_pings_although_its_calls_have_reached_the_limit_of_the_leader() {
-    let mut cluster = Cluster::patient([1, 2, 3]);
-    let mut nodes = cluster.start_all().await;
+    let (_cluster, mut nodes) = Cluster::patient([1, 2, 3]).started().await;
     until_all_read(&nodes, &["before"]).await;
     let lead = take_leader(&mut nodes).await;
     lead.replica.set_call_handler(Arc::new(Busy));

@@ -8,8 +8,8 @@ use crate::cluster::{Cluster, leader, new_port, propose, soon, until_all_read};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_directory_serves_its_replica_again_and_no_other() {
-    let mut cluster = Cluster::of([1]);
-    cluster.start_all().await.remove(0).stop().await;
+    let (mut cluster, mut nodes) = Cluster::of([1]).started().await;
+    nodes.remove(0).stop().await;
     let mut config = cluster.config(1);
     config.node_id = 2;
     config.peers.insert(2, "127.0.0.1:1".into());
@@ -28,7 +28,7 @@ async fn a_directory_serves_its_replica_again_and_no_other() {
 /// `--peers` matters only for the bootstrap. Later the membership has the address of a member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_member_that_was_added_starts_again_without_being_listed() {
-    let (mut cluster, nodes) = Cluster::started().await;
+    let (mut cluster, nodes) = Cluster::of([1, 2, 3]).started().await;
     let (listener, address) = new_port();
     let unlisted = cluster.config(4);
     let path = cluster.path(4);
@@ -53,7 +53,7 @@ async fn a_member_that_was_added_starts_again_without_being_listed() {
 async fn a_running_cluster_goes_from_plain_text_to_tls_and_back() {
     let authority = TestAuthority::new();
     let keys = [1, 2, 3].map(|id| authority.keys(&[&replica_name(id)]));
-    let (mut cluster, mut nodes) = Cluster::started().await;
+    let (mut cluster, mut nodes) = Cluster::of([1, 2, 3]).started().await;
     let mut words = vec!["before".to_owned()];
     let steps: [fn(TlsKeys) -> PortSecurity; 4] =
         [PortSecurity::Both, PortSecurity::TlsOnly, PortSecurity::Both, |_| PortSecurity::Plain];

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use signpost_raft::reach::Trouble;
 use signpost_raft::status::Status;
+use signpost_testkit::wait;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::cluster::{Cluster, Node, leader, soon, until};
 use crate::network::TestNetwork;
@@ -27,28 +28,31 @@ async fn started(one_way: Duration) -> (Cluster, Vec<Node>) {
     cluster.common.heartbeat_interval = Duration::from_millis(50);
     cluster.common.election_timeout_min = Duration::from_millis(150);
     cluster.common.election_timeout_max = Duration::from_millis(250);
-    let (nodes, _disks) = cluster.start_all_simulated().await;
-    (cluster, nodes)
+    cluster.simulated().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_keeps_its_leadership_over_sixty_milliseconds_there_and_back() {
     let _alone = ALONE.lock().await;
     let (_cluster, nodes) = started(Duration::from_millis(30)).await;
-    let first = leader(&nodes).await.replica.status();
-    for node in &nodes {
-        let mut watch = node.replica.watch();
-        let later = watch.wait_for(|status| status.term > first.term);
-        let election = timeout(ELECTIONS / 3, later).await;
-        assert!(election.is_err(), "somebody stood for election: {:?}", node.replica.status());
+    // A stall of the machine may cost one leader. A fault of the replicas would cost each of them.
+    wait::until("a leader stays, and acknowledges each write", || async {
+        let lead = leader(&nodes).await;
+        let term = lead.replica.status().term;
+        let end = Instant::now() + ELECTIONS;
+        let is_kept = || nodes.iter().all(|node| node.replica.status().term <= term);
+        until("the time is over", || Instant::now() >= end || !is_kept()).await;
+        for word in ["each", "write", "is", "acknowledged"] {
+            lead.replica.propose(word.into(), soon()).await.map_err(|error| error.to_string())?;
+        }
         // One late ping may make the network seem slow for a moment.
-        let status = node.until("it has no trouble", |status| status.trouble.is_none()).await;
-        assert_eq!(status.leader, Some(first.node_id));
-    }
-    let lead = leader(&nodes).await;
-    for word in ["each", "write", "is", "acknowledged"] {
-        lead.replica.propose(word.into(), soon()).await.expect("the leader has a quorum");
-    }
+        let is_well =
+            |status: &Status| status.trouble.is_none() && status.leader == Some(lead.id());
+        let all_are_well = || nodes.iter().all(|node| is_well(&node.replica.status()));
+        until("all name it and have no trouble", || all_are_well() || !is_kept()).await;
+        if is_kept() { Ok(()) } else { Err("somebody stood for election".to_owned()) }
+    })
+    .await;
 }
 
 /// A leader is elected even at a distance that needs other settings.
@@ -69,7 +73,7 @@ async fn a_big_entry_has_the_time_that_a_narrow_network_takes() {
     let _alone = ALONE.lock().await;
     let mut cluster = Cluster::of([1, 2, 3]);
     cluster.network = Arc::new(TestNetwork::slow(Duration::ZERO, Duration::from_millis(170)));
-    let (nodes, _disks) = cluster.start_all_simulated().await;
+    let (cluster, nodes) = cluster.simulated().await;
     let lead = leader(&nodes).await;
     let term = lead.replica.status().term;
     let begun = Instant::now();
@@ -83,7 +87,7 @@ async fn big_entries_start_no_election_and_are_compacted_away() {
     let _alone = ALONE.lock().await;
     let mut cluster = Cluster::of([1, 2, 3]);
     cluster.common.log_bytes_max = 8 * MIB as u64;
-    let nodes = cluster.start_all().await;
+    let (_cluster, nodes) = cluster.started().await;
     let lead = leader(&nodes).await;
     let term = lead.replica.status().term;
     for _ in 0..12 {

@@ -6,19 +6,16 @@ use std::time::Duration;
 use signpost_raft::status::Role;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, STUCK, take_leader};
+use crate::cluster::{Cluster, take_leader};
 
 /// The time of several elections.
 const ELECTIONS: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_is_elected_by_votes_that_are_not_durable() {
-    let mut cluster = Cluster::of([1, 2, 3]);
-    let (mut nodes, disks) = cluster.start_all_simulated().await;
+    let (cluster, mut nodes) = Cluster::of([1, 2, 3]).simulated().await;
     let lead = take_leader(&mut nodes).await;
-    for node in &nodes {
-        disks[&node.id()].set_sync_latency(Some(STUCK));
-    }
+    cluster.stall_disks_except(&lead);
     lead.stop().await;
 
     let end = Instant::now() + ELECTIONS;

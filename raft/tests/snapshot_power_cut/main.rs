@@ -2,21 +2,90 @@
 //! that were acknowledged. How they are made: `signpost_testkit::power_cut`.
 #![cfg(target_os = "linux")]
 
-mod lone_replica;
 #[path = "../replica/machine.rs"]
 #[allow(dead_code, reason = "other tests need more of it")]
 mod machine;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use lone_replica::{LoneReplica, rows_before};
+use futures_util::future::try_join_all;
+use signpost_raft::config::Config;
+use signpost_raft::disk::sled::{DiskOpenError, SledDisk};
+use signpost_raft::network::Tcp;
+use signpost_raft::replica::Replica;
 use signpost_testkit::needs::{self, Need};
 use signpost_testkit::power_cut::{Watched, all_over, failures};
+use tokio::net::TcpListener;
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::machine::{WordMachine, Words};
+
+/// Nothing takes as long as this unless it is broken.
+const DEADLINE: Duration = Duration::from_secs(20);
 const CUTS: u64 = 60;
 const ACKNOWLEDGEMENTS: u64 = 120;
 /// The watched process reads no variable, because it leaves nothing out.
 const NOTHING_LEFT_OUT: (&str, &str) = ("SIGNPOST_POWER_CUT_WITHOUT", "");
+
+/// A replica without peers in a directory. It stores rows with numbers, and has each of them in its log,
+/// in its tables, and now and then in a snapshot.
+struct LoneReplica {
+    replica: Replica<WordMachine>,
+    published: Arc<Mutex<Words>>,
+}
+
+/// The row of this number. Now and then it is large, so that the log gets to further segments.
+fn row(number: u64) -> String {
+    let bytes = if number % 50 < 3 { 100_000 } else { 10 + (number * 37 % 900) as usize };
+    format!("{number} {}", "x".repeat(bytes))
+}
+
+/// Rows that are stored before the `number`th acknowledgement.
+fn rows_before(number: u64) -> u64 {
+    (1..=number).map(|number| 1 + number * 7 % 12).sum()
+}
+
+impl LoneReplica {
+    /// Opens a directory; waits while it is in use.
+    async fn open(dir: &Path) -> Result<LoneReplica, String> {
+        let disk = loop {
+            // With a small cache, rows are flushed into sled meanwhile.
+            match SledDisk::open(dir, 6 << 20) {
+                Ok(disk) => break disk,
+                Err(DiskOpenError::InUse { .. }) => sleep(Duration::from_millis(5)).await,
+                Err(error) => return Err(error.to_string()),
+            }
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = listener.local_addr().expect("it listens").to_string();
+        let config = Config {
+            peers: BTreeMap::from([(1, address)]),
+            election_timeout_min: Duration::from_millis(40),
+            election_timeout_max: Duration::from_millis(80),
+            heartbeat_interval: Duration::from_millis(10),
+            snapshot_every_entries: 200,
+            log_keep_entries: 20,
+            ..Config::for_tests(1, "rows")
+        };
+        let machine = WordMachine::default();
+        let published = machine.published.clone();
+        let network = Arc::new(Tcp);
+        let replica = Replica::open(config, Arc::new(disk), network, Box::new(listener), machine);
+        let replica = replica.await.map_err(|error| error.to_string())?;
+        let opened = LoneReplica { replica, published };
+        let deadline = Instant::now() + DEADLINE;
+        while opened.replica.read_index(deadline).await.is_err() {
+            if let Ok(why) = timeout(Duration::from_millis(2), opened.replica.failed()).await {
+                return Err(why.to_string());
+            }
+            assert!(Instant::now() < deadline, "it does not lead");
+        }
+        Ok(opened)
+    }
+}
 
 /// The process that is watched. It starts the replica twice, so that a recovery is in the record.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -24,26 +93,35 @@ const NOTHING_LEFT_OUT: (&str, &str) = ("SIGNPOST_POWER_CUT_WITHOUT", "");
 async fn child() {
     let mut watched = Watched::here();
     for half in 0..2 {
-        let replica = LoneReplica::open(&watched.data_dir()).await.expect("it opens");
+        let LoneReplica { replica, .. } =
+            LoneReplica::open(&watched.data_dir()).await.expect("it opens");
         for number in half * ACKNOWLEDGEMENTS / 2..(half + 1) * ACKNOWLEDGEMENTS / 2 {
             let rows = rows_before(number)..rows_before(number + 1);
-            replica.store(rows).await.expect("stored");
+            let deadline = Instant::now() + DEADLINE;
+            let stored = rows.map(|number| replica.propose(row(number), deadline));
+            try_join_all(stored).await.expect("stored");
             watched.acknowledge();
         }
-        replica.stop().await;
+        replica.shutdown().await;
     }
 }
 
 /// Starts a replica on an image and says what is wrong with it, if anything.
 fn check(image: &Path, acknowledgements: u64) -> Result<(), String> {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    runtime.block_on(async {
-        let replica = LoneReplica::open(image).await?;
-        let (acknowledged, attempted) = (acknowledgements, acknowledgements + 1);
-        let checked = replica.check(rows_before(acknowledged), rows_before(attempted));
-        replica.stop().await;
-        checked
-    })
+    let LoneReplica { replica, published } = runtime.block_on(LoneReplica::open(image))?;
+    let words = published.lock().expect("nobody panics").words.clone();
+    runtime.block_on(replica.shutdown());
+    let found: BTreeSet<String> = words.into_values().collect();
+    let attempted: Vec<String> = (0..rows_before(acknowledgements + 1)).map(row).collect();
+    let acknowledged = rows_before(acknowledgements) as usize;
+    let lost = attempted[..acknowledged].iter().filter(|row| !found.contains(*row)).count();
+    match (lost, found.iter().filter(|row| !attempted.contains(row)).count()) {
+        (0, 0) => Ok(()),
+        (lost, unknown) => Err(format!(
+            "{lost} of {acknowledged} acknowledged rows are lost or wrong, {unknown} were never stored"
+        )),
+    }
 }
 
 #[test]

@@ -22,8 +22,8 @@ pub(super) enum Event {
 pub(super) enum Call {
     Open { path: String, create: bool, truncate: bool },
     Close { file: i64 },
-    Write { file: i64, bytes: Vec<u8>, offset: Option<u64> },
-    Truncate { file: i64, bytes: u64 },
+    Write { file: i64, bytes: Vec<u8>, offset: Option<usize> },
+    Truncate { file: i64, bytes: usize },
     Sync { file: i64 },
     Rename { from: String, to: String },
     Unlink { path: String },
@@ -89,6 +89,8 @@ fn call(name: &str, arguments: &str) -> Call {
         let digits: String = text.chars().take_while(|c| c.is_ascii_digit() || *c == '-').collect();
         digits.parse().unwrap_or_else(|_| panic!("no number in {name}({arguments:.80}"))
     };
+    let file = || number(field(0));
+    let size = |at| usize::try_from(number(field(at))).expect("an offset or a length");
     let path = |text: &str| String::from_utf8(bytes(text)).expect("paths here are UTF-8");
     match name {
         "openat" => Call::Open {
@@ -96,18 +98,11 @@ fn call(name: &str, arguments: &str) -> Call {
             create: field(2).contains("O_CREAT"),
             truncate: field(2).contains("O_TRUNC"),
         },
-        "close" => Call::Close { file: number(field(0)) },
-        "write" => Call::Write { file: number(field(0)), bytes: bytes(field(1)), offset: None },
-        "pwrite64" => Call::Write {
-            file: number(field(0)),
-            bytes: bytes(field(1)),
-            offset: Some(number(field(3)).try_into().expect("an offset")),
-        },
-        "ftruncate" => Call::Truncate {
-            file: number(field(0)),
-            bytes: number(field(1)).try_into().expect("a length"),
-        },
-        "fsync" | "fdatasync" => Call::Sync { file: number(field(0)) },
+        "close" => Call::Close { file: file() },
+        "write" => Call::Write { file: file(), bytes: bytes(field(1)), offset: None },
+        "pwrite64" => Call::Write { file: file(), bytes: bytes(field(1)), offset: Some(size(3)) },
+        "ftruncate" => Call::Truncate { file: file(), bytes: size(1) },
+        "fsync" | "fdatasync" => Call::Sync { file: file() },
         "rename" => Call::Rename { from: path(field(0)), to: path(field(1)) },
         "unlink" => Call::Unlink { path: path(field(0)) },
         _ => Call::Other,

@@ -42,8 +42,6 @@ pub(super) struct Replay {
     names: BTreeMap<PathBuf, usize>,
     durable_names: BTreeMap<PathBuf, usize>,
     open: BTreeMap<i64, OpenFile>,
-    /// Calls under way, by thread, with the event at which they were made.
-    under_way: BTreeMap<u32, (usize, Call)>,
     acknowledgements: u64,
 }
 
@@ -55,17 +53,19 @@ impl Replay {
     /// Replays events until so many acknowledgements were given, and as many events more as `random`
     /// says, up to the next acknowledgement.
     pub(super) fn run(&mut self, events: &[Event], acknowledgements: u64, random: &mut Random) {
+        // For each thread, its call and the event at which it was made.
+        let mut under_way = BTreeMap::new();
         let mut end = events.len();
         for (at, event) in events.iter().enumerate() {
             match event {
                 Event::Called { thread, call } => {
                     self.called(at, call);
-                    self.under_way.insert(*thread, (at, call.clone()));
+                    under_way.insert(*thread, (at, call));
                 }
                 Event::Returned { thread, result } => {
                     let (called_at, call) =
-                        self.under_way.remove(thread).expect("what returns was called");
-                    self.returned(called_at, &call, *result);
+                        under_way.remove(thread).expect("what returns was called");
+                    self.returned(called_at, call, *result);
                 }
             }
             if self.acknowledgements == acknowledgements && end == events.len() {
@@ -90,25 +90,18 @@ impl Replay {
     }
 
     fn called(&mut self, at: usize, call: &Call) {
-        match call {
+        let (file, change) = match call {
             Call::Write { file, bytes, offset } => {
                 let position = self.open.get(file).map_or(0, |open| open.position);
-                let offset = offset.map_or(position, |offset| offset as usize);
-                let change = Change::Write { offset, bytes: bytes.clone() };
-                if let Some(inode) = self.inode_of(*file) {
-                    inode.pending.push((at, false, change));
-                }
+                (file, Change::Write { offset: offset.unwrap_or(position), bytes: bytes.clone() })
             }
-            Call::Truncate { file, bytes } => {
-                if let Some(inode) = self.inode_of(*file) {
-                    inode.pending.push((at, false, Change::Truncate(*bytes as usize)));
-                }
-            }
+            Call::Truncate { file, bytes } => (file, Change::Truncate(*bytes)),
             // Another thread may be given the same descriptor before this call has returned.
-            Call::Close { file } => {
-                self.open.remove(file);
-            }
-            _ => {}
+            Call::Close { file } => return drop(self.open.remove(file)),
+            _ => return,
+        };
+        if let Some(inode) = self.inode_of(*file) {
+            inode.pending.push((at, false, change));
         }
     }
 
@@ -144,15 +137,11 @@ impl Replay {
     }
 
     fn opened(&mut self, at: usize, path: &Path, create: bool, truncate: bool, file: i64) {
-        let known = self.names.get(path).copied();
-        let inode = match known {
-            None if create && path.starts_with(&self.data) => {
-                self.inodes.push(Inode::default());
-                self.names.insert(path.to_owned(), self.inodes.len() - 1);
-                Some(self.inodes.len() - 1)
-            }
-            known => known,
-        };
+        if create && path.starts_with(&self.data) && !self.names.contains_key(path) {
+            self.names.insert(path.to_owned(), self.inodes.len());
+            self.inodes.push(Inode::default());
+        }
+        let inode = self.names.get(path).copied();
         if let (true, Some(inode)) = (truncate, inode) {
             self.inodes[inode].pending.push((at, true, Change::Truncate(0)));
         }
@@ -211,9 +200,7 @@ fn apply(content: &mut Vec<u8>, change: &Change) {
         Change::Truncate(bytes) => content.resize(*bytes, 0),
         Change::Write { offset, bytes } => {
             let end = offset + bytes.len();
-            if content.len() < end {
-                content.resize(end, 0);
-            }
+            content.resize(content.len().max(end), 0);
             content[*offset..end].copy_from_slice(bytes);
         }
     }
