@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use crate::bootstrap::{BootstrapStep, ProbeResults, next_step};
 use crate::machine::{Index, NodeId};
 use crate::peer::dial::DialError;
-use crate::rounds::queue::ReadError;
+use crate::peer::hello::ReplicaInfo;
+use crate::rounds::types::ReadError;
 use crate::shared::Core;
 use crate::status::types::{Member, Role, StopReason};
 use crate::types::Peer;
@@ -35,12 +36,13 @@ pub(crate) async fn run(core: Arc<Core>) {
         return;
     }
     match get_data(&core).await {
+        Ok(()) if core.status.borrow().removed => {}
         Ok(()) => watch_membership(&core).await,
         Err(why) => core.stop_for(StopReason::CannotGoOn(why)),
     }
 }
 
-/// Returns when this replica has data. The error says why it cannot get any.
+/// Returns when this replica has data, or was removed before it got any. The error says why it cannot get any.
 async fn get_data(core: &Core) -> Result<(), String> {
     if core.raft.is_initialized().await.map_err(|error| error.to_string())? {
         return Ok(());
@@ -54,6 +56,14 @@ async fn get_data(core: &Core) -> Result<(), String> {
     };
     while !core.status.borrow().initialized {
         let results = probe_peers(core).await;
+        for (other, answer) in &results {
+            if let Ok(info) = answer
+                && knows_of_removal(core, &core.config.peers[other], info, None).await
+            {
+                set_removed(core, info.membership_index).await;
+                return Ok(());
+            }
+        }
         match next_step(id, &me, &core.config.peers, &results, core.config.join) {
             BootstrapStep::Wait(why) => {
                 let is_news = core.status.borrow().waiting_for.as_ref() != Some(&why);
@@ -165,7 +175,7 @@ async fn watch_membership(core: &Core) {
             return set_removed(core, index).await;
         }
         let deadline = Instant::now() + core.round_timeout();
-        let belongs = match core.rounds.join_next_round(deadline).await {
+        let belongs = match core.join_next_round(deadline).await {
             Ok(round) => {
                 if core.wait_until_applied(round.index, None, deadline).await.is_ok() {
                     core.note_caught_up();
@@ -175,19 +185,17 @@ async fn watch_membership(core: &Core) {
             Err(ReadError::Removed) => false,
             Err(_) => leads,
         };
-        if !belongs
-            && let Some(held_at) = held_at
-            && let Some(without_us) = ask_whether_removed(core, held_at.max(index)).await
-        {
+        let included_at = held_at.map(|held_at| held_at.max(index));
+        if !belongs && let Some(without_us) = ask_whether_removed(core, included_at).await {
             return set_removed(core, without_us).await;
         }
         sleep(if caught_up && belongs { CHECK_INTERVAL } else { ASK_INTERVAL }).await;
     }
 }
 
-/// Asks all known replicas whether a later membership than that of `included_at` lacks this replica. A replica that has
-/// just started may know no members, only those in `--peers`; and members may have moved.
-async fn ask_whether_removed(core: &Core, included_at: Index) -> Option<Index> {
+/// Asks all known replicas whether this one was removed, and returns the index of a membership without it. A replica that
+/// has just started may know no members, only those in `--peers`; and members may have moved.
+async fn ask_whether_removed(core: &Core, included_at: Option<Index>) -> Option<Index> {
     let listed = core.config.peers.clone().into_iter();
     let members = core.status.borrow().members.clone().into_iter();
     let known = listed.chain(members.map(|member| (member.id, member.peer)));
@@ -195,14 +203,31 @@ async fn ask_whether_removed(core: &Core, included_at: Index) -> Option<Index> {
         known.filter(|(id, _)| *id != core.node_id()).map(|(_, address)| address).collect();
     for address in others {
         let Ok(info) = core.dialer.probe(&address, PROBE_TIMEOUT).await else { continue };
-        if info.cluster == core.identity().info().cluster
-            && info.membership_index > included_at
-            && info.members.iter().all(|member| member.id != core.node_id())
-        {
+        if knows_of_removal(core, &address, &info, included_at).await {
             return Some(info.membership_index);
         }
     }
     None
+}
+
+/// Whether the replica that has answered with `info` knows that this one was removed. `included_at` is the index of the
+/// last committed membership in which this replica has seen itself.
+async fn knows_of_removal(
+    core: &Core,
+    address: &str,
+    info: &ReplicaInfo,
+    included_at: Option<Index>,
+) -> bool {
+    if !info.lacks(core.identity().info().cluster, core.node_id()) {
+        return false;
+    }
+    match included_at {
+        Some(included_at) => info.membership_index > included_at,
+        // Its addition may also be uncommitted or lost. The leader can tell, because no number is given twice.
+        None => {
+            timeout(LAST_PROBE_TIMEOUT, core.dialer.is_removed(address, info)).await == Ok(true)
+        }
+    }
 }
 
 /// Why a replica does not answer that the leader's membership lacks, unless [`was_removed_by`] holds.
@@ -227,5 +252,6 @@ pub(crate) async fn set_removed(core: &Core, membership_index: Index) {
     core.status.send_modify(|status| {
         status.removed = true;
         status.role = Role::Removed;
+        status.waiting_for = None;
     });
 }

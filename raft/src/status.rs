@@ -213,7 +213,11 @@ pub(crate) async fn follow_openraft(core: Arc<Core>, mut updater: StatusUpdater)
     loop {
         wait_until_complete(&changes, core.raft.metrics()).await;
         let status = updater.update(&core);
-        core.identity().set_members(status.membership_index, status.members.clone());
+        let (index, stored) = (status.membership_index, core.store.identity.get());
+        // After a restart, the stored number may be that of a later membership than the status has.
+        let is_sure = status.role == Role::Leader && stored.held_at <= Some(index);
+        let highest_used = if is_sure { stored.highest_node_id } else { 0 };
+        core.identity().set_members(index, status.members.clone(), highest_used);
         let latest = changes.borrow_watched().membership_config.clone();
         core.dialer.addresses.update(latest.membership().nodes());
         updater.log_changes(&status);

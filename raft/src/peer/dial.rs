@@ -92,6 +92,12 @@ impl Dialer {
         Ok(connected.map_err(io::Error::from)??.info)
     }
 
+    /// Asks the replica that has answered a probe whether this one was removed. Only a leader says yes.
+    pub(crate) async fn is_removed(&self, address: &str, info: &ReplicaInfo) -> bool {
+        let answer = self.connect(address, Some(info.id), Some(info.disk_id), Purpose::Probe).await;
+        matches!(answer, Err(DialError::Refused { refusal: Refusal::Removed { .. }, .. }))
+    }
+
     async fn connect(
         &self,
         address: &str,

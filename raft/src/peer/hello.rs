@@ -4,8 +4,6 @@
 //! whose disk was emptied can neither vote nor receive log entries under its old number, and two clusters never mix,
 //! whatever addresses they were given (docs/GUARANTEES.md, "Identity of replicas").
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -22,7 +20,8 @@ pub(crate) enum Purpose {
     Snapshot,
     /// Read indices and the application's calls.
     Call,
-    /// A question who listens. Every replica that names the right cluster may ask it.
+    /// A question who listens. Every replica that names the right cluster may ask it. If it names `to_disk`, it also
+    /// asks whether its sender was removed.
     Probe,
 }
 
@@ -93,6 +92,18 @@ pub(crate) struct ReplicaInfo {
     pub(crate) members: Vec<Member>,
     /// The log index of that membership, or 0 if it knows none.
     pub(crate) membership_index: Index,
+    /// No number up to this one can be added any more. It is 0 unless the replica leads, and it is never sent.
+    #[serde(skip)]
+    pub(crate) highest_used: NodeId,
+}
+
+impl ReplicaInfo {
+    /// Whether the replica knows a membership of this cluster, and `id` is not in it.
+    pub(crate) fn lacks(&self, cluster: Option<Uuid>, id: NodeId) -> bool {
+        self.cluster == cluster
+            && self.membership_index > 0
+            && self.members.iter().all(|member| member.id != id)
+    }
 }
 
 /// The answer to a [`Hello`].
@@ -103,59 +114,38 @@ pub(crate) enum HelloReply {
 }
 
 /// Why a connection was refused. `ours` is what the refusing replica has instead.
-///
-/// Released replicas know a seventh variant, which none of them ever sent: `Removed { membership_index: u64 }`. So a
-/// new variant must not take the seventh place.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Refusal {
-    /// There is no common version of the protocol.
+    #[error("the peers' protocol here is version {ours}, yours is another")]
     Version { ours: u16 },
-    /// The names of the clusters differ.
+    #[error("this replica belongs to the cluster named {ours:?}: check --cluster-id and --peers")]
     ClusterName { ours: String },
-    /// Two clusters have the same name.
+    #[error("this replica belongs to {}", other_cluster(.ours))]
     Cluster { ours: Option<Uuid> },
-    /// Another replica listens at this address.
+    #[error("replica {ours} listens at this address, not the one that was meant: check --peers")]
     Node { ours: NodeId },
-    /// This replica is on another disk: its disk was emptied, or its address was given to another replica.
+    /// Its disk was emptied, or its address was given to another replica.
+    #[error(
+        "this replica stands on disk {ours}, not on the one that its number is bound to: \
+         it was wiped; replace it under a new number (signpost cluster remove, add)"
+    )]
     Disk { ours: Uuid },
-    /// The number of the dialling replica is bound to the disk `bound`.
+    #[error(
+        "your number is bound to disk {bound}: a wiped replica may not come back under \
+         its old number; replace it under a new one (signpost cluster remove, add)"
+    )]
     SenderDisk { bound: Uuid },
+    /// Only a probe that names the disk of the accepting replica gets this answer.
+    #[error("you are no member at log index {membership_index}, and your number cannot be added")]
+    Removed { membership_index: Index },
 }
 
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refusal::Version { ours } => {
-                write!(f, "the peers' protocol here is version {ours}, yours is another")
-            }
-            Refusal::ClusterName { ours } => write!(
-                f,
-                "this replica belongs to the cluster named {ours:?}: check --cluster-id and --peers"
-            ),
-            Refusal::Cluster { ours: Some(ours) } => write!(
-                f,
-                "this replica belongs to cluster {ours}, bootstrapped apart from yours under the \
-                 same name: one of the two data directories is not of this cluster"
-            ),
-            Refusal::Cluster { ours: None } => {
-                f.write_str("this replica belongs to no cluster yet, and was not expected in yours")
-            }
-            Refusal::Node { ours } => write!(
-                f,
-                "replica {ours} listens at this address, not the one that was meant: check --peers"
-            ),
-            Refusal::Disk { ours } => write!(
-                f,
-                "this replica stands on disk {ours}, not on the one that its number is bound to: \
-                 it was wiped; replace it under a new number (signpost cluster remove, add)"
-            ),
-            Refusal::SenderDisk { bound } => write!(
-                f,
-                "your number is bound to disk {bound}: a wiped replica may not come back under \
-                 its old number; replace it under a new one (signpost cluster remove, add)"
-            ),
-        }
-    }
+fn other_cluster(ours: &Option<Uuid>) -> String {
+    let Some(ours) = ours else { return "no cluster yet, and was not expected in yours".into() };
+    format!(
+        "cluster {ours}, bootstrapped apart from yours under the same name: one of the two data \
+         directories is not of this cluster"
+    )
 }
 
 /// What the accepting replica does about a [`Hello`].
@@ -178,6 +168,10 @@ pub(crate) fn judge(hello: &Hello, cluster_name: &str, us: &ReplicaInfo) -> Verd
         return Verdict::Refuse(Refusal::Node { ours: us.id });
     }
     if hello.purpose == Purpose::Probe {
+        let is_removed = us.lacks(hello.cluster, hello.from) && hello.from <= us.highest_used;
+        if is_removed && hello.to_disk == Some(us.disk_id) {
+            return Verdict::Refuse(Refusal::Removed { membership_index: us.membership_index });
+        }
         return Verdict::Accept;
     }
     if hello.to_disk != Some(us.disk_id) {
@@ -298,6 +292,18 @@ mod tests {
         assert!(matches!(judge(&stranger, "names", &empty), Verdict::Refuse(_)));
         let without_cluster = Hello { cluster: None, ..hello() };
         assert!(matches!(judge(&without_cluster, "names", &empty), Verdict::Refuse(_)));
+    }
+
+    #[test]
+    fn only_a_probe_that_asks_learns_that_its_number_was_removed() {
+        let us = ReplicaInfo { highest_used: 4, ..us() };
+        let asks = |from| Hello { from, purpose: Purpose::Probe, ..hello() };
+        let removed = Verdict::Refuse(Refusal::Removed { membership_index: 1 });
+        assert_eq!(judge(&asks(4), "names", &us), removed);
+        let foreign = Hello { cluster: Some(Uuid::from_u128(8)), ..asks(4) };
+        for other in [asks(1), asks(5), Hello { to_disk: None, ..asks(4) }, foreign] {
+            assert_eq!(judge(&other, "names", &us), Verdict::Accept, "{other:?}");
+        }
     }
 
     #[test]

@@ -37,11 +37,12 @@ impl LocalIdentity {
         self.change(|info| info.cluster = Some(cluster));
     }
 
-    /// Notes the members of a committed membership.
-    pub(crate) fn set_members(&self, membership_index: Index, members: Vec<Member>) {
+    /// Notes the members of a committed membership, and [`ReplicaInfo::highest_used`].
+    pub(crate) fn set_members(&self, index: Index, members: Vec<Member>, highest_used: NodeId) {
         self.change(|info| {
             info.was_member |= members.iter().any(|member| member.id == self.node_id);
-            info.membership_index = membership_index;
+            info.membership_index = index;
+            info.highest_used = highest_used;
             info.members = members;
         });
     }

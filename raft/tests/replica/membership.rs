@@ -170,3 +170,33 @@ async fn the_leader_itself_can_be_removed_and_nobody_gets_its_number() {
     let again = leader(&nodes).await.replica.add_learner(lead.id(), address, soon()).await;
     assert!(matches!(again, Err(MemberError::Refused(_))), "{again:?}");
 }
+
+/// The learner is killed while it is added: when it knows only its cluster, and when it has the uncommitted entry.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_learner_that_has_not_seen_its_addition_learns_that_it_was_removed() {
+    let (cluster, nodes) = Cluster::patient([1]).simulated().await;
+    let (lead, commit_time) = (&nodes[0], Duration::from_millis(300));
+    cluster.disks[&1].set_sync_latency(Some(commit_time..=commit_time));
+    for (id, gets_log) in [(2, false), (3, true)] {
+        let (config, listener, address) = cluster.joining(id);
+        let disk = SimulatedDisk::new(id);
+        let new = cluster.open(config, disk.clone(), listener).await.expect("it starts");
+        disk.set_sync_latency((!gets_log).then_some(STUCK));
+        let empty = disk.rows();
+        let has_log = || disk.rows().iter().any(|row| row.0 == Table::Log);
+        let killing = async {
+            until("it is reached", || disk.rows() != empty && has_log() == gets_log).await;
+            drop(new);
+            disk.crash(Loss::Kept)
+        };
+        let (added, disk) = tokio::join!(lead.replica.add_learner(id, address, soon()), killing);
+        added.expect("added");
+        lead.until("it is a member", |status| status.includes(id)).await;
+        lead.replica.remove(id, soon()).await.expect("removed");
+
+        let (config, listener, _) = cluster.joining(id);
+        let back = cluster.open(config, disk, listener).await.expect("it starts");
+        back.until("it knows", |status| status.role == Role::Removed).await;
+        assert_eq!(back.replica.read_index(soon()).await, Err(ReadError::Removed));
+    }
+}
