@@ -20,11 +20,10 @@ use crate::verdict::Counters;
 #[serde(rename_all = "camelCase")]
 pub struct Failover {
     /// What happened to the leader.
-    pub kind: FaultKind,
-    /// When.
-    pub at: Duration,
+    pub(crate) kind: FaultKind,
+    pub(crate) at: Duration,
     /// Until the first acknowledgement of a write that began after it.
-    pub took: Duration,
+    pub(crate) took: Duration,
 }
 
 /// How often what happened, by name.

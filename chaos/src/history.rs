@@ -1,4 +1,4 @@
-//! What clients did and what they were answered. The checkers know the cluster only from this.
+//! What clients did and what they were answered. Also which role each replica was seen in, and when.
 //!
 //! [`Operation`] is made to be kept as JSON, one a line, too.
 
@@ -8,10 +8,10 @@ use derive_more::Display;
 use serde::{Serialize, Serializer};
 use signpost_client::types::PENDING_TOPICS;
 use signpost_namesrv::routes::command::{BrokerKey, RouteCommand, RouteOutcome};
-use signpost_raft::machine::{Index, NodeId};
+use signpost_raft::machine::{Index, NodeId, Term};
 
 /// Clients with this number and higher ones may not do what they try, if access control is enforced.
-pub const FIRST_INTRUDER: u64 = 5_000_000;
+pub(crate) const FIRST_INTRUDER: u64 = 5_000_000;
 
 /// One call of one client.
 #[derive(Debug, Clone, Serialize)]
@@ -86,36 +86,32 @@ pub enum ReadTarget {
 /// A renewal of a lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Heartbeat {
-    /// The broker.
-    pub key: BrokerKey,
+    pub(crate) key: BrokerKey,
     /// The process that holds the registration.
-    pub incarnation: u64,
+    pub(crate) incarnation: u64,
     /// The registration.
-    pub epoch: Index,
+    pub(crate) epoch: Index,
 }
 
 /// A registration that a stock broker repeats again and again (103).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Renewal {
-    /// The broker.
-    pub key: BrokerKey,
+    pub(crate) key: BrokerKey,
     /// How long it asks to live without another one, in milliseconds.
-    pub lease_ttl_ms: u64,
+    pub(crate) lease_ttl_ms: u64,
 }
 
 /// One process of a stock broker, from its start to its end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BrokerLifetime {
-    /// The broker.
-    pub key: BrokerKey,
+    pub(crate) key: BrokerKey,
     /// Its port accepted connections from here on.
-    pub began: Duration,
+    pub(crate) began: Duration,
     /// When its sockets began to close, and when all had closed; None: it lives.
-    pub ended: Option<(Duration, Duration)>,
+    pub(crate) ended: Option<(Duration, Duration)>,
     /// Replicas may find out that its port refuses: its connections come from the host that it registers.
-    pub may_be_dialled: bool,
-    /// How long its leases last.
-    pub lease_ttl: Duration,
+    pub(crate) may_be_dialled: bool,
+    pub(crate) lease_ttl: Duration,
 }
 
 /// A message that a producer sends.
@@ -292,4 +288,18 @@ pub(crate) fn identity(command: &RouteCommand) -> Option<String> {
         _ => return None,
     };
     Some(format!("{what} {}/{} {claim:?}", key.cluster, key.name))
+}
+
+/// The role of a replica that was replaced or removed.
+pub(crate) const GONE: &str = "gone";
+
+/// A moment from which on a replica had a role.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RoleChange {
+    /// When the replica was asked, since the run began.
+    pub(crate) at: Duration,
+    pub(crate) node: NodeId,
+    /// The role in its status; `silent` when it did not answer, `gone` when it was replaced or removed.
+    pub(crate) role: String,
+    pub(crate) term: Term,
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::checks::findings::{CheckResults, Judged, Violation};
-use crate::checks::leases::{self, ExpiryBounds};
+use crate::checks::leases;
 use crate::checks::stock::{self, RemovalBounds};
 use crate::checks::{self, Evidence, harmless, sends};
 use crate::claims::{self, CLAIMS, Claim, NotMade, Row};
@@ -48,7 +48,7 @@ pub struct Judgement {
     #[serde(default)]
     pub removal_times: Vec<Duration>,
     /// The growth of memory and descriptors, if the run was long enough to judge it.
-    pub growth: Option<Growth>,
+    pub(crate) growth: Option<Growth>,
 }
 
 impl Judgement {
@@ -82,8 +82,7 @@ pub fn judge(run: &Run) -> Judgement {
     if is_made("late") {
         let slack =
             Duration::from_millis(2 * run.scenario.scan_interval_ms) + COMMIT + UNSEEN_BREAK;
-        let bounds = ExpiryBounds { steady: steady(), slack };
-        results.add("late", leases::late(operations, &bounds));
+        results.add("late", leases::late(operations, &steady(), slack));
     }
     results.judged.insert("logs", run.log_checks.len() as u64);
     let of_logs = run.log_checks.iter().filter_map(|found| found.as_ref().err());

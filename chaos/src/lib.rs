@@ -20,7 +20,7 @@
 //! | [`access`] | access control: whether it is enforced, who shows what, and how it is set up |
 //! | [`workload`] | what clients do |
 //! | `cluster`, [`network`] | the processes (by `signpost-local`), and what lies between them |
-//! | [`watch`], [`roles`], `steady`, [`resources`] | the state of the replicas, when the leader was steady, and what they use |
+//! | [`watch`], `steady`, `resources` | the state of the replicas, when the leader was steady, and what they use |
 //! | [`history`] | what clients asked for, when, and what they were answered |
 //! | [`stored`] | what brokers stored, from their logs |
 //! | [`checks`] | one invariant, one file; all are pure |
@@ -40,8 +40,7 @@ pub mod network;
 pub mod observe;
 pub mod random;
 pub mod report;
-pub mod resources;
-pub mod roles;
+mod resources;
 pub mod run;
 pub mod runner;
 pub mod scenario;

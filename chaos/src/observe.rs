@@ -23,8 +23,7 @@ use crate::claims::NotMade;
 use crate::run::Run;
 use crate::scenario::Scenario;
 use crate::watch::Watch;
-use crate::workload::names::Names;
-use crate::workload::settings::{ClientSettings, Replica, ReplicaDialer};
+use crate::workload::settings::{ClientSettings, Names, Replica, ReplicaDialer};
 use crate::workload::workers::Workers;
 
 /// Fewer brokers than the mass-expiry brake needs to trip, should this process die: they would fall
@@ -86,9 +85,17 @@ pub async fn observe(
     let dialer = request.dialer;
     let named = find(&request.urls, &dialer).await?;
     let prefix = format!("chaos-observe-{:x}", request.seed);
+    // A run whose writes are all refused would judge nothing. So a key is deleted that does not exist.
+    let deletion = Request::new(Method::DELETE, format!("/v1/kv/{prefix}/none"), None);
     for (node, address) in &named {
-        let may_write = check_may_write(&dialer, address, &prefix).await;
-        may_write.map_err(|why| Error::new(format!("replica {node}: {why}")))?;
+        let answer = dialer.caller().send(address, &deletion, GREETING).await;
+        // Any other trouble is for the run to see.
+        if let Ok(Answer { status: 401 | 403, .. }) = answer {
+            return Err(Error::new(format!(
+                "replica {node}: access control refuses the writes of this run: give --token-file or --tls-dir of a \
+                 credential with the role admin; the file admin-token of a replica is valid only at that replica"
+            )));
+        }
     }
     let scenario = Scenario { replicas: named.len() as u64, ..gentle(&request.scenario) };
     let mut run = Run::begin(scenario, request.seed);
@@ -164,23 +171,6 @@ async fn find(urls: &[String], dialer: &ReplicaDialer) -> Result<Vec<Replica>, E
         return Err(Error::new("name at least one replica"));
     }
     Ok(named.into_iter().collect())
-}
-
-/// Deletes a key that does not exist. A run whose writes are all refused would judge nothing.
-async fn check_may_write(
-    dialer: &ReplicaDialer,
-    address: &str,
-    prefix: &str,
-) -> Result<(), String> {
-    let deletion = Request::new(Method::DELETE, format!("/v1/kv/{prefix}/none"), None);
-    match dialer.caller().send(address, &deletion, GREETING).await {
-        Ok(Answer { status: 401 | 403, .. }) => Err(
-            "access control refuses the writes of this run: give --token-file or --tls-dir of a credential with the \
-             role admin; the file admin-token of a replica is valid only at that replica".to_owned(),
-        ),
-        // Any other trouble is for the run to see.
-        _ => Ok(()),
-    }
 }
 
 /// Removes everything that has the run's names. The error says what could not be removed.

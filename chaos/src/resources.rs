@@ -41,19 +41,19 @@ const LOOK_PERCENT: u32 = 10;
 /// middle (median) of what was seen within a tenth of the run then.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Growth {
+pub(crate) struct Growth {
     /// Which replica: of all that lived that long, the one whose memory grew most.
-    pub node: NodeId,
+    pub(crate) node: NodeId,
     /// Resident memory, early and late.
-    pub resident_bytes: (u64, u64),
+    pub(crate) resident_bytes: (u64, u64),
     /// Open descriptors, early and late.
-    pub descriptors: (u64, u64),
+    pub(crate) descriptors: (u64, u64),
     /// The most resident memory that any replica had.
-    pub peak_bytes: u64,
+    pub(crate) peak_bytes: u64,
     /// By a straight line through all that was seen between the two looks.
-    pub mebibytes_per_minute: f64,
+    pub(crate) mebibytes_per_minute: f64,
     /// How long it is from the first look to the end.
-    pub judged_s: f64,
+    pub(crate) judged_s: f64,
 }
 
 impl Growth {

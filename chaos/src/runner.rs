@@ -3,7 +3,6 @@
 //! First clients work while faults are injected. Then all faults are healed. Then all replicas are killed and started
 //! again. After each of the last two phases the replicas must converge, and every one is read.
 
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,6 @@ use signpost_local::{Error, lock};
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_producer::{Producer, ProducerConfig};
 use signpost_raft::store::journal::read_journal;
-use tokio::process::Command;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
@@ -25,17 +23,16 @@ use crate::faults::kind::{FaultKind, Lane};
 use crate::faults::schedule::schedule;
 use crate::faults::testbed::Testbed;
 use crate::faults::{members, run_lane};
-use crate::network::NetworkKind;
+use crate::network::{NetworkKind, namespaces};
 use crate::resources::used;
 use crate::run::Run;
 use crate::scenario::RunRequest;
 use crate::stored;
 use crate::watch::Watch;
 use crate::workload::crowds::Fleet;
-use crate::workload::names::OWN_PREFIX;
 use crate::workload::sends;
 use crate::workload::session::ClientSession;
-use crate::workload::settings::ClientSettings;
+use crate::workload::settings::{ClientSettings, OWN_PREFIX};
 use crate::workload::stock::intrude;
 use crate::workload::workers::{Workers, backoff};
 
@@ -63,7 +60,7 @@ pub async fn run(
     stop: CancellationToken,
 ) -> Result<Run, Error> {
     let (kinds, left_out) = possible_faults(&request).await?;
-    let mut run = Run::begin(request.scenario.clone(), request.seed);
+    let mut run = Run { left_out, ..Run::begin(request.scenario.clone(), request.seed) };
     let small_disks = request.inside && kinds.contains(&FaultKind::DiskFull);
     let cluster = Arc::new(Cluster::prepare(&request, small_disks).await?);
     let made = async {
@@ -85,7 +82,6 @@ pub async fn run(
     }
     read_journals(&cluster, &mut run);
     run.network = cluster.network.name().to_owned();
-    run.left_out = left_out;
     run.faults = lock(&testbed.clients.recorder.faults).clone();
     run.evidence.lifetimes = lock(&testbed.clients.recorder.lifetimes).clone();
     run.log_checks = lock(&testbed.log_checks).clone();
@@ -121,10 +117,7 @@ async fn possible_faults(
         let why = "needs proxies between the replicas (network = \"proxies\"), which can wait";
         leave_out(FaultKind::FarLinks, why);
     }
-    let mut probe = Command::new("unshare");
-    probe.args(["-T", "--fork", "--kill-child", "--monotonic", "60", "true"]);
-    probe.stdout(Stdio::null()).stderr(Stdio::null());
-    if !probe.status().await.is_ok_and(|status| status.success()) {
+    if !namespaces::can_move_clocks().await {
         let why = "needs time namespaces (unshare -T), which this machine does not allow";
         leave_out(FaultKind::ClockJump, why);
     }

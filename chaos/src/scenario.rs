@@ -220,7 +220,6 @@ impl Scenario {
     }
 
     /// Whether the run with this seed enforces access control.
-    #[must_use]
     pub(crate) fn enforces_access(&self, seed: u64) -> bool {
         MessageRunKind::of(&self.faults).is_none() && self.access.is_enforced(seed, &self.name)
     }

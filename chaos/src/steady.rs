@@ -4,14 +4,27 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use signpost_raft::machine::NodeId;
+use signpost_raft::machine::{NodeId, Term};
 
 use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
-use crate::roles::Leadership;
 
 /// How long a replica that was away may take to be one of the quorum again.
 const RECOVERY: Duration = Duration::from_secs(3);
+
+/// A time through which a replica said that it led one term. In this time every read-index round was confirmed
+/// soon enough, by the replica's own count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Leadership {
+    pub(crate) node: NodeId,
+    pub(crate) term: Term,
+    /// How often it had to grant all leases anew, because no quorum confirmed it for a while.
+    pub(crate) rounds_missed: u64,
+    /// When the first such answer had come.
+    pub(crate) from: Duration,
+    /// When the last such answer was asked for.
+    pub(crate) until: Duration,
+}
 
 pub(crate) fn steady(
     leaderships: &[Leadership],

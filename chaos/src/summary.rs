@@ -1,6 +1,5 @@
 //! The summary of many runs, and the lines that describe a claim or a set of failovers.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -59,54 +58,49 @@ impl Summary {
     /// For a person, on a terminal.
     #[must_use]
     pub fn text(&self) -> String {
-        // Writing to a string does not fail.
-        let mut text = String::new();
-        let _ = writeln!(
-            text,
-            "{:<15} {:>6} {:<9} {:>6} {:>7} {:>10} {:>8} {:>7}",
+        let mut text = format!(
+            "{:<15} {:>6} {:<9} {:>6} {:>7} {:>10} {:>8} {:>7}\n",
             "scenario", "seed", "verdict", "took", "faults", "operations", "unknown", "median"
         );
-        for run in &self.runs {
-            let count = |what| run.judgement.coverage.get(what);
-            let _ = writeln!(
-                text,
-                "{:<15} {:>6} {:<9} {:>4} s {:>7} {:>10} {:>8} {:>7}",
-                run.name,
-                run.seed,
-                run.judgement.verdict.to_string(),
-                run.took.as_secs(),
-                count("faults"),
-                count("operations"),
-                count("unknown outcomes"),
-                millis(quantile(&run.judgement.failovers, 50))
-            );
+        for FinishedRun { name, seed, took, judgement, .. } in &self.runs {
+            let (verdict, took) = (judgement.verdict.to_string(), took.as_secs());
+            let [faults, operations, unknown, median, _] = figures(judgement);
+            text += &format!("{name:<15} {seed:>6} {verdict:<9} {took:>4} s ");
+            text += &format!("{faults:>7} {operations:>10} {unknown:>8} {median:>7}\n");
         }
-        let _ = writeln!(text);
+        text += "\n";
         for (what, count) in &self.coverage.0 {
-            let _ = writeln!(text, "{count:>9}  {what}");
+            text += &format!("{count:>9}  {what}\n");
         }
-        let _ = writeln!(text, "\nclaim  judged");
+        text += "\nclaim  judged\n";
         for claim in &self.claims {
-            let _ = writeln!(text, "{:>5}  {}", claim.number, line(claim));
+            text += &format!("{:>5}  {}\n", claim.number, line(claim));
         }
         text += &histogram(&self.failovers);
         text += &removal_times(&self.removal_times);
         for short in &self.shortfalls {
-            let _ = writeln!(text, "{short}");
+            text += &format!("{short}\n");
         }
         for run in &self.runs {
             let Judgement { violations, doubts, .. } = &run.judgement;
             let violations = violations.iter().map(|one| ("VIOLATION", one));
             let doubts = doubts.iter().map(|one| ("not enough is known", one));
             for (word, one) in violations.chain(doubts) {
-                let _ = writeln!(text, "{word} in {} ({}): {}", run.name, one.check, one.text);
+                text += &format!("{word} in {} ({}): {}\n", run.name, one.check, one.text);
             }
             if run.judgement.verdict != Verdict::Pass {
-                let _ = writeln!(text, "again:  {}\nreport: {}", run.command, run.report.display());
+                text += &format!("again:  {}\nreport: {}\n", run.command, run.report.display());
             }
         }
         text
     }
+}
+
+/// What tables show of a run: faults, operations, unknown outcomes, and the median and the longest failover.
+pub(crate) fn figures(judgement: &Judgement) -> [String; 5] {
+    let count = |what| judgement.coverage.get(what).to_string();
+    let took = |percent| millis(quantile(&judgement.failovers, percent));
+    [count("faults"), count("operations"), count("unknown outcomes"), took(50), took(100)]
 }
 
 /// What became of a claim, in one line.
@@ -180,8 +174,7 @@ fn histogram(failovers: &[Failover]) -> String {
         let from = column as u128 * STEP_MS;
         let end = if column + 1 == COLUMNS { "+" } else { " " };
         let bar = "#".repeat((count * BAR).div_ceil(highest) as usize);
-        // Writing to a string does not fail.
-        let _ = writeln!(text, "{from:>6}{end} ms {count:>4} {bar}");
+        text += &format!("{from:>6}{end} ms {count:>4} {bar}\n");
     }
     text
 }
@@ -222,9 +215,8 @@ mod tests {
         assert_eq!(verdict(vec![pass(), pass()]), Verdict::Pass);
         assert_eq!(verdict(vec![pass()]), Verdict::Unknown, "too little happened");
         assert_eq!(verdict(vec![pass(), came(Verdict::Unknown, 9)]), Verdict::Unknown);
-        assert_eq!(verdict(vec![came(Verdict::Unknown, 1), came(Verdict::Violation, 9)]), {
-            Verdict::Violation
-        });
+        let both = vec![came(Verdict::Unknown, 1), came(Verdict::Violation, 9)];
+        assert_eq!(verdict(both), Verdict::Violation);
         assert_eq!(Summary::new(Vec::new(), &[]).verdict, Verdict::Unknown);
         let text = Summary::new(vec![came(Verdict::Violation, 9)], &required).text();
         for said in ["too little: faults: 9", "VIOLATION in one (order): what", "--seed 7"] {

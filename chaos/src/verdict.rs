@@ -40,12 +40,9 @@ pub type Required = (&'static str, u64);
 #[derive(Debug, Clone, PartialEq, Eq, Display, Serialize)]
 #[display("too little: {name}: {counted} of at least {least}")]
 pub struct Shortfall {
-    /// The counter's name.
-    pub name: String,
-    /// What it counted.
-    pub counted: u64,
-    /// What was required.
-    pub least: u64,
+    name: String,
+    counted: u64,
+    least: u64,
 }
 
 /// How often things have happened, by their names.

@@ -9,12 +9,12 @@ use signpost_client::types::ClusterStatus;
 use signpost_local::cluster::leader_of;
 use signpost_local::lock;
 use signpost_raft::machine::{Index, NodeId, Term};
-use tokio::task::JoinSet;
 use tokio::time::interval;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::checks::findings::Violation;
-use crate::roles::{GONE, Leadership, RoleChange};
+use crate::history::{GONE, RoleChange};
+use crate::steady::Leadership;
 use crate::workload::settings::ClientSettings;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -63,25 +63,20 @@ impl Watch {
 
     async fn run(self) {
         let mut ticks = interval(LOOK_INTERVAL);
-        let mut looking: JoinSet<NodeId> = JoinSet::new();
-        let mut busy = Vec::new();
+        let mut looking: BTreeMap<NodeId, AbortOnDropHandle<()>> = BTreeMap::new();
         loop {
             ticks.tick().await;
-            while let Some(done) = looking.try_join_next() {
-                busy.retain(|node| Some(node) != done.as_ref().ok());
-            }
+            looking.retain(|_, look| !look.is_finished());
             let replicas = (self.clients.http)();
             lock(&self.seen).leave(self.now(), |node| replicas.iter().all(|(id, _)| *id != node));
             for (node, address) in replicas {
-                if !busy.contains(&node) {
-                    busy.push(node);
-                    looking.spawn(self.clone().look(node, address));
-                }
+                let look = self.clone().look(node, address);
+                looking.entry(node).or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(look)));
             }
         }
     }
 
-    async fn look(self, node: NodeId, address: String) -> NodeId {
+    async fn look(self, node: NodeId, address: String) {
         let (mut caller, at) = (self.clients.dialer.caller(), self.now());
         let status = caller.status(&address, PATIENCE).await.ok();
         let leads = status.as_ref().is_some_and(|said| said.role == "leader");
@@ -97,7 +92,6 @@ impl Watch {
             let led = Leadership { node, term, rounds_missed, from: self.now(), until: asked };
             lock(&self.seen).note_leader(led);
         }
-        node
     }
 
     /// Term and number of the leader, by its own latest status.

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use signpost_chaos::access::operator::AccessOperator;
-use signpost_chaos::access::proofs::ClientProof;
 use signpost_chaos::random::Random;
 use signpost_chaos::workload::settings::ReplicaDialer;
 use signpost_chaos::workload::stock::intrude;
@@ -44,11 +43,6 @@ pub(crate) fn is_enforced(seed: u64) -> bool {
         // From a stream of its own, so that the other seeds take the same course as without it.
         Err(_) => Random::fork(seed, 13).percent(50),
     }
-}
-
-/// What the clients of this seed show.
-pub(crate) fn proof(seed: u64) -> ClientProof {
-    if is_enforced(seed) { ClientProof::Own } else { ClientProof::Nothing }
 }
 
 /// Creates the credentials, and has access control enforced.

@@ -20,27 +20,12 @@ use crate::network::host;
 use crate::node::{BOOTSTRAPPING, Node, SECRETS_KEY_FILE};
 use crate::world::{Death, World};
 
-/// The replicas that clients know of.
-#[derive(Debug, Clone)]
-pub(crate) struct Members(Arc<Mutex<Vec<NodeId>>>);
-
-impl Members {
-    pub(crate) fn all(&self) -> Vec<NodeId> {
-        lock(&self.0).clone()
-    }
-
-    /// The members as they come and go, each with this address.
-    pub(crate) fn at(&self, address: fn(NodeId) -> String) -> Replicas {
-        let members = self.clone();
-        Arc::new(move || members.all().into_iter().map(|node| (node, address(node))).collect())
-    }
-}
-
 /// The replicas of one run.
 pub(crate) struct Cluster {
     seed: u64,
     nodes: BTreeMap<NodeId, Arc<Node>>,
-    pub(crate) members: Members,
+    /// The replicas that clients know of.
+    members: Arc<Mutex<Vec<NodeId>>>,
     /// Those that never come back.
     gone: BTreeSet<NodeId>,
     dir: TempDir,
@@ -55,7 +40,7 @@ impl Cluster {
             .map_err(|error| format!("a temporary directory: {error}"))?;
         std::fs::write(dir.path().join(SECRETS_KEY_FILE), SECRETS_KEY)
             .map_err(|error| format!("{SECRETS_KEY_FILE}: {error}"))?;
-        let members = Members(Arc::new(Mutex::new(BOOTSTRAPPING.collect())));
+        let members = Arc::new(Mutex::new(BOOTSTRAPPING.collect()));
         let (nodes, gone) = Default::default();
         let mut cluster = Cluster { seed, nodes, members, gone, dir };
         for id in BOOTSTRAPPING {
@@ -72,8 +57,8 @@ impl Cluster {
     /// Starts an empty replica under a new number. It is a member once operators have made it one.
     pub(crate) fn join(&mut self, world: &mut World) -> NodeId {
         let id = self.nodes.keys().max().map_or(1, |highest| highest + 1);
-        self.add(world, id, Some(self.members.all()));
-        lock(&self.members.0).push(id);
+        self.add(world, id, Some(self.members()));
+        lock(&self.members).push(id);
         id
     }
 
@@ -85,7 +70,7 @@ impl Cluster {
 
     /// Clients no longer ask it.
     pub(crate) fn forget(&mut self, id: NodeId) {
-        lock(&self.members.0).retain(|member| *member != id);
+        lock(&self.members).retain(|member| *member != id);
     }
 
     /// Kills a replica; its disk keeps what was synchronised, and what `loss` leaves of the rest.
@@ -133,10 +118,19 @@ impl Cluster {
         failed
     }
 
+    pub(crate) fn members(&self) -> Vec<NodeId> {
+        lock(&self.members).clone()
+    }
+
+    /// The members as they come and go, each with this address.
+    pub(crate) fn members_at(&self, address: fn(NodeId) -> String) -> Replicas {
+        let members = Arc::clone(&self.members);
+        Arc::new(move || lock(&members).iter().map(|node| (*node, address(*node))).collect())
+    }
+
     /// The members that are there, or will be.
     pub(crate) fn present(&self) -> Vec<NodeId> {
-        let members = self.members.all();
-        members.into_iter().filter(|id| !self.gone.contains(id)).collect()
+        self.members().into_iter().filter(|id| !self.gone.contains(id)).collect()
     }
 
     /// Term and number of the leader: of the living replicas that say that they lead, the one with the highest term.
@@ -157,7 +151,7 @@ impl Cluster {
 
     /// The state of the living members.
     pub(crate) fn states(&self) -> Vec<ReplicaState> {
-        let members = self.members.all();
+        let members = self.members();
         let nodes = self.nodes.values().filter(|node| members.contains(&node.id));
         let services = nodes.filter_map(|node| node.service());
         let state = |service: Arc<NameService>| {

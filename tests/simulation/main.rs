@@ -32,20 +32,17 @@
 //! | [`cluster`], [`node`], [`network`] | all replicas; one of them as a host; their addresses and ports |
 //! | [`faults`] | what goes wrong, and when |
 //! | [`workload`] | what the clients do, over real HTTP |
-//! | [`steady`] | when the cluster was steady |
 //! | [`group`] | a broker group, whose controller the replicas are |
 //! | [`operator`] | what operators do meanwhile |
 //! | [`access`] | access control, in half of the seeds, and those whom it keeps out |
 //! | `signpost_chaos` | the history of calls, and the checkers |
 //! | [`logs`] | errors and panics fail a seed |
-//! | [`counters`] | what has happened in a run |
 //! | [`report`] | counters, violations, a process for each seed |
 
 #![allow(clippy::print_stdout, reason = "a test reports to whoever runs it")]
 
 mod access;
 mod cluster;
-mod counters;
 mod faults;
 mod group;
 mod logs;
@@ -54,7 +51,6 @@ mod node;
 mod operator;
 mod report;
 mod run;
-mod steady;
 mod workload;
 mod world;
 
@@ -63,11 +59,13 @@ use std::process::ExitCode;
 
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
+use signpost_chaos::checks::findings::Violation;
 use signpost_chaos::verdict::{Counters, Required};
+use signpost_raft::planted::Bug;
 use signpost_testkit::random::number_from;
 use signpost_testkit::{harness, needs};
 
-use self::report::{Report, SEED, each_in_its_process};
+use self::report::{MARK, Report, SEED, each_in_its_process};
 
 const SEEDS: &str = "SIGNPOST_SEEDS";
 /// Where the seeds end that `cargo test` has time for.
@@ -149,7 +147,8 @@ fn one(seed: u64) -> ExitCode {
     std::thread::spawn(logs::listen).join().expect("nothing in it panics");
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     let report = run::run(seed);
-    println!("{}\n{report}", report.line());
+    let json = serde_json::to_string(&report).expect("made of strings and numbers");
+    println!("\n{MARK}{json}\n{report}");
     if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -188,9 +187,6 @@ fn fault_of(report: &Report) -> Option<String> {
 
 /// Each planted bug is found by a checker, within so many seeds. Only a debug build has them.
 fn planted() -> Result<(), String> {
-    use signpost_chaos::checks::findings::Violation;
-    use signpost_raft::planted::Bug;
-
     // By more than the replicas' own complaints: a checker must see it in what clients were told,
     // in the journals, or in the tables.
     let bugs = [

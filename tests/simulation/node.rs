@@ -1,7 +1,6 @@
 //! One replica as a host of the simulated world: the real `raft` and `namesrv` code, as `signpost namesrv` puts it
 //! together, on a simulated disk that outlives a crash.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -122,17 +121,12 @@ impl Node {
         Ok(())
     }
 
-    fn peers(&self) -> BTreeMap<NodeId, String> {
-        let mut known = self.joins.clone().unwrap_or_else(|| BOOTSTRAPPING.collect());
-        known.push(self.id);
-        known.into_iter().map(|id| (id, peer_address(id))).collect()
-    }
-
     fn raft_config(&self, chance: u64) -> Config {
+        let known = self.joins.clone().unwrap_or_else(|| BOOTSTRAPPING.collect());
         Config {
             node_id: self.id,
             cluster_name: "simulation".into(),
-            peers: self.peers(),
+            peers: known.into_iter().chain([self.id]).map(|id| (id, peer_address(id))).collect(),
             http_advertise: http_address(self.id),
             remoting_advertise: String::new(),
             join: self.joins.is_some(),

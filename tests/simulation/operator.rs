@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyper::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 use signpost_chaos::workload::settings::ReplicaDialer;
 use signpost_local::http::{Answer, Caller, Request};
 use signpost_raft::machine::NodeId;
@@ -18,18 +18,16 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Hands leadership to another replica, if it is still the leader that is asked.
-pub(crate) async fn transfer(clients: Shared, from: NodeId, to: NodeId) {
-    let mut caller = admin(&clients).caller();
-    let body = Some(json!({ "leader": to }));
-    ask(&mut caller, from, Request::new(Method::POST, "/v1/cluster/transfer", body)).await;
+/// Makes one `POST` at this replica, whatever comes of it.
+pub(crate) async fn post(clients: Shared, at: NodeId, path: impl Into<String>, body: Value) {
+    ask(&mut admin(&clients).caller(), at, Request::new(Method::POST, path, Some(body))).await;
 }
 
 /// Raises the cluster's version; tries until that is done.
 pub(crate) async fn finish_upgrade(clients: Shared) {
     let mut caller = admin(&clients).caller();
     loop {
-        for replica in clients.members.all() {
+        for (replica, _) in (clients.settings.http)() {
             let request = Request::new(Method::POST, "/v1/cluster/finish-upgrade", None);
             if ask(&mut caller, replica, request).await.is_some() {
                 return;
@@ -39,18 +37,11 @@ pub(crate) async fn finish_upgrade(clients: Shared) {
     }
 }
 
-/// Asks for another master of a group, from those that are in sync.
-pub(crate) async fn elect(clients: Shared, replica: NodeId, group: &str) {
-    let request =
-        Request::new(Method::POST, format!("/v1/groups/{group}/election"), Some(json!({})));
-    ask(&mut admin(&clients).caller(), replica, request).await;
-}
-
 /// Adds a replica, lets it vote, and removes another one; tries until all that is done.
 pub(crate) async fn replace(clients: Shared, old: NodeId, new: NodeId) {
     let mut caller = admin(&clients).caller();
     loop {
-        for replica in clients.members.all() {
+        for (replica, _) in (clients.settings.http)() {
             let status = ask(&mut caller, replica, Request::get("/v1/cluster")).await;
             let status = status.map(|answer| answer.json()).unwrap_or_default();
             let known = status["members"].as_array().filter(|members| !members.is_empty());

@@ -1,4 +1,4 @@
-//! What a seed found, and running seeds each in a process of its own.
+//! What has happened in a seed and what it found, and running seeds each in a process of its own.
 
 use std::fmt;
 use std::process::{Command, Stdio};
@@ -6,14 +6,18 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde::{Deserialize, Serialize};
+use signpost_chaos::checks::Evidence;
+use signpost_chaos::checks::agreement::Truth;
 use signpost_chaos::checks::findings::Violation;
+use signpost_chaos::history::{Call, Operation, Outcome};
 use signpost_chaos::verdict::Counters;
+use signpost_namesrv::routes::command::{RouteCommand, RouteOutcome};
 
 /// The seed that a process runs.
 pub(crate) const SEED: &str = "SIGNPOST_SEED";
 
 /// Begins the line on which a process reports.
-const MARK: &str = "simulation-report: ";
+pub(crate) const MARK: &str = "simulation-report: ";
 
 /// The result of one seed.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -30,12 +34,6 @@ impl Report {
         let (counters, fingerprint) = Default::default();
         Report { seed, counters, violations: vec![Violation::new(check, why)], fingerprint }
     }
-
-    /// What the process that started this one reads.
-    pub(crate) fn line(&self) -> String {
-        let json = serde_json::to_string(self).expect("made of strings and numbers");
-        format!("\n{MARK}{json}")
-    }
 }
 
 impl fmt::Display for Report {
@@ -49,11 +47,8 @@ impl fmt::Display for Report {
             write!(formatter, "\n  VIOLATION ({check}): {text}")?;
         }
         if !self.violations.is_empty() {
-            let seed = self.seed;
-            write!(
-                formatter,
-                "\n  again: {SEED}={seed} cargo test --test simulation seeds -- --nocapture"
-            )?;
+            let command = "cargo test --test simulation seeds -- --nocapture";
+            write!(formatter, "\n  again: {SEED}={} {command}", self.seed)?;
         }
         Ok(())
     }
@@ -104,4 +99,67 @@ fn in_its_process(seed: u64, environment: &[(&str, &str)]) -> Result<Report, Str
         return Err(format!("it ended with {} and no report:\n{end}", output.status));
     };
     serde_json::from_str(line).map_err(|error| format!("its report is unreadable: {error}"))
+}
+
+pub(crate) fn count_calls(operations: &[Operation], counters: &mut Counters) {
+    let mut add = |name: &str| counters.add(name, 1);
+    for operation in operations {
+        add("operations");
+        if operation.is_by_intruder() && operation.is_denied() {
+            add("calls of intruders that were refused");
+        }
+        if let Some(RouteCommand::Register(write)) = operation.write()
+            && write.topics.len() > 1_000
+            && operation.answer().is_some()
+        {
+            add("large registrations");
+        }
+        match (&operation.call, &operation.outcome) {
+            (_, Outcome::Unknown(_)) => add("unknown outcomes"),
+            (_, Outcome::Refused(_)) => add("refused"),
+            (Call::Write(_), Outcome::Answered(_)) => add("writes"),
+            (Call::Heartbeat(_), Outcome::Answered(_)) => add("heartbeats"),
+            (Call::Send(_), Outcome::Answered(_)) => add("sends"),
+            (Call::Renewal(_), Outcome::Answered(_)) => add("renewals"),
+            (Call::Read(read), _) if !read.linearizable => add("local reads"),
+            (_, Outcome::Answered(answer)) if answer.at_follower => {
+                add("linearizable reads at followers")
+            }
+            (Call::Read(_), _) => add("linearizable reads at leaders"),
+        }
+    }
+}
+
+pub(crate) fn count_entries(truth: &Truth, counters: &mut Counters) {
+    for (_, entry) in truth.entries() {
+        counters.add("log entries", 1);
+        if let (RouteCommand::Expire(_), RouteOutcome::Expired) = (&entry.command, &entry.outcome) {
+            counters.add("expiries", 1);
+        }
+    }
+}
+
+/// How often a replica went over entries without applying them: it was sent a snapshot.
+pub(crate) fn skips(evidence: &Evidence, truth: &Truth) -> u64 {
+    let indices: Vec<u64> = truth.entries().map(|(index, _)| index).collect();
+    let mut skips = 0;
+    for journal in evidence.journals.values() {
+        for pair in journal.windows(2) {
+            let after = indices.partition_point(|index| *index <= pair[0].index);
+            let next = indices.get(after).copied();
+            skips += u64::from(next.is_some_and(|next| next < pair[1].index));
+        }
+    }
+    skips
+}
+
+/// A hash of everything that clients saw, with its times (FNV-1a).
+pub(crate) fn fingerprint(evidence: &Evidence) -> String {
+    let mut hash: u64 = 0xCBF2_9CE4_8422_2325;
+    for operation in &evidence.operations {
+        for byte in operation.line().bytes() {
+            hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3);
+        }
+    }
+    format!("{hash:016x}")
 }

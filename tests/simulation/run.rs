@@ -1,6 +1,7 @@
 //! One seed: builds the cluster, lets clients and faults loose on it for 60 virtual seconds, heals it,
 //! cuts the power of all, and judges.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,11 +18,10 @@ use signpost_raft::machine::{NodeId, Term};
 use signpost_testkit::lock;
 
 use crate::cluster::Cluster;
-use crate::counters::{count_calls, count_entries, fingerprint, skips};
 use crate::faults::{CLOCKS_QUICK_PERCENT, Faults, Targets};
+use crate::network::{http_address, remoting_address};
 use crate::node::ELECTION_MAX;
-use crate::report::Report;
-use crate::steady::Steady;
+use crate::report::{Report, count_calls, count_entries, fingerprint, skips};
 use crate::workload::{CLIENTS_HOST, Shared};
 use crate::world::World;
 use crate::{access, group, logs};
@@ -104,10 +104,11 @@ impl Running {
         let tick = Duration::from_millis(*random.pick(&TICKS_MS));
         let mut world = World::new(Random::fork(seed, 5), tick, latency_us);
         let cluster = Cluster::start(&mut world, seed)?;
-        let (members, known) = (cluster.members.clone(), Arc::new(OnceLock::new()));
+        let members = [cluster.members_at(http_address), cluster.members_at(remoting_address)];
+        let known = Arc::new(OnceLock::new());
         let tell = Arc::clone(&known);
         world.boot(CLIENTS_HOST, "clients", |nic| async move {
-            let _ = tell.set(Shared::new(seed, members, nic, access::proof(seed)));
+            let _ = tell.set(Shared::new(seed, members, nic));
             std::future::pending().await
         });
         let ended = world.step();
@@ -240,8 +241,8 @@ impl Running {
             }
             let now = self.now();
             let replicas = self.targets.cluster.states();
-            let still = now > begun + LAST_CALLS
-                && replicas.len() == self.targets.cluster.members.all().len();
+            let still =
+                now > begun + LAST_CALLS && replicas.len() == self.targets.cluster.members().len();
             is_answered = is_answered
                 .or_else(|| (&mut audit).now_or_never().map(|ended| ended.unwrap_or(false)));
             match is_answered {
@@ -289,7 +290,7 @@ impl Running {
             count_entries(&truth, &mut counters);
             counters.add("snapshots installed", skips(&evidence, &truth));
             if let Some(logs) = self.faults.group.as_ref().map(group::BrokerGroup::logs) {
-                results.add("groups", group::checks::check(&truth, &logs, &mut counters));
+                results.add("groups", group::check(&truth, &logs, &mut counters));
                 counters.add("messages that a group acknowledged", logs.count());
             }
         }
@@ -297,5 +298,33 @@ impl Running {
         let mut violations = [results.violations, results.unknown].concat();
         violations.extend(self.wrong.into_iter().map(|why| Violation::new("run", why)));
         Report { seed: self.seed, counters, violations, fingerprint: fingerprint(&evidence) }
+    }
+}
+
+/// How long after a fault a leader may lack its quorum, or give leases their full ttl again.
+const RECOVERY: Duration = Duration::from_millis(1_500);
+
+/// The times so far in which the cluster was steady, as claim 8 means it: one leader that a quorum hears, with a clock
+/// that is right and a mass-expiry brake that does not hold. It is looked at so often that no fault passes unseen.
+#[derive(Default)]
+struct Steady {
+    /// The last moment that was not steady.
+    disturbed: Duration,
+    leader: Option<(Term, NodeId)>,
+    times: Vec<Range<Duration>>,
+}
+
+impl Steady {
+    /// Records the present state. `disturbed`: a fault goes on that may cost the leader its quorum, or nobody is removed.
+    fn look(&mut self, now: Duration, leader: Option<(Term, NodeId)>, disturbed: bool) {
+        if disturbed || leader.is_none() || leader != self.leader {
+            self.disturbed = now;
+            self.leader = leader;
+        } else if now >= self.disturbed + RECOVERY {
+            match self.times.last_mut() {
+                Some(present) if present.start > self.disturbed => present.end = now,
+                _ => self.times.push(now..now),
+            }
+        }
     }
 }

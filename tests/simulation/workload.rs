@@ -8,16 +8,17 @@ use std::time::Duration;
 use signpost_chaos::access::proofs::ClientProof;
 use signpost_chaos::history::Call;
 use signpost_chaos::random::Random;
-use signpost_chaos::workload::mix::{CallKind, Mix, ReadKind, SharedNames};
-use signpost_chaos::workload::names::Names;
+use signpost_chaos::workload::mix::{CallKind, Mix, ReadKind};
 use signpost_chaos::workload::recorder::Recorder;
 use signpost_chaos::workload::session::{ClientSession, PATIENCE};
-use signpost_chaos::workload::settings::{ClientSettings, ReplicaDialer};
+use signpost_chaos::workload::settings::{
+    ClientSettings, Names, ReplicaDialer, Replicas, SharedNames,
+};
 use signpost_namesrv::routes::command::{Register, RouteCommand};
 use tokio::time::sleep;
 
-use crate::cluster::Members;
-use crate::network::{http_address, remoting_address};
+use crate::access::is_enforced;
+use crate::network::http_address;
 use crate::world::net::HostId;
 use crate::world::stream::Nic;
 
@@ -72,7 +73,6 @@ const MIX: Mix = Mix {
 /// What all clients of a run share. It is made on the clients' host when its clock begins.
 #[derive(Clone)]
 pub(crate) struct Shared {
-    pub(crate) members: Members,
     pub(crate) nic: Nic,
     pub(crate) settings: ClientSettings,
     /// How often a broker fell silent.
@@ -81,19 +81,19 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(seed: u64, members: Members, nic: Nic, proof: ClientProof) -> Shared {
+    pub(crate) fn new(seed: u64, [http, remoting]: [Replicas; 2], nic: Nic) -> Shared {
         let [prefix, cluster, namespace] = ["broker", CLUSTER, "simulation"].map(str::to_owned);
         let settings = ClientSettings {
-            http: members.at(http_address),
-            remoting: members.at(remoting_address),
+            http,
+            remoting,
             dialer: ReplicaDialer { dial: Arc::new(nic.clone()), token: None },
             recorder: Recorder::new(usize::MAX),
             names: Names { prefix, cluster, namespace },
-            proof,
+            proof: if is_enforced(seed) { ClientProof::Own } else { ClientProof::Nothing },
             lease_ttl: LEASE_TTL,
             incarnation: 1,
         };
-        Shared { members, nic, settings, silences: Arc::default(), seed }
+        Shared { nic, settings, silences: Arc::default(), seed }
     }
 
     pub(crate) fn client(&self, id: u64) -> Client {

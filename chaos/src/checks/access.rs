@@ -9,8 +9,8 @@ use signpost_namesrv::routes::command::{
     AccessChange, AccessMode, BrokerKey, Identity, Refusal, RouteCommand, RouteOutcome,
 };
 
+use super::agreement::{AppliedEntry, Truth};
 use super::findings::Judged;
-use super::truth::{AppliedEntry, Truth};
 use crate::access::proofs::is_entitled;
 use crate::history::{Operation, has_effect, identity};
 
@@ -19,8 +19,7 @@ const FIRST_REPLICAS: u64 = 3;
 
 /// Each entry that was applied while access control was enforced, and each refused call. What is counted are the calls of
 /// intruders that were refused.
-#[must_use]
-pub fn check(truth: &Truth, operations: &[Operation]) -> Judged {
+pub(super) fn check(truth: &Truth, operations: &[Operation]) -> Judged {
     let mut violations = Vec::new();
     let intruders = || operations.iter().filter(|one| one.is_by_intruder());
     let writes: BTreeSet<String> = intruders().filter_map(|one| identity(one.write()?)).collect();

@@ -5,12 +5,11 @@ use serde_json::{Value, json};
 use signpost_namesrv::routes::RouteTables;
 use signpost_namesrv::routes::command::{RouteCommand, RouteOutcome};
 
-use super::truth::Truth;
+use super::agreement::Truth;
 use crate::history::{Answer, Operation, ReadTarget, is_same_write};
 
 /// Every answer, against the tables at its index.
-#[must_use]
-pub fn check(truth: &Truth, operations: &[Operation]) -> Vec<String> {
+pub(super) fn check(truth: &Truth, operations: &[Operation]) -> Vec<String> {
     let answered = operations.iter().filter_map(|one| Some((one.index()?, (one, one.answer()?))));
     let mut violations = Vec::new();
     truth.at_each(answered, |tables, (operation, answer)| {

@@ -40,8 +40,7 @@ pub fn is_uniform(replicas: &[ReplicaState]) -> bool {
 }
 
 /// Judges each time that the replicas had to converge.
-#[must_use]
-pub fn check(convergences: &[Convergence]) -> Vec<String> {
+pub(super) fn check(convergences: &[Convergence]) -> Vec<String> {
     let failed = convergences.iter().filter_map(|rest| {
         let Convergence { when, failed, replicas, .. } = rest;
         let why = match failed {

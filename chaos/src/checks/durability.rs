@@ -5,13 +5,16 @@
 //! (An acknowledged write that another one displaced from its index is found by `agreement` or
 //! `answers`.)
 
+use super::agreement::Truth;
 use super::convergence::{Convergence, ReplicaState};
-use super::truth::Truth;
 use crate::history::Operation;
 
 /// Each replica at each moment of rest, against the replay and what had been acknowledged.
-#[must_use]
-pub fn check(truth: &Truth, operations: &[Operation], convergences: &[Convergence]) -> Vec<String> {
+pub(super) fn check(
+    truth: &Truth,
+    operations: &[Operation],
+    convergences: &[Convergence],
+) -> Vec<String> {
     let mut violations = Vec::new();
     // While rest was not reached a write may be on its way; that is `convergence`'s to judge.
     for Convergence { when, at, replicas, .. } in

@@ -6,8 +6,7 @@ use std::time::Duration;
 use super::findings::Judged;
 use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
-use crate::history::{Call, Operation, Read, ReadTarget};
-use crate::roles::RoleChange;
+use crate::history::{Call, Operation, Read, ReadTarget, RoleChange};
 
 /// How long it may take until the next write goes through, on a busy machine.
 const GAP_MAX: Duration = Duration::from_secs(2);
@@ -23,8 +22,7 @@ const RECOVERY: Duration = Duration::from_secs(3);
 
 /// Judges each of these faults, if no fault of another kind went on or had just ended: the leader must not be lost,
 /// no write may wait, and a large registration of `large_bytes` must not hold up reads.
-#[must_use]
-pub fn check(
+pub(crate) fn check(
     faults: &[FaultRecord],
     role_changes: &[RoleChange],
     operations: &[Operation],

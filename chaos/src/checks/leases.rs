@@ -15,18 +15,10 @@ use signpost_client::types::BrokerList;
 use signpost_namesrv::routes::command::{BrokerKey, ExpiryCause, RouteCommand, RouteOutcome};
 use signpost_raft::machine::Index;
 
+use super::agreement::Truth;
 use super::findings::Judged;
-use super::truth::Truth;
+use super::order::Moments;
 use crate::history::{Call, Operation, Outcome, ReadTarget};
-
-/// When a silent broker must be gone.
-#[derive(Debug, Clone)]
-pub struct ExpiryBounds {
-    /// Times with one leader that a quorum hears (module `steady`), and without the mass-expiry brake.
-    pub steady: Vec<Range<Duration>>,
-    /// Two scans and a commit.
-    pub slack: Duration,
-}
 
 /// An acknowledged heartbeat or registration.
 pub(super) struct LeaseRenewal<'a> {
@@ -40,8 +32,11 @@ pub(super) type LeaseRenewals<'a> = BTreeMap<&'a BrokerKey, Vec<LeaseRenewal<'a>
 
 /// Claim 7. With a [`Truth`] the log's expiries are judged, too. A leader's clock may be too quick by so
 /// many percent: its leases are that much shorter.
-#[must_use]
-pub fn early(operations: &[Operation], truth: Option<&Truth>, quick_percent: u32) -> Vec<String> {
+pub(crate) fn early(
+    operations: &[Operation],
+    truth: Option<&Truth>,
+    quick_percent: u32,
+) -> Vec<String> {
     let renewals = renewals(operations, quick_percent);
     let mut violations =
         truth.map(|truth| expired(truth, operations, &renewals)).unwrap_or_default();
@@ -92,9 +87,13 @@ struct CallTime {
     left: bool,
 }
 
-/// Claim 8.
-#[must_use]
-pub fn late(operations: &[Operation], lateness: &ExpiryBounds) -> Judged {
+/// Claim 8, in the `steady` times: those with one leader that a quorum hears, and without the mass-expiry brake. The
+/// `slack` is two scans and a commit.
+pub(crate) fn late(
+    operations: &[Operation],
+    steady: &[Range<Duration>],
+    slack: Duration,
+) -> Judged {
     // Whatever came of them.
     let mut calls: BTreeMap<&BrokerKey, Vec<CallTime>> = BTreeMap::new();
     let mut longest: BTreeMap<&BrokerKey, Duration> = BTreeMap::new();
@@ -111,13 +110,13 @@ pub fn late(operations: &[Operation], lateness: &ExpiryBounds) -> Judged {
     let mut late = Judged::default();
     let mut judged: BTreeSet<(&BrokerKey, Duration)> = BTreeSet::new();
     for (read, list) in lists(operations) {
-        let Some(steady) = steady_time_of(read, &lateness.steady) else { continue };
+        let Some(steady) = steady_time_of(read, steady) else { continue };
         for (key, calls) in &calls {
             let made = calls.iter().filter(|call| call.began <= read.ended);
             let Some(last) = made.max_by_key(|call| call.over) else { continue };
             let (silent_since, ttl) = (last.over, longest[key]);
             // A new leader gives every lease its full ttl again.
-            let gone_by = silent_since.max(steady.start).saturating_add(ttl + lateness.slack);
+            let gone_by = silent_since.max(steady.start).saturating_add(ttl + slack);
             if ttl == Duration::ZERO || read.began <= gone_by {
                 continue;
             }
@@ -253,53 +252,4 @@ pub(super) fn ended_early(what: &str, renewal: &LeaseRenewal<'_>, seen: &Operati
         renewal.operation.line(),
         seen.line()
     )
-}
-
-/// Between which moments each index was applied.
-pub(super) struct Moments<'a> {
-    /// By index: the latest beginning of a linearizable read that saw no higher one.
-    not_yet: BTreeMap<Index, Duration>,
-    /// By index: the call that saw it, or a higher one, and ended first.
-    seen: BTreeMap<Index, &'a Operation>,
-}
-
-impl<'a> Moments<'a> {
-    pub(super) fn new(operations: &'a [Operation]) -> Moments<'a> {
-        let mut not_yet: BTreeMap<Index, Duration> = BTreeMap::new();
-        let mut seen: BTreeMap<Index, &Operation> = BTreeMap::new();
-        for operation in operations {
-            let Some(index) = operation.index() else { continue };
-            if operation.is_linearizable_read() {
-                let latest = not_yet.entry(index).or_default();
-                *latest = operation.began.max(*latest);
-            }
-            let first = seen.entry(index).or_insert(operation);
-            if operation.ended < first.ended {
-                *first = operation;
-            }
-        }
-        let mut latest = Duration::ZERO;
-        for moment in not_yet.values_mut() {
-            latest = latest.max(*moment);
-            *moment = latest;
-        }
-        let mut higher: Option<&Operation> = None;
-        for first in seen.values_mut().rev() {
-            if let Some(higher) = higher.filter(|higher| higher.ended < first.ended) {
-                *first = higher;
-            }
-            higher = Some(*first);
-        }
-        Moments { not_yet, seen }
-    }
-
-    /// When an index had not been applied yet: the latest such moment that is known.
-    pub(super) fn not_yet(&self, index: Index) -> Option<Duration> {
-        self.not_yet.range(..index).next_back().map(|(_, moment)| *moment)
-    }
-
-    /// The first call to end that showed that an index had been applied.
-    pub(super) fn seen(&self, index: Index) -> Option<&'a Operation> {
-        self.seen.range(index..).next().map(|(_, operation)| *operation)
-    }
 }

@@ -45,8 +45,7 @@ fn absence(logs: &Logs) -> impl Fn(&str, &Place) -> Option<String> {
 }
 
 /// An acknowledged message is where its broker said, a refused one is in no log, and no log has one that nobody sent.
-#[must_use]
-pub fn kept(history: &[Entry], logs: &Logs) -> Judged {
+pub(crate) fn kept(history: &[Entry], logs: &Logs) -> Judged {
     let absence = absence(logs);
     let mut holders: BTreeMap<&str, &String> =
         records(logs).map(|(process, record)| (record.id.as_str(), process)).collect();
@@ -75,8 +74,7 @@ pub fn kept(history: &[Entry], logs: &Logs) -> Judged {
 }
 
 /// No message is twice in one log, or in the logs of two brokers. Producers do not repeat a send of unknown outcome.
-#[must_use]
-pub fn once(logs: &Logs) -> Judged {
+pub(crate) fn once(logs: &Logs) -> Judged {
     let mut first: BTreeMap<&str, &Record> = BTreeMap::new();
     judged(records(logs).map(|(process, record)| {
         let Record { id, place, position } = record;
@@ -88,8 +86,7 @@ pub fn once(logs: &Logs) -> Judged {
 }
 
 /// Every message that a consumer has seen is still at the place where it was seen.
-#[must_use]
-pub fn seen(history: &[Entry], logs: &Logs) -> Judged {
+pub(crate) fn seen(history: &[Entry], logs: &Logs) -> Judged {
     let absence = absence(logs);
     judged(history.iter().filter_map(|Entry { at_ms, event }| {
         let Event::Handled { group, id, place } = event else { return None };
@@ -99,8 +96,7 @@ pub fn seen(history: &[Entry], logs: &Logs) -> Judged {
 }
 
 /// The members of a group hold the same messages at the same positions.
-#[must_use]
-pub fn copies(logs: &Logs) -> Judged {
+pub(crate) fn copies(logs: &Logs) -> Judged {
     let mut found = Judged::default();
     for members in logs.values() {
         for ((one, ones), (other, others)) in members.iter().zip(members.iter().skip(1)) {
@@ -117,8 +113,7 @@ pub fn copies(logs: &Logs) -> Judged {
 }
 
 /// This group has handled every acknowledged message.
-#[must_use]
-pub fn handled(history: &[Entry], by: &str) -> Judged {
+pub(crate) fn handled(history: &[Entry], by: &str) -> Judged {
     let done = history.iter().filter_map(|entry| match &entry.event {
         Event::Handled { group, id, .. } if group == by => Some(id),
         _ => None,
@@ -132,8 +127,7 @@ pub fn handled(history: &[Entry], by: &str) -> Judged {
 
 /// Whenever a broker tells a group's progress, the group has handled every message before it. It does not help that
 /// the message is handled later: a kill at that moment would have lost it.
-#[must_use]
-pub fn skips(history: &[Entry]) -> Judged {
+pub(crate) fn skips(history: &[Entry]) -> Judged {
     // Of each queue: the first offset that is not handled, and the handled ones after it.
     let mut queues: BTreeMap<GroupQueue<'_>, (i64, BTreeSet<i64>)> = BTreeMap::new();
     judged(history.iter().filter_map(|Entry { at_ms, event }| match event {
@@ -156,8 +150,7 @@ pub fn skips(history: &[Entry]) -> Judged {
 }
 
 /// A broker tells no less progress than it has acknowledged last, unless a commit without an answer has arrived late.
-#[must_use]
-pub fn progress(history: &[Entry]) -> Judged {
+pub(crate) fn progress(history: &[Entry]) -> Judged {
     let (mut acknowledged, mut unanswered) = (BTreeMap::new(), BTreeSet::new());
     judged(history.iter().filter_map(|Entry { at_ms, event }| match event {
         Event::Committed { group, place } => {

@@ -3,8 +3,7 @@
 use crate::history::Operation;
 
 /// Each read that asked for an index.
-#[must_use]
-pub fn check(operations: &[Operation]) -> Vec<String> {
+pub(super) fn check(operations: &[Operation]) -> Vec<String> {
     let below = |operation: &&Operation| {
         let asked = operation.read().and_then(|read| read.min_index);
         matches!((asked, operation.answer()), (Some(asked), Some(answer)) if answer.index < asked)

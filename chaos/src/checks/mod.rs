@@ -3,38 +3,39 @@
 //!
 //! | file | claim of docs/GUARANTEES.md |
 //! | --- | --- |
-//! | [`agreement`] | claim 9: one sequence, equal tables at equal index; makes the [`Truth`](truth::Truth) |
-//! | [`answers`] | claims 1, 2: every answer equals the replay of the log up to its index |
-//! | [`order`] | claims 1, 2: indices follow real time |
-//! | [`min_index`] | claim 3: no answer below the index asked for |
-//! | [`outcomes`] | what was refused never happens, and nothing happens twice |
-//! | [`durability`] | claim 4: nothing acknowledged is lost in the end |
-//! | [`linearizable`] | claim 1, from client histories alone: a search for an order |
-//! | [`leases`] | claims 7, 8: from client clocks, neither early nor late |
+//! | [`agreement`] | claim 9: one sequence, equal tables at equal index; makes the [`Truth`](agreement::Truth) |
+//! | `answers` | claims 1, 2: every answer equals the replay of the log up to its index |
+//! | `order` | claims 1, 2: indices follow real time |
+//! | `min_index` | claim 3: no answer below the index asked for |
+//! | `outcomes` | what was refused never happens, and nothing happens twice |
+//! | `durability` | claim 4: nothing acknowledged is lost in the end |
+//! | `linearizable` | claim 1, from client histories alone: a search for an order |
+//! | `leases` | claims 7, 8: from client clocks, neither early nor late |
 //! | [`stock`] | claims 7, 8: of stock brokers, whose processes the run starts and ends |
-//! | [`sends`] | an acknowledged message is in its broker's log |
-//! | [`messages`] | in runs of their own: no message is lost, stored twice or skipped, and no progress is lost |
-//! | [`access`] | while access control is enforced, nobody changes anything who may not, and nobody else is refused |
-//! | [`harmless`] | faults that must neither cost the leader its place nor delay clients |
+//! | `sends` | an acknowledged message is in its broker's log |
+//! | `messages` | in runs of their own: no message is lost, stored twice or skipped, and no progress is lost |
+//! | `access` | while access control is enforced, nobody changes anything who may not, and nobody else is refused |
+//! | `harmless` | faults that must neither cost the leader its place nor delay clients |
 //! | [`findings`] | what every checker reports |
 //! | [`convergence`] | claim 10: faults gone, one leader and equal tables soon |
 
-pub mod access;
+mod access;
 pub mod agreement;
-pub mod answers;
+mod answers;
 pub mod convergence;
-pub mod durability;
+mod durability;
 pub mod findings;
-pub mod harmless;
-pub mod leases;
-pub mod linearizable;
-pub mod messages;
-pub mod min_index;
-pub mod order;
-pub mod outcomes;
-pub mod sends;
+pub(crate) mod harmless;
+pub(crate) mod leases;
+mod linearizable;
+pub(crate) mod messages;
+mod min_index;
+mod order;
+mod outcomes;
+pub(crate) mod sends;
 pub mod stock;
-pub mod truth;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 
@@ -59,8 +60,8 @@ pub struct Evidence {
     pub clocks_quick_percent: u32,
 }
 
-/// Runs every checker that needs nothing but this evidence: [`leases::late`], [`stock::late`], [`harmless`] and
-/// [`sends`] need more than that.
+/// Runs every checker that needs nothing but this evidence: `leases::late`, [`stock::late`], `harmless` and
+/// `sends` need more than that.
 #[must_use]
 pub fn all(evidence: &Evidence) -> CheckResults {
     let Evidence { operations, journals, convergences, lifetimes, clocks_quick_percent } = evidence;

@@ -5,32 +5,20 @@
 //! A local answer counts among the earlier ones: what a replica has applied is committed. It does
 //! not count among the later ones, for it may be as old as its replica is.
 
+use std::time::Duration;
+
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_raft::machine::Index;
 
 use crate::history::{Call, Operation};
 
 /// Indices against real time.
-#[must_use]
-pub fn check(operations: &[Operation]) -> Vec<String> {
-    let mut answered: Vec<(&Operation, Index)> =
-        operations.iter().filter_map(|operation| Some((operation, operation.index()?))).collect();
-    let mut by_end = answered.clone();
-    by_end.sort_by_key(|(operation, _)| operation.ended);
-    answered.sort_by_key(|(operation, _)| operation.began);
-
-    let mut violations = Vec::new();
-    let mut ended = by_end.iter().peekable();
-    let mut highest: Option<(&Operation, Index)> = None;
-    for (operation, index) in answered {
-        while let Some((earlier, at)) =
-            ended.next_if(|(earlier, _)| earlier.ended < operation.began)
-        {
-            if highest.is_none_or(|(_, highest)| highest < *at) {
-                highest = Some((earlier, *at));
-            }
-        }
-        let Some((earlier, earlier_index)) = highest else { continue };
+pub(super) fn check(operations: &[Operation]) -> Vec<String> {
+    let (moments, mut violations) = (Moments::new(operations), Vec::new());
+    for (index, operation) in answered(operations, |one| one.began) {
+        let Some((earlier_index, earlier)) = moments.highest_before(operation.began) else {
+            continue;
+        };
         if !holds(operation, index, earlier_index) {
             let (gap, first, second) =
                 (operation.began - earlier.ended, earlier.line(), operation.line());
@@ -49,5 +37,48 @@ fn holds(operation: &Operation, index: Index, earlier: Index) -> bool {
         Call::Write(_) => index > earlier,
         Call::Read(read) => index >= earlier || !read.linearizable,
         Call::Heartbeat(_) | Call::Send(_) | Call::Renewal(_) => true,
+    }
+}
+
+/// The reads and writes that were done, each with its index, sorted by one of their times.
+fn answered(operations: &[Operation], by: fn(&Operation) -> Duration) -> Vec<(Index, &Operation)> {
+    let mut all: Vec<_> = operations.iter().filter_map(|one| Some((one.index()?, one))).collect();
+    all.sort_by_key(|(_, one)| by(one));
+    all
+}
+
+/// Between which moments each index was applied.
+pub(super) struct Moments<'a> {
+    /// The linearizable reads that saw a lower index than all that began later. The latest comes first.
+    not_yet: Vec<(Index, &'a Operation)>,
+    /// The calls that saw a higher index than all that ended earlier. The earliest comes first.
+    seen: Vec<(Index, &'a Operation)>,
+}
+
+impl<'a> Moments<'a> {
+    pub(super) fn new(operations: &'a [Operation]) -> Moments<'a> {
+        let mut not_yet = answered(operations, |one| one.began);
+        not_yet.retain(|(_, one)| one.is_linearizable_read());
+        not_yet.reverse();
+        not_yet.dedup_by(|(index, _), (lowest, _)| index >= lowest);
+        let mut seen = answered(operations, |one| one.ended);
+        seen.dedup_by(|(index, _), (highest, _)| index <= highest);
+        Moments { not_yet, seen }
+    }
+
+    /// When an index had not been applied yet: the latest such moment that is known.
+    pub(super) fn not_yet(&self, index: Index) -> Option<Duration> {
+        let later = self.not_yet.partition_point(|(saw, _)| *saw >= index);
+        self.not_yet.get(later).map(|(_, read)| read.began)
+    }
+
+    /// The first call to end that showed that an index had been applied.
+    pub(super) fn seen(&self, index: Index) -> Option<&'a Operation> {
+        self.seen.get(self.seen.partition_point(|(saw, _)| *saw < index)).map(|(_, call)| *call)
+    }
+
+    /// The highest index that was answered before this moment, and the first call that saw it.
+    fn highest_before(&self, moment: Duration) -> Option<(Index, &'a Operation)> {
+        self.seen[..self.seen.partition_point(|(_, call)| call.ended < moment)].last().copied()
     }
 }

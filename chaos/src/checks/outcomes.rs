@@ -7,12 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use signpost_raft::machine::Index;
 
-use super::truth::Truth;
+use super::agreement::Truth;
 use crate::history::{Operation, Outcome, has_effect, identity};
 
 /// Each write in the log, against those who asked for it.
-#[must_use]
-pub fn check(truth: &Truth, operations: &[Operation]) -> Vec<String> {
+pub(super) fn check(truth: &Truth, operations: &[Operation]) -> Vec<String> {
     let mut effects: BTreeMap<String, Vec<Index>> = BTreeMap::new();
     for (index, entry) in truth.entries() {
         if let Some(identity) = identity(&entry.command).filter(|_| has_effect(&entry.outcome)) {

@@ -8,8 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::history::{Call, Operation, Outcome};
 
 /// Each send, against the ids of all messages that were read back, by the broker that had them.
-#[must_use]
-pub fn check(operations: &[Operation], stored: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
+pub(crate) fn check(
+    operations: &[Operation],
+    stored: &BTreeMap<String, BTreeSet<String>>,
+) -> Vec<String> {
     let mut violations = Vec::new();
     let mut sent = BTreeSet::new();
     for operation in operations {

@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use signpost_namesrv::routes::command::{BrokerKey, RouteCommand, RouteOutcome};
 
+use super::agreement::Truth;
 use super::findings::Judged;
 use super::leases::{
-    LeaseRenewal, LeaseRenewals, Moments, ended_early, held, is_of, lists, missing, renewals,
-    steady_time_of,
+    LeaseRenewal, LeaseRenewals, ended_early, held, is_of, lists, missing, renewals, steady_time_of,
 };
-use super::truth::Truth;
+use super::order::Moments;
 use crate::history::{BrokerLifetime, Operation, Outcome};
 
 /// When a broker whose process has ended must be gone.
@@ -36,8 +36,7 @@ pub struct RemovalBounds {
 }
 
 /// Claim 7. With a [`Truth`] the log's expiries are judged, too.
-#[must_use]
-pub fn early(
+pub(super) fn early(
     operations: &[Operation],
     lifetimes: &[BrokerLifetime],
     truth: Option<&Truth>,

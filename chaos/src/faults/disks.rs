@@ -1,7 +1,7 @@
 //! Faults of disks: full file systems, and files damaged while their replica was down.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{ErrorKind, Write as _};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,15 +11,12 @@ use signpost_local::{Error, http};
 use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::kind::FaultKind;
 use super::testbed::Testbed;
 use super::{ActiveFault, members};
 use crate::random::Random;
 
 /// What fills the disk up, beside the replica's own files.
 const FILLER: &str = "filler";
-/// How much is written at once.
-static BLOCK: [u8; 64 * 1024] = [0x5a; 64 * 1024];
 /// How long a replica may take to show what became of a full or damaged disk: to stop, or to be well.
 const SHOW_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it is to be well before it counts as having outlived it: by then it has written again,
@@ -33,20 +30,13 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 const PLACES: u64 = 24;
 const PLACE_BYTES: usize = 512;
 
-pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
-    match fault.planned.kind {
-        FaultKind::DiskFull => fill(fault).await,
-        _ => damage(fault).await,
-    }
-}
-
 /// Fills the small file system of the leader, or of a follower, and makes room again. Before that, a replica that has
 /// stopped is started in vain, as a supervisor does; one that stops later is started again, too.
-async fn fill(fault: &ActiveFault<'_>) -> Result<(), Error> {
+pub(super) async fn fill(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (testbed, cluster) = (fault.testbed, &fault.testbed.cluster);
     let (leader, others) = testbed.leader_and_others(fault.planned.choice)?;
     let node = if fault.planned.choice.is_multiple_of(3) { leader } else { others[0] };
-    cluster.expected.allow_end(node);
+    cluster.expected(node, |replica| replica.ends_allowed += 1);
     let filler = cluster.local.data_dir(node).join(FILLER);
     let path = filler.clone();
     let filled = tokio::task::spawn_blocking(move || fill_up(&path)).await;
@@ -63,7 +53,7 @@ async fn fill(fault: &ActiveFault<'_>) -> Result<(), Error> {
     fs::remove_file(filler)?;
     ends.extend(await_end(testbed, node).await);
     cluster.start_replica(node, None).await?;
-    cluster.expected.forbid_end(node);
+    cluster.expected(node, |replica| replica.ends_allowed -= 1);
     fault.add_note(&match &ends[..] {
         [] => "it went on".to_owned(),
         [first, ..] => format!("it had stopped: {first} ({} times in all)", ends.len()),
@@ -73,13 +63,9 @@ async fn fill(fault: &ActiveFault<'_>) -> Result<(), Error> {
 
 fn fill_up(path: &Path) -> Result<u64, Error> {
     let mut file = File::create(path)?;
-    loop {
-        match file.write_all(&BLOCK) {
-            Err(error) if error.kind() == ErrorKind::StorageFull => {
-                return Ok(file.metadata()?.len());
-            }
-            written => written?,
-        }
+    match io::copy(&mut io::repeat(0x5a), &mut file) {
+        Err(error) if error.kind() != ErrorKind::StorageFull => Err(error.into()),
+        _ => Ok(file.metadata()?.len()),
     }
 }
 
@@ -106,12 +92,12 @@ async fn await_end(testbed: &Testbed, node: NodeId) -> Option<String> {
 
 /// Damages the files of a follower that is down. It must notice, say so and stop; then another one
 /// takes its place.
-async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
+pub(super) async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (testbed, cluster, choice) = (fault.testbed, &fault.testbed.cluster, fault.planned.choice);
     members::refill(testbed).await?;
     let (_, others) = testbed.leader_and_others(choice)?;
     let node = others[0];
-    cluster.expected.allow_end(node);
+    cluster.expected(node, |replica| replica.ends_allowed += 1);
     cluster.kill(node).await;
     let dir = cluster.local.data_dir(node).join("raft");
     let damaged = tokio::task::spawn_blocking(move || overwrite(&dir, choice)).await;

@@ -1,5 +1,7 @@
 //! The kinds of faults. "The leader" is any voter while nobody leads.
 
+use std::collections::BTreeSet;
+
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
@@ -125,10 +127,12 @@ kinds! {
 }
 
 /// Kinds that one asks for together. The list above says which belong to each.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display)]
+#[display(rename_all = "lowercase")]
 pub(crate) enum Group {
     Kill,
     Restart,
+    #[display("leader-transfer")]
     Transfer,
     Pause,
     Network,
@@ -140,25 +144,6 @@ pub(crate) enum Group {
     Logs,
     Addresses,
     Access,
-}
-
-impl Group {
-    /// All of them, with their names on the command line.
-    pub(crate) const ALL: [(Group, &'static str); 13] = [
-        (Group::Kill, "kill"),
-        (Group::Restart, "restart"),
-        (Group::Transfer, "leader-transfer"),
-        (Group::Pause, "pause"),
-        (Group::Network, "network"),
-        (Group::Disk, "disk"),
-        (Group::Members, "members"),
-        (Group::Snapshot, "snapshot"),
-        (Group::Clock, "clock"),
-        (Group::Brokers, "brokers"),
-        (Group::Logs, "logs"),
-        (Group::Addresses, "addresses"),
-        (Group::Access, "access"),
-    ];
 }
 
 /// Faults of different lanes go on at the same time, those of one lane one after the other.
@@ -195,14 +180,14 @@ impl FaultKind {
     /// The kinds that a name stands for: that of one, or of a group, or `all` or `none`. The error says which names
     /// there are.
     pub(crate) fn named(name: &str) -> Result<Vec<FaultKind>, String> {
-        let group = Group::ALL.iter().find(|(_, known)| *known == name).map(|(group, _)| *group);
         let is_meant =
-            |kind: &FaultKind| name == "all" || kind.name() == name || group == Some(kind.group());
+            |kind: &FaultKind| ["all", kind.name(), &kind.group().to_string()].contains(&name);
         let meant: Vec<FaultKind> = FaultKind::ALL.iter().copied().filter(is_meant).collect();
         if !meant.is_empty() || name == "none" {
             return Ok(meant);
         }
-        let groups = Group::ALL.map(|(_, name)| name).join(", ");
+        let groups: BTreeSet<Group> = FaultKind::ALL.iter().map(|kind| kind.group()).collect();
+        let groups = groups.iter().map(Group::to_string).collect::<Vec<_>>().join(", ");
         let kinds: Vec<&str> = FaultKind::ALL.iter().map(|kind| kind.name()).collect();
         Err(format!(
             "there is no fault {name:?}; the groups are all, none, {groups}; the kinds are {}; \
@@ -254,5 +239,6 @@ mod tests {
         assert_eq!(FaultKind::named("all").as_deref(), Ok(FaultKind::ALL));
         let said = FaultKind::named("kil").expect_err("no such fault");
         assert!(said.contains("kill-leader"), "{said}");
+        assert!(said.contains("none, kill, restart, leader-transfer, pause, "), "{said}");
     }
 }

@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use super::ActiveFault;
 use super::kind::FaultKind;
-use crate::network::shapes::{between, bridge, from, isolated, ring, to, trouble};
+use crate::network::shapes::{between, bridge, from, isolated, ring, to};
 use crate::network::{Link, Trouble};
 use crate::random::Random;
 
@@ -42,7 +42,7 @@ pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
         FaultKind::LossyLinks => (all.clone(), between(&all, &all), Trouble::Lossy(LOSS_PERCENT)),
         _ => return flap(fault, leader, &all).await,
     };
-    testbed.cluster.network.set(&trouble(links, how)).await?;
+    testbed.cluster.network.set(&links, how).await?;
     fault.lasts(nodes, "").await;
     testbed.repair_links().await
 }
@@ -53,8 +53,7 @@ async fn flap(fault: &ActiveFault<'_>, leader: NodeId, all: &[NodeId]) -> Result
     let mut random = Random::fork(fault.planned.choice, 2);
     let (begun, mut cuts) = (Instant::now(), 0);
     while begun.elapsed() < fault.planned.hold {
-        let cut = trouble(isolated(leader, all), Trouble::Cut);
-        fault.testbed.cluster.network.set(&cut).await?;
+        fault.testbed.cluster.network.set(&isolated(leader, all), Trouble::Cut).await?;
         cuts += 1;
         sleep(random.millis(FLAP_MS.0, FLAP_MS.1)).await;
         fault.testbed.repair_links().await?;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use signpost_client::ReadMode;
 use signpost_client::types::Member;
-use signpost_client::{CallError, Client, ReadMode};
 use signpost_local::cluster::leader_of;
 use signpost_local::{Error, retry};
 use signpost_raft::machine::NodeId;
@@ -88,7 +88,8 @@ pub(super) async fn replace(
 /// Starts an empty replica under a new number, and has it added and promoted; answers its number.
 async fn add(testbed: &Testbed) -> Result<NodeId, Error> {
     let id = testbed.cluster.start_joining().await?;
-    until(testbed, &Step::Add(id, testbed.cluster.peer(id))).await?;
+    let peer = testbed.cluster.local.plan(id).map(|plan| plan.peer.to_string());
+    until(testbed, &Step::Add(id, peer.unwrap_or_default())).await?;
     until(testbed, &Step::Promote(id)).await?;
     Ok(id)
 }
@@ -115,7 +116,7 @@ pub(crate) async fn finish_changes(testbed: &Testbed) -> Result<(), Error> {
             Some(_) => until(testbed, &Step::Promote(id)).await?,
             None => {
                 // Replicas with higher numbers may have been added since, and then this one is refused.
-                testbed.cluster.expected.mark_removed(id);
+                testbed.cluster.expected(id, |replica| replica.removed = true);
                 testbed.cluster.stop_replica(id).await;
                 add(testbed).await?;
             }
@@ -133,7 +134,7 @@ async fn members(testbed: &Testbed) -> Option<Vec<Member>> {
 /// Removes a replica for good and stops it.
 async fn remove(testbed: &Testbed, id: NodeId) -> Result<(), Error> {
     // A removed replica may end by itself, which is no failure from now on.
-    testbed.cluster.expected.mark_removed(id);
+    testbed.cluster.expected(id, |replica| replica.removed = true);
     until(testbed, &Step::Remove(id)).await?;
     testbed.cluster.local.resume(id)?;
     testbed.cluster.stop_replica(id).await;
@@ -148,34 +149,24 @@ enum Step {
     Remove(NodeId),
 }
 
-impl Step {
-    async fn ask(&self, client: &Client) -> Result<(), CallError> {
-        match self {
-            Step::Add(id, peer) => client.add_member(*id, peer).await.map(|_| ()),
-            Step::Promote(id) => client.promote_member(*id).await.map(|_| ()),
-            Step::Remove(id) => client.remove_member(*id).await.map(|_| ()),
-        }
-    }
-
-    fn is_done(&self, members: &[Member]) -> bool {
-        match self {
-            Step::Add(id, _) => members.iter().any(|member| member.id == *id),
-            Step::Promote(id) => members.iter().any(|m| m.id == *id && m.role == "voter"),
-            Step::Remove(id) => !members.iter().any(|member| member.id == *id),
-        }
-    }
-}
-
 /// Asks until the leader's members show that it was done.
 async fn until(testbed: &Testbed, step: &Step) -> Result<(), Error> {
     let client = testbed.cluster.client()?;
     let begun = Instant::now();
     let mut last = String::new();
     while begun.elapsed() < STEP_TIMEOUT {
-        if let Err(error) = step.ask(&client).await {
-            last = error.to_string();
-        }
-        if members(testbed).await.is_some_and(|members| step.is_done(&members)) {
+        let failure = match step {
+            Step::Add(id, peer) => client.add_member(*id, peer).await.err(),
+            Step::Promote(id) => client.promote_member(*id).await.err(),
+            Step::Remove(id) => client.remove_member(*id).await.err(),
+        };
+        last = failure.map_or(last, |error| error.to_string());
+        let is_done = |members: Vec<Member>| match step {
+            Step::Add(id, _) => members.iter().any(|one| one.id == *id),
+            Step::Promote(id) => members.iter().any(|one| one.id == *id && one.role == "voter"),
+            Step::Remove(id) => members.iter().all(|one| one.id != *id),
+        };
+        if members(testbed).await.is_some_and(is_done) {
             return Ok(());
         }
         sleep(AGAIN).await;

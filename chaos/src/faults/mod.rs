@@ -28,13 +28,15 @@ use signpost_raft::machine::NodeId;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use self::kind::Group;
+use self::kind::{FaultKind, Group};
 use self::record::FaultRecord;
 use self::schedule::PlannedFault;
 use self::testbed::Testbed;
 
 /// A fault whose beginning and end take longer together is given up, and recorded as failed.
 const INJECTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a change of the access mode may take, other faults included.
+const MODE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// A fault that goes on, as the code that makes it sees it.
 struct ActiveFault<'a> {
@@ -102,7 +104,8 @@ pub(crate) async fn run_lane(
 async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
     match fault.planned.kind.group() {
         Group::Network => links::make(fault).await,
-        Group::Disk => disks::make(fault).await,
+        Group::Disk if fault.planned.kind == FaultKind::DiskFull => disks::fill(fault).await,
+        Group::Disk => disks::damage(fault).await,
         Group::Members => members::make(fault).await,
         Group::Brokers => brokers::make(fault).await,
         Group::Logs => logs::make(fault).await,
@@ -121,10 +124,11 @@ async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
 async fn relax_access(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let cluster = &fault.testbed.cluster;
     let mode = [AccessMode::Open, AccessMode::Observe][(fault.planned.choice % 2) as usize];
-    let relaxed = cluster.set_access_mode(mode).await;
+    let relaxed = cluster.access_operator().set_mode(mode, MODE_TIMEOUT).await;
     if relaxed.is_ok() {
         fault.lasts([], mode.to_string()).await;
     }
     // Without an answer the mode may have changed all the same.
-    cluster.set_access_mode(AccessMode::Enforced).await.and(relaxed)
+    let enforced = cluster.access_operator().set_mode(AccessMode::Enforced, MODE_TIMEOUT).await;
+    enforced.and(relaxed).map_err(Error::new)
 }

@@ -9,26 +9,29 @@ use super::kind::FaultKind;
 /// A fault that was made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FaultRecord {
-    /// What.
+    /// What was done.
     pub kind: FaultKind,
     /// The replicas concerned.
-    pub nodes: Vec<NodeId>,
+    pub(crate) nodes: Vec<NodeId>,
     /// Term and number of the leader when it began, by that replica's own status.
-    pub leader: Option<(Term, NodeId)>,
+    pub(crate) leader: Option<(Term, NodeId)>,
     /// Since the run's start.
-    pub began: Duration,
+    pub(crate) began: Duration,
     /// When it ended; `None` while it goes on.
     pub ended: Option<Duration>,
     /// What happened, in words.
-    pub note: String,
+    pub(crate) note: String,
     /// It could not be made as planned, and does not count.
-    pub failed: bool,
+    pub(crate) failed: bool,
 }
 
 impl FaultRecord {
     /// A fault that has just begun.
-    #[must_use]
-    pub fn new(kind: FaultKind, leader: Option<(Term, NodeId)>, began: Duration) -> FaultRecord {
+    pub(crate) fn new(
+        kind: FaultKind,
+        leader: Option<(Term, NodeId)>,
+        began: Duration,
+    ) -> FaultRecord {
         let (nodes, note) = (Vec::new(), String::new());
         FaultRecord { kind, nodes, leader, began, ended: None, note, failed: false }
     }

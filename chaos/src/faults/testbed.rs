@@ -1,6 +1,5 @@
 //! Everything that faults act upon.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,6 +10,7 @@ use signpost_raft::machine::NodeId;
 
 use super::kind::Lane;
 use crate::cluster::Cluster;
+use crate::network::Trouble;
 use crate::network::balancer::Balancer;
 use crate::random::Random;
 use crate::scenario::Scenario;
@@ -109,7 +109,7 @@ impl Testbed {
     }
 
     pub(super) async fn repair_links(&self) -> Result<(), Error> {
-        self.cluster.network.set(&BTreeMap::new()).await
+        self.cluster.network.set(&[], Trouble::Cut).await
     }
 
     /// Ends all faults that may remain: repairs all links, resumes and starts all processes.

@@ -13,19 +13,16 @@ use tokio::time::Instant;
 /// An offset in a queue of the run's topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Display, Serialize, Deserialize)]
 #[display("{broker}:{queue} offset {offset}")]
-pub struct Place {
+pub(crate) struct Place {
     /// The broker's name, which all members of its group have.
-    pub broker: String,
-    /// The queue's number there.
-    pub queue: u32,
+    pub(crate) broker: String,
+    pub(crate) queue: u32,
     /// The position in that queue, from 0.
-    pub offset: i64,
+    pub(crate) offset: i64,
 }
 
 impl Place {
-    /// This offset in this queue of this broker.
-    #[must_use]
-    pub fn new(broker: &str, queue: u32, offset: i64) -> Place {
+    pub(crate) fn new(broker: &str, queue: u32, offset: i64) -> Place {
         Place { broker: broker.to_owned(), queue, offset }
     }
 
@@ -37,8 +34,7 @@ impl Place {
 /// One thing that a client has learned or done. `id` is a message's body, which no other message of the run has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "the fields mean the same in every variant")]
-pub enum Event {
+pub(crate) enum Event {
     /// A send was answered with `SEND_OK`.
     Acknowledged { id: String, place: Place },
     /// A send has failed, and the producer says that the message was surely not stored.
@@ -60,25 +56,24 @@ pub enum Event {
 #[serde(rename_all = "camelCase")]
 pub struct Entry {
     /// When it was written down, since the clients began. The checkers use only the order of entries.
-    pub at_ms: u64,
-    /// What has happened.
+    pub(crate) at_ms: u64,
     #[serde(flatten)]
-    pub event: Event,
+    pub(crate) event: Event,
 }
 
 /// A message in a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Record {
+pub(crate) struct Record {
     /// Its body.
-    pub id: String,
+    pub(crate) id: String,
     /// Where consumers find it.
-    pub place: Place,
+    pub(crate) place: Place,
     /// Its position in the commit log, in bytes.
-    pub position: i64,
+    pub(crate) position: i64,
 }
 
 /// The log of each process, by broker name and then by process.
-pub type Logs = BTreeMap<String, BTreeMap<String, Vec<Record>>>;
+pub(crate) type Logs = BTreeMap<String, BTreeMap<String, Vec<Record>>>;
 
 /// The events of a run as they come.
 #[derive(Debug)]

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use derive_more::Display;
 use signpost_client::Client;
+use signpost_local::log::tail;
+use signpost_local::process::describe_exit;
 use signpost_local::{Error, lock};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -113,8 +115,7 @@ impl Injector<'_> {
         let mut round = vec![actions[0]];
         loop {
             let waited = stop.run_until_cancelled(sleep(random.millis(gap.0, gap.1))).await;
-            let ended = self.processes.revive(target).await?;
-            lock(&self.violations).extend(ended);
+            self.revive(target).await?;
             let (Some(()), Some(action)) = (waited, round.pop()) else { return Ok(()) };
             if round.is_empty() {
                 round = actions.to_vec();
@@ -129,6 +130,16 @@ impl Injector<'_> {
             stop.run_until_cancelled(sleep(hold)).await;
             self.end(target, action).await?;
         }
+    }
+
+    /// No process may end by itself. One that has is recorded as a violation, and started again.
+    pub(super) async fn revive(&self, target: &Target) -> Result<(), Error> {
+        let (local, name) = (&self.processes.cluster.local, target.name.as_str());
+        let Some(end) = local.exit_status(name).map(describe_exit) else { return Ok(()) };
+        let text = format!("{name} has ended by itself: {end}:\n{}", tail(&local.log_path(name)));
+        lock(&self.violations).push(text);
+        self.processes.kill(target).await;
+        self.processes.start(target).await
     }
 
     async fn begin(&self, target: &Target, action: Action) -> Result<(), Error> {

@@ -1,14 +1,14 @@
 //! Runs that judge messages: producers and consumers work on embedded brokers, while every process is struck on a
-//! schedule of its own. The checkers are in [`crate::checks::messages`].
+//! schedule of its own. The checkers are in `checks::messages`.
 //!
 //! | module | holds |
 //! | --- | --- |
+//! | this file | the phases of a run: start, faults under load, recovery, and rest |
 //! | [`events`] | what producers and consumers were told, and what the logs hold in the end |
 //! | `processes` | replicas, brokers and consumers: start, kill, cut off |
 //! | [`faults`] | which faults strike a process, and when |
 //! | `clients` | the producers, and the readers of progress |
 //! | [`consumer`] | the program of a consumer process, and its file of handled messages |
-//! | `phases` | the run from its start to the last kill |
 //! | [`judge`] | its verdict |
 
 mod clients;
@@ -16,16 +16,28 @@ pub mod consumer;
 pub mod events;
 pub mod faults;
 pub mod judge;
-mod phases;
 mod processes;
 
-use signpost_local::Error;
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use signpost_client::Client;
+use signpost_client::types::{GroupEntry, GroupMember};
+use signpost_local::{Error, lock, retry};
+use signpost_mq::ProducerConfig;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use self::events::{Entry, Logs, Place, Record};
-use self::faults::Struck;
+use self::clients::{connect, pull, send, watch_group};
+use self::consumer::HandledFile;
+use self::events::{Entry, Event, History, Logs, Place, Record};
+use self::faults::{Injector, Struck};
 use self::processes::Processes;
+use crate::checks::messages::handled;
 use crate::faults::kind::MessageRunKind;
+use crate::random::Random;
 use crate::scenario::{RunRequest, Scenario};
 use crate::stored;
 
@@ -68,24 +80,12 @@ pub async fn run(
     stop: CancellationToken,
 ) -> Result<MessageRun, Error> {
     let processes = Processes::prepare(kind, &request).await?;
-    let mut network = processes.cluster.network.name().to_owned();
-    if kind == MessageRunKind::BrokerFailover && !processes.can_cut_brokers() {
-        network += "; no broker was cut off, because that needs namespaces";
+    let played = play(&processes, request, told, &stop).await;
+    // Replicas go first. So nobody is elected, and the logs stay as they are.
+    for target in &processes.targets {
+        processes.kill(target).await;
     }
-    let mut run = MessageRun {
-        kind,
-        scenario: request.scenario,
-        seed: request.seed,
-        network,
-        history: Vec::new(),
-        faults: Vec::new(),
-        logs: Logs::new(),
-        elections: 0,
-        violations: Vec::new(),
-    };
-    let played = phases::play(&processes, told, &stop, &mut run).await;
-    processes.kill_all().await;
-    played?;
+    let mut run = played?;
     for (process, broker) in processes.brokers() {
         let messages = stored::messages(&processes.cluster.local, process, TOPIC).await?;
         let records = messages.iter().map(|one| Record {
@@ -97,4 +97,181 @@ pub async fn run(
         members.insert(process.to_owned(), records.collect());
     }
     Ok(run)
+}
+
+/// The topic's queues on each broker.
+const QUEUES: u32 = 4;
+/// Sends of one producer that are under way at once.
+const SENDERS: usize = 4;
+/// How long anything may take while there is no fault. It is generous, because the machine may be busy.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// Between two looks at something that is awaited.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Plays the run up to the moment when all logs are at rest. They are not read yet.
+async fn play(
+    processes: &Processes,
+    RunRequest { scenario, seed, .. }: RunRequest,
+    told: fn(&Struck),
+    stop: &CancellationToken,
+) -> Result<MessageRun, Error> {
+    let names = processes.cluster.client()?;
+    let file = HandledFile::create(&processes.handled)?;
+    let started = stop.run_until_cancelled(start(processes, &names)).await;
+    let client = started.ok_or_else(|| Error::new("it was stopped before it had begun"))??;
+    let queues = until(|| client.queues(TOPIC)).await.map_err(Error::new)?;
+    let mut producers = Vec::new();
+    for addresses in processes.addresses.iter().cycle().take(scenario.producers as usize) {
+        // Without a retry after an unknown outcome, no message may be stored twice.
+        let config = ProducerConfig { retry_unknown: false, ..ProducerConfig::default() };
+        let client = until(|| connect(addresses)).await.map_err(Error::new)?;
+        producers.push(client.producer_with(config).map_err(Error::new)?);
+    }
+
+    let history = History::new();
+    let (struck, violations) = (Mutex::default(), Mutex::default());
+    let injector =
+        Injector { processes, names: &names, history: &history, told, struck, violations };
+    let (sends_end, reads_end) = (CancellationToken::new(), CancellationToken::new());
+    let senders = producers.iter().flat_map(|producer| [producer; SENDERS]).enumerate();
+    let senders = join_all(senders.map(|(n, producer)| send(n, producer, &history, &sends_end)));
+    let of_brokers = queues.chunk_by(|a, b| a.broker_name == b.broker_name);
+    let pulls = join_all(of_brokers.map(|queues| pull(&client, queues, &history, &reads_end)));
+    let not_recovered = |why| lock(&injector.violations).push(why);
+    let faults_and_recovery = async {
+        let _ends_senders = sends_end.clone().drop_guard();
+        inject(&injector, &scenario, seed, stop).await?;
+        let healed = history.entries().len();
+        let recovered = until(|| async {
+            all_acknowledge(processes, &history.entries()[healed..])?;
+            in_sync(processes, &names, |_, _| true).await
+        });
+        recovered.await.map_err(not_recovered).ok();
+        Ok::<_, Error>(())
+    };
+    let load = async {
+        let _ends_readers = reads_end.clone().drop_guard();
+        tokio::join!(faults_and_recovery, senders).0?;
+        let caught_up = until(|| async {
+            let missing = handled(&history.entries(), GROUP).violations.len();
+            if missing == 0 { Ok(()) } else { Err(missing) }
+        });
+        // The checker names what is missing.
+        caught_up.await.ok();
+        Ok::<_, Error>(())
+    };
+    let (loaded, watched, _) =
+        tokio::join!(load, watch_group(&client, file, &history, &reads_end), pulls);
+    loaded.and(watched.map_err(Error::from))?;
+
+    for target in &processes.targets {
+        injector.revive(target).await?;
+    }
+    for consumer in processes.consumers() {
+        processes.kill(consumer).await;
+    }
+    let quiet = Instant::now();
+    let is_level = |group: &GroupEntry, member: &GroupMember| {
+        let is_news =
+            member.heard_ms.is_some_and(|ms| u128::from(ms) < quiet.elapsed().as_millis());
+        is_news && member.max_offset == group.members[0].max_offset
+    };
+    let elections = until(|| in_sync(processes, &names, is_level)).await;
+    let elections = elections.map_err(not_recovered).unwrap_or(0);
+    let (kind, logs) = (processes.kind, Logs::new());
+    let mut network = processes.cluster.network.name().to_owned();
+    if kind == MessageRunKind::BrokerFailover && !processes.can_cut_brokers() {
+        network += "; no broker was cut off, because that needs namespaces";
+    }
+    let (faults, violations) = (lock(&injector.struck).clone(), lock(&injector.violations).clone());
+    let history = std::mem::take(&mut *history.entries());
+    Ok(MessageRun { kind, scenario, seed, network, history, faults, logs, elections, violations })
+}
+
+/// Starts all processes, and creates the topic. Returns a client of the name cluster's HTTP API.
+async fn start(processes: &Processes, names: &Client) -> Result<signpost_mq::Client, Error> {
+    processes.cluster.start().await?;
+    until(|| names.finish_upgrade()).await.map_err(Error::new)?;
+    for target in processes.targets.iter().filter(|target| target.broker().is_some()) {
+        processes.start(target).await?;
+    }
+    let client = until(|| connect(&processes.addresses[0])).await.map_err(Error::new)?;
+    let brokers: BTreeSet<&str> = processes.brokers().map(|(_, broker)| broker).collect();
+    let ready = until(|| async {
+        in_sync(processes, names, |_, _| true).await?;
+        client.create_topic(TOPIC, QUEUES).await.map_err(|error| error.to_string())?;
+        let queues = client.queues(TOPIC).await.map_err(|error| error.to_string())?;
+        let is_whole = queues.len() == brokers.len() * QUEUES as usize;
+        is_whole.then_some(()).ok_or_else(|| "not all brokers are registered".to_owned())
+    });
+    ready.await.map_err(|why| Error::new(format!("the brokers do not come up: {why}")))?;
+    for consumer in processes.consumers() {
+        processes.start(consumer).await?;
+    }
+    Ok(client)
+}
+
+/// Strikes all processes until the time is up or the history is full, and leaves them well.
+async fn inject(
+    injector: &Injector<'_>,
+    scenario: &Scenario,
+    seed: u64,
+    stop: &CancellationToken,
+) -> Result<(), Error> {
+    let end = stop.child_token();
+    let lanes = (0..).zip(&injector.processes.targets);
+    let lanes = lanes.map(|(n, target)| injector.strike(target, Random::fork(seed, n), &end));
+    let clock = async {
+        let history = injector.history;
+        while !end.is_cancelled()
+            && history.now() < scenario.duration()
+            && history.entries().len() < scenario.operations_max
+        {
+            sleep(LOOK_INTERVAL).await;
+        }
+        end.cancel();
+        Ok(())
+    };
+    tokio::try_join!(try_join_all(lanes), clock).map(drop)
+}
+
+/// Whether every broker has acknowledged one of these sends.
+fn all_acknowledge(processes: &Processes, entries: &[Entry]) -> Result<(), String> {
+    let has = |broker: &str, entry: &Entry| matches!(&entry.event, Event::Acknowledged { place, .. } if place.broker == broker);
+    match processes.brokers().find(|(_, broker)| !entries.iter().any(|entry| has(broker, entry))) {
+        Some((_, broker)) => Err(format!("{broker} acknowledges no send")),
+        None => Ok(()),
+    }
+}
+
+/// Whether all members of all groups are alive, in sync, and as `also` wants them. Returns the number of elections after
+/// the first ones.
+async fn in_sync(
+    processes: &Processes,
+    names: &Client,
+    also: impl Fn(&GroupEntry, &GroupMember) -> bool,
+) -> Result<u64, String> {
+    if processes.kind == MessageRunKind::Consumers {
+        return Ok(0);
+    }
+    let groups = names.groups().await.map_err(|error| error.to_string())?.value.groups;
+    let well = |group: &GroupEntry| {
+        let is_well = |member: &&GroupMember| member.alive && member.in_sync && also(group, member);
+        if group.problem.is_some() { 0 } else { group.members.iter().filter(is_well).count() }
+    };
+    if groups.iter().map(well).sum::<usize>() != processes.brokers().count() {
+        let groups = serde_json::to_string(&groups).unwrap_or_default();
+        return Err(format!("not all members are in sync: {groups}"));
+    }
+    Ok(groups.iter().map(|group| u64::try_from(group.master_epoch - 1).unwrap_or(0)).sum())
+}
+
+/// Tries until it succeeds, or time is up.
+async fn until<T, E, F>(attempt: impl Fn() -> F) -> Result<T, String>
+where
+    E: std::fmt::Display,
+    F: Future<Output = Result<T, E>>,
+{
+    let ended = retry(PATIENCE, LOOK_INTERVAL, attempt).await;
+    ended.map_err(|why| format!("after {} s without a fault: {why}", PATIENCE.as_secs()))
 }

@@ -5,15 +5,14 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use signpost_local::Error;
-use signpost_local::log::tail;
-use signpost_local::plan::{CommandOptions, on_any_disk, options, replica_name};
-use signpost_local::process::{Process, describe_exit, signpost};
+use signpost_local::plan::{CommandOptions, ReplicaPlan, on_any_disk, options, replica_name};
+use signpost_local::process::{Process, signpost};
 use signpost_raft::machine::NodeId;
 use tokio::sync::Mutex;
 
 use super::MessageRunKind;
 use crate::cluster::Cluster;
-use crate::network::shapes::{between, trouble};
+use crate::network::shapes::between;
 use crate::network::{Network, Trouble};
 use crate::scenario::RunRequest;
 
@@ -28,6 +27,8 @@ pub(super) struct Target {
     /// The name of its data directory and its log.
     pub(super) name: String,
     pub(super) program: Program,
+    /// Its number in the network. Consumers have none.
+    node: Option<NodeId>,
 }
 
 /// What a process runs.
@@ -45,25 +46,13 @@ pub(super) struct BrokerPlan {
     /// Its name in routes.
     pub(super) name: String,
     pub(super) address: SocketAddr,
-    node: NodeId,
     launcher: Vec<String>,
     options: CommandOptions,
 }
 
 impl Target {
     pub(super) fn broker(&self) -> Option<&BrokerPlan> {
-        match &self.program {
-            Program::Broker(broker) => Some(broker),
-            _ => None,
-        }
-    }
-
-    fn node(&self) -> Option<NodeId> {
-        match &self.program {
-            Program::Replica(id) => Some(*id),
-            Program::Broker(broker) => Some(broker.node),
-            Program::Consumer(_) => None,
-        }
+        if let Program::Broker(broker) = &self.program { Some(broker) } else { None }
     }
 }
 
@@ -85,10 +74,7 @@ pub(super) struct Processes {
 
 impl Processes {
     /// Prepares directories and network; nothing runs yet.
-    pub(super) async fn prepare(
-        kind: MessageRunKind,
-        request: &RunRequest,
-    ) -> Result<Processes, Error> {
+    pub(super) async fn prepare(kind: MessageRunKind, request: &RunRequest) -> Result<Self, Error> {
         let RunRequest { scenario, program, dir, .. } = request;
         if dir.join("logs").exists() {
             let dir = dir.display();
@@ -97,7 +83,8 @@ impl Processes {
         let mut only_replicas = request.clone();
         only_replicas.scenario.brokers = 0;
         let cluster = Cluster::prepare(&only_replicas, false).await?;
-        let replica = |id| Target { name: replica_name(id), program: Program::Replica(id) };
+        let replica =
+            |id| Target { name: replica_name(id), program: Program::Replica(id), node: Some(id) };
         let mut targets: Vec<Target> = cluster.nodes().into_iter().map(replica).collect();
         let mut node = FIRST_BROKER_NODE;
         for (number, letter) in (0..scenario.brokers).zip('a'..='z') {
@@ -106,9 +93,10 @@ impl Processes {
                 MessageRunKind::BrokerFailover => 2 + number % 2,
             };
             for member in 1..=members {
-                let broker = broker(kind, &cluster, format!("broker-{letter}"), node).await?;
+                let broker =
+                    broker(kind, format!("broker-{letter}"), cluster.network.add(node).await?);
                 let name = format!("{}-{member}", broker.name);
-                targets.push(Target { name, program: Program::Broker(broker) });
+                targets.push(Target { name, program: Program::Broker(broker), node: Some(node) });
                 node += 1;
             }
         }
@@ -116,7 +104,7 @@ impl Processes {
         let addresses = [cluster.local.namesrv(), remoting.join(";")];
         for (number, addresses) in (1..=CONSUMERS).zip(addresses.iter().cycle()) {
             let program = Program::Consumer(addresses.clone());
-            targets.push(Target { name: format!("consumer-{number}"), program });
+            targets.push(Target { name: format!("consumer-{number}"), program, node: None });
         }
         let (handled, program) = (dir.join("handled.jsonl"), program.clone());
         let cuts = Mutex::default();
@@ -163,46 +151,23 @@ impl Processes {
         }
     }
 
-    /// Replicas go first. So nobody is elected, and the logs stay as they are.
-    pub(super) async fn kill_all(&self) {
-        for target in &self.targets {
-            self.kill(target).await;
-        }
-    }
-
-    /// No process may end by itself. One that has is started again.
-    pub(super) async fn revive(&self, target: &Target) -> Result<Option<String>, Error> {
-        let (local, name) = (&self.cluster.local, target.name.as_str());
-        let Some(end) = local.exit_status(name).map(describe_exit) else { return Ok(None) };
-        let text = format!("{name} has ended by itself: {end}:\n{}", tail(&local.log_path(name)));
-        self.kill(target).await;
-        self.start(target).await?;
-        Ok(Some(text))
-    }
-
     /// Cuts a process off from those that `from` chooses, in place of its former cut. Clients reach it all the time.
     pub(super) async fn cut(
         &self,
         target: &Target,
         from: impl Fn(&Target) -> bool,
     ) -> Result<(), Error> {
-        let Some(node) = target.node() else { return Ok(()) };
+        let Some(node) = target.node else { return Ok(()) };
         let mut cuts = self.cuts.lock().await;
         let others = self.targets.iter().filter(|other| from(other));
-        cuts.insert(node, others.filter_map(Target::node).collect());
+        cuts.insert(node, others.filter_map(|other| other.node).collect());
         let links = cuts.iter().flat_map(|(node, others)| between(&[*node], others));
-        self.cluster.network.set(&trouble(links.collect(), Trouble::Cut)).await
+        self.cluster.network.set(&links.collect::<Vec<_>>(), Trouble::Cut).await
     }
 }
 
-async fn broker(
-    kind: MessageRunKind,
-    cluster: &Cluster,
-    name: String,
-    node: NodeId,
-) -> Result<BrokerPlan, Error> {
-    // It gets the addresses that a replica would get at this node.
-    let plan = cluster.network.add(node).await?;
+/// A broker gets the addresses that a replica would get at its node.
+fn broker(kind: MessageRunKind, name: String, plan: ReplicaPlan) -> BrokerPlan {
     let mut own = on_any_disk();
     own.insert("name".to_owned(), name.clone());
     if kind == MessageRunKind::BrokerFailover {
@@ -210,5 +175,5 @@ async fn broker(
         own.extend(options([("replicate", "sync"), ("slave-lag-max", "2s")]));
         own.insert("ha-listen".to_owned(), plan.http.to_string());
     }
-    Ok(BrokerPlan { name, address: plan.remoting, node, launcher: plan.launcher, options: own })
+    BrokerPlan { name, address: plan.remoting, launcher: plan.launcher, options: own }
 }

@@ -88,6 +88,7 @@ async fn from(host: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
 
 #[cfg(test)]
 mod tests {
+    use signpost_local::ports::Ports;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
@@ -96,12 +97,9 @@ mod tests {
     async fn connections_go_to_who_accepts_and_end_with_the_balancer() {
         let localhost = IpAddr::from([127, 0, 0, 1]);
         let replica = TcpListener::bind((localhost, 0)).await.expect("a port");
-        let gone = TcpListener::bind((localhost, 0)).await.expect("a port");
-        let behind = [&gone, &replica].map(|at| (0, at.local_addr().expect("bound").to_string()));
-        drop(gone);
-        let free = TcpListener::bind((localhost, 0)).await.expect("a port");
-        let at = free.local_addr().expect("bound");
-        drop(free);
+        let mut ports = Ports::default();
+        let [at, gone] = [(); 2].map(|()| ports.take().expect("a port"));
+        let behind = [gone, replica.local_addr().expect("bound")].map(|at| (0, at.to_string()));
         let host = IpAddr::from([127, 0, 0, 2]);
         let balancer = Balancer::new(at, host, Arc::new(move || behind.to_vec()));
         for _ in 0..2 {

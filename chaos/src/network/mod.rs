@@ -13,7 +13,6 @@ pub mod namespaces;
 mod proxy;
 pub mod shapes;
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -150,11 +149,12 @@ impl Network {
         }
     }
 
-    /// From now on these links are in trouble, and all others are well.
-    pub(crate) async fn set(&self, troubles: &BTreeMap<Link, Trouble>) -> Result<(), Error> {
+    /// From now on these links have this trouble, and all others are well.
+    pub(crate) async fn set(&self, links: &[Link], trouble: Trouble) -> Result<(), Error> {
+        let troubles = links.iter().map(|link| (*link, trouble)).collect();
         match self {
-            Network::Namespaces(namespaces) => namespaces.set(troubles).await?,
-            Network::Proxies(proxies) => proxies.set(troubles),
+            Network::Namespaces(namespaces) => namespaces.set(&troubles).await?,
+            Network::Proxies(proxies) => drop(proxies.troubles.send_replace(troubles)),
         }
         Ok(())
     }

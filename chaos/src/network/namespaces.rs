@@ -49,15 +49,17 @@ const PROBE: &str = "ip link set lo up && ip link add hub type bridge && mount -
 /// allow them, or has no `unshare`, `ip` and `nft`.
 pub async fn enter() -> Option<Vec<String>> {
     for way in WAYS {
-        let mut probe = Command::new("unshare");
-        probe.args(way).args(["sh", "-c", PROBE]);
-        probe.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        if probe.status().await.is_ok_and(|status| status.success()) {
+        if run("unshare", [way, &["sh", "-c", PROBE]].concat()).await.is_ok() {
             let words = std::iter::once("unshare").chain(way.iter().copied()).chain(["--"]);
             return Some(words.map(str::to_owned).collect());
         }
     }
     None
+}
+
+/// Whether this machine can start a process with a clock of its own.
+pub(crate) async fn can_move_clocks() -> bool {
+    run("unshare", ["-T", "--fork", "--kill-child", "--monotonic", "60", "true"]).await.is_ok()
 }
 
 fn address(node: NodeId) -> Ipv4Addr {

@@ -39,13 +39,13 @@ const FAR: Duration = Duration::from_millis(40);
 /// How long a lossy link keeps a piece whose packets it has "lost": the sender's next try.
 const LOST: Duration = Duration::from_millis(200);
 
-type Troubles = Arc<BTreeMap<Link, Trouble>>;
+type Troubles = BTreeMap<Link, Trouble>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Proxies {
     /// How long a message takes from one replica to another while the link works.
     one_way: Duration,
-    troubles: watch::Sender<Troubles>,
+    pub(super) troubles: watch::Sender<Troubles>,
     /// The ports of all processes.
     pub(super) ports: Mutex<Ports>,
     /// Only for replicas that run: the port of any other refuses, so its proxy must.
@@ -83,11 +83,6 @@ impl Proxies {
         });
         Ok(())
     }
-
-    /// From now on these links are in trouble, and no other.
-    pub(super) fn set(&self, troubles: &BTreeMap<Link, Trouble>) {
-        self.troubles.send_replace(Arc::new(troubles.clone()));
-    }
 }
 
 async fn pass(
@@ -119,9 +114,8 @@ async fn pass(
 
 /// The bytes of the handshake's first frame, and the replica that sent it.
 async fn first_frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(Vec<u8>, NodeId)> {
-    let mut frame = vec![0; LENGTH_BYTES];
-    from.read_exact(&mut frame).await?;
-    let length = frame.iter().fold(0_usize, |sum, byte| sum << 8 | usize::from(*byte));
+    let length = from.read_u32().await?;
+    let (mut frame, length) = (length.to_be_bytes().to_vec(), length as usize);
     let invalid = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
     if !(NUMBER_BYTES..=HELLO_BYTES_MAX).contains(&length) {
         return Err(invalid("no handshake of a replica"));
@@ -200,7 +194,7 @@ mod tests {
         far.read_exact(&mut read).await.expect("passed");
         assert_eq!(&read, b"before");
 
-        troubles.send_replace(Arc::new(BTreeMap::from([((1, 2), Trouble::Cut)])));
+        troubles.send_replace(BTreeMap::from([((1, 2), Trouble::Cut)]));
         near.write_all(b"during").await.expect("written");
         let held = tokio::time::timeout(Duration::from_millis(50), far.read_exact(&mut read));
         assert!(held.await.is_err(), "held up");

@@ -1,10 +1,8 @@
 //! Which links a fault of the network concerns. Pure.
 
-use std::collections::BTreeMap;
-
 use signpost_raft::machine::NodeId;
 
-use super::{Link, Trouble};
+use super::Link;
 
 /// Both directions between each of `these` and each of `those`.
 #[must_use]
@@ -51,11 +49,6 @@ pub(crate) fn ring(all: &[NodeId]) -> Vec<Link> {
     };
     let pairs = (0..count).flat_map(|a| (0..count).map(move |b| (a, b)));
     pairs.filter(|(a, b)| a != b && apart(*a, *b)).map(|(a, b)| (all[a], all[b])).collect()
-}
-
-/// The same trouble on all of these.
-pub(crate) fn trouble(links: Vec<Link>, trouble: Trouble) -> BTreeMap<Link, Trouble> {
-    links.into_iter().map(|link| (link, trouble)).collect()
 }
 
 #[cfg(test)]

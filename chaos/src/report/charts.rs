@@ -1,11 +1,11 @@
 //! How long failovers took, and how much memory the replicas had.
 
-use std::collections::BTreeSet;
-use std::fmt::Write as _;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::{grid_line, svg};
 use crate::coverage::Failover;
-use crate::resources::{Growth, ResourceUsage};
+use crate::resources::Growth;
 use crate::run::Run;
 use crate::summary::{by_time, millis, quantile};
 
@@ -25,17 +25,11 @@ pub(super) fn failovers(page: &mut String, failovers: &[Failover]) {
     }
     let counts: [u32; COLUMNS] = by_time(failovers, STEP_MS);
     let most = f64::from(counts.iter().copied().max().unwrap_or(1).max(1));
-    let at = |percent| millis(quantile(failovers, percent));
-    let _ = write!(
-        page,
-        "<h2>Failovers</h2><p>The leader was taken away {} times. Until the first write that began \
-         after it went through: median {}, 99 % {}, longest {}.</p><svg viewBox=\"0 0 {WIDTH} \
-         {:.0}\" role=img>",
-        failovers.len(),
-        at(50),
-        at(99),
-        at(100),
-        HEIGHT + 40.0
+    let [middle, high, longest] = [50, 99, 100].map(|percent| millis(quantile(failovers, percent)));
+    let (times, mut bars) = (failovers.len(), String::new());
+    *page += &format!(
+        "<h2>Failovers</h2><p>The leader was taken away {times} times. Until the first write that began \
+         after it went through: median {middle}, 99 % {high}, longest {longest}.</p>"
     );
     let step = WIDTH / COLUMNS as f64;
     for (column, count) in counts.iter().enumerate() {
@@ -43,23 +37,15 @@ pub(super) fn failovers(page: &mut String, failovers: &[Failover]) {
         let (y, middle) = (HEIGHT + 18.0 - height, x + step / 2.0);
         let from = column as u128 * STEP_MS;
         let more = if column + 1 == COLUMNS { "+" } else { "" };
-        let _ = write!(
-            page,
-            "<rect x={:.1} y={y:.1} width={:.1} height={height:.1} rx=2 fill=\"var(--ok)\"/><text \
-             x={x:.0} y={:.0}>{from}{more}</text>",
-            x + 1.0,
-            step - 3.0,
-            HEIGHT + 34.0
-        );
+        let place = format!("x={:.1} y={y:.1} width={:.1} height={height:.1}", x + 1.0, step - 3.0);
+        bars += &format!("<rect {place} rx=2 fill=\"var(--ok)\"/>");
+        bars += &format!("<text x={x:.0} y={:.0}>{from}{more}</text>", HEIGHT + 34.0);
         if *count > 0 {
-            let y = y - 4.0;
-            let _ = write!(
-                page,
-                "<text class=name x={middle:.0} y={y:.0} text-anchor=middle>{count}</text>"
-            );
+            let place = format!("x={middle:.0} y={:.0}", y - 4.0);
+            bars += &format!("<text class=name {place} text-anchor=middle>{count}</text>");
         }
     }
-    *page += "</svg>";
+    *page += &svg(WIDTH, HEIGHT + 40.0, &bars);
 }
 
 /// Memory of each process, from its first look to its last.
@@ -73,50 +59,30 @@ pub(super) fn memory(page: &mut String, run: &Run, growth: Option<&Growth>) {
         let x = at.as_secs_f64() / span * (WIDTH - 80.0) + 70.0;
         (x, 10.0 + HEIGHT * (1.0 - bytes as f64 / most as f64))
     };
-    let _ = write!(
-        page,
-        "<h2>Memory of the replicas</h2><svg viewBox=\"0 0 {WIDTH} {:.0}\" role=img>",
-        HEIGHT + 30.0
-    );
-    for share in [0, 1, 2] {
-        let bytes = most / 2 * share;
+    let mut lines = String::new();
+    for bytes in [0, 1, 2].map(|halves| most / 2 * halves) {
         let (_, y) = point(Duration::ZERO, bytes);
-        let _ = write!(
-            page,
-            "<text x=60 y={:.0} text-anchor=end>{} MiB</text><path d=\"M70 {y:.1}h{:.0}\" \
-             stroke=\"var(--line)\"/>",
-            y + 4.0,
-            bytes >> 20,
-            WIDTH - 80.0
-        );
+        lines += &grid_line(&format!("{} MiB", bytes >> 20), 10.0, 70.0, y, WIDTH - 80.0);
     }
-    let pids: BTreeSet<u32> = run.used.iter().map(|one| one.pid).collect();
+    let processes: BTreeMap<_, _> = run.used.iter().map(|one| (one.pid, one.node)).collect();
     let colors = ["--ok", "--lead", "--members", "--brokers", "--unknown"];
-    for pid in pids {
-        let of: Vec<&ResourceUsage> = run.used.iter().filter(|one| one.pid == pid).collect();
-        let Some(first) = of.first() else { continue };
-        let points = of.iter().map(|one| point(one.at, one.resident_bytes));
+    for (pid, node) in processes {
+        let own = run.used.iter().filter(|one| one.pid == pid);
+        let points = own.map(|one| point(one.at, one.resident_bytes));
         let line: String = points.map(|(x, y)| format!("{x:.1},{y:.1} ")).collect();
-        let color = colors[(first.node as usize) % colors.len()];
-        let _ = write!(
-            page,
+        let color = colors[node as usize % colors.len()];
+        lines += &format!(
             "<polyline points=\"{line}\" fill=none stroke=\"var({color})\" \
-             stroke-width=2><title>replica {}, process {pid}</title></polyline>",
-            first.node
+             stroke-width=2><title>replica {node}, process {pid}</title></polyline>"
         );
     }
-    *page += "</svg>";
-    if let Some(growth) = growth {
-        let ((early, late), (opened, open)) = (growth.resident_bytes, growth.descriptors);
-        let _ = write!(
-            page,
-            "<p>Replica {} gained most: from {} to {} MiB over {:.0} s ({:+.2} MiB a minute), and \
-             from {opened} to {open} descriptors.</p>",
-            growth.node,
-            early >> 20,
-            late >> 20,
-            growth.judged_s,
-            growth.mebibytes_per_minute
+    *page += &format!("<h2>Memory of the replicas</h2>{}", svg(WIDTH, HEIGHT + 30.0, &lines));
+    if let Some(growth @ Growth { node, judged_s, mebibytes_per_minute, .. }) = growth {
+        let (early, late) = (growth.resident_bytes.0 >> 20, growth.resident_bytes.1 >> 20);
+        let (opened, open) = growth.descriptors;
+        *page += &format!(
+            "<p>Replica {node} gained most: from {early} to {late} MiB over {judged_s:.0} s \
+             ({mebibytes_per_minute:+.2} MiB a minute), and from {opened} to {open} descriptors.</p>"
         );
     }
 }

@@ -13,8 +13,6 @@ mod style;
 mod tables;
 mod timeline;
 
-use std::fmt::Write as _;
-
 use chrono::DateTime;
 
 use crate::judge::Judgement;
@@ -31,17 +29,13 @@ pub fn page(run: &Run, judgement: &Judgement, command: &str) -> String {
     let lasted = run.struck.1.saturating_sub(run.struck.0);
     let access =
         if run.scenario.enforces_access(run.seed) { ", access control enforced" } else { "" };
-    let _ = write!(
-        page,
-        "<p class=dim>Scenario <b>{}</b>: {}. {} replicas, {}{access}; seed {}, begun {} UTC.</p>",
-        escaped(&run.scenario.name),
-        escaped(&run.scenario.about),
-        run.scenario.replicas,
-        escaped(&run.network),
-        run.seed,
-        civil(run.started.as_secs()),
-    );
-    let gap = timeline::longest_gap(&run.evidence.operations, run.struck);
+    let Run { scenario, seed, .. } = run;
+    let [name, about, network] = [&*scenario.name, &scenario.about, &run.network].map(escaped);
+    let (replicas, begun) = (scenario.replicas, civil(run.started.as_secs()));
+    page += &format!("<p class=dim>Scenario <b>{name}</b>: {about}. ");
+    page += &format!("{replicas} replicas, {network}{access}; seed {seed}, begun {begun} UTC.</p>");
+    let gaps = timeline::gaps(run, |one| one.is_acknowledged_write());
+    let gap = gaps.into_iter().map(|(from, to)| to - from).max();
     let tiles = [
         (count("faults").to_string(), format!("faults in {} s", lasted.as_secs())),
         (count("operations").to_string(), "calls, every answer checked".to_owned()),
@@ -58,12 +52,9 @@ pub fn page(run: &Run, judgement: &Judgement, command: &str) -> String {
     tables::claims(&mut page, &judgement.claims);
     tables::counts(&mut page, &judgement.coverage, &run.left_out);
     tables::faults(&mut page, run);
-    let scenario = serde_json::to_string_pretty(&run.scenario).unwrap_or_default();
-    let _ = write!(
-        page,
-        "<details><summary>The scenario, in full</summary><pre>{}</pre></details>",
-        escaped(&scenario)
-    );
+    let text = escaped(&serde_json::to_string_pretty(scenario).unwrap_or_default());
+    page +=
+        &format!("<details><summary>The scenario, in full</summary><pre>{text}</pre></details>");
     page + "</main></html>"
 }
 
@@ -71,14 +62,9 @@ pub fn page(run: &Run, judgement: &Judgement, command: &str) -> String {
 #[must_use]
 pub fn messages(run: &MessageRun, judgement: &Judgement, command: &str) -> String {
     let mut page = head(judgement.verdict, run.kind.name());
-    let _ = write!(
-        page,
-        "<p class=dim>Faults <b>{}</b>. {} replicas, {}; seed {}.</p>",
-        run.kind.name(),
-        run.scenario.replicas,
-        escaped(&run.network),
-        run.seed,
-    );
+    let (replicas, network) = (run.scenario.replicas, escaped(&run.network));
+    page += &format!("<p class=dim>Faults <b>{}</b>. ", run.kind.name());
+    page += &format!("{replicas} replicas, {network}; seed {}.</p>", run.seed);
     let tiles = ["faults", "sends acknowledged", "unknown outcomes", "deliveries, repeated"];
     let count = |what| judgement.coverage.get(what);
     overview(&mut page, &tiles.map(|what| (count(what).to_string(), what.to_owned())), command);
@@ -86,7 +72,7 @@ pub fn messages(run: &MessageRun, judgement: &Judgement, command: &str) -> Strin
     tables::claims(&mut page, &judgement.claims);
     tables::counts(&mut page, &judgement.coverage, &[]);
     let faults: Vec<String> = run.faults.iter().map(ToString::to_string).collect();
-    let _ = write!(page, "<h2>What happened</h2><pre>{}</pre>", escaped(&faults.join("\n")));
+    page += &format!("<h2>What happened</h2><pre>{}</pre>", escaped(&faults.join("\n")));
     page + "</main></html>"
 }
 
@@ -105,7 +91,7 @@ pub fn summary(summary: &Summary, command: &str) -> String {
     ];
     overview(&mut page, &tiles, command);
     for short in &summary.shortfalls {
-        let _ = write!(page, "<pre class=unknown>{}</pre>", escaped(&short.to_string()));
+        page += &format!("<pre class=unknown>{}</pre>", escaped(&short.to_string()));
     }
     tables::runs(&mut page, &summary.runs);
     for run in &summary.runs {
@@ -131,16 +117,16 @@ fn head(verdict: Verdict, of: &str) -> String {
 fn overview(page: &mut String, tiles: &[(String, String)], command: &str) {
     *page += "<div class=tiles>";
     for (figure, of) in tiles {
-        let _ = write!(page, "<div><b>{}</b><span>{}</span></div>", escaped(figure), escaped(of));
+        *page += &format!("<div><b>{}</b><span>{}</span></div>", escaped(figure), escaped(of));
     }
-    let _ = write!(page, "</div><h2>Run it again</h2><pre>{}</pre>", escaped(command));
+    *page += &format!("</div><h2>Run it again</h2><pre>{}</pre>", escaped(command));
 }
 
 fn findings(page: &mut String, Judgement { violations, doubts, .. }: &Judgement) {
     for (class, found) in [("violation", violations), ("unknown", doubts)] {
         for one in found {
             let (check, text) = (escaped(&one.check), escaped(&one.text));
-            let _ = write!(page, "<pre><b class={class}>{class}: {check}</b> {text}</pre>");
+            *page += &format!("<pre><b class={class}>{class}: {check}</b> {text}</pre>");
         }
     }
 }
@@ -149,6 +135,16 @@ fn findings(page: &mut String, Judgement { violations, doubts, .. }: &Judgement)
 fn civil(unix_s: u64) -> String {
     let moment = DateTime::from_timestamp(unix_s.cast_signed(), 0).unwrap_or_default();
     moment.format("%Y-%m-%d %H:%M").to_string()
+}
+
+fn svg(width: f64, height: f64, content: &str) -> String {
+    format!("<svg viewBox=\"0 0 {width} {height:.0}\" role=img>{content}</svg>")
+}
+
+/// A horizontal line from `left` on, with a label that ends `space` before it.
+fn grid_line(label: &str, space: f64, left: f64, y: f64, width: f64) -> String {
+    let label = format!("<text x={} y={:.0} text-anchor=end>{label}</text>", left - space, y + 4.0);
+    format!("{label}<path d=\"M{left} {y:.1}h{width}\" stroke=\"var(--line)\"/>")
 }
 
 fn escaped(text: &str) -> String {

@@ -1,17 +1,12 @@
 //! What can be counted and listed.
 
-use std::fmt::Write as _;
-
 use super::escaped;
 use crate::claims::Claim;
 use crate::faults::kind::FaultKind;
 use crate::run::Run;
 use crate::series::FinishedRun;
-use crate::summary::{line, millis, quantile};
+use crate::summary::{figures, line};
 use crate::verdict::Counters;
-
-/// Counters of kinds of faults begin so.
-const OF_KIND: &str = "fault: ";
 
 /// The claims, and how often each was put to the test.
 pub(super) fn claims(page: &mut String, claims: &[Claim]) {
@@ -28,34 +23,27 @@ pub(super) fn claims(page: &mut String, claims: &[Claim]) {
             (0, None) if count == 0 => ("dim", "nothing to judge".to_owned()),
             (0, None) => ("pass", "held".to_owned()),
         };
-        let _ = write!(
-            page,
-            "<tr><td>{}<td>{}<td>{}<td class={class}>{found}",
-            escaped(&claim.number),
-            escaped(&claim.says),
-            escaped(&line(claim)),
-        );
+        let cells = [&*claim.number, &claim.says, &line(claim)].map(escaped).join("<td>");
+        *page += &format!("<tr><td>{cells}<td class={class}>{found}");
     }
     *page += "</table>";
 }
 
 /// How often what happened.
 pub(super) fn counts(page: &mut String, coverage: &Counters, left_out: &[(FaultKind, String)]) {
-    let of_kind = |what: &str| what.starts_with(OF_KIND);
-    *page += "<h2>How often what happened</h2><div class=columns>";
-    for (what, count) in coverage.0.iter().filter(|(what, _)| !of_kind(what)) {
-        let _ = write!(page, "<div><b>{count}</b>{}</div>", escaped(what));
-    }
-    *page += "</div>";
-    if coverage.0.keys().any(|what| of_kind(what)) {
-        *page += "<h2>Faults by kind</h2><div class=columns>";
-        for (what, count) in coverage.0.iter().filter(|(what, _)| of_kind(what)) {
-            let _ = write!(page, "<div><b>{count}</b>{}</div>", escaped(&what[OF_KIND.len()..]));
+    let (mut all, mut kinds) = (String::new(), String::new());
+    for (what, count) in &coverage.0 {
+        match what.strip_prefix("fault: ") {
+            Some(kind) => kinds += &format!("<div><b>{count}</b>{}</div>", escaped(kind)),
+            None => all += &format!("<div><b>{count}</b>{}</div>", escaped(what)),
         }
-        *page += "</div>";
+    }
+    *page += &format!("<h2>How often what happened</h2><div class=columns>{all}</div>");
+    if !kinds.is_empty() {
+        *page += &format!("<h2>Faults by kind</h2><div class=columns>{kinds}</div>");
     }
     for (kind, why) in left_out {
-        let _ = write!(page, "<p class=dim>{kind} was left out: {}</p>", escaped(why));
+        *page += &format!("<p class=dim>{kind} was left out: {}</p>", escaped(why));
     }
 }
 
@@ -63,24 +51,15 @@ pub(super) fn faults(page: &mut String, run: &Run) {
     if run.faults.is_empty() {
         return;
     }
-    let _ = write!(
-        page,
-        "<details><summary>All {} faults</summary><table><tr><th class=n>at<th class=n>for<th>what\
-         <th>replicas<th>",
-        run.faults.len()
-    );
+    *page += &format!("<details><summary>All {} faults</summary>", run.faults.len());
+    *page += "<table><tr><th class=n>at<th class=n>for<th>what<th>replicas<th>";
     for record in &run.faults {
         let lasted = record.ended.unwrap_or(run.ended).saturating_sub(record.began);
         let failed = if record.failed { "could not be made: " } else { "" };
-        let _ = write!(
-            page,
-            "<tr><td class=n>{:.1} s<td class=n>{:.1} s<td>{}<td>{}<td class=dim>{failed}{}",
-            record.began.as_secs_f64(),
-            lasted.as_secs_f64(),
-            record.kind,
-            record.listed_nodes(),
-            escaped(&record.note)
-        );
+        let (began, lasted) = (record.began.as_secs_f64(), lasted.as_secs_f64());
+        let (kind, nodes, note) = (record.kind, record.listed_nodes(), escaped(&record.note));
+        *page += &format!("<tr><td class=n>{began:.1} s<td class=n>{lasted:.1} s");
+        *page += &format!("<td>{kind}<td>{nodes}<td class=dim>{failed}{note}");
     }
     *page += "</table></details>";
 }
@@ -89,25 +68,14 @@ pub(super) fn runs(page: &mut String, runs: &[FinishedRun]) {
     *page += "<h2>Runs</h2><table><tr><th>scenario<th class=n>seed<th>verdict<th class=n>faults<th \
         class=n>calls<th class=n>unknown<th class=n>median failover<th class=n>longest";
     for run in runs {
-        let count = |what| run.judgement.coverage.get(what);
         let verdict = run.judgement.verdict;
-        let at = |percent| millis(quantile(&run.judgement.failovers, percent));
         // Beside the summary, in a directory of its own.
         let parts: Vec<_> = run.report.components().rev().take(2).collect();
         let names = parts.iter().rev().map(|part| part.as_os_str().to_string_lossy());
-        let _ = write!(
-            page,
-            "<tr><td><a href=\"{}\">{}</a><td class=n>{}<td class={verdict}>{verdict}<td class=n>{}<td \
-             class=n>{}<td class=n>{}<td class=n>{}<td class=n>{}",
-            escaped(&names.collect::<Vec<_>>().join("/")),
-            escaped(&run.name),
-            run.seed,
-            count("faults"),
-            count("operations"),
-            count("unknown outcomes"),
-            at(50),
-            at(100)
-        );
+        let (link, name) = (escaped(&names.collect::<Vec<_>>().join("/")), escaped(&run.name));
+        let figures = figures(&run.judgement).join("<td class=n>");
+        *page += &format!("<tr><td><a href=\"{link}\">{name}</a><td class=n>{}", run.seed);
+        *page += &format!("<td class={verdict}>{verdict}<td class=n>{figures}");
     }
     *page += "</table>";
 }

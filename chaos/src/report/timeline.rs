@@ -2,15 +2,13 @@
 //! and how long each call took. All on one axis of time.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use signpost_raft::machine::NodeId;
 
-use super::escaped;
+use super::{escaped, grid_line, svg};
 use crate::faults::kind::Lane;
-use crate::history::{Operation, Outcome};
-use crate::roles::GONE;
+use crate::history::{GONE, Operation, Outcome};
 use crate::run::Run;
 
 /// The picture's width, without the names on its left, and one row's height.
@@ -43,15 +41,14 @@ impl Picture {
 
     fn name(&mut self, name: &str) {
         let y = self.y + ROW - 8.0;
-        let _ = write!(self.svg, "<text class=name x=0 y={y:.0}>{}</text>", escaped(name));
+        self.svg += &format!("<text class=name x=0 y={y:.0}>{}</text>", escaped(name));
     }
 
     /// A bar in the present row, with more for who points at it.
     fn bar(&mut self, from: Duration, to: Duration, color: &str, title: &str) {
         let (x, end) = (self.x(from), self.x(to));
         let (y, width, height) = (self.y, (end - x).max(1.5), ROW - 4.0);
-        let _ = write!(
-            self.svg,
+        self.svg += &format!(
             "<rect x={x:.1} y={y:.1} width={width:.1} height={height} rx=2 \
              fill=\"var({color})\"><title>{}</title></rect>",
             escaped(title)
@@ -70,14 +67,13 @@ impl Picture {
             return;
         };
         let (y, label) = (self.y + ROW - 9.0, escaped(label));
-        let _ = write!(self.svg, "<text class={class} x={x:.1} y={y:.1}>{label}</text>");
+        self.svg += &format!("<text class={class} x={x:.1} y={y:.1}>{label}</text>");
     }
 
     /// A line through everything, with a word at its foot.
     fn mark(&mut self, at: Duration, word: &str) {
         let (x, y) = (self.x(at), self.y);
-        let _ = write!(
-            self.svg,
+        self.svg += &format!(
             "<path d=\"M{x:.1} 0v{y:.0}\" stroke=\"var(--dim)\" stroke-dasharray=\"3 3\"/><text \
              x={:.1} y={:.0} text-anchor=end>{word}</text>",
             x - 4.0,
@@ -95,8 +91,8 @@ pub(super) fn draw(page: &mut String, run: &Run) {
     faults(&mut picture, run);
     picture.y += SPACE;
     for (name, gaps) in [
-        ("no write", gaps(&run.evidence.operations, run.struck, |one| one.write().is_some())),
-        ("no read", gaps(&run.evidence.operations, run.struck, Operation::is_linearizable_read)),
+        ("no write", gaps(run, Operation::is_acknowledged_write)),
+        ("no read", gaps(run, Operation::is_linearizable_read)),
     ] {
         picture.name(name);
         for (at, (from, to)) in gaps.iter().enumerate() {
@@ -112,13 +108,7 @@ pub(super) fn draw(page: &mut String, run: &Run) {
     bands(&mut picture, run, faults_from);
     picture.mark(run.struck.1, "faults end");
     axis(&mut picture);
-    let _ = write!(
-        page,
-        "<svg viewBox=\"0 0 {} {:.0}\" role=img>{}</svg>",
-        LEFT + WIDTH + 10.0,
-        picture.y,
-        picture.svg
-    );
+    *page += &svg(LEFT + WIDTH + 10.0, picture.y, &picture.svg);
     *page += "<div class=legend>";
     for (color, name) in [
         ("--lead", "leads"),
@@ -130,7 +120,7 @@ pub(super) fn draw(page: &mut String, run: &Run) {
         ("--ok", "a call that was answered"),
         ("--refused", "a call that surely did nothing"),
     ] {
-        let _ = write!(page, "<span><i style=\"background:var({color})\"></i>{name}</span>");
+        *page += &format!("<span><i style=\"background:var({color})\"></i>{name}</span>");
     }
     *page += "</div><p class=dim>Point at a bar to read what it was.</p>";
 }
@@ -190,8 +180,7 @@ fn bands(picture: &mut Picture, run: &Run, from: f64) {
         let x = picture.x(record.began);
         let width = (picture.x(record.ended.unwrap_or(run.ended)) - x).max(1.0);
         let height = picture.y - from;
-        let _ = write!(
-            bands,
+        bands += &format!(
             "<rect x={x:.1} y={from:.1} width={width:.1} height={height:.1} fill=\"var(--band)\"/>"
         );
     }
@@ -208,13 +197,7 @@ fn latencies(picture: &mut Picture, run: &Run) {
     picture.name("each call took");
     for millis in [1, 10, 100, 1_000] {
         let y = height_of(Duration::from_millis(millis));
-        let _ = write!(
-            picture.svg,
-            "<text x={:.0} y={:.0} text-anchor=end>{millis} ms</text><path d=\"M{LEFT} \
-             {y:.1}h{WIDTH}\" stroke=\"var(--line)\"/>",
-            LEFT - 8.0,
-            y + 4.0
-        );
+        picture.svg += &grid_line(&format!("{millis} ms"), 8.0, LEFT, y, WIDTH);
     }
     let calls: Vec<&Operation> =
         run.evidence.operations.iter().filter(|one| !one.is_send()).collect();
@@ -233,54 +216,32 @@ fn latencies(picture: &mut Picture, run: &Run) {
         };
         if is_shown {
             let (x, y) = (picture.x(one.began), height_of(one.ended.saturating_sub(one.began)));
-            let _ = write!(
-                picture.svg,
-                "<circle cx={x:.1} cy={y:.1} r={radius} fill=\"var({color})\"/>"
-            );
+            picture.svg +=
+                &format!("<circle cx={x:.1} cy={y:.1} r={radius} fill=\"var({color})\"/>");
         }
     }
     picture.y += LATENCY;
 }
 
 fn axis(picture: &mut Picture) {
-    let step = round_step(picture.span / 12.0);
-    for tick in 0..=(picture.span / step) as u64 {
-        let at = Duration::from_secs_f64(tick as f64 * step);
-        let (x, y) = (picture.x(at), picture.y + 18.0);
-        let _ = write!(
-            picture.svg,
-            "<text x={x:.0} y={y:.0} text-anchor=middle>{} s</text>",
-            at.as_secs()
-        );
+    // These steps between ticks are easy to count by.
+    let mut steps_s = [1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1_800].into_iter();
+    let least_s = (picture.span / 12.0).ceil() as usize;
+    let step_s = steps_s.find(|step| *step >= least_s).unwrap_or(least_s);
+    for second in (0..=picture.span as u64).step_by(step_s) {
+        let (x, y) = (picture.x(Duration::from_secs(second)), picture.y + 18.0);
+        picture.svg += &format!("<text x={x:.0} y={y:.0} text-anchor=middle>{second} s</text>");
     }
     picture.y += 26.0;
 }
 
-/// A step between ticks that is easy to count by.
-fn round_step(at_least: f64) -> f64 {
-    let steps = [1.0, 2.0, 5.0, 10.0, 20.0, 30.0, 60.0, 120.0, 300.0, 600.0, 1_800.0];
-    steps.into_iter().find(|step| *step >= at_least).unwrap_or(at_least.ceil())
-}
-
 /// Times in which calls of a kind were made, and none was answered.
-fn gaps(
-    operations: &[Operation],
-    struck: (Duration, Duration),
-    is_of_kind: impl Fn(&Operation) -> bool,
-) -> Vec<(Duration, Duration)> {
+pub(super) fn gaps(run: &Run, is_of_kind: fn(&Operation) -> bool) -> Vec<(Duration, Duration)> {
+    let (operations, struck) = (&run.evidence.operations, run.struck);
     let answered = operations.iter().filter(|one| one.answer().is_some() && is_of_kind(one));
     let within = answered.map(|one| one.ended).filter(|at| *at >= struck.0);
     let mut ends: Vec<Duration> = within.collect();
     ends.sort_unstable();
     let pairs = ends.windows(2).map(|pair| (pair[0], pair[1]));
     pairs.filter(|(from, to)| *to - *from >= GAP && *from < struck.1).collect()
-}
-
-/// The longest time in which no write went through while faults struck.
-pub(super) fn longest_gap(
-    operations: &[Operation],
-    struck: (Duration, Duration),
-) -> Option<Duration> {
-    let gaps = gaps(operations, struck, |one| one.write().is_some());
-    gaps.into_iter().map(|(from, to)| to - from).max()
 }

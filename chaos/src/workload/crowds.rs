@@ -15,11 +15,9 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::mix::SharedNames;
-use super::names::Names;
 use super::remoting::RemotingConnection;
 use super::session::{ClientSession, PATIENCE};
-use super::settings::ClientSettings;
+use super::settings::{ClientSettings, Names, SharedNames};
 use super::stock::registration;
 use super::workers::{Workers, backoff};
 use crate::checks::harmless::READS_JUDGED_FROM_BYTES;
@@ -49,10 +47,8 @@ const FIRST_READER: u64 = 1_900_000;
 const READERS: u64 = 3;
 const READ_INTERVAL: Duration = Duration::from_millis(25);
 
-#[derive(Debug)]
-pub(crate) struct Fleet {
-    keepers: Vec<LeaseKeeper>,
-}
+/// Brokers that only keep their leases.
+pub(crate) struct Fleet(Vec<LeaseKeeper>);
 
 impl Fleet {
     /// Registers the fleet of a scenario, which may be empty, and waits until all are registered.
@@ -88,19 +84,19 @@ impl Fleet {
             }
         };
         retry(REGISTER_TIMEOUT, Duration::from_millis(50), all_registered).await?;
-        Ok(Fleet { keepers })
+        Ok(Fleet(keepers))
     }
 
     /// How often brokers had to register again because their lease had ended: never, if none was
     /// ended early.
     pub(crate) fn registered_again(&self) -> u64 {
         let again = |keeper: &LeaseKeeper| keeper.status().borrow().registrations.saturating_sub(1);
-        self.keepers.iter().map(again).sum()
+        self.0.iter().map(again).sum()
     }
 
     /// Unregisters all.
     pub(crate) async fn stop(self) {
-        let stopping = self.keepers.into_iter().map(|keeper| keeper.stop(STOP_TIMEOUT));
+        let stopping = self.0.into_iter().map(|keeper| keeper.stop(STOP_TIMEOUT));
         futures_util::future::join_all(stopping).await;
     }
 }

@@ -3,6 +3,7 @@
 use signpost_namesrv::routes::command::RouteCommand;
 
 use super::session::ClientSession;
+use super::settings::SharedNames;
 use crate::history::{Call, Read, ReadTarget};
 
 /// How often a client makes each kind of call.
@@ -42,15 +43,6 @@ pub enum ReadKind {
     ThreeRoutes,
     Key,
     Brokers,
-}
-
-/// The topics and keys that all clients use, so that their calls conflict.
-#[derive(Debug, Clone)]
-pub struct SharedNames {
-    /// Three topics at least.
-    pub topics: Vec<String>,
-    /// Keys in the clients' namespace.
-    pub keys: Vec<String>,
 }
 
 impl ClientSession {

@@ -2,8 +2,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`settings`] | what all clients of a run share: where the replicas are, and how they are reached |
-//! | [`names`] | the topics, keys and brokers that a run uses; nothing of anybody else's |
+//! | [`settings`] | what all clients of a run share: where the replicas are, how they are reached, and the names of topics, keys and brokers |
 //! | [`requests`] | the HTTP request of each call, and what its reply means |
 //! | [`recorder`] | the history, as it grows |
 //! | [`session`] | one client: it calls, records and remembers |
@@ -16,7 +15,6 @@
 
 pub(crate) mod crowds;
 pub mod mix;
-pub mod names;
 pub mod recorder;
 pub mod remoting;
 pub mod requests;

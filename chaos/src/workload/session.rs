@@ -11,9 +11,8 @@ use signpost_namesrv::routes::command::{
 use signpost_raft::machine::Index;
 use tokio::time::sleep;
 
-use super::mix::SharedNames;
 use super::requests;
-use super::settings::{ClientSettings, Replica, ReplicaDialer};
+use super::settings::{ClientSettings, Replica, ReplicaDialer, SharedNames};
 use crate::access::proofs::ClientProof;
 use crate::history::{Answer, Call, FIRST_INTRUDER, Heartbeat, Outcome, Read, ReadTarget};
 use crate::random::Random;
@@ -96,20 +95,17 @@ impl ClientSession {
         RouteCommand::Patch(Patch { key, claim, epoch, data_version: None, topics })
     }
 
-    /// The end of the broker's registration.
     pub(super) fn unregister(&mut self, epoch: Index) -> RouteCommand {
         let (key, claim) = (self.broker.clone(), Some(self.next_claim()));
         RouteCommand::Unregister(Unregister { key, claim, epoch: Some(epoch) })
     }
 
-    /// A change of the broker's write permission.
     pub(super) fn set_write_permission(&mut self) -> RouteCommand {
         let BrokerKey { cluster, name, .. } = self.broker.clone();
         let writable = self.random.percent(50);
         RouteCommand::SetWritePermission { cluster: Some(cluster), broker_name: name, writable }
     }
 
-    /// A heartbeat of the broker.
     pub(super) fn heartbeat(&self, epoch: Index) -> Call {
         let (key, incarnation) = (self.broker.clone(), self.claim.incarnation);
         Call::Heartbeat(Heartbeat { key, incarnation, epoch })

@@ -10,8 +10,8 @@ use signpost_chaos::random::Random;
 use signpost_raft::machine::NodeId;
 
 use super::Targets;
+use crate::world::USUAL_RATE;
 
-const USUAL: u64 = 1_000;
 /// The quickest is so much too quick.
 pub(crate) const QUICK_PERCENT: u32 = 10;
 const RATES: [u64; 4] = [900, 990, 1_010, 1_100];
@@ -65,7 +65,7 @@ impl Clocks {
 
     pub(super) fn heal(&mut self, targets: &mut Targets) {
         if let Some((node, _)) = self.wrong.take() {
-            targets.world.set_rate(node, USUAL);
+            targets.world.set_rate(node, USUAL_RATE);
         }
     }
 }

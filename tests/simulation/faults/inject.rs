@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde_json::json;
 use signpost_chaos::network::shapes::{between, from, isolated, to};
 use signpost_raft::disk::Disk as _;
 use signpost_raft::disk::simulated::Loss;
@@ -48,8 +49,8 @@ impl Faults {
                 Course::Rolling { left: cluster.present(), stopping: None, next: world.now() }
             }
             FaultKind::Transfer => {
-                let work = operator::transfer((*clients).clone(), leader, follower);
-                world.spawn(CLIENTS_HOST, work);
+                let (path, body) = ("/v1/cluster/transfer", json!({ "leader": follower }));
+                world.spawn(CLIENTS_HOST, operator::post(clients.clone(), leader, path, body));
                 Course::Nothing
             }
             FaultKind::LeaderPaused | FaultKind::LeaderPausedShortly => freeze(world, vec![leader]),

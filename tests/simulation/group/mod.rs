@@ -5,11 +5,9 @@
 //! | file | holds |
 //! | --- | --- |
 //! | this file | the faults of the members |
-//! | [`logs`] | the members' logs and roles, and when a message is acknowledged (pure) |
+//! | [`logs`] | the members' logs and roles, when a message is acknowledged, and what must hold of them (pure) |
 //! | [`process`] | what a member says to the replicas |
-//! | [`checks`] | what must hold at each log index, and of the acknowledged messages |
 
-pub(crate) mod checks;
 mod logs;
 mod process;
 
@@ -20,8 +18,8 @@ use signpost_chaos::random::Random;
 use signpost_testkit::lock;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-pub(crate) use self::logs::Logs;
-use self::logs::MEMBERS;
+pub(crate) use self::logs::check;
+use self::logs::{Logs, MEMBERS};
 use self::process::MemberProcess;
 use crate::faults::Targets;
 use crate::operator;
@@ -93,7 +91,8 @@ impl BrokerGroup {
             }
             _ => {
                 let replica = *self.random.pick(&targets.cluster.present());
-                targets.spawn(operator::elect(targets.clients.clone(), replica, NAME));
+                let (path, body) = (format!("/v1/groups/{NAME}/election"), serde_json::json!({}));
+                targets.spawn(operator::post(targets.clients.clone(), replica, path, body));
                 "operator elects"
             }
         };

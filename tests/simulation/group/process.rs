@@ -115,7 +115,7 @@ impl MemberProcess {
     async fn beat(&self, replica: NodeId) {
         let mut connection = self.connection(replica);
         loop {
-            if self.shared.members.all().contains(&replica) {
+            if (self.shared.settings.remoting)().iter().any(|(member, _)| *member == replica) {
                 let last = lock(&self.logs).members[self.number].log.last().copied();
                 let (epoch, offset) = last.unwrap_or((-1, 0));
                 let mut heartbeat = self.request(request::BROKER_HEARTBEAT);
@@ -143,7 +143,7 @@ impl MemberProcess {
             if let Some(answer) = answer.filter(|answer| !undecided.contains(&answer.code)) {
                 return answer;
             }
-            let replica = *controller.random.pick(&self.shared.members.all());
+            let replica = controller.random.pick(&(self.shared.settings.remoting)()).0;
             controller.connection = self.connection(replica);
         }
     }

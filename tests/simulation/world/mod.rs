@@ -8,25 +8,25 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | [`host`] | a host's process: runtime and clock |
-//! | [`net`], `pipes` | the network with its faults, and what is on its way |
+//! | [`net`] | the network with its faults, and what is on its way |
 //! | [`proof`] | tests of this world |
 //! | [`stream`] | what a program sees of it: streams, listeners, dialling |
 
-pub(crate) mod host;
 pub(crate) mod net;
-mod pipes;
 pub(crate) mod proof;
 pub(crate) mod stream;
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Waker;
 use std::time::Duration;
 
 use signpost_chaos::random::Random;
-use tokio::task::JoinHandle;
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::{JoinHandle, yield_now};
+use tokio::time::{Instant, advance, sleep_until};
 
-use self::host::Process;
 use self::net::{HostId, Net};
 use self::stream::Nic;
 
@@ -157,5 +157,97 @@ impl Drop for World {
     fn drop(&mut self) {
         let hosts: Vec<HostId> = self.hosts.keys().copied().collect();
         hosts.into_iter().for_each(|id| self.kill(id, Death::PowerCut));
+    }
+}
+
+/// A host that is so far behind its clock finds that it has jumped: it was frozen, or its clock was
+/// moved. Otherwise its clock passes every millisecond.
+const JUMP: u64 = 20;
+
+/// The rate of a clock that is right, in thousandths.
+pub(crate) const USUAL_RATE: u64 = 1000;
+
+/// A process, from its start to its end.
+struct Process {
+    runtime: Runtime,
+    frozen: bool,
+    rate_permille: u64,
+    began: Instant,
+    program: Pin<Box<dyn Future<Output = Ended>>>,
+    /// The time on its clock, in microseconds since it began; and until which millisecond it has run.
+    clock_us: u64,
+    ran_ms: u64,
+    /// Whom the messages wake that came while it was frozen; and whether its timers go first.
+    woken: Vec<Waker>,
+    timers_first: bool,
+}
+
+impl Process {
+    fn start(program: impl Future<Output = Ended> + 'static) -> Process {
+        // The runtime has no I/O, so no event ever comes from the operating system.
+        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
+        let runtime = runtime.expect("a runtime needs nothing of the system");
+        Process {
+            began: runtime.block_on(async { Instant::now() }),
+            runtime,
+            frozen: false,
+            rate_permille: USUAL_RATE,
+            program: Box::pin(program),
+            clock_us: 0,
+            ran_ms: 0,
+            woken: Vec::new(),
+            timers_first: false,
+        }
+    }
+
+    fn kill(self) {
+        let _inside = self.runtime.enter();
+        drop(self.program);
+    }
+
+    fn thaw(&mut self, woken: Vec<Waker>, timers_first: bool) {
+        (self.frozen, self.woken, self.timers_first) = (false, woken, timers_first);
+    }
+
+    /// Moves the clock on by what a tick of the world is here, and runs until then. Returns how the
+    /// program ended, if it did.
+    fn run(&mut self, tick: Duration) -> Option<Ended> {
+        self.clock_us += tick.as_micros() as u64 * self.rate_permille / 1000;
+        let until_ms = self.clock_us / 1000;
+        let behind_ms = until_ms - self.ran_ms;
+        if self.frozen || behind_ms == 0 {
+            return None;
+        }
+        if !self.timers_first {
+            self.woken.drain(..).for_each(Waker::wake);
+        }
+        let jumps = behind_ms > JUMP;
+        if jumps {
+            // The clock moves before anything else runs, and all at once.
+            self.runtime.block_on(async {
+                advance(Duration::from_millis(behind_ms)).await;
+                let_tasks_run().await;
+            });
+        }
+        self.woken.drain(..).for_each(Waker::wake);
+        if jumps {
+            self.runtime.block_on(let_tasks_run());
+        }
+        self.ran_ms = until_ms;
+        let until = self.began + Duration::from_millis(until_ms);
+        self.runtime.block_on(async {
+            tokio::select! {
+                biased;
+                ended = &mut self.program => Some(ended),
+                () = sleep_until(until) => None,
+            }
+        })
+    }
+}
+
+/// Lets timers fire that are due, and those run whom they wake.
+async fn let_tasks_run() {
+    for _ in 0..4 {
+        yield_now().await;
     }
 }

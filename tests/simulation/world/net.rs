@@ -1,15 +1,311 @@
-//! The simulated network, as the world and its faults use it.
+//! The simulated network: what is on its way between hosts, and what the world and its faults do to it.
+//!
+//! A connection is two pipes, one each way, and keeps its bytes in order. What a cut link holds back is not lost:
+//! as with TCP's retransmissions, it arrives a moment after the link works again. Or the sender has given the
+//! connection up meanwhile, which the seed decides.
 
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
 
+use bytes::Bytes;
 use signpost_chaos::random::Random;
 use signpost_testkit::lock;
 
-use super::pipes::{Due, Item, NetworkState, Pipe, PipeId};
-pub(crate) use super::pipes::{HostId, Latency, Link};
-use super::stream::{Nic, address};
+use super::stream::{Nic, Stream, address};
+
+/// The number of a host.
+pub(crate) type HostId = u64;
+
+pub(super) type PipeId = u64;
+
+/// After how long a lost segment is sent again: at least, and at most.
+const RETRANSMISSION_MS: (u64, u64) = (200, 400);
+
+/// Within what time a link that works again sends what it held back.
+const RESUMPTION_MS: u64 = 200;
+
+/// How many of a hundred connections that a cut has stalled are given up, and after how long.
+const GIVEN_UP_PERCENT: u64 = 20;
+const GIVEN_UP_AFTER_MS: (u64, u64) = (200, 3_000);
+
+/// How often a host without power is tried again.
+const RETRY: Duration = Duration::from_millis(200);
+
+/// How long a segment takes: from, and to, in microseconds.
+pub(crate) type Latency = (u64, u64);
+
+/// One direction between two hosts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Link {
+    pub(crate) latency_us: Latency,
+    /// So many of a hundred segments are lost, and sent again.
+    pub(crate) loss_percent: u64,
+    pub(crate) cut: bool,
+    /// Whoever dials over it is refused.
+    refuses: bool,
+}
+
+/// What travels over a pipe.
+#[derive(Debug)]
+pub(super) enum Item {
+    /// The request for a connection to this port.
+    Syn(u16),
+    /// The answer to it.
+    Accepted,
+    Data(Bytes),
+    Fin,
+    Reset,
+}
+
+#[derive(Default)]
+pub(super) struct Pipe {
+    pub(super) from: HostId,
+    pub(super) to: HostId,
+    pub(super) twin: PipeId,
+    pub(super) pending: VecDeque<(Duration, Item)>,
+    /// When its latest item arrives; and before which nothing does.
+    pub(super) last: Duration,
+    pub(super) not_before: Duration,
+    pub(super) bytes: usize,
+    pub(super) ready: VecDeque<Bytes>,
+    pub(super) accepted: bool,
+    pub(super) fin: bool,
+    pub(super) reset: bool,
+    pub(super) reader: Option<Waker>,
+    pub(super) writer: Option<Waker>,
+    pub(super) reader_gone: bool,
+    pub(super) writer_gone: bool,
+}
+
+#[derive(Default)]
+pub(super) struct HostState {
+    /// Grows with each process.
+    pub(super) life: u64,
+    powered: bool,
+    frozen: bool,
+    /// Whom messages would have woken.
+    asleep: Vec<Waker>,
+}
+
+/// Streams that nobody has accepted yet.
+#[derive(Default)]
+pub(super) struct Backlog {
+    pub(super) life: u64,
+    pub(super) streams: VecDeque<(Stream, HostId)>,
+    pub(super) waker: Option<Waker>,
+}
+
+enum Due {
+    Arrival(PipeId),
+    GivingUp(PipeId),
+}
+
+#[derive(Default)]
+pub(super) struct NetworkState {
+    now: Duration,
+    random: Random,
+    latency: Latency,
+    pub(super) hosts: BTreeMap<HostId, HostState>,
+    pub(super) names: BTreeMap<String, HostId>,
+    links: BTreeMap<(HostId, HostId), Link>,
+    stalled: BTreeSet<PipeId>,
+    pub(super) backlogs: BTreeMap<(HostId, u16), Backlog>,
+    pub(super) pipes: BTreeMap<PipeId, Pipe>,
+    due: BTreeMap<(Duration, u64), Due>,
+    numbers: u64,
+    /// To be woken when nobody holds this state.
+    woken: Vec<Waker>,
+}
+
+impl Pipe {
+    fn is_over(&self) -> bool {
+        self.reader_gone && self.writer_gone && self.pending.is_empty()
+    }
+}
+
+impl NetworkState {
+    pub(super) fn next_number(&mut self) -> u64 {
+        self.numbers += 1;
+        self.numbers
+    }
+
+    /// Begins another life of a host. The streams of the former one are ignored from now on.
+    fn next_life(&mut self, id: HostId) -> Vec<Waker> {
+        let Some(host) = self.hosts.get_mut(&id) else { return Vec::new() };
+        host.life += 1;
+        host.frozen = false;
+        std::mem::take(&mut host.asleep)
+    }
+
+    fn take_backlogs(&mut self, id: HostId) -> Vec<Backlog> {
+        let ports = self.backlogs.keys().filter(|(host, _)| *host == id).copied();
+        let ports: Vec<(HostId, u16)> = ports.collect();
+        ports.iter().filter_map(|port| self.backlogs.remove(port)).collect()
+    }
+
+    fn link(&mut self, from: HostId, to: HostId) -> &mut Link {
+        let usual = Link { latency_us: self.latency, loss_percent: 0, cut: false, refuses: false };
+        self.links.entry((from, to)).or_insert(usual)
+    }
+
+    fn schedule(&mut self, at: Duration, due: Due) {
+        let number = self.next_number();
+        self.due.insert((at, number), due);
+    }
+
+    pub(super) fn wake(&mut self, host: HostId, waker: Option<Waker>) {
+        let Some(waker) = waker else { return };
+        match self.hosts.get_mut(&host).filter(|host| host.frozen) {
+            Some(host) => host.asleep.push(waker),
+            None => self.woken.push(waker),
+        }
+    }
+
+    fn takes(&mut self, from: HostId, to: HostId) -> Duration {
+        let Link { latency_us: (least, most), loss_percent, .. } = *self.link(from, to);
+        let mut takes = Duration::from_micros(least + self.random.below(most - least + 1));
+        if loss_percent > 0 && self.random.percent(loss_percent) {
+            takes += self.random.millis(RETRANSMISSION_MS.0, RETRANSMISSION_MS.1);
+        }
+        takes
+    }
+
+    pub(super) fn send(&mut self, number: PipeId, item: Item) {
+        let Some(pipe) = self.pipes.get(&number) else { return };
+        let takes = self.takes(pipe.from, pipe.to);
+        let Some(pipe) = self.pipes.get_mut(&number) else { return };
+        let arrives = pipe.last.max(self.now + takes);
+        pipe.last = arrives;
+        pipe.pending.push_back((arrives, item));
+        self.schedule(arrives, Due::Arrival(number));
+    }
+
+    fn deliver(&mut self, number: PipeId, net: &Net) {
+        loop {
+            let Some(pipe) = self.pipes.get(&number) else { return };
+            let is_due = pipe.pending.front().is_some_and(|(arrives, _)| *arrives <= self.now);
+            if !is_due || self.now < pipe.not_before {
+                return;
+            }
+            let (from, to) = (pipe.from, pipe.to);
+            if self.link(from, to).cut {
+                self.stall(number);
+                return;
+            }
+            if !self.hosts.get(&to).is_some_and(|host| host.powered) {
+                self.schedule(self.now + RETRY, Due::Arrival(number));
+                return;
+            }
+            let Some(pipe) = self.pipes.get_mut(&number) else { return };
+            let Some((_, item)) = pipe.pending.pop_front() else { return };
+            self.arrive(number, item, net);
+        }
+    }
+
+    fn arrive(&mut self, number: PipeId, item: Item, net: &Net) {
+        let Some(pipe) = self.pipes.get(&number) else { return };
+        let (from, to, twin) = (pipe.from, pipe.to, pipe.twin);
+        let refuses = self.link(from, to).refuses;
+        let Some(pipe) = self.pipes.get_mut(&number) else { return };
+        match item {
+            Item::Syn(port) => {
+                let life = self.hosts.get(&to).map_or(0, |host| host.life);
+                let backlog = self.backlogs.get_mut(&(to, port));
+                let accepts = |backlog: &&mut Backlog| backlog.life == life && !refuses;
+                let Some(backlog) = backlog.filter(accepts) else {
+                    pipe.reader_gone = true;
+                    self.send(twin, Item::Reset);
+                    self.close(twin, |pipe| pipe.writer_gone = true);
+                    return;
+                };
+                let nic = Nic { net: net.clone(), host: to, life };
+                let stream = Stream { nic, incoming: number, outgoing: twin };
+                backlog.streams.push_back((stream, from));
+                let waker = backlog.waker.take();
+                self.wake(to, waker);
+                self.send(twin, Item::Accepted);
+                return;
+            }
+            Item::Accepted => pipe.accepted = true,
+            Item::Data(_) if pipe.reader_gone => {
+                // Nobody is there to read it.
+                self.send(twin, Item::Reset);
+                return self.close(number, |_| {});
+            }
+            Item::Data(bytes) => pipe.ready.push_back(bytes),
+            Item::Fin => pipe.fin = true,
+            Item::Reset => {
+                pipe.reset = true;
+                pipe.ready.clear();
+            }
+        }
+        let reader = pipe.reader.take();
+        let reset = pipe.reset;
+        self.wake(to, reader);
+        if reset {
+            let writer = self.pipes.get_mut(&twin).and_then(|twin| twin.writer.take());
+            self.wake(to, writer);
+        }
+        self.close(number, |_| {});
+    }
+
+    /// A cut link has swallowed something.
+    fn stall(&mut self, number: PipeId) {
+        if self.stalled.insert(number) && self.random.percent(GIVEN_UP_PERCENT) {
+            let after = self.random.millis(GIVEN_UP_AFTER_MS.0, GIVEN_UP_AFTER_MS.1);
+            self.schedule(self.now + after, Due::GivingUp(number));
+        }
+    }
+
+    /// The sender's kernel gives a stalled connection up.
+    fn give_up(&mut self, number: PipeId) {
+        if !self.stalled.remove(&number) {
+            return;
+        }
+        let Some(pipe) = self.pipes.get_mut(&number) else { return };
+        pipe.pending.clear();
+        pipe.writer_gone = true;
+        let (from, twin, writer) = (pipe.from, pipe.twin, pipe.writer.take());
+        self.wake(from, writer);
+        if let Some(twin) = self.pipes.get_mut(&twin) {
+            twin.reset = true;
+            twin.ready.clear();
+            let reader = twin.reader.take();
+            self.wake(from, reader);
+        }
+        self.close(twin, |pipe| pipe.reader_gone = true);
+        self.close(number, |_| {});
+    }
+
+    /// A link is whole again.
+    fn resume(&mut self, from: HostId, to: HostId) {
+        let stalled = std::mem::take(&mut self.stalled);
+        for number in stalled {
+            let Some(pipe) = self.pipes.get(&number) else { continue };
+            if (pipe.from, pipe.to) != (from, to) {
+                self.stalled.insert(number);
+                continue;
+            }
+            let at = self.now + self.takes(from, to) + self.random.millis(0, RESUMPTION_MS);
+            if let Some(pipe) = self.pipes.get_mut(&number) {
+                pipe.not_before = at;
+                pipe.last = pipe.last.max(at);
+            }
+            self.schedule(at, Due::Arrival(number));
+        }
+    }
+
+    pub(super) fn close(&mut self, number: PipeId, change: impl FnOnce(&mut Pipe)) {
+        let Some(pipe) = self.pipes.get_mut(&number) else { return };
+        change(pipe);
+        if pipe.is_over() {
+            self.pipes.remove(&number);
+            self.stalled.remove(&number);
+        }
+    }
+}
 
 /// The network. Clones are handles.
 #[derive(Clone)]

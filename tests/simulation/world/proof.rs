@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use signpost_chaos::random::Random;
 use signpost_testkit::lock;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep};
 
 use super::net::HostId;
@@ -62,25 +62,25 @@ fn expect(holds: bool, what: impl std::fmt::Debug) -> Result<(), String> {
     if holds { Ok(()) } else { Err(format!("{what:?}")) }
 }
 
-/// Notes each line that it reads, and how the connection ended.
-async fn serve(nic: Nic, seen: Seen) -> Ended {
-    let began = Instant::now();
-    let listener = nic.bind(PORT);
+/// Notes each line that it reads, and how the connection ended. It writes each line back.
+async fn note_lines(mut stream: impl AsyncRead + AsyncWrite + Unpin, seen: Seen, began: Instant) {
+    let mut line = [0; 4];
     loop {
-        let (mut stream, _) = listener.accept().await.map_err(|error| error.to_string())?;
-        let seen = seen.clone();
-        tokio::spawn(async move {
-            loop {
-                let mut line = [0; 4];
-                match stream.read_exact(&mut line).await {
-                    Ok(_) => seen.note(String::from_utf8_lossy(&line), began),
-                    Err(error) => return seen.note(error.kind().to_string(), began),
-                }
-                if stream.write_all(&line).await.is_err() {
-                    return;
-                }
-            }
-        });
+        match stream.read_exact(&mut line).await {
+            Ok(_) => seen.note(String::from_utf8_lossy(&line), began),
+            Err(error) => return seen.note(error.kind().to_string(), began),
+        }
+        if stream.write_all(&line).await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn serve(nic: Nic, seen: Seen) -> Ended {
+    let (began, listener) = (Instant::now(), nic.bind(PORT));
+    loop {
+        let (stream, _) = listener.accept().await.map_err(|error| error.to_string())?;
+        tokio::spawn(note_lines(stream, seen.clone(), began));
     }
 }
 
@@ -88,17 +88,8 @@ async fn serve(nic: Nic, seen: Seen) -> Ended {
 async fn ask(nic: Nic, seen: Seen) -> Ended {
     let began = Instant::now();
     let stream = nic.dial("server:80").await.map_err(|error| error.to_string())?;
-    let (mut reader, mut writer) = tokio::io::split(stream);
-    let heard = seen.clone();
-    tokio::spawn(async move {
-        let mut line = [0; 4];
-        loop {
-            match reader.read_exact(&mut line).await {
-                Ok(_) => heard.note(String::from_utf8_lossy(&line), began),
-                Err(error) => return heard.note(error.kind().to_string(), began),
-            }
-        }
-    });
+    let (reader, mut writer) = tokio::io::split(stream);
+    tokio::spawn(note_lines(tokio::io::join(reader, tokio::io::sink()), seen.clone(), began));
     for number in 0.. {
         if let Err(error) = writer.write_all(format!("{number:04}").as_bytes()).await {
             seen.note(error.kind().to_string(), began);

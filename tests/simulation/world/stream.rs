@@ -10,8 +10,7 @@ use bytes::Bytes;
 use signpost_client::{BoxedStream, Dial, Dialing};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::net::{HostId, Net};
-use super::pipes::{Backlog, Item, Pipe, PipeId};
+use super::net::{Backlog, HostId, Item, Net, Pipe, PipeId};
 
 /// Bytes on their way and unread, at most, in a pipe.
 const WINDOW: usize = 64 * 1024;
@@ -53,8 +52,8 @@ impl Nic {
         let unknown = || io::Error::new(ErrorKind::NotFound, format!("no host {name}"));
         let to = state.names.get(name).copied().ok_or_else(unknown)?;
         let (there, back) = (state.next_number(), state.next_number());
-        state.pipes.insert(there, Pipe::new(self.host, to, back));
-        state.pipes.insert(back, Pipe::new(to, self.host, there));
+        state.pipes.insert(there, Pipe { from: self.host, to, twin: back, ..Pipe::default() });
+        state.pipes.insert(back, Pipe { from: to, to: self.host, twin: there, ..Pipe::default() });
         state.send(there, Item::Syn(port));
         Ok(Stream { nic: self.clone(), incoming: back, outgoing: there })
     }

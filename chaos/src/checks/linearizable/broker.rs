@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use signpost_client::types::{BrokerEntry, BrokerList};
-use signpost_namesrv::routes::command::{BrokerKey, Claim, RouteCommand};
+use signpost_namesrv::routes::command::{BrokerKey, Claim, Register, RouteCommand};
 
 use super::{Calls, timed};
-use crate::history::{Call, Operation, Outcome, ReadTarget};
+use crate::history::{Operation, Outcome, ReadTarget};
 
 /// The highest claim, and whether it is alive.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -60,27 +60,21 @@ pub(super) fn step(now: &BrokerState, call: &BrokerCall) -> Option<BrokerState> 
 /// Writes and linearizable reads, broker by broker: of those whose writes all carry a claim.
 pub(super) fn by_key(operations: &[Operation]) -> BTreeMap<BrokerKey, Calls<'_, BrokerCall>> {
     let mut brokers: BTreeMap<BrokerKey, Calls<'_, BrokerCall>> = BTreeMap::new();
-    let mut by_hand = Vec::new();
-    for operation in operations {
-        let Call::Write(command) = &operation.call else { continue };
-        let (key, call) = match command {
-            RouteCommand::Register(write) => match write.claim {
-                Some(claim) => (&write.key, BrokerCall::Register(claim)),
-                None => {
-                    by_hand.push(&write.key);
-                    continue;
-                }
-            },
-            RouteCommand::Patch(write) => (&write.key, BrokerCall::Patch(write.claim)),
-            RouteCommand::Unregister(write) => (&write.key, BrokerCall::Unregister(write.claim)),
+    for operation in operations.iter().filter(|one| !matches!(one.outcome, Outcome::Refused(_))) {
+        let (key, call) = match operation.write() {
+            Some(RouteCommand::Register(Register { key, claim: Some(claim), .. })) => {
+                (key, BrokerCall::Register(*claim))
+            }
+            Some(RouteCommand::Patch(write)) => (&write.key, BrokerCall::Patch(write.claim)),
+            Some(RouteCommand::Unregister(end)) => (&end.key, BrokerCall::Unregister(end.claim)),
             _ => continue,
         };
-        if !matches!(operation.outcome, Outcome::Refused(_)) {
-            brokers.entry(key.clone()).or_default().push(timed(call, operation));
-        }
+        brokers.entry(key.clone()).or_default().push(timed(call, operation));
     }
-    brokers.retain(|key, _| !by_hand.contains(&key));
     for operation in operations {
+        if let Some(RouteCommand::Register(Register { key, claim: None, .. })) = operation.write() {
+            brokers.remove(key);
+        }
         let Some(read) = operation.read().filter(|read| read.linearizable) else { continue };
         let Some(answer) = operation.answer() else { continue };
         match &read.what {

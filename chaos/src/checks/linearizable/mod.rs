@@ -13,14 +13,14 @@
 
 mod broker;
 mod kv;
-pub mod search;
+pub(super) mod search;
 
 use self::search::{Found, Timed, search};
 use super::findings::Judged;
 use crate::history::Operation;
 
 /// Enough for tens of thousands of calls to one object, with some unknown outcomes among them.
-pub const STEPS_MAX: u64 = 5_000_000;
+pub(super) const STEPS_MAX: u64 = 5_000_000;
 
 /// The calls of one object, each with the operation that it stands for.
 type Calls<'a, C> = Vec<Timed<(C, &'a Operation)>>;
@@ -32,8 +32,7 @@ fn timed<C>(call: C, operation: &Operation) -> Timed<(C, &Operation)> {
 }
 
 /// Every KV key and every broker, each in at most so many steps. Also returns the searches that were cut short.
-#[must_use]
-pub fn check(operations: &[Operation], steps_max: u64) -> (Judged, Vec<String>) {
+pub(super) fn check(operations: &[Operation], steps_max: u64) -> (Judged, Vec<String>) {
     let (mut judged, mut cut_short) = (Judged::default(), Vec::new());
     let mut add = |name: String, found, calls: Vec<&Operation>| {
         let count = calls.len();

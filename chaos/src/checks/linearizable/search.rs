@@ -12,32 +12,26 @@ use crate::random::Random;
 
 /// One call of a history.
 #[derive(Debug, Clone)]
-pub struct Timed<C> {
-    /// When it was made.
-    pub began: Duration,
+pub(crate) struct Timed<C> {
+    pub(crate) began: Duration,
     /// When its answer came; None: nobody knows, so it may take effect at any time since, or never.
-    pub ended: Option<Duration>,
-    /// What it was.
-    pub call: C,
+    pub(crate) ended: Option<Duration>,
+    pub(crate) call: C,
 }
 
-/// What a search found.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Found {
+pub(crate) enum Found {
     /// There is an order that explains all answers.
     Order,
-    /// There is none. The longest one leaves this call (its place in the input) unexplained.
-    NoOrder {
-        /// The first answer that the longest order could not explain.
-        stuck_at: usize,
-    },
+    /// There is none. `stuck_at` is the place in the input of the first answer that the longest order cannot explain.
+    NoOrder { stuck_at: usize },
     /// So many steps were not enough.
     CutShort,
 }
 
 /// Looks for an order, in at most so many steps. The object begins in its default state. `step` returns its state after
 /// a call, or `None` when it would not have answered so.
-pub fn search<S: Clone + Default + Eq + Hash, C>(
+pub(crate) fn search<S: Clone + Default + Eq + Hash, C>(
     calls: &[Timed<C>],
     step: impl Fn(&S, &C) -> Option<S>,
     steps_max: u64,

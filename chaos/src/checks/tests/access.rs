@@ -1,10 +1,10 @@
-use signpost_chaos::checks::access::check;
-use signpost_chaos::history::{Call, FIRST_INTRUDER, Operation, Outcome, Renewal};
 use signpost_namesrv::routes::command::{
     AccessChange, AccessMode, AccessRole, Caller, Identity, Proof, Protocol, RouteCommand,
 };
 
-use crate::story::{key, ms, operation, put, refused, register, truth, wrote};
+use super::story::{key, ms, operation, put, refused, register, truth, wrote};
+use crate::checks::access::check;
+use crate::history::{Call, FIRST_INTRUDER, Operation, Outcome, Renewal};
 
 /// The operator of a replica.
 const OPERATOR: Identity = Identity::Operator { replica: 1 };

@@ -1,8 +1,8 @@
-use signpost_chaos::checks::leases::{ExpiryBounds, early, late};
-use signpost_chaos::history::{Answer, Call, Heartbeat, Operation, Outcome};
 use signpost_namesrv::routes::command::ExpiryCause;
 
-use crate::story::{self, NOTHING, expired, key, ms, operation, register, seen, unregister, wrote};
+use super::story::{self, NOTHING, expired, key, ms, operation, register, seen, unregister, wrote};
+use crate::checks::leases::{early, late};
+use crate::history::{Answer, Call, Heartbeat, Operation, Outcome};
 
 /// Registered at 0 ms, index and epoch 3, with a ttl of 1 s.
 fn registered() -> Operation {
@@ -25,19 +25,12 @@ fn gone(cause: ExpiryCause, history: &[Operation]) -> usize {
 
 #[test]
 fn leases_that_last_are_fine() {
-    assert_eq!(early(&[registered(), listed(true, 500, 600)], None, 0), NOTHING);
-    assert_eq!(
-        early(&[registered(), listed(false, 950, 1_001)], None, 0),
-        NOTHING,
-        "it may have ended"
-    );
-    assert_eq!(
-        early(&[listed(false, 5, 7), registered()], None, 0),
-        NOTHING,
-        "not yet acknowledged"
-    );
+    let found = |history: &[Operation]| early(history, None, 0);
+    assert_eq!(found(&[registered(), listed(true, 500, 600)]), NOTHING);
+    assert_eq!(found(&[registered(), listed(false, 950, 1_001)]), NOTHING, "it may have ended");
+    assert_eq!(found(&[listed(false, 5, 7), registered()]), NOTHING, "not yet acknowledged");
     let history = [registered(), wrote(unregister(2), 4, 100, 110), listed(false, 200, 210)];
-    assert_eq!(early(&history, None, 0), NOTHING);
+    assert_eq!(found(&history), NOTHING);
     // An expiry after the ttl; one of another epoch; one that nobody saw in time.
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(1_100)]), 0);
     assert_eq!(gone(ExpiryCause::Silent, &[registered()]), 0);
@@ -62,20 +55,16 @@ fn leases_that_end_early_are_caught() {
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(1_100), beat(1_050, 1_200)]), 1);
 }
 
-fn steady(from: u64, to: u64) -> ExpiryBounds {
-    ExpiryBounds { steady: vec![ms(from)..ms(to)], slack: ms(250) }
-}
-
-/// Violations, and silences judged.
-fn overdue(history: &[Operation], lateness: &ExpiryBounds) -> (usize, u64) {
-    let late = late(history, lateness);
+/// Violations, and silences judged. Each of the `steady` times is given in milliseconds: from, and to.
+fn overdue(history: &[Operation], steady: &[(u64, u64)]) -> (usize, u64) {
+    let steady: Vec<_> = steady.iter().map(|(from, to)| ms(*from)..ms(*to)).collect();
+    let late = late(history, &steady, ms(250));
     (late.violations.len(), late.judged)
 }
 
 #[test]
 fn silent_brokers_that_go_in_time_are_fine() {
-    let always = steady(0, 9_000);
-    let found = |history: &[Operation]| overdue(history, &always);
+    let found = |history: &[Operation]| overdue(history, &[(0, 9_000)]);
     assert_eq!(found(&[registered(), listed(true, 1_200, 1_210)]), (0, 0), "not yet");
     assert_eq!(found(&[registered(), listed(false, 2_000, 2_010)]), (0, 1));
     assert_eq!(found(&[registered(), beat(900, 910), listed(true, 2_000, 2_010)]), (0, 0));
@@ -85,20 +74,18 @@ fn silent_brokers_that_go_in_time_are_fine() {
     let history = [registered(), wrote(unregister(2), 4, 100, 110), listed(false, 4_000, 4_010)];
     assert_eq!(found(&history), (0, 0));
     // The last heartbeat of this broker may still be under way.
-    let mut lost = beat(900, 910);
-    lost.outcome = Outcome::Unknown("no answer in time".into());
+    let lost =
+        Operation { outcome: Outcome::Unknown("no answer in time".into()), ..beat(900, 910) };
     assert_eq!(found(&[registered(), lost, listed(true, 4_000, 4_010)]), (0, 0));
 }
 
 #[test]
 fn silent_brokers_that_stay_are_caught() {
-    let always = steady(0, 9_000);
-    let found = |history: &[Operation]| overdue(history, &always);
+    let found = |history: &[Operation]| overdue(history, &[(0, 9_000)]);
     assert_eq!(found(&[registered(), listed(true, 2_000, 2_010)]), (1, 1));
     assert_eq!(found(&[registered(), beat(900, 910), listed(true, 2_200, 2_210)]), (1, 1));
     // A refused heartbeat renews nothing.
-    let mut refused = beat(900, 910);
-    refused.outcome = Outcome::Refused("410".into());
+    let refused = Operation { outcome: Outcome::Refused("410".into()), ..beat(900, 910) };
     assert_eq!(found(&[registered(), refused, listed(true, 2_200, 2_210)]), (1, 1));
     // It comes back although nobody registered it.
     let back = [registered(), listed(false, 2_000, 2_010), listed(true, 3_000, 3_010)];
@@ -109,13 +96,11 @@ fn silent_brokers_that_stay_are_caught() {
 
 #[test]
 fn nothing_is_late_without_a_steady_leader() {
-    let found = |lateness: &ExpiryBounds| {
-        overdue(&[registered(), listed(true, 2_000, 2_010), listed(true, 2_400, 2_410)], lateness)
-    };
-    assert_eq!(found(&steady(0, 9_000)), (2, 1));
-    assert_eq!(found(&steady(1_000, 9_000)), (1, 1), "a new leader grants the ttl anew");
-    assert_eq!(found(&steady(1_500, 9_000)), (0, 0));
-    assert_eq!(found(&steady(0, 2_005)), (0, 0), "it may have changed during the first read");
-    let gap = ExpiryBounds { steady: vec![ms(0)..ms(900), ms(1_000)..ms(9_000)], slack: ms(250) };
-    assert_eq!(found(&gap), (1, 1));
+    let history = [registered(), listed(true, 2_000, 2_010), listed(true, 2_400, 2_410)];
+    let found = |steady: &[(u64, u64)]| overdue(&history, steady);
+    assert_eq!(found(&[(0, 9_000)]), (2, 1));
+    assert_eq!(found(&[(1_000, 9_000)]), (1, 1), "a new leader grants the ttl anew");
+    assert_eq!(found(&[(1_500, 9_000)]), (0, 0));
+    assert_eq!(found(&[(0, 2_005)]), (0, 0), "it may have changed during the first read");
+    assert_eq!(found(&[(0, 900), (1_000, 9_000)]), (1, 1));
 }

@@ -1,6 +1,5 @@
-use signpost_chaos::checks::order::check;
-
-use crate::story::{NOTHING, local, put, read, wrote};
+use super::story::{NOTHING, local, put, read, wrote};
+use crate::checks::order::check;
 
 #[test]
 fn indices_that_follow_time_are_fine() {

@@ -1,10 +1,8 @@
-use signpost_chaos::checks::harmless::check;
-use signpost_chaos::faults::kind::FaultKind;
-use signpost_chaos::faults::record::FaultRecord;
-use signpost_chaos::history::Operation;
-use signpost_chaos::roles::RoleChange;
-
-use crate::story::{listed, ms, put, read, wrote};
+use super::story::{listed, ms, put, read, wrote};
+use crate::checks::harmless::check;
+use crate::faults::kind::FaultKind;
+use crate::faults::record::FaultRecord;
+use crate::history::{Operation, RoleChange};
 
 fn fault(kind: FaultKind, began: u64, ended: u64) -> FaultRecord {
     FaultRecord { ended: Some(ms(ended)), ..FaultRecord::new(kind, Some((1, 1)), ms(began)) }

@@ -1,5 +1,5 @@
-use crate::story::ms;
-use signpost_chaos::checks::convergence::{Convergence, ReplicaState, check, is_uniform};
+use super::story::ms;
+use crate::checks::convergence::{Convergence, ReplicaState, check, is_uniform};
 
 fn found(second: ReplicaState, failed: Option<&str>) -> usize {
     let replicas = vec![standing(), second];
@@ -23,9 +23,5 @@ fn each_difference_is_caught() {
     assert_eq!(found(ReplicaState { leader: Some(1), ..standing() }, None), 1);
     assert_eq!(found(ReplicaState { leader: None, ..standing() }, None), 1);
     assert_eq!(found(standing(), Some("no registration was acknowledged")), 1);
-}
-
-#[test]
-fn nobody_at_all_is_not_uniform() {
-    assert!(!is_uniform(&[]));
+    assert!(!is_uniform(&[]), "there is nobody at all");
 }

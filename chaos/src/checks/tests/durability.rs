@@ -1,6 +1,6 @@
-use crate::story::{journal, ms, put, truth, wrote};
-use signpost_chaos::checks::convergence::{Convergence, ReplicaState};
-use signpost_chaos::checks::durability::check;
+use super::story::{journal, ms, put, truth, wrote};
+use crate::checks::convergence::{Convergence, ReplicaState};
+use crate::checks::durability::check;
 
 /// `entries` is how many of the two commands the replica's tables hold.
 fn found(applied: u64, entries: usize) -> usize {

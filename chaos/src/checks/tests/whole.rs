@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::story::{journal, local, ms, put, read, register, unknown, wrote};
-use signpost_chaos::checks::convergence::{Convergence, ReplicaState};
-use signpost_chaos::checks::{Evidence, all};
+use super::story::{journal, local, ms, put, read, register, unknown, wrote};
+use crate::checks::convergence::{Convergence, ReplicaState};
+use crate::checks::{Evidence, all};
 
 fn good_run() -> Evidence {
     let commands = [(2, put("k", "a")), (3, register("b", 1)), (5, put("k", "c"))];

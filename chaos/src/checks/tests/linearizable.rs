@@ -1,16 +1,20 @@
 use std::time::Duration;
 
-use signpost_chaos::checks::linearizable::search::{Found, Timed, search};
-use signpost_chaos::checks::linearizable::{STEPS_MAX, check};
-use signpost_chaos::history::{Operation, ReadTarget};
-use signpost_chaos::random::Random;
 use signpost_namesrv::routes::command::RouteCommand;
 
-use crate::story::{self, put, read, register, saw, unknown, unregister, wrote};
+use super::story::{self, put, read, register, saw, unknown, unregister, wrote};
+use crate::checks::linearizable::search::{Found, Timed, search};
+use crate::checks::linearizable::{STEPS_MAX, check};
+use crate::history::{Operation, ReadTarget};
+use crate::random::Random;
 
-fn found(history: &[Operation]) -> (usize, usize) {
-    let (judged, cut_short) = check(history, STEPS_MAX);
-    (judged.violations.len(), cut_short.len())
+/// Asserts that each history has so many violations, and that no search is cut short.
+#[track_caller]
+fn assert_each_has(violations: usize, histories: &[Vec<Operation>]) {
+    for history in histories {
+        let (judged, cut_short) = check(history, STEPS_MAX);
+        assert_eq!((judged.violations.len(), cut_short.len()), (violations, 0), "{history:#?}");
+    }
 }
 
 fn listed(seq: Option<u64>, began: u64, ended: u64) -> Operation {
@@ -51,9 +55,7 @@ fn good_histories_of_a_key_pass() {
         vec![a(), put_if("b", 2, 3, 20, 30), read(Some(("b", 3)), 3, 31, 32)],
         vec![put_if("a", 0, 2, 0, 1), put_if("b", 2, 3, 2, 3)],
     ];
-    for history in histories {
-        assert_eq!(found(&history), (0, 0), "{history:#?}");
-    }
+    assert_each_has(0, &histories);
 }
 
 #[test]
@@ -78,31 +80,23 @@ fn broken_histories_of_a_key_are_caught() {
         // It lies about its index: this checker does not care, and finds it all the same.
         vec![a(), read(None, 99, 11, 12)],
     ];
-    for history in histories {
-        assert_eq!(found(&history), (1, 0), "{history:#?}");
-    }
+    assert_each_has(1, &histories);
 }
 
 #[test]
 fn good_histories_of_a_broker_pass() {
     let first = || wrote(register("b", 1), 3, 0, 10);
+    let again = wrote(register("b", 2), 5, 13, 14);
     let histories = [
         vec![first(), listed(Some(1), 11, 12), routed(11, 12)],
         vec![first(), wrote(register("b", 1), 3, 11, 12)],
         // A lease may end.
         vec![first(), listed(None, 11, 12), listed(None, 13, 14)],
-        vec![
-            first(),
-            listed(None, 11, 12),
-            wrote(register("b", 2), 5, 13, 14),
-            listed(Some(2), 15, 16),
-        ],
+        vec![first(), listed(None, 11, 12), again, listed(Some(2), 15, 16)],
         vec![first(), unregistered(2, 11, 12), listed(None, 13, 14)],
         vec![unknown(register("b", 1)), listed(None, 2, 3), listed(Some(1), 4, 5)],
     ];
-    for history in histories {
-        assert_eq!(found(&history), (0, 0), "{history:#?}");
-    }
+    assert_each_has(0, &histories);
 }
 
 #[test]
@@ -123,9 +117,7 @@ fn broken_histories_of_a_broker_are_caught() {
         // Nobody registered it yet, or ever.
         vec![listed(Some(1), 0, 1), wrote(register("b", 1), 3, 2, 3)],
     ];
-    for history in histories {
-        assert_eq!(found(&history), (1, 0), "{history:#?}");
-    }
+    assert_each_has(1, &histories);
 }
 
 #[test]

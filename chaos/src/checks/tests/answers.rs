@@ -1,9 +1,9 @@
-use signpost_chaos::checks::answers::check;
-use signpost_chaos::checks::truth::Truth;
-use signpost_chaos::history::{Operation, ReadTarget};
 use signpost_namesrv::routes::command::RouteCommand;
 
-use crate::story::{NOTHING, put, read, register, saw, truth, wrote};
+use super::story::{NOTHING, put, read, register, saw, truth, wrote};
+use crate::checks::agreement::Truth;
+use crate::checks::answers::check;
+use crate::history::{Operation, ReadTarget};
 
 fn true_sequence() -> Truth {
     truth(&[(2, put("k", "a")), (3, register("b", 1)), (5, put("k", "c"))])

@@ -1,10 +1,10 @@
 use std::time::Duration;
 
-use signpost_chaos::checks::stock::{RemovalBounds, early, late};
-use signpost_chaos::history::{Answer, BrokerLifetime, Call, Operation, Outcome, Renewal};
 use signpost_namesrv::routes::command::ExpiryCause::Closed;
 
-use crate::story::{self, NOTHING, expired, key, ms, operation, seen};
+use super::story::{self, NOTHING, expired, key, ms, operation, seen};
+use crate::checks::stock::{RemovalBounds, early, late};
+use crate::history::{Answer, BrokerLifetime, Call, Operation, Outcome, Renewal};
 
 /// Registered, with a ttl of 1 s.
 fn renewed(began: u64) -> Operation {

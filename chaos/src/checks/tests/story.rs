@@ -3,9 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use signpost_chaos::checks::truth::Truth;
-use signpost_chaos::history::{Answer, Call, Operation, Outcome, Read, ReadTarget};
-use signpost_chaos::workload::session::registration;
 use signpost_namesrv::routes::command::{
     BrokerKey, Claim, Expire, ExpiryCause, RouteCommand, Unregister,
 };
@@ -13,35 +10,39 @@ use signpost_raft::codec;
 use signpost_raft::machine::Index;
 use signpost_raft::store::journal::JournalRecord;
 
-/// What a checker finds in a true history.
-pub(crate) const NOTHING: [&str; 0] = [];
+use crate::checks::agreement::Truth;
+use crate::history::{Answer, Call, Operation, Outcome, Read, ReadTarget};
+use crate::workload::session::registration;
 
-pub(crate) fn ms(ms: u64) -> Duration {
+/// What a checker finds in a true history.
+pub(super) const NOTHING: [&str; 0] = [];
+
+pub(super) fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-pub(crate) fn key(name: &str) -> BrokerKey {
+pub(super) fn key(name: &str) -> BrokerKey {
     BrokerKey { cluster: "C".into(), name: name.into(), id: 0 }
 }
 
-pub(crate) fn put(key: &str, value: &str) -> RouteCommand {
+pub(super) fn put(key: &str, value: &str) -> RouteCommand {
     let (namespace, key, value) = ("n".to_owned(), key.to_owned(), value.to_owned());
     RouteCommand::PutKv { namespace, key, value, if_index: None }
 }
 
 /// A registration with a ttl of 1 s.
-pub(crate) fn register(name: &str, seq: u64) -> RouteCommand {
+pub(super) fn register(name: &str, seq: u64) -> RouteCommand {
     let claim = Claim { incarnation: 1, seq };
     RouteCommand::Register(registration(key(name), claim, ms(1_000), BTreeMap::new()))
 }
 
 /// The end of broker b's registration.
-pub(crate) fn unregister(seq: u64) -> RouteCommand {
+pub(super) fn unregister(seq: u64) -> RouteCommand {
     let claim = Some(Claim { incarnation: 1, seq });
     RouteCommand::Unregister(Unregister { key: key("b"), claim, epoch: None })
 }
 
-pub(crate) fn truth(commands: &[(Index, RouteCommand)]) -> Truth {
+pub(super) fn truth(commands: &[(Index, RouteCommand)]) -> Truth {
     let mut truth = Truth::default();
     for (index, command) in commands {
         truth.apply(*index, command.clone());
@@ -50,17 +51,17 @@ pub(crate) fn truth(commands: &[(Index, RouteCommand)]) -> Truth {
 }
 
 /// Broker b registers at index 3 and expires at index 4. [`seen`] is the write that follows.
-pub(crate) fn expired(cause: ExpiryCause) -> Truth {
+pub(super) fn expired(cause: ExpiryCause) -> Truth {
     let expire = RouteCommand::Expire(Expire { key: key("b"), epoch: 3, cause });
     truth(&[(3, register("b", 1)), (4, expire), (5, put("k", "a"))])
 }
 
 /// A call that shows that the expiry has been applied.
-pub(crate) fn seen(began: u64) -> Operation {
+pub(super) fn seen(began: u64) -> Operation {
     wrote(put("k", "a"), 5, began, began + 10)
 }
 
-pub(crate) fn journal(commands: &[(Index, RouteCommand)]) -> Vec<JournalRecord> {
+pub(super) fn journal(commands: &[(Index, RouteCommand)]) -> Vec<JournalRecord> {
     let mut truth = Truth::default();
     let record = |(index, command): &(Index, RouteCommand)| {
         let (outcome, digest) = truth.apply(*index, command.clone());
@@ -74,27 +75,27 @@ pub(crate) fn journal(commands: &[(Index, RouteCommand)]) -> Vec<JournalRecord> 
     commands.iter().map(record).collect()
 }
 
-pub(crate) fn operation(call: Call, outcome: Outcome, began: u64, ended: u64) -> Operation {
+pub(super) fn operation(call: Call, outcome: Outcome, began: u64, ended: u64) -> Operation {
     Operation { client: 1, replica: 1, began: ms(began), ended: ms(ended), call, outcome }
 }
 
 /// A write that was acknowledged at `index`.
-pub(crate) fn wrote(command: RouteCommand, index: Index, began: u64, ended: u64) -> Operation {
+pub(super) fn wrote(command: RouteCommand, index: Index, began: u64, ended: u64) -> Operation {
     let epoch = matches!(command, RouteCommand::Register(_)).then_some(index);
     let answer = Answer { index, found: true, epoch, ..Answer::default() };
     operation(Call::Write(command), Outcome::Answered(answer), began, ended)
 }
 
-pub(crate) fn refused(command: RouteCommand) -> Operation {
+pub(super) fn refused(command: RouteCommand) -> Operation {
     operation(Call::Write(command), Outcome::Refused("no".into()), 0, 1)
 }
 
-pub(crate) fn unknown(command: RouteCommand) -> Operation {
+pub(super) fn unknown(command: RouteCommand) -> Operation {
     operation(Call::Write(command), Outcome::Unknown("lost".into()), 0, 1)
 }
 
 /// A linearizable read with this answer; `None`: what was read does not exist.
-pub(crate) fn saw(
+pub(super) fn saw(
     what: ReadTarget,
     body: Option<String>,
     index: Index,
@@ -107,7 +108,7 @@ pub(crate) fn saw(
 }
 
 /// A read of key `k`. `value` is what was answered, with its `modified`.
-pub(crate) fn read(
+pub(super) fn read(
     value: Option<(&str, Index)>,
     index: Index,
     began: u64,
@@ -120,7 +121,7 @@ pub(crate) fn read(
 }
 
 /// The list of brokers, with broker b as of this write of its own, or without it.
-pub(crate) fn listed(seq: Option<u64>, index: Index, began: u64, ended: u64) -> Operation {
+pub(super) fn listed(seq: Option<u64>, index: Index, began: u64, ended: u64) -> Operation {
     let entry = seq.map(|seq| {
         serde_json::json!({
             "cluster": "C", "name": "b", "id": 0, "address": "b:1", "epoch": 3, "incarnation": 1,
@@ -132,7 +133,7 @@ pub(crate) fn listed(seq: Option<u64>, index: Index, began: u64, ended: u64) -> 
 }
 
 /// The same read, made locally with a `min_index`.
-pub(crate) fn local(mut operation: Operation, min_index: Option<Index>) -> Operation {
+pub(super) fn local(mut operation: Operation, min_index: Option<Index>) -> Operation {
     if let Call::Read(read) = &mut operation.call {
         read.linearizable = false;
         read.min_index = min_index;

@@ -1,6 +1,5 @@
-use signpost_chaos::checks::outcomes::check;
-
-use crate::story::{NOTHING, put, refused, register, truth, unknown, wrote};
+use super::story::{NOTHING, put, refused, register, truth, unknown, wrote};
+use crate::checks::outcomes::check;
 
 #[test]
 fn each_outcome_as_it_should_be() {

@@ -1,9 +1,8 @@
 use std::collections::BTreeMap;
 
-use signpost_chaos::checks::messages::{copies, handled, kept, once, progress, seen, skips};
-use signpost_chaos::messages::events::{Entry, Event, Logs, Place, Record};
-
-use crate::story::NOTHING;
+use super::story::NOTHING;
+use crate::checks::messages::{copies, handled, kept, once, progress, seen, skips};
+use crate::messages::events::{Entry, Event, Logs, Place, Record};
 
 fn at(offset: i64) -> Place {
     Place::new("a", 0, offset)

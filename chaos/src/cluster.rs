@@ -1,33 +1,29 @@
 //! The cluster of a run: replicas and embedded brokers behind a network that faults can disturb. Starting and
-//! stopping processes is [`signpost_local`]'s; what is added here is the network, which replicas may end
-//! (`expected.rs`), and access control.
-
-mod expected;
+//! stopping processes is [`signpost_local`]'s; what is added here is the network, which replicas may end,
+//! and access control.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use std::{fs, io};
 
-use signpost_client::types::AccessMode;
 use signpost_client::{Client, Options, Secret};
-use signpost_local::Error;
 use signpost_local::cluster::{BROKER_CLUSTER, LocalCluster, START_TIMEOUT};
 use signpost_local::log::{LogOutput, tail};
 use signpost_local::plan::{CommandOptions, Membership, ReplicaPlan, options};
 use signpost_local::process::describe_exit;
+use signpost_local::{Error, lock};
 use signpost_namesrv::http::{ADMIN_TOKEN_FILE, admin_token};
 use signpost_raft::machine::NodeId;
+use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
-use self::expected::Expectations;
 use crate::access::operator::AccessOperator;
 use crate::access::proofs::{BROKERS, OPERATORS, SECRETS_KEY, token_of};
 use crate::network::{Network, namespaces};
 use crate::scenario::RunRequest;
-use crate::workload::names::{Names, OWN_PREFIX};
-use crate::workload::settings::{Replica, ReplicaDialer};
+use crate::workload::settings::{Names, OWN_PREFIX, Replica, ReplicaDialer};
 
 /// The size of a replica's disk, where disks are to be filled up.
 const SMALL_DISK_MEBIBYTES: u64 = 96;
@@ -36,8 +32,20 @@ const SMALL_DISK_MEBIBYTES: u64 = 96;
 const SECRETS_KEY_FILE: &str = "secrets.key";
 /// The file with the token of all embedded brokers.
 const TOKEN_FILE: &str = "brokers-token";
-/// How long a change of the mode may take, other faults included.
-const MODE_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// What the run expects of a replica.
+#[derive(Debug, Default)]
+pub(crate) struct Expected {
+    /// How many current faults may end it: its disk is being filled, or was damaged.
+    pub(crate) ends_allowed: u32,
+    /// Whether it was removed from the cluster, or is about to be.
+    pub(crate) removed: bool,
+    /// Whether a replica has moved to other ports since this one was last started.
+    is_outdated: bool,
+    /// Held while it is started, killed or stopped. Without it one fault could start a replica whose former process
+    /// another one is still ending, and which has its ports until then.
+    changing: Arc<AsyncMutex<()>>,
+}
 
 /// A running cluster. Its processes end with it.
 #[derive(Debug)]
@@ -46,7 +54,7 @@ pub(crate) struct Cluster {
     /// The network between the replicas.
     pub(crate) network: Network,
     /// Which replicas are members, and which may end.
-    pub(crate) expected: Expectations,
+    expected: Mutex<BTreeMap<NodeId, Expected>>,
     /// Where each embedded broker serves: the same address at each start.
     pub(crate) brokers: BTreeMap<String, SocketAddr>,
     /// The directory for data, logs and journals of all processes, and for the admin token.
@@ -83,16 +91,9 @@ impl Cluster {
         for letter in ('a'..='z').take(scenario.brokers as usize) {
             brokers.insert(format!("broker-{letter}"), network.own_address()?);
         }
-        let cluster = Cluster {
-            local,
-            network,
-            expected: Expectations::default(),
-            brokers,
-            dir: dir.clone(),
-            small_disks,
-            enforces_access,
-            token: Secret::from(token.trim()),
-        };
+        let (expected, dir, token) = (Mutex::default(), dir.clone(), Secret::from(token.trim()));
+        let cluster =
+            Cluster { local, network, expected, brokers, dir, small_disks, enforces_access, token };
         for id in 1..=scenario.replicas {
             cluster.add_replica(id, Membership::Bootstrapping).await?;
         }
@@ -114,7 +115,7 @@ impl Cluster {
             ("http-advertise", plan.http.to_string()),
         ]);
         self.local.plan_replica(id, ReplicaPlan { membership, options, ..plan });
-        self.expected.add(id);
+        lock(&self.expected).insert(id, Expected::default());
         Ok(())
     }
 
@@ -130,7 +131,12 @@ impl Cluster {
         for name in self.brokers.keys() {
             self.start_broker(name)?;
         }
-        self.enforce_access().await?;
+        if self.enforces_access {
+            let failed = |why| Error::new(format!("access control is not enforced: {why}"));
+            let (mut operator, own) = (self.access_operator(), Names::new(OWN_PREFIX).cluster);
+            operator.enforce(&[&own, BROKER_CLUSTER], START_TIMEOUT).await.map_err(failed)?;
+            operator.wait_for_all_replicas(START_TIMEOUT).await.map_err(failed)?;
+        }
         for name in self.brokers.keys() {
             self.local.until_registered(name, START_TIMEOUT).await?;
         }
@@ -144,7 +150,22 @@ impl Cluster {
 
     /// The replicas that are meant to be members.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
-        self.expected.members()
+        self.members_where(|_| true)
+    }
+
+    fn members_where(&self, holds: impl Fn(&Expected) -> bool) -> Vec<NodeId> {
+        let expected = lock(&self.expected);
+        expected.iter().filter(|(_, one)| !one.removed && holds(one)).map(|(id, _)| *id).collect()
+    }
+
+    /// Reads or changes what is expected of a replica.
+    pub(crate) fn expected<T>(&self, id: NodeId, change: impl FnOnce(&mut Expected) -> T) -> T {
+        change(lock(&self.expected).entry(id).or_default())
+    }
+
+    /// Waits until nobody else starts or ends this replica.
+    async fn lock_replica(&self, id: NodeId) -> OwnedMutexGuard<()> {
+        self.expected(id, |replica| Arc::clone(&replica.changing)).lock_owned().await
     }
 
     /// How each member is started.
@@ -167,11 +188,6 @@ impl Cluster {
         self.plans().map(|(id, plan)| (id, plan.remoting.to_string())).collect()
     }
 
-    /// The address of a replica's peers' port, as the others connect to it.
-    pub(crate) fn peer(&self, id: NodeId) -> String {
-        self.local.plan(id).map(|plan| plan.peer.to_string()).unwrap_or_default()
-    }
-
     /// The file that a replica writes its journal to.
     pub(crate) fn journal(&self, id: NodeId) -> PathBuf {
         self.dir.join(format!("journal-{id}"))
@@ -184,7 +200,7 @@ impl Cluster {
         id: NodeId,
         clock_ahead_s: Option<u64>,
     ) -> Result<(), Error> {
-        let _turn = self.expected.lock(id).await;
+        let _locked = self.lock_replica(id).await;
         let plan = self.local.plan(id).filter(|_| self.local.pid(id).is_none());
         let Some(mut plan) = plan else { return Ok(()) };
         // As an operator does, each replica is told where all members are now. Any two of them may have moved.
@@ -193,7 +209,7 @@ impl Cluster {
         peers.insert(id, plan.peer);
         let peers: Vec<String> = peers.iter().map(|(id, peer)| format!("{id}={peer}")).collect();
         plan.options.insert("peers".to_owned(), peers.join(","));
-        self.expected.starts(id);
+        self.expected(id, |replica| replica.is_outdated = false);
         self.network.open(id, &plan).await?;
         let Some(ahead) = clock_ahead_s else {
             return Ok(self.local.start_replica_as(id, &plan)?);
@@ -218,13 +234,13 @@ impl Cluster {
 
     /// Kills a replica. From its next start on it serves on ports that it never had before.
     pub(crate) async fn move_replica(&self, id: NodeId) -> Result<(), Error> {
-        let _turn = self.expected.lock(id).await;
+        let _locked = self.lock_replica(id).await;
         self.end(id).await;
         let Some(old) = self.local.plan(id) else { return Ok(()) };
         let mut plan = self.network.move_replica(id, old).await?;
         plan.options.insert("http-advertise".to_owned(), plan.http.to_string());
         self.local.plan_replica(id, plan);
-        self.expected.moved();
+        lock(&self.expected).values_mut().for_each(|replica| replica.is_outdated = true);
         Ok(())
     }
 
@@ -238,7 +254,7 @@ impl Cluster {
 
     /// Starts the members again that were started before another one moved.
     pub(crate) async fn restart_with_new_peers(&self) -> Result<(), Error> {
-        for id in self.expected.outdated() {
+        for id in self.members_where(|replica| replica.is_outdated) {
             self.stop_replica(id).await;
             self.start_replica(id, None).await?;
         }
@@ -247,7 +263,7 @@ impl Cluster {
 
     /// Kills a replica with SIGKILL, if it runs.
     pub(crate) async fn kill(&self, id: NodeId) {
-        let _turn = self.expected.lock(id).await;
+        let _locked = self.lock_replica(id).await;
         self.end(id).await;
     }
 
@@ -261,7 +277,7 @@ impl Cluster {
 
     /// Stops a replica with SIGTERM. Returns how it ended, if it ran.
     pub(crate) async fn stop_replica(&self, id: NodeId) -> Option<String> {
-        let _turn = self.expected.lock(id).await;
+        let _locked = self.lock_replica(id).await;
         let ended = self.local.stop(id).await;
         self.network.close(id).await;
         ended.map(describe_exit)
@@ -276,8 +292,8 @@ impl Cluster {
 
     /// The members that have ended by themselves although no fault explains it.
     pub(crate) fn unexpected_ends(&self) -> Vec<(NodeId, String)> {
-        let ends =
-            self.expected.must_run().into_iter().filter_map(|id| Some((id, self.end_of(id)?)));
+        let must_run = self.members_where(|replica| replica.ends_allowed == 0);
+        let ends = must_run.into_iter().filter_map(|id| Some((id, self.end_of(id)?)));
         ends.map(|(id, end)| (id, format!("{end}:\n{}", tail(&self.local.log_path(id))))).collect()
     }
 
@@ -293,24 +309,7 @@ impl Cluster {
         Ok(self.local.start_broker(name, self.brokers[name], options)?)
     }
 
-    /// Has access control enforced, if this run is to have it.
-    async fn enforce_access(&self) -> Result<(), Error> {
-        if !self.enforces_access {
-            return Ok(());
-        }
-        let own = Names::new(OWN_PREFIX).cluster;
-        let failed = |why| Error::new(format!("access control is not enforced: {why}"));
-        let mut operator = self.access_operator();
-        operator.enforce(&[&own, BROKER_CLUSTER], START_TIMEOUT).await.map_err(failed)?;
-        operator.wait_for_all_replicas(START_TIMEOUT).await.map_err(failed)
-    }
-
-    /// Says what happens to calls that are not allowed.
-    pub(crate) async fn set_access_mode(&self, mode: AccessMode) -> Result<(), Error> {
-        self.access_operator().set_mode(mode, MODE_TIMEOUT).await.map_err(Error::new)
-    }
-
-    fn access_operator(&self) -> AccessOperator<impl Fn() -> Vec<Replica>> {
+    pub(crate) fn access_operator(&self) -> AccessOperator<impl Fn() -> Vec<Replica>> {
         let dialer = ReplicaDialer { token: Some(self.token.clone()), ..ReplicaDialer::default() };
         AccessOperator::new(&dialer, || self.http())
     }

@@ -1,11 +1,11 @@
 use std::collections::BTreeMap;
 
-use signpost_chaos::checks::agreement::check;
 use signpost_namesrv::routes::command::RouteOutcome;
 use signpost_raft::codec;
 use signpost_raft::store::journal::JournalRecord;
 
-use crate::story::{journal, put};
+use super::story::{journal, put};
+use crate::checks::agreement::check;
 
 fn whole() -> Vec<JournalRecord> {
     journal(&[(2, put("k", "a")), (3, put("k", "b")), (5, put("l", "c"))])

@@ -1,9 +1,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use signpost_chaos::checks::sends::check;
-use signpost_chaos::history::{Answer, Call, Message, Operation, Outcome};
-
-use crate::story::operation;
+use super::story::operation;
+use crate::checks::sends::check;
+use crate::history::{Answer, Call, Message, Operation, Outcome};
 
 fn sent(id: &str, outcome: Outcome) -> Operation {
     let call = Call::Send(Message { topic: "t".into(), id: id.into() });
