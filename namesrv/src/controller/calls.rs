@@ -100,7 +100,7 @@ impl NameService {
         names: Option<BTreeSet<BrokerName>>,
         deadline: Instant,
     ) -> Result<Vec<GroupState>, ServiceError> {
-        self.reads.rounds().confirm_as_leader(deadline).await?;
+        self.rounds.confirm_as_leader(deadline).await?;
         let mut groups =
             self.select_groups(|name, _| names.as_ref().is_none_or(|names| names.contains(name)));
         self.gather_groups(&mut groups).await;
@@ -115,7 +115,7 @@ impl NameService {
         deadline: Instant,
     ) -> Result<Answer, ServiceError> {
         let _guard = self.controller.locks.lock(&name, deadline).await?;
-        self.reads.rounds().confirm_as_leader(deadline).await?;
+        self.rounds.confirm_as_leader(deadline).await?;
         let current = self.access.cluster_version();
         if current < ACCESS_VERSION {
             let why = Unavailable::ClusterVersion { current };

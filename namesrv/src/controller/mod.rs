@@ -16,17 +16,13 @@
 //! | `plan` | the next change of a group, by the evidence (pure) |
 //! | `calls` | what brokers and operators ask for |
 //! | `worker` | the leader watches all groups |
-//! | `notices` | tells brokers their new roles |
-//! | `handover` | a master that stops is told before its stop goes on |
+//! | `notices` | tells brokers their new roles; a master that stops is told before its stop goes on |
 //! | `roles` | the roles for embedded brokers, whose heartbeats wait for a change |
-//! | `troubles` | alarms about groups |
-//! | `dead_masters` | what the explanation of a topic says of a dead master |
+//! | `troubles` | alarms about groups, and what the explanation of a topic says of a dead master |
 
 mod calls;
-mod dead_masters;
 mod evidence;
 mod gather;
-mod handover;
 mod heartbeats;
 mod notices;
 mod plan;

@@ -15,13 +15,15 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use signpost_remoting::controller::{InSyncSet, MasterHeader};
 use signpost_remoting::{Client, RemotingCommand, request, response};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::calls::GroupState;
+use super::evidence::GroupEvidence;
 use super::heartbeats::Heard;
+use super::plan::successor;
 use crate::liveness::address::socket_of;
 use crate::routes::RouteTables;
-use crate::routes::command::BrokerName;
+use crate::routes::command::{BrokerKey, BrokerName};
 use crate::routes::group::Group;
 use crate::service::NameService;
 
@@ -34,6 +36,8 @@ const ROUNDS: u32 = 3;
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a former master is given to become a slave. A stock one needs about 100 ms.
 const ROLE_WITHIN: Duration = Duration::from_millis(500);
+/// How long the answer to a master's unregistration waits for the election. The broker waits 3 s for that answer.
+const ELECTION_WITHIN: Duration = Duration::from_secs(1);
 
 /// How far each group has been told of its last election.
 #[derive(Debug, Default)]
@@ -102,14 +106,50 @@ impl Notices {
     }
 }
 
+/// A stock master that stops gives up its role before it goes on with its stop.
+///
+/// It closes its port as soon as its unregistration (104) is answered, but keeps its slaves connected for 5 s more. A slave
+/// takes the master's role only when its thread has stopped waiting on that idle connection, which takes up to a second.
+/// A master that is told of its successor closes the connection at once. So the answer to its 104 waits until it was told.
+impl NameService {
+    /// The master epoch of this broker, if it is the master of a group, may be called, and has a slave that can succeed it.
+    pub(crate) fn epoch_to_hand_over(&self, key: &BrokerKey, address: &str) -> Option<i32> {
+        let view = self.reads.view_unchecked();
+        let group = view.tables.group(&key.name).filter(|group| group.cluster == key.cluster)?;
+        let now = self.controller.now();
+        let evidence = GroupEvidence::new(group, self.controller.heartbeats().of(&key.name, now));
+        let master = &evidence.of(group, group.master()?)?.beat;
+        let can_hand_over = master.is_callable && successor(group, &evidence).is_some();
+        (can_hand_over && master.address == address).then_some(group.master_epoch)
+    }
+
+    /// Waits until a successor is elected, and the master of this epoch has confirmed its new role. If that takes too long,
+    /// the broker stops without it, and its slave only takes over later.
+    pub(crate) async fn hand_over(&self, name: &str, address: &str, master_epoch: i32) {
+        let elected = async {
+            let mut roles = self.changed_roles(name, None, Duration::ZERO).await;
+            while roles.master_epoch == master_epoch && !self.stop.is_cancelled() {
+                roles = self.changed_roles(name, Some(&roles), ELECTION_WITHIN).await;
+            }
+        };
+        if timeout(ELECTION_WITHIN, elected).await.is_ok() {
+            // The leader tells it too. The broker handles one notice after the other, so either answer will do.
+            let group = self.reads.view_unchecked().tables.group(name).cloned();
+            if let Some(group) = group {
+                RoleNotice::of(self, &group).send_and_wait(address).await;
+            }
+        }
+    }
+}
+
 /// The request that names the master of a group.
-pub(super) struct RoleNotice {
+struct RoleNotice {
     client: Client,
     request: RemotingCommand,
 }
 
 impl RoleNotice {
-    pub(super) fn of(service: &NameService, group: &Group) -> Self {
+    fn of(service: &NameService, group: &Group) -> Self {
         // Whoever registers a broker chooses its address. A signature over free text could be repeated as another request.
         let is_plain = group.master_address().and_then(socket_of).is_some();
         let key = service.key_for_brokers().filter(|_| is_plain);
@@ -127,7 +167,7 @@ impl RoleNotice {
     }
 
     /// Sends it, and waits for the answer, which a stock broker gives when it has taken its role.
-    pub(super) async fn send_and_wait(&self, address: &str) {
+    async fn send_and_wait(&self, address: &str) {
         let Some(socket) = socket_of(address).map(|socket| socket.to_string()) else { return };
         match self.client.invoke(&socket, self.request.clone(), ROLE_WITHIN).await {
             Ok(answer) if answer.code == response::SUCCESS => {}

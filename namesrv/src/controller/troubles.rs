@@ -1,13 +1,16 @@
-//! The leader's alarms about groups: one without a master, and one whose messages only its master has.
+//! Tells operators of groups in trouble, by the leader's alarms and in the explanation of a topic: a group without a
+//! master, and one whose messages only its master has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use signpost_api::{Explanation, Finding};
 use tokio::time::Instant;
 
 use super::calls::GroupState;
 use crate::alarms::{Alarms, GROUP_WITH_ONE_COPY, GROUP_WITHOUT_MASTER};
-use crate::routes::RouteTables;
+use crate::service::NameService;
 
 /// A group that begins, or a master that restarts, raises no alarm.
 const WITHOUT_MASTER_FOR: Duration = Duration::from_secs(5);
@@ -15,12 +18,12 @@ const WITHOUT_MASTER_FOR: Duration = Duration::from_secs(5);
 const ONE_COPY_FOR: Duration = Duration::from_secs(60);
 /// How many groups an alarm names.
 const GROUPS_NAMED: usize = 5;
+/// Topics are explained without a leader, too, so its answer is not awaited for long.
+const PATIENCE: Duration = Duration::from_secs(1);
 
+/// By the kind of their alarm.
 #[derive(Debug, Default)]
-pub(super) struct Troubles {
-    without_master: Trouble,
-    one_copy: Trouble,
-}
+pub(super) struct Troubles(BTreeMap<&'static str, Trouble>);
 
 /// The groups that have one kind of trouble.
 #[derive(Debug, Default)]
@@ -32,48 +35,38 @@ struct Trouble {
 
 impl Troubles {
     /// `looked_at` holds at least the groups whose master may be dead.
-    pub(super) fn follow(
-        &mut self,
-        tables: &RouteTables,
-        looked_at: &[GroupState],
-        alarms: &Alarms,
-    ) {
+    pub(super) fn follow(&mut self, service: &NameService, looked_at: &[GroupState]) {
+        let (tables, alarms) = (&service.reads.view_unchecked().tables, &service.alarms);
         let without = looked_at.iter().filter(|state| state.why_no_master().is_some());
         let without = without.map(|state| &*state.name);
         let advice = "no master that serves; `signpost groups` says what helps";
-        self.without_master.follow(
-            without,
-            WITHOUT_MASTER_FOR,
-            advice,
-            (alarms, GROUP_WITHOUT_MASTER),
-        );
+        self.update(without, WITHOUT_MASTER_FOR, advice, (alarms, GROUP_WITHOUT_MASTER));
         let alone =
             tables.groups().filter(|(_, group)| group.in_sync.len() == 1).map(|(name, _)| &**name);
         let advice = "no slave is in sync, so none can replace the master; `signpost groups` shows the slaves";
-        self.one_copy.follow(alone, ONE_COPY_FOR, advice, (alarms, GROUP_WITH_ONE_COPY));
+        self.update(alone, ONE_COPY_FOR, advice, (alarms, GROUP_WITH_ONE_COPY));
     }
 
     /// This replica does not lead any more.
     pub(super) fn end(&mut self, alarms: &Alarms) {
-        *self = Self::default();
+        self.0.clear();
         alarms.clear(GROUP_WITHOUT_MASTER);
         alarms.clear(GROUP_WITH_ONE_COPY);
     }
-}
 
-impl Trouble {
-    fn follow<'n>(
+    fn update<'n>(
         &mut self,
         names: impl Iterator<Item = &'n str>,
         patience: Duration,
         advice: &str,
         (alarms, kind): (&Alarms, &'static str),
     ) {
-        let (now, mut before) = (Instant::now(), std::mem::take(&mut self.since));
-        self.since = names
+        let trouble = self.0.entry(kind).or_default();
+        let (now, mut before) = (Instant::now(), std::mem::take(&mut trouble.since));
+        trouble.since = names
             .map(|name| before.remove_entry(name).unwrap_or_else(|| (name.to_owned(), now)))
             .collect();
-        let lasting = self.since.iter().filter(|(_, since)| now - **since >= patience);
+        let lasting = trouble.since.iter().filter(|(_, since)| now - **since >= patience);
         let lasting: Vec<&str> = lasting.map(|(name, _)| &**name).collect();
         let detail = (!lasting.is_empty()).then(|| {
             let named = lasting[..lasting.len().min(GROUPS_NAMED)].join(", ");
@@ -82,7 +75,7 @@ impl Trouble {
                 more => format!("{named} and {more} more: {advice}"),
             }
         });
-        if detail == self.said {
+        if detail == trouble.said {
             return;
         }
         match &detail {
@@ -92,6 +85,43 @@ impl Trouble {
             }
             None => drop(alarms.clear(kind)),
         }
-        self.said = detail;
+        trouble.said = detail;
+    }
+}
+
+impl NameService {
+    /// Takes the groups whose master is known to be dead out of the brokers that serve a topic, and says why. A dead master
+    /// that nobody can replace stays in the routes until its lease ends, so only the leader knows of it.
+    pub(crate) async fn mind_dead_masters(
+        self: &Arc<Self>,
+        explanation: &mut Explanation,
+        deadline: Instant,
+    ) {
+        let Explanation { writable, readable, findings, .. } = explanation;
+        let names: BTreeSet<String> = {
+            let tables = &self.reads.view_unchecked().tables;
+            let is_led_group =
+                |name: &&String| tables.group(name).is_some() && tables.has_master(name);
+            writable.iter().chain(readable.iter()).filter(is_led_group).cloned().collect()
+        };
+        if names.is_empty() {
+            return;
+        }
+        let now = Instant::now();
+        let deadline = now + PATIENCE.min(deadline.saturating_duration_since(now) / 2);
+        for state in self.group_states(Some(names), deadline).await.unwrap_or_default() {
+            // Without an elected master, the one in the routes serves under another controller.
+            let Some(why) = state.group.master().and(state.why_no_master()) else { continue };
+            let name = state.name;
+            writable.retain(|broker| *broker != name);
+            readable.retain(|broker| *broker != name);
+            let detail = format!("{name} is still in the route, but {why}");
+            let finding =
+                Finding { cause: "group".to_owned(), broker: Some(name), detail, event: None };
+            findings
+                .retain(|other| (&other.cause, &other.broker) != (&finding.cause, &finding.broker));
+            findings.insert(0, finding);
+        }
+        findings.truncate(crate::history::FINDINGS_MAX);
     }
 }

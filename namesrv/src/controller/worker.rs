@@ -123,7 +123,7 @@ impl NameService {
             notices.send_due(self, &state);
             states.push(state);
         }
-        troubles.follow(&self.reads.view_unchecked().tables, &states, &self.alarms);
+        troubles.follow(self, &states);
         calm_for
     }
 
