@@ -218,8 +218,14 @@ impl ConnectionTable {
         }
         self.give_up_other_ids(id, key, address);
         let has_ended = self.renewed(id, key, epoch, now);
-        if has_ended {
-            self.find_listen_host_of_ended(id, key, address);
+        // If the ended connection came from the registered host, the broker listens there.
+        if has_ended
+            && let Some((host, _)) = self.origins.of_ended(id)
+            && host_of(address) == Some(host)
+            && let Some(history) = self.brokers.get_mut(key)
+        {
+            history.listen_host = Some(host);
+            self.cursor.record(history);
         }
         has_ended
     }

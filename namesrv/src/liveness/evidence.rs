@@ -24,7 +24,6 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use signpost_raft::machine::{Index, NodeId};
@@ -34,7 +33,7 @@ use crate::routes::command::BrokerKey;
 /// An open connection is stale if another replica has heard the broker more recently, by more than this time. Brokers
 /// send to all replicas at once, so a firewall must have dropped that connection silently. A stale connection is
 /// ignored only if the broker's port refuses connections.
-const STALE_CONNECTION_AFTER: Duration = Duration::from_secs(5);
+const STALE_CONNECTION_AFTER_MS: u64 = 5_000;
 
 /// What one replica knows of one broker's connections to it. Sent between replicas: variants are only ever appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +71,7 @@ pub(crate) struct Probe {
 }
 
 /// What a replica has found out. Sent between replicas.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Probed {
     /// How long ago the broker was heard on a connection that is open.
     pub(crate) open_ms: Option<u64>,
@@ -97,26 +96,15 @@ pub(super) fn marker_key() -> BrokerKey {
     BrokerKey { cluster: String::new(), name: String::new(), id: 0 }
 }
 
-/// How long ago a replica has heard a broker.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct LastHeard {
-    /// On an open connection.
-    pub(crate) open: Option<Duration>,
-    /// On any connection.
-    pub(crate) last: Option<Duration>,
-}
-
 /// What one replica says of one broker.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Observation {
     /// Its connections. `None` means that the replica did not answer.
     pub(crate) state: Option<ConnectionState>,
     /// Empty for replicas of an earlier release.
-    pub(crate) heard: LastHeard,
+    pub(crate) probed: Probed,
     /// `None` means that the replica may not dial there, or does not know how.
     pub(crate) address: Option<Dialled>,
-    /// See [`Probed::is_closed_alone`].
-    pub(crate) is_closed_alone: bool,
 }
 
 /// What all replicas know of one registration.
@@ -175,18 +163,12 @@ impl Evidence {
         self.by_replica.values().filter(|of| of.address == Some(dialled)).count()
     }
 
-    /// How long ago any replica has heard the broker.
-    fn last_heard(&self) -> Option<Duration> {
-        self.by_replica.values().filter_map(|of| of.heard.last).min()
-    }
-
     fn is_connected(&self, is_refused: bool) -> bool {
-        let last = self.last_heard();
+        let last = self.by_replica.values().filter_map(|of| of.probed.heard_ms).min();
         self.by_replica.values().any(|of| {
-            let is_stale = match (of.heard.open, last) {
-                (Some(open), Some(last)) => is_refused && open > last + STALE_CONNECTION_AFTER,
-                _ => false,
-            };
+            let behind_ms =
+                of.probed.open_ms.zip(last).map(|(open, last)| open.saturating_sub(last));
+            let is_stale = is_refused && behind_ms > Some(STALE_CONNECTION_AFTER_MS);
             of.state == Some(ConnectionState::Open) && !is_stale
         })
     }
@@ -194,7 +176,7 @@ impl Evidence {
     /// Whether its connection was closed alone at every replica that the broker has left in this epoch.
     fn are_all_closed_alone(&self) -> bool {
         let left = Some(ConnectionState::ClosedByBroker { epoch: self.epoch });
-        self.by_replica.values().all(|of| of.state != left || of.is_closed_alone)
+        self.by_replica.values().all(|of| of.state != left || of.probed.is_closed_alone)
     }
 
     pub(super) fn has_left_somewhere(&self) -> bool {

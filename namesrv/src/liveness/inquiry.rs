@@ -11,9 +11,7 @@ use signpost_raft::machine::{Index, NodeId};
 use tokio::time::{Instant, timeout_at};
 
 use super::connections::LiveBroker;
-use super::evidence::{
-    ConnectionState, Dialled, Evidence, Judgement, LastHeard, Observation, Probe, Probed,
-};
+use super::evidence::{ConnectionState, Dialled, Evidence, Judgement, Observation, Probe, Probed};
 use crate::log::{Role, Round};
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
@@ -77,8 +75,7 @@ impl NameService {
         match round {
             Ok(round) if round.leader == self.config.node_id => {
                 self.liveness.disconnected().set_term(round.term);
-                let suspects = self.suspects(&brokers);
-                let suspects = self.gather(suspects).await;
+                let suspects = self.gather(self.suspects(&brokers)).await;
                 self.conclude(&round, &brokers, suspects);
             }
             _ => {
@@ -158,8 +155,7 @@ impl NameService {
             (member.id, self.ask_connection_states(member.id, &keys, deadline).await)
         });
         // Meanwhile this replica dials where it may.
-        let own: Vec<Probe> = suspects.iter().map(Suspect::probe).collect();
-        let (answers, probed) = tokio::join!(join_all(asked), self.probe_here(&own));
+        let (answers, probed) = tokio::join!(join_all(asked), self.probe_here(&suspects));
         let here = self.config.node_id;
         let mut can_dial = Vec::new();
         for (member, states) in answers {
@@ -199,14 +195,14 @@ impl NameService {
         let (mut allowed_by_others, rest): (Vec<Suspect>, Vec<Suspect>) = doubtful
             .into_iter()
             .partition(|suspect| suspect.dialled(here).is_none() && suspect.dialled_host.is_some());
-        let questions: Vec<Probe> = allowed_by_others.iter().map(Suspect::probe).collect();
-        let probed = self.probe_here(&questions).await;
+        let probed = self.probe_here(&allowed_by_others).await;
         take_in(&mut allowed_by_others, here, probed);
         clear.into_iter().chain(allowed_by_others).chain(rest).collect()
     }
 
-    async fn probe_here(&self, probes: &[Probe]) -> Findings {
-        (self.probe(probes).await, Instant::now())
+    async fn probe_here(&self, suspects: &[Suspect]) -> Findings {
+        let probes: Vec<Probe> = suspects.iter().map(Suspect::probe).collect();
+        (self.probe(&probes).await, Instant::now())
     }
 
     /// Returns the epoch of the stock broker at this address, if no replica that answers has a connection of it.
@@ -238,18 +234,14 @@ impl NameService {
 /// Takes in what one replica has found out, in the order of the suspects.
 fn take_in(suspects: &mut [Suspect], replica: NodeId, (probed, answered): Findings) {
     for (suspect, probed) in suspects.iter_mut().zip(probed) {
-        let Probed { open_ms, heard_ms, closed_ms, dialled, is_closed_alone } = probed;
-        let (host, address) = dialled.unzip();
+        let (host, address) = probed.dialled.unzip();
         suspect.dialled_host = suspect.dialled_host.or(host);
-        let closed = closed_ms.and_then(|ago| answered.checked_sub(Duration::from_millis(ago)));
-        suspect.closed.extend(closed.map(|at| (replica, at)));
-        let (open, last) =
-            (open_ms.map(Duration::from_millis), heard_ms.map(Duration::from_millis));
-        // The age counts from this answer, and not from the end of the inquiry, which may wait for a silent member.
-        suspect.heard = suspect.heard.max(last.and_then(|ago| answered.checked_sub(ago)));
+        // An age counts from this answer, and not from the end of the inquiry, which may wait for a silent member.
+        let time_of = |age_ms: Option<u64>| answered.checked_sub(Duration::from_millis(age_ms?));
+        suspect.closed.extend(time_of(probed.closed_ms).map(|at| (replica, at)));
+        suspect.heard = suspect.heard.max(time_of(probed.heard_ms));
         let observation = suspect.observation(replica);
-        observation.heard = LastHeard { open, last };
-        (observation.address, observation.is_closed_alone) = (address, is_closed_alone);
+        (observation.address, observation.probed) = (address, probed);
     }
 }
 

@@ -14,11 +14,10 @@ use futures_util::{StreamExt as _, stream};
 use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::address::{is_same_host_for_all_replicas, port_of, socket_of};
+use super::address::{port_of, socket_of};
 use super::connections::LiveBroker;
 use super::evidence::{ConnectionState, Probe, Probed, marker_key};
 use super::others::{ChangeCursor, Connected};
-use crate::answers::milliseconds;
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
 use crate::service::request::Request;
@@ -76,10 +75,10 @@ impl NameService {
     /// when they were heard here.
     pub(crate) async fn probe(&self, probes: &[Probe]) -> Vec<Probed> {
         let found: Vec<(Probed, Option<SocketAddr>)> = {
-            let (view, status, now) = (self.published.load(), self.log.status(), Instant::now());
+            let (view, now) = (self.published.load(), Instant::now());
             let find = |probe: &Probe| {
                 let live = LiveBroker::of(&view.tables, &probe.key);
-                let heard = self.liveness.connections().heard(&probe.key, live, now);
+                let ages = self.liveness.connections().ages(&probe.key, live, now);
                 let address = live.filter(|of| of.epoch == probe.epoch).map(|of| of.address);
                 let may_dial = |socket: &SocketAddr| {
                     probe.allowed_host == Some(socket.ip())
@@ -91,25 +90,17 @@ impl NameService {
                         self.liveness.listen_host(&probe.key, probe.epoch).or(probe.allowed_host)?;
                     Some(SocketAddr::new(listen_host, port_of(address?)?))
                 };
-                let socket = registered.or_else(at_listen_host);
                 let socket =
-                    socket.filter(|socket| is_same_host_for_all_replicas(socket.ip(), &status));
+                    registered.or_else(at_listen_host).filter(|at| self.is_one_host(at.ip()));
                 let is_closed_alone = socket.is_none()
                     && self.liveness.connections().is_closed_alone(&probe.key, now);
-                let closed = self.liveness.connections().closed_at(&probe.key);
-                let closed_ms = closed.map(|at| milliseconds(now.saturating_duration_since(at)));
-                let (open_ms, heard_ms) =
-                    (heard.open.map(milliseconds), heard.last.map(milliseconds));
-                (Probed { open_ms, heard_ms, closed_ms, dialled: None, is_closed_alone }, socket)
+                (Probed { is_closed_alone, ..ages }, socket)
             };
             probes.iter().map(find).collect()
         };
         let probed = found.into_iter().map(|(probed, socket)| async move {
-            let dialled = match socket {
-                Some(socket) => Some((socket.ip(), self.liveness.dial(socket).await)),
-                None => None,
-            };
-            Probed { dialled, ..probed }
+            let Some(socket) = socket else { return probed };
+            Probed { dialled: Some((socket.ip(), self.liveness.dial(socket).await)), ..probed }
         });
         stream::iter(probed).buffered(DIALS_AT_ONCE).collect().await
     }

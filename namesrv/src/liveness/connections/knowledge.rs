@@ -7,8 +7,9 @@ use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
 use super::{BrokerOnConnection, ConnectionHistory, ConnectionId, ConnectionTable, SHUTDOWN_MAX};
-use crate::liveness::address::{host_of, port_of};
-use crate::liveness::evidence::{ConnectionState, LastHeard};
+use crate::answers::milliseconds;
+use crate::liveness::address::port_of;
+use crate::liveness::evidence::{ConnectionState, Probed};
 use crate::liveness::others::{ChangeCursor, Connected, ConnectedBroker};
 use crate::routes::RouteTables;
 use crate::routes::command::{BrokerKey, Protocol};
@@ -93,26 +94,15 @@ impl ConnectionTable {
         ended.is_some_and(|ended| self.origins.is_closed_alone(ended.last, now, may_be_proxied))
     }
 
-    /// When the peer closed this broker's last connection. `None` means that the connection ended in another way, its
-    /// end is no longer remembered, or it was a presence, for which this time is never recorded.
-    pub(crate) fn closed_at(&self, key: &BrokerKey) -> Option<Instant> {
-        self.origins.of_ended(self.brokers.get(key)?.ended?.last)?.1
-    }
-
-    /// How long ago this broker was heard here.
-    pub(crate) fn heard(
-        &self,
-        key: &BrokerKey,
-        live: Option<LiveBroker<'_>>,
-        now: Instant,
-    ) -> LastHeard {
-        let Some(history) = self.brokers.get(key) else { return LastHeard::default() };
-        let ago = |heard: Instant| now.saturating_duration_since(heard);
-        let open =
-            self.current_connections(key, history, live).map(|broker| ago(broker.heard)).min();
-        let ended = history.ended.map(|ended| ago(ended.heard));
-        let last: Option<Duration> = open.into_iter().chain(ended).min();
-        LastHeard { open, last }
+    /// How long ago this broker was heard here, and how long ago the peer closed its last connection. The latter is
+    /// `None` if the connection ended in another way, its end is no longer remembered, or it was a presence.
+    pub(crate) fn ages(&self, key: &BrokerKey, live: Option<LiveBroker>, now: Instant) -> Probed {
+        let Some(history) = self.brokers.get(key) else { return Probed::default() };
+        let ago = |at: Instant| milliseconds(now.saturating_duration_since(at));
+        let open_ms = self.current_connections(key, history, live).map(|of| ago(of.heard)).min();
+        let heard_ms = open_ms.into_iter().chain(history.ended.map(|ended| ago(ended.heard))).min();
+        let closed = history.ended.and_then(|ended| self.origins.of_ended(ended.last)?.1);
+        Probed { open_ms, heard_ms, closed_ms: closed.map(ago), ..Probed::default() }
     }
 
     /// The open connections that count for a broker as it is registered now.
@@ -221,24 +211,6 @@ impl ConnectionTable {
     /// Whether this broker listens at this host.
     pub(crate) fn is_listen_host(&self, key: &BrokerKey, host: IpAddr) -> bool {
         self.brokers.get(key).is_some_and(|history| history.listen_host == Some(host))
-    }
-
-    /// Handles a registration of this address whose connection has already ended. If the connection came from the
-    /// registered host, this records that the broker listens there.
-    pub(super) fn find_listen_host_of_ended(
-        &mut self,
-        id: ConnectionId,
-        key: &BrokerKey,
-        address: &str,
-    ) {
-        let host = self.origins.of_ended(id).map(|(host, _)| host);
-        if let Some(history) = self.brokers.get_mut(key)
-            && host.is_some()
-            && host == host_of(address)
-        {
-            history.listen_host = host;
-            self.cursor.record(history);
-        }
     }
 
     /// Returns the socket to probe: the connection's source host with the registered port. The broker listens there

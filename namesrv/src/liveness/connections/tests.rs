@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use super::knowledge::HOST_PROBE_INTERVAL;
 use super::*;
 use crate::fake_log::master;
-use crate::liveness::evidence::{ConnectionState, LastHeard};
+use crate::liveness::evidence::ConnectionState::{self, ClosedByBroker, ClosedOtherwise};
 
 const ADDRESS: &str = "10.0.0.1:10911";
 const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
@@ -109,8 +109,8 @@ fn a_lost_connection_is_reported_once_and_to_each_new_leader_however_it_ended() 
         let mut scene = TableScene::joined(50);
         assert!(scene.table.ended(1, by_broker, None));
         let ended = match by_broker {
-            true => ConnectionState::ClosedByBroker { epoch: 50 },
-            false => ConnectionState::ClosedOtherwise { epoch: 50 },
+            true => ClosedByBroker { epoch: 50 },
+            false => ClosedOtherwise { epoch: 50 },
         };
         assert_eq!(scene.state(), ended);
         assert_eq!(scene.unreported(), [50]);
@@ -135,7 +135,7 @@ fn who_comes_back_before_the_leader_was_told_is_connected() {
     assert_eq!(scene.state(), ConnectionState::Open);
     // It goes again without having been heard: what the former connection left stands.
     scene.table.ended(2, true, None);
-    assert_eq!(scene.state(), ConnectionState::ClosedByBroker { epoch: 50 });
+    assert_eq!(scene.state(), ClosedByBroker { epoch: 50 });
     assert_eq!(scene.unreported(), [50]);
 }
 
@@ -147,14 +147,14 @@ fn the_broker_must_have_closed_all_connections_that_renewed_an_epoch_in_any_orde
         scene.table.ended(1, first, None);
         assert_eq!(scene.state(), ConnectionState::Open);
         scene.table.ended(2, !first, None);
-        assert_eq!(scene.state(), ConnectionState::ClosedOtherwise { epoch: 50 });
+        assert_eq!(scene.state(), ClosedOtherwise { epoch: 50 });
     }
     // One of an earlier epoch has no say in a later one.
     let mut scene = TableScene::joined(50);
     scene.table.ended(1, false, None);
     scene.join(2, 60);
     scene.table.ended(2, true, None);
-    assert_eq!(scene.state(), ConnectionState::ClosedByBroker { epoch: 60 });
+    assert_eq!(scene.state(), ClosedByBroker { epoch: 60 });
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn what_is_acknowledged_after_its_connection_ended_is_reported_too() {
     scene.arrive(1);
     scene.table.ended(1, false, None);
     assert!(scene.table.registered(1, &master("a"), ADDRESS, 50, scene.now));
-    assert_eq!(scene.state(), ConnectionState::ClosedOtherwise { epoch: 50 });
+    assert_eq!(scene.state(), ClosedOtherwise { epoch: 50 });
     assert!(scene.listens_at(HOST), "so that it can be dialled");
     assert_eq!(scene.unreported(), [50]);
     assert_eq!(scene.arrive(2), Some(50));
@@ -232,8 +232,8 @@ fn a_connection_joins_what_begins_at_its_address_elsewhere_and_its_end_is_report
         scene.table.sweep(|_, epoch| epoch == 60);
         scene.table.ended(1, by_broker, None);
         let (ended, epoch) = match by_broker {
-            true => (ConnectionState::ClosedByBroker { epoch: 50 }, 50),
-            false => (ConnectionState::ClosedOtherwise { epoch: 60 }, 60),
+            true => (ClosedByBroker { epoch: 50 }, 50),
+            false => (ClosedOtherwise { epoch: 60 }, 60),
         };
         assert_eq!(scene.state(), ended);
         assert_eq!(scene.unreported(), [epoch]);
@@ -247,7 +247,7 @@ fn a_sweep_forgets_the_past_of_epochs_that_have_ended() {
     let mut scene = TableScene::joined(50);
     scene.table.ended(1, true, None);
     scene.table.sweep(|_, epoch| epoch == 50);
-    assert_eq!(scene.state(), ConnectionState::ClosedByBroker { epoch: 50 });
+    assert_eq!(scene.state(), ClosedByBroker { epoch: 50 });
     scene.table.sweep(|_, _| false);
     assert_eq!(scene.state(), UNSEEN);
 }
@@ -282,7 +282,7 @@ fn a_former_master_does_not_speak_for_the_new_one() {
     let new = scene.table.owned_epoch(2, &master("a"), elsewhere, scene.now);
     assert_eq!((scene.own(1), new), (None, Some(60)));
     scene.table.ended(2, true, None);
-    assert_eq!(scene.state(), ConnectionState::ClosedByBroker { epoch: 60 });
+    assert_eq!(scene.state(), ClosedByBroker { epoch: 60 });
     assert_eq!(scene.unreported(), [60]);
     // It is the master again.
     scene.address = ADDRESS;
@@ -304,10 +304,7 @@ fn tables_that_lag_do_not_make_a_former_master_speak_for_the_new_one() {
     scene.begin(2, "10.0.0.2:10911", 60);
     scene.table.ended(2, true, None);
     for live in [Some(LiveBroker { epoch: 20, address: ADDRESS }), None] {
-        assert_eq!(
-            scene.table.state_of(&master("a"), live),
-            ConnectionState::ClosedByBroker { epoch: 60 }
-        );
+        assert_eq!(scene.table.state_of(&master("a"), live), ClosedByBroker { epoch: 60 });
     }
 }
 
@@ -316,17 +313,17 @@ async fn a_broker_was_heard_when_its_last_request_came() {
     let mut scene = TableScene::new();
     let seconds = Duration::from_secs;
     let heard = |scene: &TableScene, after| {
-        scene.table.heard(&master("a"), scene.live(), scene.now + seconds(after))
+        let ages = scene.table.ages(&master("a"), scene.live(), scene.now + seconds(after));
+        (ages.open_ms, ages.heard_ms)
     };
-    assert_eq!(heard(&scene, 9), LastHeard::default());
+    assert_eq!(heard(&scene, 9), (None, None));
     scene.join(1, 50);
     scene.now += seconds(10);
     scene.join(2, 50);
     scene.table.ended(2, true, None);
-    let (open, last) = (Some(seconds(12)), Some(seconds(2)));
-    assert_eq!(heard(&scene, 2), LastHeard { open, last });
+    assert_eq!(heard(&scene, 2), (Some(12_000), Some(2_000)));
     scene.table.ended(1, true, None);
-    assert_eq!(heard(&scene, 2), LastHeard { open: None, last });
+    assert_eq!(heard(&scene, 2), (None, Some(2_000)));
 }
 
 #[test]

@@ -51,8 +51,9 @@ fn an_address_that_refuses_the_leader_and_another_replica_is_proof_whoever_is_si
 }
 
 #[test]
-fn a_closed_connection_is_no_proof_where_the_address_can_be_dialled() {
+fn a_closed_connection_is_no_proof_by_itself() {
     for (why, [first, second, third]) in [
+        ("nobody may dial, and a load balancer may have closed them all", [None; 3]),
         ("it listens", [ACCEPTED, None, None]),
         ("it listens, as another replica sees", [REFUSED, REFUSED, ACCEPTED]),
         ("its host does not answer", [UNANSWERED, None, None]),
@@ -66,12 +67,6 @@ fn a_closed_connection_is_no_proof_where_the_address_can_be_dialled() {
 }
 
 #[test]
-fn where_nobody_may_dial_the_lease_decides() {
-    let said = [(left(EPOCH), None); 3];
-    assert_eq!(judge(said), Judgement::Undecided, "a load balancer may have closed them all");
-}
-
-#[test]
 fn an_open_connection_keeps_it_whatever_its_address_says() {
     for address in [None, REFUSED, ACCEPTED, UNANSWERED] {
         let said = [(left(EPOCH), address), (left(EPOCH), address), (OPEN, address)];
@@ -82,7 +77,6 @@ fn an_open_connection_keeps_it_whatever_its_address_says() {
 
 #[test]
 fn an_open_connection_that_has_missed_what_others_heard_is_a_dead_one() {
-    let seconds = Duration::from_secs;
     for (open, last, refused, expected) in [
         (40, 10, REFUSED, Judgement::Gone),
         (12, 10, REFUSED, Judgement::Connected),
@@ -92,10 +86,10 @@ fn an_open_connection_that_has_missed_what_others_heard_is_a_dead_one() {
         let mut evidence = Evidence::new(EPOCH, LEADER, LEADER..LEADER + 3);
         for (id, of) in &mut evidence.by_replica {
             (of.state, of.address) = (left(EPOCH), refused);
-            of.heard = LastHeard { open: None, last: Some(seconds(last)) };
+            of.probed.heard_ms = Some(last * 1_000);
             if *id == 3 {
                 of.state = OPEN;
-                of.heard = LastHeard { open: Some(seconds(open)), last: Some(seconds(open)) };
+                (of.probed.open_ms, of.probed.heard_ms) = (Some(open * 1_000), Some(open * 1_000));
             }
         }
         assert_eq!(evidence.judge(), expected, "{open} s, {last} s, {refused:?}");
