@@ -36,22 +36,18 @@ pub(super) fn set_write_permission(
 ) -> Handled {
     let writable = request.code == code::ADD_WRITE_PERM_OF_BROKER;
     shared.write(move |shared, deadline| async move {
-        let topics = match WritePermHeader::from_ext(&request.ext) {
-            Ok(WritePermHeader { broker_name }) => {
-                let set =
-                    || caller.set_write_permission(None, broker_name.clone(), writable, deadline);
-                let written = until_led(deadline, set).await?;
-                let (consistency, min_index) = (Consistency::Local, Some(written.index));
-                let read = ReadOptions { consistency, min_index, deadline };
-                match shared.service.reads().read(&read).await {
-                    Ok(reading) => reading.view.tables.topics_of(&broker_name).count(),
-                    // The permission is set, and only the count is not exact.
-                    Err(_) => written.changed as usize,
-                }
-            }
-            // The request names no broker.
-            Err(_) => 0,
-        };
+        let mut topics = 0;
+        if let Ok(WritePermHeader { broker_name }) = WritePermHeader::from_ext(&request.ext) {
+            let set = || caller.set_write_permission(None, broker_name.clone(), writable, deadline);
+            let written = until_led(deadline, set).await?;
+            let (consistency, min_index) = (Consistency::Local, Some(written.index));
+            let read = ReadOptions { consistency, min_index, deadline };
+            topics = match shared.service.reads().read(&read).await {
+                Ok(reading) => reading.view.tables.topics_of(&broker_name).count(),
+                // The permission is set, and only the count is not exact.
+                Err(_) => written.changed as usize,
+            };
+        }
         let topics = i32::try_from(topics).unwrap_or(i32::MAX);
         let counts = match writable {
             true => AddWritePermResponseHeader { add_topic_count: topics }.to_ext(),

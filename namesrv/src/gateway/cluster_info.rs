@@ -73,35 +73,25 @@ fn group(name: &Name, row: &BrokerRow, is_legacy: bool) -> BrokerData {
 
 #[cfg(test)]
 mod tests {
-    use signpost_raft::machine::Machine as _;
 
     use super::*;
-    use crate::fake_log::{put_kv, registration};
-    use crate::machine::RouteMachine;
+    use crate::fake_log::{Scene, put_kv, registration};
     use crate::routes::command::RouteCommand;
 
-    #[test]
-    fn it_is_written_once_for_each_change_of_brokers() {
-        let cache = ClusterInfoCache::default();
-        let mut machine = RouteMachine::new(Box::new(|_, _| ()));
-        let published = machine.published();
-        let mut index = 0;
-        let mut apply = |command| {
-            index += 1;
-            machine.apply(index, command);
-            machine.publish(index);
-        };
+    #[tokio::test]
+    async fn it_is_written_once_for_each_change_of_brokers() {
+        let (cache, scene) = (ClusterInfoCache::default(), Scene::new());
         // The same memory means that the answer was not written again.
-        let ask = |is_legacy| cache.answer(&published.load().tables, is_legacy).as_ptr();
+        let ask = |is_legacy| cache.answer(&scene.tables(), is_legacy).as_ptr();
         let empty = ask(false);
         assert_eq!(ask(false), empty);
-        apply(RouteCommand::Register(registration("a", 1, &["T"])));
+        scene.log.apply(RouteCommand::Register(registration("a", 1, &["T"])));
         let (one, former) = (ask(false), ask(true));
         assert_ne!(one, former);
-        apply(put_kv("N", "K", "V"));
+        scene.log.apply(put_kv("N", "K", "V"));
         assert_eq!((ask(false), ask(true)), (one, former), "no broker has changed");
-        apply(RouteCommand::Register(registration("b", 1, &["T"])));
-        let text = cache.answer(&published.load().tables, false);
+        scene.log.apply(RouteCommand::Register(registration("b", 1, &["T"])));
+        let text = cache.answer(&scene.tables(), false);
         assert!(String::from_utf8_lossy(&text).contains("b:10911"), "{text:?}");
     }
 }

@@ -6,13 +6,15 @@ use signpost_remoting::namesrv::HeaderError;
 use signpost_remoting::{Connection, RemotingCommand, Reply, request as code};
 
 use self::BrokersNamed::{InElection, InHeader, InRoute, WithoutCluster};
-use self::RequestHandler::{Admin, Broker, Reader};
+use self::RequestHandler::{Admin, Broker, Reader, Tables};
+use super::reading::Needed::{self, AllTopics, NoTopic};
 use super::registration::renewals;
 use super::{
     Handled, Shared, admin, cluster_info, controller, is_true, kv, lists, registration, routes,
 };
 use crate::access::Need;
 use crate::errors::ServiceError;
+use crate::routes::RouteTables;
 use crate::routes::command::BrokerKey;
 use crate::service::caller::AdmittedCaller;
 
@@ -28,6 +30,8 @@ pub(super) struct Admitted<'r> {
 pub(super) enum RequestHandler {
     /// Whoever may read.
     Reader(fn(&Arc<Shared>, RemotingCommand) -> Handled),
+    /// Whoever may read, and the answer needs nothing but the tables.
+    Tables(Needed, fn(&RouteTables, &RemotingCommand) -> RemotingCommand),
     /// Whoever may speak for all brokers that the request names.
     Broker(BrokersNamed, fn(Admitted<'_>) -> Handled),
     /// Administrators.
@@ -51,15 +55,15 @@ pub(super) fn handler_of(code: i32) -> Option<RequestHandler> {
     Some(match code {
         code::GET_ROUTEINFO_BY_TOPIC => Reader(routes::route),
         code::GET_BROKER_CLUSTER_INFO => Reader(cluster_info::answer),
-        code::GET_BROKER_MEMBER_GROUP => Reader(lists::member_group),
-        code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => Reader(lists::all_topics),
-        code::GET_TOPICS_BY_CLUSTER => Reader(lists::topics_of_cluster),
-        code::GET_SYSTEM_TOPIC_LIST_FROM_NS => Reader(lists::system_topics),
-        code::GET_UNIT_TOPIC_LIST => Reader(lists::unit_topics),
-        code::GET_HAS_UNIT_SUB_TOPIC_LIST => Reader(lists::unit_subscription_topics),
-        code::GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST => Reader(lists::unit_subscription_only_topics),
-        code::GET_KV_CONFIG => Reader(kv::get),
-        code::GET_KVLIST_BY_NAMESPACE => Reader(kv::namespace),
+        code::GET_BROKER_MEMBER_GROUP => Tables(AllTopics, lists::member_group),
+        code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => Tables(AllTopics, lists::all_topics),
+        code::GET_TOPICS_BY_CLUSTER => Tables(AllTopics, lists::topics_of_cluster),
+        code::GET_SYSTEM_TOPIC_LIST_FROM_NS => Tables(AllTopics, lists::system_topics),
+        code::GET_UNIT_TOPIC_LIST => Tables(AllTopics, lists::unit_topics),
+        code::GET_HAS_UNIT_SUB_TOPIC_LIST => Tables(AllTopics, lists::unit_topics),
+        code::GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST => Tables(AllTopics, lists::unit_topics),
+        code::GET_KV_CONFIG => Tables(NoTopic, kv::get),
+        code::GET_KVLIST_BY_NAMESPACE => Tables(NoTopic, kv::namespace),
         code::GET_NAMESRV_CONFIG => Reader(admin::config),
 
         code::REGISTER_BROKER => Broker(InHeader, registration::register),
@@ -118,6 +122,10 @@ pub(super) fn answer(
         Reader(answer) => {
             shared.check_reader(connection, &request)?;
             return answer(shared, request);
+        }
+        Tables(needed, look) => {
+            shared.check_reader(connection, &request)?;
+            return shared.read(needed, move |_, view| look(&view.tables, &request));
         }
         Admin(answer) => (admit(Need::Admin), answer),
         Broker(InElection, answer) if is_true(&request.ext, "designateElect") => {

@@ -1,8 +1,6 @@
 //! The KV configuration (100, 101, 102, 219). Source: RocketMQ 5.3.3 `DefaultRequestProcessor`,
 //! `KVConfigManager`.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use signpost_remoting::body::KvTable;
 use signpost_remoting::namesrv::{
@@ -11,9 +9,8 @@ use signpost_remoting::namesrv::{
 use signpost_remoting::{RemotingCommand, response};
 
 use super::handlers::Admitted;
-use super::reading::Needed::NoTopic;
 use super::writing::until_led;
-use super::{Handled, Shared, check_length, done, failed};
+use super::{Handled, check_length, done, failed};
 use crate::errors::{Missing, ServiceError};
 use crate::routes::RouteTables;
 
@@ -55,32 +52,28 @@ pub(super) fn delete(Admitted { shared, caller, request, .. }: Admitted<'_>) -> 
 }
 
 /// Handles GET_KV_CONFIG (101).
-pub(super) fn get(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
-    shared.read(NoTopic, move |_, view| {
-        let field = |name: &str| request.ext.get(name).unwrap_or("null");
-        let (namespace, key) = (field("namespace"), field("key"));
-        match view.tables.kv(namespace, key) {
-            Some(row) => {
-                let value = Some(row.value.to_string());
-                done().with_ext(GetKvConfigResponseHeader { value }.to_ext())
-            }
-            None => {
-                let (namespace, key) = (namespace.to_owned(), key.to_owned());
-                failed(&ServiceError::NotFound(Missing::KvKey { namespace, key }))
-            }
+pub(super) fn get(tables: &RouteTables, request: &RemotingCommand) -> RemotingCommand {
+    let field = |name: &str| request.ext.get(name).unwrap_or("null");
+    let (namespace, key) = (field("namespace"), field("key"));
+    match tables.kv(namespace, key) {
+        Some(row) => {
+            let value = Some(row.value.to_string());
+            done().with_ext(GetKvConfigResponseHeader { value }.to_ext())
         }
-    })
+        None => {
+            let (namespace, key) = (namespace.to_owned(), key.to_owned());
+            failed(&ServiceError::NotFound(Missing::KvKey { namespace, key }))
+        }
+    }
 }
 
 /// Handles GET_KVLIST_BY_NAMESPACE (219).
-pub(super) fn namespace(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
-    shared.read(NoTopic, move |_, view| {
-        let namespace = request.ext.get("namespace").unwrap_or("null");
-        match table(&view.tables, namespace) {
-            Some(body) => done().with_body(body),
-            None => failed(&ServiceError::NotFound(Missing::KvNamespace(namespace.to_owned()))),
-        }
-    })
+pub(super) fn namespace(tables: &RouteTables, request: &RemotingCommand) -> RemotingCommand {
+    let namespace = request.ext.get("namespace").unwrap_or("null");
+    match table(tables, namespace) {
+        Some(body) => done().with_body(body),
+        None => failed(&ServiceError::NotFound(Missing::KvNamespace(namespace.to_owned()))),
+    }
 }
 
 /// The values of a namespace, as JSON. `None` means that it never had any.

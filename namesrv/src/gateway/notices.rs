@@ -61,7 +61,7 @@ pub(super) fn spawn(service: &Arc<NameService>) {
     });
 }
 
-async fn send(client: Client, Notice { header, recipients }: Notice) {
+async fn send(client: Client, (header, recipients): Notice) {
     let command =
         RemotingCommand::request(request::NOTIFY_MIN_BROKER_ID_CHANGE).with_ext(header.to_ext());
     let tell = async |address: &Name| {
@@ -72,11 +72,8 @@ async fn send(client: Client, Notice { header, recipients }: Notice) {
     join_all(recipients.iter().map(tell)).await;
 }
 
-/// A notice and the brokers that get it.
-struct Notice {
-    header: NotifyMinBrokerIdChangeHeader,
-    recipients: Vec<Name>,
-}
+/// A notice and the addresses of the brokers that get it.
+type Notice = (NotifyMinBrokerIdChangeHeader, Vec<Name>);
 
 /// The notice about this change of a group, if there must be one.
 fn notice_of(
@@ -87,28 +84,26 @@ fn notice_of(
 ) -> Option<Notice> {
     let (old_id, old) = before.addresses.first_key_value()?;
     let (new_id, new) = now.addresses.first_key_value()?;
-    let header = NotifyMinBrokerIdChangeHeader {
+    let mut header = NotifyMinBrokerIdChangeHeader {
         min_broker_id: Some(*new_id),
         broker_name: None,
         min_broker_addr: Some(new.address.to_string()),
         offline_broker_addr: None,
         ha_broker_addr: None,
     };
-    let all = now.addresses.values().map(|slot| slot.address.clone());
+    let mut recipients: Vec<_> = now.addresses.values().map(|slot| slot.address.clone()).collect();
     if new_id < old_id {
         let key =
             BrokerKey { cluster: new.cluster.to_string(), name: name.to_string(), id: *new_id };
-        let ha_broker_addr = tables.registration(&key).map(|live| live.ha_address.to_string());
+        header.ha_broker_addr = tables.registration(&key).map(|live| live.ha_address.to_string());
         // The new broker knows it already, unless it is alone and was a slave before.
-        let recipients =
-            if now.addresses.len() == 1 { all.collect() } else { all.skip(1).collect() };
-        let header = NotifyMinBrokerIdChangeHeader { ha_broker_addr, ..header };
-        return Some(Notice { header, recipients });
+        if recipients.len() > 1 {
+            recipients.remove(0);
+        }
+    } else if new_id > old_id && now.enable_acting_master {
+        header.offline_broker_addr = Some(old.address.to_string());
+    } else {
+        return None;
     }
-    if new_id > old_id && now.enable_acting_master {
-        let offline_broker_addr = Some(old.address.to_string());
-        let header = NotifyMinBrokerIdChangeHeader { offline_broker_addr, ..header };
-        return Some(Notice { header, recipients: all.collect() });
-    }
-    None
+    Some((header, recipients))
 }

@@ -40,22 +40,17 @@ struct OpenConnection<C> {
 }
 
 /// The requests of one broker on one connection.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct BrokerRequests {
     /// The epoch that an earlier connection had renewed last when this one was opened. None after the first
     /// registration on this connection.
     former: Option<Index>,
     /// The registrations that the leader has found unchanged.
-    repeats: Option<Repeats>,
+    repeats: BTreeSet<RegistrationHash>,
+    /// The epoch and the content digest at which it has found that.
+    unchanged_at: Option<(Index, u64)>,
     /// The latest request in the queue. The next request waits for it.
     last: Option<Predecessor>,
-}
-
-#[derive(Debug)]
-struct Repeats {
-    epoch: Index,
-    content_digest: u64,
-    hashes: BTreeSet<RegistrationHash>,
 }
 
 /// The place of a request in the queue of its broker on its connection.
@@ -110,8 +105,7 @@ impl<C: Clone> ConnectionRequests<C> {
             return Err(ServiceError::overloaded("brokers on one connection"));
         }
         // `former` is called for every request, not only the first, because it also records the request in `liveness`.
-        let former = former();
-        let new = BrokerRequests { former, repeats: None, last: None };
+        let new = BrokerRequests { former: former(), ..BrokerRequests::default() };
         Ok(brokers.entry(key.clone()).or_insert(new).next_ticket())
     }
 
@@ -127,8 +121,7 @@ impl<C: Clone> ConnectionRequests<C> {
         key: &BrokerKey,
         hash: RegistrationHash,
     ) -> Option<(Index, u64)> {
-        let repeats = self.broker(id, key)?.repeats.as_ref()?;
-        repeats.hashes.contains(&hash).then_some((repeats.epoch, repeats.content_digest))
+        self.broker(id, key).filter(|broker| broker.repeats.contains(&hash))?.unchanged_at
     }
 
     /// The epoch that earlier connections had renewed last; see `NameService::register_on_leader`.
@@ -147,20 +140,13 @@ impl<C: Clone> ConnectionRequests<C> {
     ) {
         let Some(broker) = self.broker(id, key) else { return };
         broker.former = None;
-        let Some((hash, content_digest)) = unchanged else {
-            broker.repeats = None;
-            return;
-        };
-        match &mut broker.repeats {
-            Some(known) if (known.epoch, known.content_digest) == (epoch, content_digest) => {
-                if known.hashes.len() < REPEATS_MAX {
-                    known.hashes.insert(hash);
-                }
-            }
-            repeats => {
-                let hashes = BTreeSet::from([hash]);
-                *repeats = Some(Repeats { epoch, content_digest, hashes });
-            }
+        let unchanged_at = unchanged.map(|(_, content_digest)| (epoch, content_digest));
+        if broker.unchanged_at != unchanged_at {
+            broker.unchanged_at = unchanged_at;
+            broker.repeats.clear();
+        }
+        if broker.repeats.len() < REPEATS_MAX {
+            broker.repeats.extend(unchanged.map(|(hash, _)| hash));
         }
     }
 
@@ -217,28 +203,8 @@ impl Registrations {
         self.requests().arrive(id, connection, key, arrived)
     }
 
-    /// Records that a registration has succeeded.
-    pub(super) fn record_registration(
-        &self,
-        id: u64,
-        key: &BrokerKey,
-        address: &str,
-        epoch: Index,
-    ) {
-        let mut connections = self.service.liveness.connections();
-        let has_ended = connections.registered(id, key, address, epoch, Instant::now());
-        drop(connections);
-        self.after_renewal(id, key, has_ended);
-    }
-
-    /// Records that a heartbeat, or another request that renews the lease, has succeeded.
-    pub(super) fn record_renewal(&self, id: u64, key: &BrokerKey, epoch: Index) {
-        let now = Instant::now();
-        let has_ended = self.service.liveness.connections().renewed(id, key, epoch, now);
-        self.after_renewal(id, key, has_ended);
-    }
-
-    fn after_renewal(&self, id: u64, key: &BrokerKey, has_ended: bool) {
+    /// Follows up a successful renewal. `has_ended` says whether its connection has ended meanwhile.
+    pub(super) fn after_renewal(&self, id: u64, key: &BrokerKey, has_ended: bool) {
         if has_ended {
             self.service.liveness.tell_leader();
         } else {
@@ -326,29 +292,13 @@ mod tests {
         drop(requests.arrive(2, &2, &key("more"), || None).expect("another connection"));
     }
 
-    #[tokio::test]
-    async fn requests_of_one_broker_on_one_connection_take_turns() {
-        let mut requests = ConnectionRequests::new();
-        let mut first = arrive(&mut requests, 1, None);
-        let mut second = requests.arrive_again(1, &key("a")).expect("known");
-        first.wait().await;
-        let waiting = tokio::spawn(async move {
-            second.wait().await;
-        });
-        tokio::task::yield_now().await;
-        assert!(!waiting.is_finished());
-        drop(first);
-        waiting.await.expect("no panic");
-        assert!(
-            requests.arrive_again(2, &key("a")).is_none(),
-            "another connection knows nothing of it"
-        );
-    }
-
     #[test]
-    fn a_request_that_is_dropped_while_it_waits_lets_no_later_one_overtake() {
+    fn requests_of_one_broker_take_turns_even_if_some_are_dropped_while_they_wait() {
         let mut requests = ConnectionRequests::new();
-        let [first, mut second, third, mut last] = [(); 4].map(|()| arrive(&mut requests, 1, None));
+        let [mut first, mut second, third] = [(); 3].map(|()| arrive(&mut requests, 1, None));
+        let mut last = requests.arrive_again(1, &key("a")).expect("known");
+        assert!(requests.arrive_again(2, &key("a")).is_none(), "another connection");
+        assert_eq!(first.wait().now_or_never(), Some(()));
         assert_eq!(second.wait().now_or_never(), None);
         drop((third, second));
         assert_eq!(last.wait().now_or_never(), None);

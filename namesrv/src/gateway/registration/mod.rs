@@ -31,6 +31,7 @@ use signpost_remoting::namesrv::{
     BrokerIdentityHeader, RegisterBrokerHeader, RegisterBrokerResponseHeader,
 };
 use signpost_remoting::{Connection, RemotingCommand, Reply, response};
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use xxhash_rust::xxh3::Xxh3;
@@ -38,7 +39,7 @@ use xxhash_rust::xxh3::Xxh3;
 use self::connections::{ConnectionRequests, QueueTicket, RegistrationHash};
 use self::parsing::{ParsePermit, RegistrationDecoder, register_of};
 pub(super) use self::parsing::{check_address, key_of};
-use self::renewals::RenewalQueue;
+use self::renewals::QueuedRenewal;
 use super::handlers::Admitted;
 use super::writing::{answer_of, retry};
 use super::{Handled, done, failed, kv};
@@ -53,7 +54,7 @@ use crate::service::caller::AdmittedCaller;
 pub(super) struct Registrations {
     service: Arc<NameService>,
     requests: Mutex<ConnectionRequests<Connection>>,
-    renewals: Mutex<RenewalQueue>,
+    renewals: mpsc::Sender<QueuedRenewal>,
     decoder: RegistrationDecoder,
     /// How many registrations were recognised by their hash, and how many had to be parsed. Tests read these.
     repeated: AtomicU64,
@@ -117,10 +118,13 @@ fn unanswered<T: Send + 'static>(task: JoinHandle<T>) -> Reply {
 impl Registrations {
     /// Starts the background tasks, which end with the service.
     pub(super) fn start(service: &Arc<NameService>) -> Arc<Self> {
+        let places = service.config().limits.registrations_waiting.min(Semaphore::MAX_PERMITS);
+        let (renewals, queue) = mpsc::channel(places);
+        service.spawn(renewals::send_all(Arc::clone(service), queue));
         let registrations = Arc::new(Self {
             service: Arc::clone(service),
             requests: Mutex::new(ConnectionRequests::new()),
-            renewals: Mutex::default(),
+            renewals,
             decoder: RegistrationDecoder::new(service.config()),
             repeated: AtomicU64::new(0),
             compared: AtomicU64::new(0),
@@ -189,7 +193,10 @@ impl Registrations {
                 let unchanged = compared.content_digest.map(|digest| (*hash, digest));
                 let (epoch, address) = (compared.registered.epoch, &header.broker_addr);
                 self.requests().registered(*connection, key, epoch, unchanged);
-                self.record_registration(*connection, key, address, epoch);
+                let (liveness, now) = (&self.service.liveness, Instant::now());
+                let has_ended =
+                    liveness.connections().registered(*connection, key, address, epoch, now);
+                self.after_renewal(*connection, key, has_ended);
                 self.registered(compared.registered.master)
             }
             Err(RegistrationError::Body(error)) => unreadable(&error),

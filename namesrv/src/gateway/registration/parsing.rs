@@ -182,25 +182,20 @@ impl RegistrationDecoder {
         version: i32,
         body: &Bytes,
     ) -> Result<ParsePermit<'_>, BodyError> {
-        let bytes = self.measure(version, body).await?;
+        let bytes = match RegisterBody::bytes_to_read(version, body, SMALL_BYTES) {
+            Err(BodyError::TooLarge { .. }) => {
+                let (body, bytes_max) = (body.clone(), self.inflated_bytes_max);
+                let measure = move || RegisterBody::bytes_to_read(version, &body, bytes_max);
+                self.on_own_thread(measure).await?
+            }
+            measured => measured?,
+        };
         // A registration that needs more than all permits takes all.
         let permits = permits_for(bytes).min(self.permits_max);
         let permits =
             self.permits.acquire_many(permits).await.expect("the semaphore is never closed");
         let more_time = Duration::from_secs((bytes / BYTES_PER_SECOND) as u64);
         Ok(ParsePermit { is_large: bytes > SMALL_BYTES, more_time, _permits: permits })
-    }
-
-    /// How many bytes have to be parsed.
-    async fn measure(&self, version: i32, body: &Bytes) -> Result<usize, BodyError> {
-        match RegisterBody::bytes_to_read(version, body, SMALL_BYTES) {
-            Err(BodyError::TooLarge { .. }) => {
-                let (body, bytes_max) = (body.clone(), self.inflated_bytes_max);
-                self.on_own_thread(move || RegisterBody::bytes_to_read(version, &body, bytes_max))
-                    .await
-            }
-            measured => measured,
-        }
     }
 
     /// Runs work on a thread of its own, one after the other.
@@ -217,11 +212,9 @@ impl RegistrationDecoder {
         });
         match done.await {
             Ok(done) => done,
-            Err(error) => match error.try_into_panic() {
-                Ok(panic) => resume_unwind(panic),
-                // The runtime ends, and this task ends with it.
-                Err(_) => std::future::pending().await,
-            },
+            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+            // The runtime ends, and this task ends with it.
+            Err(_) => std::future::pending().await,
         }
     }
 }

@@ -12,7 +12,8 @@ use signpost_remoting::namesrv::{
     BrokerHeartbeatHeader, BrokerIdentityHeader, QueryDataVersionResponseHeader,
 };
 use signpost_remoting::{Connection, RemotingCommand, Reply};
-use tokio::sync::oneshot;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Registrations, is_temporary, key_of, unanswered};
@@ -22,8 +23,8 @@ use crate::gateway::handlers::Admitted;
 use crate::gateway::writing::retry;
 use crate::gateway::{Handled, done, failed};
 use crate::machine::View;
-use crate::mutex::lock;
 use crate::routes::command::{self, BrokerKey};
+use crate::service::NameService;
 use crate::service::caller::{AdmittedCaller, RenewalWithIdentity};
 
 /// The maximum number of renewals in one call.
@@ -35,13 +36,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 type RenewalResult = Result<StockRenewalAnswer, ServiceError>;
 
-/// The renewals of one replica that wait.
-#[derive(Default)]
-pub(super) struct RenewalQueue {
-    waiting: Vec<(RenewalWithIdentity, oneshot::Sender<RenewalResult>)>,
-    /// Whether a task is sending them.
-    is_sending: bool,
-}
+/// A renewal that waits, and where its answer goes.
+pub(super) type QueuedRenewal = (RenewalWithIdentity, oneshot::Sender<RenewalResult>);
 
 /// Handles BROKER_HEARTBEAT (904). As at stock name servers, the answer is a success if the header can be read, and brokers do not wait
 /// for it.
@@ -145,7 +141,7 @@ impl Registrations {
     /// Sends a renewal to the leader, and records its success. It retries after temporary errors, because a stock broker
     /// would send its next registration only 30 s later.
     pub(super) async fn renew(
-        self: &Arc<Self>,
+        &self,
         connection: u64,
         caller: &AdmittedCaller,
         renewal: StockRenewal,
@@ -157,7 +153,10 @@ impl Registrations {
         };
         let answer = retry(deadline, is_temporary, attempt).await?;
         if let StockRenewalAnswer::Unchanged { .. } = answer {
-            self.record_renewal(connection, &renewal.key, renewal.epoch);
+            let (key, epoch, now) = (&renewal.key, renewal.epoch, Instant::now());
+            let has_ended =
+                self.service.liveness.connections().renewed(connection, key, epoch, now);
+            self.after_renewal(connection, key, has_ended);
         }
         Ok(answer)
     }
@@ -167,50 +166,34 @@ impl Registrations {
     ///
     /// # Errors
     /// Too many renewals wait, or the leader cannot be reached.
-    async fn send_in_batch(self: &Arc<Self>, renewal: RenewalWithIdentity) -> RenewalResult {
+    async fn send_in_batch(&self, renewal: RenewalWithIdentity) -> RenewalResult {
         let (sender, answer) = oneshot::channel();
-        {
-            let mut queue = lock(&self.renewals);
-            if queue.waiting.len() >= self.service.config().limits.registrations_waiting {
-                return Err(ServiceError::overloaded("registrations"));
-            }
-            queue.waiting.push((renewal, sender));
-            if !queue.is_sending {
-                queue.is_sending = true;
-                tokio::spawn(Arc::clone(self).send_all());
-            }
+        if let Err(TrySendError::Full(_)) = self.renewals.try_send((renewal, sender)) {
+            return Err(ServiceError::overloaded("registrations"));
         }
         answer.await.unwrap_or_else(|_| Err(Unavailable::Stopping.into()))
     }
+}
 
-    async fn send_all(self: Arc<Self>) {
-        loop {
-            let batch = {
-                let mut queue = lock(&self.renewals);
-                if queue.waiting.is_empty() {
-                    queue.is_sending = false;
-                    return;
+/// Sends the queued renewals to the leader, one batch after the other.
+pub(super) async fn send_all(service: Arc<NameService>, mut queue: mpsc::Receiver<QueuedRenewal>) {
+    let mut batch = Vec::new();
+    while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
+        let (renewals, senders): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
+        let call = service.renew_unchanged(renewals, Instant::now() + CALL_TIMEOUT);
+        // A panic must fail only this batch, and not end this task.
+        let answers = AssertUnwindSafe(call).catch_unwind().await;
+        // A broker that has closed its connection no longer waits.
+        match answers.unwrap_or_else(|_| Err(ServiceError::unknown("the renewal was interrupted")))
+        {
+            Ok(answers) => {
+                for (sender, answer) in senders.into_iter().zip(answers) {
+                    sender.send(Ok(answer)).ok();
                 }
-                let size = queue.waiting.len().min(BATCH_MAX);
-                queue.waiting.drain(..size).collect::<Vec<_>>()
-            };
-            let (renewals, senders): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-            let call = self.service.renew_unchanged(renewals, Instant::now() + CALL_TIMEOUT);
-            // A panic must fail only this batch. If it ended this task, no later renewal would be sent.
-            let answers = AssertUnwindSafe(call).catch_unwind().await;
-            let answers = answers
-                .unwrap_or_else(|_| Err(ServiceError::unknown("the renewal was interrupted")));
-            // A broker that has closed its connection no longer waits.
-            match answers {
-                Ok(answers) => {
-                    for (sender, answer) in senders.into_iter().zip(answers) {
-                        sender.send(Ok(answer)).ok();
-                    }
-                }
-                Err(error) => {
-                    for sender in senders {
-                        sender.send(Err(error.clone())).ok();
-                    }
+            }
+            Err(error) => {
+                for sender in senders {
+                    sender.send(Err(error.clone())).ok();
                 }
             }
         }

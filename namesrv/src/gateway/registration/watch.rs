@@ -18,16 +18,9 @@ use crate::routes::{RegistrationChange, RegistrationEvent};
 /// Starts the tasks, which end with the service.
 pub(super) fn spawn(registrations: &Arc<Registrations>) {
     let service = &registrations.service;
-    let reporting = Arc::clone(service).report_disconnected();
-    let learning = Arc::clone(service).follow_connections();
-    let following = follow(Arc::clone(registrations), service.registration_changes());
-    service.spawn(async move {
-        tokio::select! {
-            () = reporting => {}
-            () = learning => {}
-            () = following => {}
-        }
-    });
+    service.spawn(Arc::clone(service).report_disconnected());
+    service.spawn(Arc::clone(service).follow_connections());
+    service.spawn(follow(Arc::clone(registrations), service.registration_changes()));
 }
 
 /// Closes the connections of registrations that have expired, and removes what is known of registrations that
