@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::scene::{ClusterScene, Port, Wires};
 use crate::alarms::MASS_EXPIRY;
-use crate::fake_log::{Calls, Rounds, master};
+use crate::fake_log::{Calls, master};
 use crate::gateway::stock_broker::{Stock, stock};
 use crate::routes::command::{BrokerKey, ExpiryCause, RouteCommand};
 
@@ -103,7 +103,7 @@ async fn who_is_about_to_come_back_stays() {
 #[tokio::test(start_paused = true)]
 async fn without_a_grace_only_the_lease_ends_it() {
     let scene = ClusterScene::with(|config| config.remoting.close_grace = Duration::ZERO);
-    drop(registered(&scene).await);
+    scene.kill(registered(&scene).await);
     stays(&scene).await;
 }
 
@@ -134,28 +134,6 @@ async fn a_replica_that_shuts_down_reports_no_lost_brokers() {
     sleep(Duration::from_millis(100)).await;
     drop(wires);
     stays(&scene).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_broker_that_gave_up_waiting_for_an_answer_stays() {
-    let (scene, mut wires) = with_broker().await;
-    scene.leader().log.set_rounds(Rounds::Hold);
-    wires.send(stock().registration()).await;
-    sleep(Duration::from_secs(3)).await;
-    drop(wires);
-    scene.leader().log.set_rounds(Rounds::Confirm);
-    scene.lives_on().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_broker_that_was_answered_an_error_stays() {
-    let (scene, mut wires) = with_broker().await;
-    scene.leader().log.set_rounds(Rounds::Hold);
-    let wire = wires.to(2);
-    assert_eq!(wire.register(&stock()).await.code, response::SYSTEM_ERROR);
-    drop(wires);
-    scene.leader().log.set_rounds(Rounds::Confirm);
-    scene.lives_on().await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,8 +5,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use signpost_raft::machine::NodeId;
 use signpost_raft::replica::{CallFuture, CallHandler};
+use signpost_remoting::response;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::scene::{ClusterScene, HOST, Port, Wires};
@@ -31,12 +33,24 @@ fn at(host: &str) -> Stock {
     stock_broker::stock().at(&format!("{host}:10911"))
 }
 
-/// A broker that is registered with these replicas, and listens.
-async fn registered_at(scene: &ClusterScene, replicas: &[NodeId]) -> Wires {
-    scene.hosts.set(Port::Accepts);
-    let wires = scene.replicated(replicas, &stock()).await;
-    sleep(Duration::from_millis(100)).await;
-    wires
+/// Another broker, at this address.
+fn other_at(address: &str) -> Stock {
+    Stock::new("other", &["T", "U"]).at(address)
+}
+
+/// The broker is registered with these replicas, and listens.
+async fn with_broker_at(replicas: &[NodeId]) -> (ClusterScene, Wires) {
+    let scene = ClusterScene::new();
+    let wires = scene.listening(replicas, &stock()).await;
+    (scene, wires)
+}
+
+/// The broker has no connection left. It stays while it listens, and is gone within this time after its end.
+async fn stays_until_its_port_refuses(scene: &ClusterScene, within: Duration) {
+    sleep(Duration::from_secs(10)).await;
+    assert!(scene.is_alive("a"), "it listens, and will be back");
+    scene.hosts.set(Port::Refuses);
+    scene.is_gone_within(within).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -44,8 +58,7 @@ async fn a_killed_broker_is_gone_whatever_replicas_it_knew_and_whichever_is_down
     let connected: [&[NodeId]; 6] = [&[1, 2, 3], &[1, 2], &[2, 3], &[1], &[2], &[3]];
     for connected in connected {
         for down in [None, Some(2), Some(3)] {
-            let scene = ClusterScene::new();
-            let mut wires = registered_at(&scene, connected).await;
+            let (scene, mut wires) = with_broker_at(connected).await;
             // The other replicas have heard of its connections.
             sleep(Duration::from_secs(2)).await;
             if let Some(down) = down {
@@ -67,8 +80,7 @@ async fn a_killed_broker_is_gone_whatever_replicas_it_knew_and_whichever_is_down
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_goes_down_shortly_before_or_after_a_broker_gives_that_no_more_time() {
     for down_ms in (0..6_000).step_by(200) {
-        let scene = ClusterScene::new();
-        let wires = registered_at(&scene, &[1, 2, 3]).await;
+        let (scene, wires) = with_broker_at(&[1, 2, 3]).await;
         let began = Instant::now();
         let (down, killed) = (began + Duration::from_millis(down_ms), began + 2 * SOON);
         sleep_until(down.min(killed)).await;
@@ -91,10 +103,9 @@ async fn a_replica_that_goes_down_shortly_before_or_after_a_broker_gives_that_no
 async fn a_broker_that_dies_just_after_a_heartbeat_and_is_asked_about_early_gets_one_grace() {
     for killed_ms in (0..1_500).step_by(50) {
         let scene = ClusterScene::new();
-        let mut other = stock().at(&format!("{HOST}:10921"));
-        other.header.broker_name = "other".into();
+        let other = other_at(&format!("{HOST}:10921"));
         let mut of_other = scene.broker_at(&[1, 3], &other).await;
-        let mut wires = registered_at(&scene, &[1, 3]).await;
+        let mut wires = scene.listening(&[1, 3], &stock()).await;
         scene.take_down(2);
         sleep(2 * SOON).await;
         of_other.close(3);
@@ -109,21 +120,16 @@ async fn a_broker_that_dies_just_after_a_heartbeat_and_is_asked_about_early_gets
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_whose_only_replica_was_restarted_is_gone_when_it_is_killed_before_it_is_back() {
-    let mut scene = ClusterScene::new();
-    let wires = registered_at(&scene, &[2]).await;
+    let (mut scene, wires) = with_broker_at(&[2]).await;
     sleep(Duration::from_secs(2)).await;
     scene.restart(2);
     drop(wires);
-    sleep(Duration::from_secs(10)).await;
-    assert!(scene.is_alive("a"), "it listens, and will be back");
-    scene.hosts.set(Port::Refuses);
-    scene.is_gone_within(SOON).await;
+    stays_until_its_port_refuses(&scene, SOON).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_heartbeat_that_comes_together_with_the_end_of_its_connection_keeps_nobody() {
-    let scene = ClusterScene::new();
-    let mut wires = registered_at(&scene, &[1, 2, 3]).await;
+    let (scene, mut wires) = with_broker_at(&[1, 2, 3]).await;
     let mut heartbeat = stock().heartbeat();
     heartbeat.mark_oneway();
     // The replicas read both at once.
@@ -137,24 +143,20 @@ async fn a_broker_that_went_from_replica_to_replica_is_gone_when_the_last_one_is
     let scene = ClusterScene::new();
     // As a load balancer has it.
     for id in [1, 3] {
-        let wires = registered_at(&scene, &[id]).await;
+        let wires = scene.listening(&[id], &stock()).await;
         sleep(Duration::from_secs(2)).await;
         drop(wires);
     }
-    let wires = registered_at(&scene, &[2]).await;
+    let wires = scene.listening(&[2], &stock()).await;
     sleep(Duration::from_secs(2)).await;
     scene.take_down(2);
     drop(wires);
-    sleep(Duration::from_secs(10)).await;
-    assert!(scene.is_alive("a"), "it listens, and will be back");
-    scene.hosts.set(Port::Refuses);
-    scene.is_gone_within(2 * SOON).await;
+    stays_until_its_port_refuses(&scene, 2 * SOON).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_is_killed_while_it_waits_for_an_answer_is_gone_too() {
-    let scene = ClusterScene::new();
-    let mut wires = registered_at(&scene, &[1, 2, 3]).await;
+    let (scene, mut wires) = with_broker_at(&[1, 2, 3]).await;
     scene.leader().log.set_rounds(Rounds::Hold);
     wires.send(stock().registration()).await;
     sleep(Duration::from_millis(10)).await;
@@ -166,24 +168,20 @@ async fn a_broker_that_is_killed_while_it_waits_for_an_answer_is_gone_too() {
 #[tokio::test(start_paused = true)]
 async fn who_lives_stays_when_all_its_connections_are_closed_by_others() {
     let scene = ClusterScene::new();
-    drop(registered_at(&scene, &[1, 2, 3]).await);
+    drop(scene.listening(&[1, 2, 3], &stock()).await);
     // It comes back with its next registration, 30 s later, and is killed before the one after.
     sleep(Duration::from_secs(29)).await;
     assert!(scene.is_alive("a"));
-    let wires = registered_at(&scene, &[1, 2, 3]).await;
+    let wires = scene.listening(&[1, 2, 3], &stock()).await;
     scene.lives_on().await;
     // This time it is killed before it has come back.
     drop(wires);
-    sleep(Duration::from_secs(10)).await;
-    assert!(scene.is_alive("a"));
-    scene.hosts.set(Port::Refuses);
-    scene.is_gone_within(2 * SOON).await;
+    stays_until_its_port_refuses(&scene, 2 * SOON).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_host_that_does_not_answer_leaves_it_to_the_lease() {
-    let scene = ClusterScene::new();
-    let wires = registered_at(&scene, &[1, 2, 3]).await;
+    let (scene, wires) = with_broker_at(&[1, 2, 3]).await;
     scene.hosts.set(Port::Silent);
     drop(wires);
     scene.lives_on().await;
@@ -192,8 +190,7 @@ async fn a_host_that_does_not_answer_leaves_it_to_the_lease() {
 
 #[tokio::test(start_paused = true)]
 async fn one_open_connection_keeps_a_broker_whose_port_refuses() {
-    let scene = ClusterScene::new();
-    let mut wires = registered_at(&scene, &[1, 2, 3]).await;
+    let (scene, mut wires) = with_broker_at(&[1, 2, 3]).await;
     scene.hosts.set(Port::Refuses);
     wires.close(1);
     wires.close(2);
@@ -204,8 +201,7 @@ async fn one_open_connection_keeps_a_broker_whose_port_refuses() {
 
 #[tokio::test(start_paused = true)]
 async fn whatever_renews_it_after_the_first_question_keeps_it() {
-    let scene = ClusterScene::new();
-    let wires = registered_at(&scene, &[1, 2, 3]).await;
+    let (scene, wires) = with_broker_at(&[1, 2, 3]).await;
     scene.hosts.set(Port::RefusesAfter(Duration::from_millis(100)));
     drop(wires);
     sleep(Duration::from_millis(1_050)).await;
@@ -221,10 +217,8 @@ async fn whatever_renews_it_after_the_first_question_keeps_it() {
 async fn nobody_can_have_another_host_dialled() {
     let scene = ClusterScene::new();
     for (name, host) in [("other", "192.0.2.2"), ("loopback", "127.0.0.1"), ("any", "0.0.0.0")] {
-        let mut stock = at(host);
-        stock.header.broker_name = name.into();
-        let wires = scene.replicated(&[1, 2, 3], &stock).await;
-        drop(wires);
+        let stock = Stock::new(name, &["T", "U"]).at(&format!("{host}:10911"));
+        drop(scene.replicated(&[1, 2, 3], &stock).await);
     }
     sleep(Duration::from_secs(60)).await;
     // Only the one that the connections come from, while these were open.
@@ -238,9 +232,7 @@ async fn a_broker_that_registers_another_host_is_dialled_only_where_it_came_from
     let connected: [&[NodeId]; 3] = [&[1, 2, 3], &[1], &[2]];
     for connected in connected {
         let scene = ClusterScene::new();
-        scene.hosts.set(Port::Accepts);
-        let wires = scene.replicated(connected, &at("192.0.2.2")).await;
-        sleep(Duration::from_millis(100)).await;
+        let wires = scene.listening(connected, &at("192.0.2.2")).await;
         scene.kill(wires);
         scene.is_gone_within(SOON).await;
         let (dialled, own) = (scene.hosts.dialled(), format!("{HOST}:10911"));
@@ -262,16 +254,38 @@ async fn behind_a_load_balancer_that_hides_them_brokers_live_until_their_leases_
     }
 }
 
+/// The connections of broker `a` and of another one, through a load balancer that hides where they listen.
+async fn two_hidden_brokers(replicas: &[NodeId]) -> (ClusterScene, Wires, Wires) {
+    let scene = ClusterScene::new();
+    let wires = scene.broker_at(replicas, &at("broker.test")).await;
+    let of_other = scene.replicated(replicas, &other_at("192.0.2.3:10911")).await;
+    sleep(Duration::from_secs(5)).await;
+    (scene, wires, of_other)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_hangs_up_after_an_error_or_without_an_answer_stays() {
+    for is_answered in [true, false] {
+        let (scene, mut wires, _of_other) = two_hidden_brokers(&[1, 2, 3]).await;
+        scene.leader().log.set_rounds(Rounds::Hold);
+        wires.to(2).send(at("broker.test").registration()).await;
+        match is_answered {
+            true => assert_eq!(wires.to(2).answered().await, response::SYSTEM_ERROR),
+            false => sleep(Duration::from_secs(3)).await,
+        }
+        drop(wires);
+        // The replica sees the end before it has an answer.
+        sleep(Duration::from_millis(1)).await;
+        scene.leader().log.set_rounds(Rounds::Confirm);
+        scene.lives_on().await;
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_hidden_broker_is_gone_if_it_alone_has_closed_its_connections_and_all_replicas_answer() {
     for replicas in [&[1, 2, 3][..], &[2]] {
         for (others_stay, is_down) in [(true, false), (false, false), (true, true)] {
-            let scene = ClusterScene::new();
-            let mut other = at("192.0.2.3");
-            other.header.broker_name = "other".into();
-            let wires = scene.broker_at(replicas, &at("broker.test")).await;
-            let of_other = scene.replicated(replicas, &other).await;
-            sleep(Duration::from_secs(5)).await;
+            let (scene, wires, of_other) = two_hidden_brokers(replicas).await;
             if is_down {
                 scene.take_down(3);
             }
@@ -289,41 +303,34 @@ async fn a_hidden_broker_is_gone_if_it_alone_has_closed_its_connections_and_all_
 async fn in_the_networks_that_an_operator_gives_brokers_are_dialled_wherever_they_come_from() {
     let networks = ["198.51.100.0/24".parse().expect("a network")];
     let scene = ClusterScene::with(|config| config.remoting.probe_networks = networks.into());
-    let stock = at("198.51.100.7");
-    scene.hosts.set(Port::Accepts);
-    let wires = scene.replicated(&[1, 2, 3], &stock).await;
-    drop(wires);
+    drop(scene.listening(&[1, 2, 3], &at("198.51.100.7")).await);
     scene.lives_on().await;
     scene.hosts.set(Port::Refuses);
     scene.is_gone_within(2 * SOON).await;
 }
 
-/// A replica of the release that knows [`Request::ConnectionStates`] and no [`Request::Probe`].
-struct EarlierRelease {
-    replica: PeerCallHandler,
-    unreadable: Arc<Mutex<Vec<String>>>,
-}
-
-impl CallHandler for EarlierRelease {
-    fn handle(&self, from: NodeId, request: Vec<u8>) -> CallFuture {
-        let asked: Envelope = decode(&request).expect("a call");
-        let Request::ConnectionStates(keys) = &asked.request else {
-            self.unreadable.lock().expect("no panic").push(format!("{:?}", asked.request));
-            let refused: Reply =
-                Err(Unavailable::Refused("the forwarded call is wrong".into()).into());
-            return Box::pin(async move { encode(&refused).expect("small") });
-        };
-        let unknown = keys.iter().position(|key| key.name.is_empty());
-        let answer = self.replica.handle(from, request);
-        Box::pin(async move {
-            let reply: Reply = decode(&answer.await).expect("a reply");
-            let Ok(Answer::ConnectionStates(mut states)) = reply else { panic!("{reply:?}") };
-            if let Some(place) = unknown {
-                states[place] = ConnectionState::NoConnection { since: Some(1) };
-            }
-            encode(&Reply::Ok(Answer::ConnectionStates(states))).expect("small")
-        })
-    }
+/// Answers the leader like a replica of the release that knows [`Request::ConnectionStates`] and no [`Request::Probe`].
+fn earlier_release(
+    replica: &PeerCallHandler,
+    unread: &Mutex<Vec<String>>,
+    request: Vec<u8>,
+) -> CallFuture {
+    let asked: Envelope = decode(&request).expect("a call");
+    let Request::ConnectionStates(keys) = &asked.request else {
+        unread.lock().expect("no panic").push(format!("{:?}", asked.request));
+        let refused: Reply = Err(Unavailable::Refused("the forwarded call is wrong".into()).into());
+        return Box::pin(async move { encode(&refused).expect("small") });
+    };
+    let unknown = keys.iter().position(|key| key.name.is_empty());
+    let answer = replica.handle(1, request);
+    Box::pin(async move {
+        let reply: Reply = decode(&answer.await).expect("a reply");
+        let Ok(Answer::ConnectionStates(mut states)) = reply else { panic!("{reply:?}") };
+        if let Some(place) = unknown {
+            states[place] = ConnectionState::NoConnection { since: Some(1) };
+        }
+        encode(&Reply::Ok(Answer::ConnectionStates(states))).expect("small")
+    })
 }
 
 #[tokio::test(start_paused = true)]
@@ -333,10 +340,10 @@ async fn replicas_of_the_earlier_release_are_asked_what_they_can_read() {
         let unreadable = Arc::new(Mutex::new(Vec::new()));
         for id in 2..=3 {
             let replica = PeerCallHandler::to(&scene.replica(id).service);
-            let earlier = EarlierRelease { replica, unreadable: Arc::clone(&unreadable) };
-            scene.leader().log.set_peer_of(id, Arc::new(earlier));
+            let unread = Arc::clone(&unreadable);
+            scene.leader().intercept(id, move |call| earlier_release(&replica, &unread, call));
         }
-        let wires = registered_at(&scene, &[1, 2, 3]).await;
+        let wires = scene.listening(&[1, 2, 3], &stock()).await;
         if listens {
             drop(wires);
             scene.lives_on().await;
@@ -350,8 +357,7 @@ async fn replicas_of_the_earlier_release_are_asked_what_they_can_read() {
 
 #[tokio::test(start_paused = true)]
 async fn who_has_lost_all_its_connections_can_take_itself_away_on_a_new_one() {
-    let scene = ClusterScene::new();
-    let wires = registered_at(&scene, &[1, 2, 3]).await;
+    let (scene, wires) = with_broker_at(&[1, 2, 3]).await;
     // While it has one, a stranger on a new connection may be its forerunner, who is late.
     scene.replica(2).connect().unregister_ok(&stock()).await;
     assert!(scene.is_alive("a"));
@@ -363,19 +369,6 @@ async fn who_has_lost_all_its_connections_can_take_itself_away_on_a_new_one() {
     assert!(!scene.is_alive("a"));
 }
 
-/// The leader, which no call reaches before this time.
-struct HeldUp(PeerCallHandler, Instant);
-
-impl CallHandler for HeldUp {
-    fn handle(&self, from: NodeId, request: Vec<u8>) -> CallFuture {
-        let (answer, until) = (self.0.handle(from, request), self.1);
-        Box::pin(async move {
-            sleep_until(until).await;
-            answer.await
-        })
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_late_report_gives_a_killed_broker_no_second_grace() {
     for late_ms in (100..1_000).step_by(200) {
@@ -385,8 +378,10 @@ async fn a_late_report_gives_a_killed_broker_no_second_grace() {
         sleep(2 * GRACE).await;
         let killed = Instant::now();
         let leader = PeerCallHandler::to(&scene.leader().service);
-        let held_up = HeldUp(leader, killed + Duration::from_millis(late_ms));
-        scene.replica(3).log.set_peer_of(1, Arc::new(held_up));
+        scene.replica(3).intercept(1, move |request| {
+            let answer = leader.handle(3, request);
+            Box::pin(sleep_until(killed + Duration::from_millis(late_ms)).then(|()| answer))
+        });
         scene.kill(wires);
         scene.is_gone_by(killed + GRACE * 21 / 20, &format!("reported {late_ms} ms late")).await;
         assert!(killed.elapsed() >= GRACE);
@@ -398,16 +393,14 @@ async fn a_connection_that_ended_with_its_replica_has_a_whole_grace() {
     let mut scene = ClusterScene::new();
     scene.hosts.set(Port::Accepts);
     let broker = stock();
-    let _other = scene
-        .replicated(&[1, 2, 3], &Stock::new("b", &["T", "U"]).at(&format!("{HOST}:10921")))
-        .await;
+    let _other = scene.replicated(&[1, 2, 3], &other_at(&format!("{HOST}:10921"))).await;
     let closed_long_ago = scene.replicated(&[1], &broker).await;
     let _last = scene.broker_at(&[2], &broker).await;
     drop(closed_long_ago);
     sleep(5 * GRACE).await;
 
     // The leader asks about both when the other broker is due, which is soon after the restart.
-    report(&scene, "b").await;
+    report(&scene, "other").await;
     sleep(GRACE * 8 / 10).await;
     scene.hosts.set(Port::Refuses);
     scene.restart(2);

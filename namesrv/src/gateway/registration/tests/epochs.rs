@@ -8,16 +8,14 @@ use signpost_raft::machine::NodeId;
 use signpost_testkit::random::{Random, number_from};
 use tokio::time::sleep;
 
-use super::scene::ClusterScene;
+use super::scene::{ClusterScene, with_stock};
 use crate::fake_log::{expiry, master, unregistration};
 use crate::gateway::stock_broker::stock;
 
 #[tokio::test(start_paused = true)]
 async fn a_new_process_begins_one_new_epoch_whichever_replica_hears_of_it_first() {
     for first in 1..=3 {
-        let scene = ClusterScene::new();
-        let stock = stock();
-        let former = scene.broker(&stock).await;
+        let (scene, stock, former) = with_stock().await;
         let epoch = scene.epoch("a").expect("alive");
         let mut wires = Vec::new();
         for turn in 0..3 {
@@ -37,9 +35,7 @@ async fn a_new_process_begins_one_new_epoch_whichever_replica_hears_of_it_first(
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_was_restarted_begins_none() {
-    let mut scene = ClusterScene::new();
-    let stock = stock();
-    let _wires = scene.broker(&stock).await;
+    let (mut scene, stock, _wires) = with_stock().await;
     let epoch = scene.epoch("a");
     scene.restart(2);
     scene.replica(2).connect().register_ok(&stock).await;
@@ -48,8 +44,7 @@ async fn a_replica_that_was_restarted_begins_none() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unregistration_takes_away_what_its_connection_registered() {
-    let (scene, stock) = (ClusterScene::new(), stock());
-    let mut wires = scene.broker(&stock).await;
+    let (scene, stock, mut wires) = with_stock().await;
     wires.to(2).unregister_ok(&stock).await;
     assert!(!scene.is_alive("a"));
     for wire in wires.each() {
@@ -65,8 +60,7 @@ async fn an_unregistration_takes_away_what_its_connection_registered() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unregistration_of_another_address_or_connection_takes_nothing_away() {
-    let (scene, stock) = (ClusterScene::new(), stock());
-    let mut wires = scene.broker(&stock).await;
+    let (scene, stock, mut wires) = with_stock().await;
     scene.leader().connect().unregister_ok(&stock).await;
     wires.to(1).unregister_ok(&stock.at("elsewhere:1")).await;
     assert!(scene.is_alive("a"));
@@ -74,8 +68,7 @@ async fn an_unregistration_of_another_address_or_connection_takes_nothing_away()
 
 #[tokio::test(start_paused = true)]
 async fn a_late_unregistration_of_the_former_process_takes_nothing_away() {
-    let (scene, stock) = (ClusterScene::new(), stock());
-    let mut former = scene.broker(&stock).await;
+    let (scene, stock, mut former) = with_stock().await;
     let _wires = scene.broker(&stock).await;
     // It repeats itself once more before it goes: that does not make the new epoch its own.
     former.register_ok(&stock).await;
@@ -107,8 +100,7 @@ async fn a_process_that_is_master_again_can_take_itself_away_at_any_replica() {
 
 #[tokio::test(start_paused = true)]
 async fn a_process_that_is_registered_anew_on_its_connection_can_take_itself_away() {
-    let (scene, stock) = (ClusterScene::new(), stock());
-    let mut wires = scene.broker(&stock).await;
+    let (scene, stock, mut wires) = with_stock().await;
     // An operator has taken it away, and it comes back with its next repeat.
     scene.leader().log.apply(unregistration(master("a")));
     for _ in 0..2 {
@@ -173,8 +165,7 @@ async fn races(seed: u64, rounds: std::ops::Range<u64>) {
 }
 
 async fn race(rng: &mut Random) -> Result<(), String> {
-    let (scene, stock) = (ClusterScene::new(), stock());
-    let mut former = scene.broker(&stock).await;
+    let (scene, stock, mut former) = with_stock().await;
     let epoch = scene.epoch("a").expect("alive");
     let mut fresh = Vec::new();
     let mut steps = vec![Step::LateExpiry];

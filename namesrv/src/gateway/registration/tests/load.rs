@@ -6,7 +6,7 @@ use bytes::Bytes;
 use signpost_testkit::random::number_from;
 use tokio::time::{sleep, timeout};
 
-use super::scene::ClusterScene;
+use super::scene::{ClusterScene, Wires};
 use crate::fake_log::{Decision, Proposals, Rounds};
 use crate::gateway::stock_broker::{Stock, stock};
 
@@ -26,11 +26,9 @@ async fn two_hundred_brokers_that_repeat_themselves_to_three_replicas_write_noth
     let mut brokers = Vec::new();
     for number in 0..200 {
         let registration = Stock::new(&format!("b{number:03}"), &[]).registration_of(body.clone());
-        let mut wires = Vec::new();
-        for replica in scene.replicas.values() {
-            let mut wire = replica.connect();
+        let mut wires = Wires((1..=3).map(|id| (id, scene.replica(id).connect())).collect());
+        for wire in wires.each() {
             wire.ask_ok(registration.clone()).await;
-            wires.push(wire);
         }
         brokers.push((registration, wires));
     }
@@ -39,15 +37,17 @@ async fn two_hundred_brokers_that_repeat_themselves_to_three_replicas_write_noth
     for _ in 0..3 {
         sleep(Duration::from_secs(30)).await;
         for (registration, wires) in &mut brokers {
-            for wire in wires {
+            for wire in wires.each() {
                 wire.ask_ok(registration.clone()).await;
             }
         }
     }
     assert_eq!(log.last_index(), index, "the log has grown");
     let changed = Stock { header: Stock::new("b000", &[]).header, ..like.and("one-more") };
-    for wire in &mut brokers[0].1 {
-        wire.register_ok(&changed).await;
+    // A change that three replicas are told at once is one small entry.
+    brokers[0].1.send(changed.registration()).await;
+    for wire in brokers[0].1.each() {
+        assert_eq!(wire.answered().await, 0);
     }
     assert_eq!(log.last_index(), index + 1);
     let bytes = signpost_raft::codec::encode(log.proposed().last().expect("proposed"));
@@ -83,25 +83,30 @@ async fn repeats_that_wait_for_the_leader_share_its_rounds() {
 
 #[tokio::test(start_paused = true)]
 async fn registrations_that_do_not_fit_memory_together_wait_for_each_other() {
-    // Each takes a quarter of what may be in hand.
-    let scene = ClusterScene::with(|config| config.limits.registration_bytes = 64 * 1024);
-    let log = &scene.leader().log;
-    log.set_proposals(Proposals::Hold);
-    let mut wires = Vec::new();
-    for number in 0..12 {
-        let mut wire = scene.replica(2).connect();
-        wire.send(Stock::new(&format!("b{number:02}"), &["T", "U"]).registration()).await;
-        wires.push(wire);
-    }
-    scene.until(Duration::from_secs(1), |_| log.held() == 4).await;
-    sleep(Duration::from_millis(100)).await;
-    assert_eq!(log.held(), 4);
-    for _ in 0..12 {
-        scene.until(Duration::from_secs(1), |_| log.held() > 0).await;
-        log.decide(Decision::Apply);
-    }
-    for wire in &mut wires {
-        assert_eq!(wire.answered().await, 0);
+    let topics: Vec<String> = (0..600).map(|of| format!("{}{of:03}", "T".repeat(420))).collect();
+    let large = Stock::new("a", &topics.iter().map(String::as_str).collect::<Vec<_>>());
+    let compressed = Bytes::from(large.body.encode_compressed(large.version));
+    assert!(compressed.len() < 32 * 1024, "{} bytes", compressed.len());
+    // A small one takes a quarter of the memory. A compressed one counts as what it becomes, and takes all.
+    for (body, at_once) in [(stock().registration().body, 4), (compressed, 1)] {
+        let scene = ClusterScene::with(|config| config.limits.registration_bytes = 64 * 1024);
+        let log = &scene.leader().log;
+        log.set_proposals(Proposals::Hold);
+        let mut wires = Vec::new();
+        for number in 0..3 * at_once {
+            let mut wire = scene.replica(2).connect();
+            wire.send(Stock::new(&format!("b{number}"), &[]).registration_of(body.clone())).await;
+            wires.push(wire);
+        }
+        for _ in 0..3 {
+            scene.until(Duration::from_secs(1), |_| log.held() > 0).await;
+            sleep(Duration::from_millis(100)).await;
+            assert_eq!(log.held(), at_once);
+            while log.decide(Decision::Apply) {}
+        }
+        for wire in &mut wires {
+            assert_eq!(wire.answered().await, 0);
+        }
     }
 }
 
@@ -121,32 +126,4 @@ async fn one_way_heartbeats_that_wait_are_not_read_without_end() {
         sent += 1;
     }
     assert!(sent < MANY, "all were read while the first one waits");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_compressed_registration_takes_the_memory_of_what_it_becomes() {
-    // A few kilobytes that become as much as may be in hand.
-    let scene = ClusterScene::with(|config| config.limits.registration_bytes = 64 * 1024);
-    let log = &scene.leader().log;
-    log.set_proposals(Proposals::Hold);
-    let topics: Vec<String> = (0..600).map(|of| format!("{}{of:03}", "T".repeat(420))).collect();
-    let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
-    let mut wires = Vec::new();
-    for name in ["a", "b", "c"] {
-        let stock = Stock::new(name, &topics);
-        let body = stock.body.encode_compressed(stock.version);
-        assert!(body.len() < 32 * 1024, "{} bytes", body.len());
-        let mut wire = scene.replica(2).connect();
-        wire.send(stock.registration_of(body.into())).await;
-        wires.push(wire);
-    }
-    for _ in 0..3 {
-        scene.until(Duration::from_secs(1), |_| log.held() > 0).await;
-        sleep(Duration::from_millis(100)).await;
-        assert_eq!(log.held(), 1, "one after the other");
-        log.decide(Decision::Apply);
-    }
-    for wire in &mut wires {
-        assert_eq!(wire.answered().await, 0);
-    }
 }

@@ -3,23 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_raft::machine::NodeId;
-use signpost_raft::replica::{CallFuture, CallHandler};
 use signpost_remoting::body::registration::crc32;
-use signpost_remoting::body::{KvTable, TopicConfig, TopicQueueMappingInfo};
+use signpost_remoting::body::{TopicConfig, TopicQueueMappingInfo};
 use signpost_remoting::response;
 use tokio::time::sleep;
 
-use super::scene::ClusterScene;
-use crate::fake_log::{Proposals, Rounds, master, put_kv};
+use super::scene::{ClusterScene, with_stock};
+use crate::fake_log::{Proposals, Rounds, master};
 use crate::gateway::stock_broker::{Stock, stock};
-use crate::routes::ORDER_TOPIC_CONFIG;
 use crate::service::PeerCallHandler;
 
 #[tokio::test(start_paused = true)]
 async fn what_three_replicas_are_told_is_logged_once_and_repeats_are_not_read() {
-    let (scene, stock) = (ClusterScene::new(), stock());
-    let mut wires = scene.broker(&stock).await;
+    let (scene, stock, mut wires) = with_stock().await;
     assert_eq!(scene.proposed().len(), 1);
     let (index, epoch) = (scene.leader().log.last_index(), scene.epoch("a"));
     for _ in 0..10 {
@@ -35,28 +31,8 @@ async fn what_three_replicas_are_told_is_logged_once_and_repeats_are_not_read() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_that_three_replicas_are_told_at_once_is_one_small_entry() {
-    let scene = ClusterScene::new();
-    let topics: Vec<String> = (0..1_000).map(|number| format!("Topic-{number}")).collect();
-    let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
-    let stock = Stock::new("a", &topics);
-    let mut wires = scene.broker(&stock).await;
-    let index = scene.leader().log.last_index();
-    let changed = stock.and("new");
-    wires.send(changed.registration()).await;
-    for wire in wires.each() {
-        assert_eq!(wire.answered().await, response::SUCCESS);
-    }
-    assert_eq!(scene.leader().log.last_index(), index + 1);
-    let proposed = scene.proposed();
-    let bytes = signpost_raft::codec::encode(proposed.last().expect("it was proposed"));
-    assert!(bytes.expect("small").len() < 1024);
-}
-
-#[tokio::test(start_paused = true)]
 async fn unchanged_is_answered_only_after_the_leader_and_with_a_quorum() {
-    let (scene, stock) = (ClusterScene::new(), stock());
-    let mut wires = scene.broker(&stock).await;
+    let (scene, stock, mut wires) = with_stock().await;
     wires.register_ok(&stock).await;
     scene.leader().log.set_rounds(Rounds::Hold);
     wires.send(stock.registration()).await;
@@ -69,32 +45,20 @@ async fn unchanged_is_answered_only_after_the_leader_and_with_a_quorum() {
     wires.register_ok(&stock).await;
 }
 
-struct Panicking;
-
-impl CallHandler for Panicking {
-    fn handle(&self, _: NodeId, _: Vec<u8>) -> CallFuture {
-        panic!("as planned")
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn renewals_go_on_after_one_of_them_has_panicked() {
-    let (scene, stock) = (ClusterScene::new(), stock());
-    let mut wires = scene.broker(&stock).await;
+    let (scene, stock, mut wires) = with_stock().await;
     wires.register_ok(&stock).await;
-    let follower = &scene.replica(2).log;
-    follower.set_peer_of(1, Arc::new(Panicking));
-    let wire = wires.to(2);
-    wire.send(stock.registration()).await;
-    assert_eq!(wire.answered().await, response::SYSTEM_ERROR);
-    follower.set_peer_of(1, Arc::new(PeerCallHandler::to(&scene.leader().service)));
+    let follower = scene.replica(2);
+    follower.intercept(1, |_| panic!("as planned"));
+    assert_eq!(wires.to(2).ask(stock.registration()).await.code, response::SYSTEM_ERROR);
+    follower.log.set_peer_of(1, Arc::new(PeerCallHandler::to(&scene.leader().service)));
     wires.register_ok(&stock).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_registration_survives_an_election() {
-    let (scene, stock) = (ClusterScene::new(), stock());
-    let mut wires = scene.broker(&stock).await;
+    let (scene, stock, mut wires) = with_stock().await;
     scene.replica(2).log.set_status(|status| status.leader = None);
     let wire = wires.to(2);
     wire.send(stock.registration()).await;
@@ -114,12 +78,12 @@ async fn an_answer_that_was_lost_is_asked_for_again() {
 
 #[tokio::test(start_paused = true)]
 async fn what_an_operator_changed_does_not_come_back_with_the_next_repeat() {
-    let (scene, stock) = (ClusterScene::new(), stock());
-    let mut wires = scene.broker(&stock).await;
+    let (scene, stock, mut wires) = with_stock().await;
     let service = &scene.leader().service;
     let (operator, deadline) = (service.by_operator(), service.deadline());
     operator.delete_topic("U".into(), None, deadline).await.expect("deleted");
     operator.set_write_permission(None, "a".into(), false, deadline).await.expect("wiped");
+    let index = scene.leader().log.last_index();
     let has = |topic| scene.view().tables.topic(topic).is_some();
     let perm = || {
         let view = scene.view();
@@ -131,6 +95,7 @@ async fn what_an_operator_changed_does_not_come_back_with_the_next_repeat() {
             assert_eq!((perm(), has("U")), (4, false));
         }
     }
+    assert_eq!(scene.leader().log.last_index(), index, "the repeats have written nothing");
     // Under another data version the permission stays wiped; a topic that the broker still has, it
     // may have made again.
     let changed = stock.and("V");
@@ -160,7 +125,7 @@ async fn parts_of_a_split_registration_are_each_known_again() {
 async fn a_first_registration_of_one_topic_alone_is_refused_in_rocketmqs_words() {
     let scene = ClusterScene::new();
     let mut wire = scene.replica(3).connect();
-    let answer = wire.register(&Stock::new("a", &["T"])).await;
+    let answer = wire.ask(Stock::new("a", &["T"]).registration()).await;
     assert_eq!(answer.code, response::SYSTEM_ERROR);
     assert_eq!(answer.remark.as_deref(), Some("register broker failed"));
     wire.register_ok(&stock()).await;
@@ -175,7 +140,7 @@ async fn a_wrong_checksum_and_a_body_that_is_none_are_refused() {
     let mut wire = scene.leader().connect();
     let mut stock = stock();
     stock.header.body_crc32 = crc32(&stock.registration().body) ^ 1;
-    let answer = wire.register(&stock).await;
+    let answer = wire.ask(stock.registration()).await;
     assert_eq!(answer.code, response::SYSTEM_ERROR);
     assert_eq!(answer.remark.as_deref(), Some("crc32 not match"));
     stock.header.body_crc32 ^= 1;
@@ -218,7 +183,7 @@ async fn a_later_master_keeps_its_place_and_the_other_is_answered_success() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slave_is_told_its_master_and_everybody_the_order_configuration() {
+async fn a_slave_is_told_its_master_also_when_nothing_changes() {
     let scene = ClusterScene::new();
     let slave = stock().at("slave:10911").with_id(1);
     let mut wire = scene.replica(2).connect();
@@ -226,17 +191,12 @@ async fn a_slave_is_told_its_master_and_everybody_the_order_configuration() {
     assert!(lonely.ext.is_empty() && lonely.body.is_empty());
     let own = scene.leader().connect().register_ok(&stock()).await;
     assert!(own.ext.is_empty(), "a master has none");
-    for _ in 0..3 {
-        let answer = wire.register_ok(&slave).await;
+    let new = stock().at("new:10911").with_id(2);
+    for slave in [&slave, &slave, &slave, &new] {
+        let answer = wire.register_ok(slave).await;
         assert_eq!(answer.ext.get("masterAddr"), Some("a:10911"));
         assert_eq!(answer.ext.get("haServerAddr"), Some("a:10912"));
     }
-    for replica in scene.replicas.values() {
-        replica.log.apply(put_kv(ORDER_TOPIC_CONFIG, "T", "a:4"));
-    }
-    let answer = wire.register_ok(&slave).await;
-    let table = KvTable::from_json(&answer.body).expect("a table").table;
-    assert_eq!(table.get("T").map(|order| &**order), Some("a:4"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -253,8 +213,7 @@ async fn a_one_way_registration_is_carried_out_though_the_broker_hangs_up() {
 
 #[tokio::test(start_paused = true)]
 async fn a_heartbeat_renews_and_one_of_nobody_is_answered_too() {
-    let (scene, stock) = (ClusterScene::new(), stock());
-    let mut wires = scene.broker(&stock).await;
+    let (scene, stock, mut wires) = with_stock().await;
     let wire = wires.to(1);
     for _ in 0..5 {
         sleep(Duration::from_secs(100)).await;

@@ -24,7 +24,7 @@ use super::super::Registrations;
 use crate::config::NodeConfig;
 use crate::fake_log::{FakeLog, master};
 use crate::gateway::Gateway;
-use crate::gateway::stock_broker::Stock;
+use crate::gateway::stock_broker::{Stock, stock};
 use crate::liveness::connections::ConnectionTable;
 use crate::machine::View;
 use crate::routes::command::RouteCommand;
@@ -104,12 +104,12 @@ impl Network for Hosts {
     }
 }
 
-/// A replica that does not answer the others.
-struct Silent;
+/// Answers the calls to a replica in its place.
+struct FakePeer<F>(F);
 
-impl CallHandler for Silent {
-    fn handle(&self, _from: NodeId, _request: Vec<u8>) -> CallFuture {
-        Box::pin(std::future::pending())
+impl<F: Fn(Vec<u8>) -> CallFuture + Send + Sync + 'static> CallHandler for FakePeer<F> {
+    fn handle(&self, _from: NodeId, request: Vec<u8>) -> CallFuture {
+        self.0(request)
     }
 }
 
@@ -143,10 +143,19 @@ impl Replica {
         (self.registrations.repeated.load(Relaxed), self.registrations.compared.load(Relaxed))
     }
 
+    /// From now on `answer` gets the calls of this replica to replica `to`.
+    pub(super) fn intercept(
+        &self,
+        to: NodeId,
+        answer: impl Fn(Vec<u8>) -> CallFuture + Send + Sync + 'static,
+    ) {
+        self.log.set_peer_of(to, Arc::new(FakePeer(answer)));
+    }
+
     pub(super) fn connect(&self) -> Wire {
         let (near, far) = duplex(PIPE_BYTES);
         self.arrivals.send(far).expect("the server accepts it");
-        Wire { frames: Framed::new(near, FrameCodec::new(frame_limits())), opaque: 0 }
+        Wire(Framed::new(near, FrameCodec::new(frame_limits())))
     }
 }
 
@@ -162,11 +171,7 @@ impl ClusterScene {
             let mut config = NodeConfig::new(id, "test");
             change(&mut config);
             let (log, service) = FakeLog::lead(config);
-            if id > 1 {
-                log.begin_term(1, 1);
-            } else {
-                log.append_blank();
-            }
+            log.begin_term(1, 1);
             service.dial_brokers_over(Arc::clone(&hosts) as Arc<dyn Network>);
             replicas.insert(id, Replica::open(log, service));
         }
@@ -207,7 +212,7 @@ impl ClusterScene {
     /// From now on this follower neither answers the others nor reaches the leader.
     pub(super) fn take_down(&self, id: NodeId) {
         for (_, other) in self.replicas.iter().filter(|(other, _)| **other != id) {
-            other.log.set_peer_of(id, Arc::new(Silent));
+            other.intercept(id, |_| Box::pin(std::future::pending()));
         }
         self.replica(id).log.set_status(|status| status.leader = None);
     }
@@ -261,6 +266,14 @@ impl ClusterScene {
         wires
     }
 
+    /// Like [`Self::replicated`], for a broker that listens. The replicas have had time to find that out.
+    pub(super) async fn listening(&self, replicas: &[NodeId], broker: &Stock) -> Wires {
+        self.hosts.set(Port::Accepts);
+        let wires = self.replicated(replicas, broker).await;
+        sleep(Duration::from_millis(100)).await;
+        wires
+    }
+
     /// A broker's process ends: its host closes its connections, and refuses new ones.
     pub(super) fn kill(&self, wires: Wires) {
         self.hosts.set(Port::Refuses);
@@ -296,29 +309,28 @@ impl ClusterScene {
     }
 }
 
+/// Three replicas, and the broker of most tests, which is registered at all of them.
+pub(super) async fn with_stock() -> (ClusterScene, Stock, Wires) {
+    let scene = ClusterScene::new();
+    let wires = scene.broker(&stock()).await;
+    (scene, stock(), wires)
+}
+
 fn frame_limits() -> FrameLimits {
     FrameLimits { max_frame_bytes: 65 * 1024 * 1024, ..FrameLimits::default() }
 }
 
 /// One connection of a broker. Dropped, it is closed by the broker.
-pub(super) struct Wire {
-    frames: Framed<DuplexStream, FrameCodec>,
-    opaque: i32,
-}
+pub(super) struct Wire(Framed<DuplexStream, FrameCodec>);
 
 impl Wire {
     pub(super) async fn send(&mut self, command: RemotingCommand) {
-        assert!(self.try_send(command).await, "the server reads");
-    }
-
-    async fn try_send(&mut self, command: RemotingCommand) -> bool {
-        self.opaque += 1;
-        self.frames.send(RemotingCommand { opaque: self.opaque, ..command }).await.is_ok()
+        self.0.send(command).await.expect("the server reads");
     }
 
     /// The next answer; None: the connection has ended.
     async fn receive(&mut self) -> Option<RemotingCommand> {
-        Some(self.frames.next().await?.expect("frames only"))
+        Some(self.0.next().await?.expect("frames only"))
     }
 
     /// The code of the next answer.
@@ -332,14 +344,8 @@ impl Wire {
 
     /// The answer; None: the connection has ended.
     pub(super) async fn try_ask(&mut self, command: RemotingCommand) -> Option<RemotingCommand> {
-        if !self.try_send(command).await {
-            return None;
-        }
+        self.0.send(command).await.ok()?;
         timeout(Duration::from_secs(60), self.receive()).await.expect("an answer in time")
-    }
-
-    pub(super) async fn register(&mut self, broker: &Stock) -> RemotingCommand {
-        self.ask(broker.registration()).await
     }
 
     pub(super) async fn register_ok(&mut self, broker: &Stock) -> RemotingCommand {

@@ -4,7 +4,6 @@ mod proofs;
 mod roles;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,6 +12,8 @@ use signpost_remoting::server::SecuredListener;
 use signpost_remoting::{
     Client, ClientOptions, RemotingCommand, SigningKey, request as code, response,
 };
+use signpost_testkit::requests::{command, route};
+use signpost_testkit::wait::PATIENCE;
 use signpost_tls::PortSecurity;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -26,7 +27,6 @@ use crate::gateway::stock_broker::stock;
 use crate::routes::command::RouteCommand;
 use crate::service::NameService;
 
-const PATIENCE: Duration = Duration::from_secs(10);
 const SECRET: &str = "not-a-real-secret";
 
 /// Everybody who calls. All but the first one sign with the AccessKey of this name, and a credential has it.
@@ -151,14 +151,6 @@ impl SecuredReplica {
     }
 }
 
-fn request(code: i32, fields: &[(&str, &str)]) -> RemotingCommand {
-    RemotingCommand::request(code).with_ext(fields.iter().copied().collect())
-}
-
-fn lookup() -> RemotingCommand {
-    request(code::GET_ROUTEINFO_BY_TOPIC, &[("topic", "T")])
-}
-
 /// A request with this code that has an effect after [`prepare`].
 fn write(code: i32) -> RemotingCommand {
     let fields = [
@@ -172,13 +164,13 @@ fn write(code: i32) -> RemotingCommand {
     ];
     match code {
         code::REGISTER_BROKER => stock().and("V").registration(),
-        code::DELETE_TOPIC_IN_NAMESRV => request(code, &[("topic", "T")]),
-        code::REGISTER_TOPIC_IN_NAMESRV => request(code, &[("topic", "New")]).with_body(
+        code::DELETE_TOPIC_IN_NAMESRV => command(code, &[("topic", "T")]),
+        code::REGISTER_TOPIC_IN_NAMESRV => command(code, &[("topic", "New")]).with_body(
             r#"{"queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":4,"topicSysFlag":0,"writeQueueNums":4}]}"#,
         ),
-        code::UPDATE_NAMESRV_CONFIG => request(code, &[]).with_body("orderMessageEnable=true"),
+        code::UPDATE_NAMESRV_CONFIG => command(code, &[]).with_body("orderMessageEnable=true"),
         code::CONTROLLER_ALTER_SYNC_STATE_SET..=code::CONTROLLER_APPLY_BROKER_ID => of_group(code, "3"),
-        _ => request(code, &fields),
+        _ => command(code, &fields),
     }
 }
 
@@ -197,7 +189,7 @@ fn of_group(code: i32, id: &str) -> RemotingCommand {
         ("designateElect", "true"),
         ("isCleanLivingBroker", "true"),
     ];
-    request(code, &fields).with_body(r#"{"syncStateSet":[1,2],"syncStateSetEpoch":1000001}"#)
+    command(code, &fields).with_body(r#"{"syncStateSet":[1,2],"syncStateSetEpoch":1000001}"#)
 }
 
 /// Registers broker `a` on the connection that all callers share, and sets a value.

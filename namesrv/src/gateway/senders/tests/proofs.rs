@@ -9,7 +9,7 @@ use crate::fake_log::registration;
 
 #[tokio::test]
 async fn a_recorded_lookup_that_comes_back_as_a_deletion_deletes_nothing_in_plain_text() {
-    let mut recorded = lookup();
+    let mut recorded = route("T");
     SigningKey::new("admin", SECRET).sign(&mut recorded);
     let deletion = RemotingCommand { code: code::DELETE_TOPIC_IN_NAMESRV, ..recorded.clone() };
     for is_trusted in [false, true] {
@@ -38,11 +38,11 @@ async fn a_wrong_signature_of_a_known_key_is_refused_for_reads_too() {
     prepare(&replica, code::GET_ROUTEINFO_BY_TOPIC).await;
     let wrong = replica.signing("admin", "another secret");
     let observed = || replica.service.counters().observed;
-    assert_eq!(replica.send(&wrong, lookup()).await.code, response::SUCCESS);
+    assert_eq!(replica.send(&wrong, route("T")).await.code, response::SUCCESS);
     assert_eq!(observed(), 0, "nobody is judged in open mode");
 
     replica.set_mode(AccessMode::Observe, true).await;
-    for request in [lookup(), write(code::PUT_KV_CONFIG)] {
+    for request in [route("T"), write(code::PUT_KV_CONFIG)] {
         assert_eq!(replica.send(&wrong, request).await.code, response::SUCCESS);
     }
     assert_eq!(observed(), 2);
@@ -54,13 +54,13 @@ async fn a_wrong_signature_of_a_known_key_is_refused_for_reads_too() {
 
     replica.set_mode(AccessMode::Enforced, true).await;
     let before = replica.state();
-    for request in [lookup(), write(code::DELETE_KV_CONFIG)] {
+    for request in [route("T"), write(code::DELETE_KV_CONFIG)] {
         let answer = replica.send(&wrong, request).await;
         assert_eq!(answer.code, response::NO_PERMISSION);
         assert!(answer.remark.expect("a reason").contains("another SecretKey"));
     }
     assert_eq!(replica.state(), before);
-    assert_eq!(replica.ask("", lookup()).await.code, response::SUCCESS, "unsigned");
+    assert_eq!(replica.ask("", route("T")).await.code, response::SUCCESS, "unsigned");
 }
 
 #[tokio::test]
@@ -70,7 +70,7 @@ async fn the_key_that_mqadmin_is_shipped_with_reads_and_does_not_write() {
     replica.set_mode(AccessMode::Enforced, true).await;
     let mqadmin = replica.signing("rocketmq2", "12345678");
     for code in [code::GET_ROUTEINFO_BY_TOPIC, code::GET_BROKER_CLUSTER_INFO] {
-        let answer = replica.send(&mqadmin, request(code, &[("topic", "T")])).await;
+        let answer = replica.send(&mqadmin, command(code, &[("topic", "T")])).await;
         assert_eq!(answer.code, response::SUCCESS, "{answer:?}");
     }
     let before = replica.state();
@@ -135,7 +135,11 @@ async fn a_replica_without_the_secrets_key_says_that_it_cannot_check_a_signature
     let by_operator = replica.service.by_operator();
     let deadline = replica.service.deadline();
     by_operator.register(registration("a", 1, &["T"]), deadline).await.expect("registered");
-    assert_eq!(replica.ask("admin", lookup()).await.code, response::SUCCESS, "everybody may read");
+    assert_eq!(
+        replica.ask("admin", route("T")).await.code,
+        response::SUCCESS,
+        "everybody may read"
+    );
     let answer = replica.ask("admin", write(code::DELETE_TOPIC_IN_NAMESRV)).await;
     assert!(answer.remark.expect("a reason").contains("lacks the cluster's secrets key"));
     assert!(replica.has_topic("T"));

@@ -54,7 +54,7 @@ async fn everybody_reads_unless_that_is_switched_off() {
         replica.set_mode(mode, anonymous_reads).await;
         for code in READS {
             for (caller, is_reader) in CALLERS.into_iter().zip(READERS) {
-                let answer = replica.ask(caller, request(code, &[("topic", "T")])).await;
+                let answer = replica.ask(caller, command(code, &[("topic", "T")])).await;
                 let is_refused = mode == AccessMode::Enforced && !anonymous_reads && !is_reader;
                 let is_denied = answer.code == response::NO_PERMISSION;
                 assert_eq!(is_denied, is_refused, "{mode} {anonymous_reads} {caller:?} {code}");
@@ -63,18 +63,27 @@ async fn everybody_reads_unless_that_is_switched_off() {
     }
 }
 
+/// Only a broker that may be dialled takes the fast path. On loopback, that needs all replicas on one machine.
+async fn enforcing_on_one_machine() -> SecuredReplica {
+    let replica = SecuredReplica::trusting().await;
+    replica.set_mode(AccessMode::Enforced, true).await;
+    replica.log.set_status(|status| {
+        status.members.iter_mut().for_each(|member| member.peer = "127.0.0.1:7876".into());
+    });
+    replica
+}
+
 fn member_heartbeat(address: &str) -> RemotingCommand {
     let member = [("clusterName", "C"), ("brokerName", "a"), ("brokerId", "1")];
     let log = [("brokerAddr", address), ("maxOffset", "0")];
-    request(code::BROKER_HEARTBEAT, &[&member[..], &log].concat())
+    command(code::BROKER_HEARTBEAT, &[&member[..], &log].concat())
 }
 
 /// The second heartbeat on a connection takes a fast path. All callers here share one connection.
 #[tokio::test]
 async fn a_repeated_heartbeat_for_the_controller_is_judged_like_the_first() {
-    let replica = SecuredReplica::trusting().await;
-    replica.set_mode(AccessMode::Enforced, true).await;
-    let beat = || member_heartbeat("a:10911");
+    let replica = enforcing_on_one_machine().await;
+    let beat = || member_heartbeat(&replica.address);
     for (caller, may) in CALLERS.into_iter().zip(OF_A) {
         assert_eq!(replica.ask("of-a", beat()).await.code, response::SUCCESS);
         let expected = if may { response::SUCCESS } else { response::NO_PERMISSION };
@@ -92,12 +101,7 @@ async fn a_repeated_heartbeat_for_the_controller_is_judged_like_the_first() {
 /// Repeated heartbeats of a group's members take a fast path, which remembers what their connection proves.
 #[tokio::test]
 async fn a_repeated_heartbeat_is_allowed_neither_by_an_earlier_signature_nor_after_a_revocation() {
-    let replica = SecuredReplica::trusting().await;
-    replica.set_mode(AccessMode::Enforced, true).await;
-    // Only a broker that may be dialled takes the fast path.
-    replica.log.set_status(|status| {
-        status.members.iter_mut().for_each(|member| member.peer = "127.0.0.1:7876".into());
-    });
+    let replica = enforcing_on_one_machine().await;
     let codes = async |caller: &str| {
         let mut codes = Vec::new();
         for _ in 0..3 {
