@@ -1,13 +1,11 @@
 //! "How 7 is kept" (docs/GUARANTEES.md), line by line: each test fails when its line is taken out.
 
-mod undecided;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_raft::machine::Index;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, advance, sleep, timeout};
+use tokio::time::{Instant, advance, sleep};
 
 use crate::alarms::{MASS_EXPIRY, NAME_IN_TWO_CLUSTERS};
 use crate::answers::{Heartbeat, Renewed};
@@ -29,7 +27,7 @@ impl Scene {
         let scene = Self::new();
         let epoch = scene.add_broker("a").await;
         scene.log.set_proposals(Proposals::Hold);
-        until(|| scene.log.held() > 0).await;
+        within(2 * TTL, || scene.log.held() > 0).await;
         (scene, epoch)
     }
 
@@ -66,17 +64,13 @@ impl Scene {
     }
 }
 
-/// Waits until it holds; fails after an hour of virtual time.
-async fn until(holds: impl Fn() -> bool) {
-    let end = Instant::now() + Duration::from_secs(3600);
+/// Waits until it holds, and fails if that takes longer than `limit`.
+async fn within(limit: Duration, holds: impl Fn() -> bool) {
+    let end = Instant::now() + limit;
     while !holds() {
-        assert!(Instant::now() < end, "it did not happen in an hour");
         sleep(Duration::from_millis(100)).await;
+        assert!(Instant::now() <= end, "it did not happen in {limit:?}");
     }
-}
-
-async fn within<T>(limit: Duration, future: impl Future<Output = T>) -> T {
-    timeout(limit, future).await.expect("it should have come to an end")
 }
 
 #[tokio::test(start_paused = true)]
@@ -91,7 +85,7 @@ async fn a_silent_broker_goes_in_ttl_and_two_seconds_and_a_kept_one_stays() {
     sleep(TTL - Duration::from_millis(1)).await;
     assert!(scene.is_alive("silent"), "no lease ends early");
     assert_eq!(scene.log.last_index(), index, "heartbeats write nothing to the log");
-    until(|| !scene.is_alive("silent")).await;
+    within(2 * TTL, || !scene.is_alive("silent")).await;
     assert!(from.elapsed() <= TTL + Duration::from_secs(2), "{:?}", from.elapsed());
     assert!(scene.is_alive("kept"));
     let answer = scene.heartbeat("silent", silent).await.expect("no panic");
@@ -148,7 +142,7 @@ async fn a_new_term_gives_every_broker_its_full_ttl() {
     scene.log.begin_term(3, 1);
     sleep(TTL - Duration::from_secs(1)).await;
     assert!(scene.is_alive("a"), "it may have renewed under the leader of term 2");
-    within(SOON, until(|| !scene.is_alive("a"))).await;
+    within(SOON, || !scene.is_alive("a")).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -178,7 +172,7 @@ async fn a_paused_leader_takes_nobody_away_when_it_goes_on() {
     sleep(TTL - Duration::from_secs(1)).await;
     assert!(scene.is_alive("kept") && scene.is_alive("silent"));
     assert!(scene.service.counters().long_gaps >= 1);
-    until(|| !scene.is_alive("silent")).await;
+    within(2 * TTL, || !scene.is_alive("silent")).await;
     assert!(resumed.elapsed() <= TTL + 2 * SCAN + Duration::from_secs(1));
     assert!(scene.is_alive("kept"));
 }
@@ -195,7 +189,7 @@ async fn a_leader_that_was_cut_off_in_its_own_term_takes_nobody_away() {
     scene.log.set_rounds(Rounds::Confirm);
     sleep(TTL - Duration::from_secs(1)).await;
     assert!(scene.is_alive("kept") && scene.is_alive("silent"));
-    within(SOON, until(|| !scene.is_alive("silent"))).await;
+    within(SOON, || !scene.is_alive("silent")).await;
     assert!(scene.is_alive("kept"));
 }
 
@@ -207,7 +201,7 @@ async fn a_short_ttl_is_looked_at_more_often() {
     scene.register(register).await.expect("registered");
     // The next scan may be that long away; those after it follow the ttl.
     let limit = Duration::from_secs(1) + SCAN + Duration::from_millis(300);
-    within(limit, until(|| !scene.is_alive("a"))).await;
+    within(limit, || !scene.is_alive("a")).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -240,7 +234,7 @@ async fn of_twenty_brokers_twelve_cut_off_lose_none_until_the_brake_is_released(
 
     let release = || scene.operator().release_alarm(MASS_EXPIRY.into(), scene.deadline());
     release().await.expect("it stood");
-    within(2 * SCAN, until(|| alive() == 8)).await;
+    within(2 * SCAN, || alive() == 8).await;
     sleep(TTL).await;
     assert_eq!(alive(), 8, "those who renewed stay");
     assert_eq!(release().await.expect_err("none stands").wire().status, 404);
@@ -269,7 +263,7 @@ async fn a_registration_that_was_there_before_the_leader_started_has_a_lease_too
     let scene = Scene { log, service };
     sleep(TTL - Duration::from_secs(1)).await;
     assert!(scene.is_alive("a"));
-    within(SOON, until(|| !scene.is_alive("a"))).await;
+    within(SOON, || !scene.is_alive("a")).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -285,5 +279,95 @@ async fn a_scan_without_a_round_breaks_the_succession() {
     scene.log.set_rounds(Rounds::Confirm);
     sleep(Duration::from_millis(900)).await;
     assert_eq!(scene.expiries(), 0, "overdue at two scans, but not at two in succession");
-    within(2 * SCAN, until(|| !scene.is_alive("a"))).await;
+    within(2 * SCAN, || !scene.is_alive("a")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn while_an_expiry_is_undecided_a_heartbeat_waits_and_then_hears_of_it() {
+    let (scene, epoch) = Scene::with_an_expiry_under_way().await;
+    let heartbeat = scene.heartbeat("a", epoch);
+    sleep(Duration::from_secs(1)).await;
+    assert!(!heartbeat.is_finished(), "not acknowledged before the outcome is known");
+    assert!(scene.log.decide(Decision::Apply));
+    assert_eq!(heartbeat.await.expect("no panic"), Err(ServiceError::Expired));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expiry_that_was_not_proposed_leaves_the_lease_to_be_renewed() {
+    let (scene, epoch) = Scene::with_an_expiry_under_way().await;
+    let heartbeat = scene.heartbeat("a", epoch);
+    sleep(Duration::from_secs(1)).await;
+    scene.log.set_proposals(Proposals::Apply);
+    assert!(scene.log.decide(Decision::Fail(ProposeError::Overloaded)));
+    heartbeat.await.expect("no panic").expect("renewed");
+    sleep(TTL - Duration::from_secs(1)).await;
+    assert!(scene.is_alive("a"), "for a full ttl");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expiry_with_an_unknown_outcome_is_answered_503_and_a_later_round_decides() {
+    let (scene, epoch) = Scene::with_an_expiry_under_way().await;
+    let heartbeat = scene.heartbeat("a", epoch);
+    sleep(Duration::from_secs(1)).await;
+    scene.log.begin_term(2, 1);
+    assert!(scene.log.decide(Decision::Fail(ProposeError::Unknown)));
+    let answer = heartbeat.await.expect("no panic");
+    assert_eq!(answer, Err(Unavailable::ExpiryUndecided.into()));
+    let again = scene.heartbeat("a", epoch).await.expect("no panic");
+    again.expect("its own round shows that the broker is still registered");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expiry_still_under_way_stays_undecided_in_a_new_term_of_the_same_leader() {
+    let (scene, epoch) = Scene::with_an_expiry_under_way().await;
+    // Lost and won again before the proposal reached the log: it lands in the new term.
+    scene.log.begin_term(3, 1);
+    sleep(Duration::from_secs(2)).await;
+    let heartbeat = scene.heartbeat("a", epoch);
+    sleep(Duration::from_secs(1)).await;
+    assert!(!heartbeat.is_finished(), "acknowledged, it would be lost when the entry is applied");
+    assert!(scene.log.decide(Decision::Apply));
+    assert_eq!(heartbeat.await.expect("no panic"), Err(ServiceError::Expired));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expiry_of_a_former_epoch_is_refused_and_harms_nobody() {
+    let (scene, old) = Scene::with_an_expiry_under_way().await;
+    let late = scene.heartbeat("a", old);
+    // The broker was restarted meanwhile.
+    let restarted = Register {
+        claim: Some(Claim { incarnation: 2, seq: 1 }),
+        ..registration("a", 1, &["TopicA"])
+    };
+    scene.log.apply(RouteCommand::Register(restarted));
+    scene.log.set_proposals(Proposals::Apply);
+    assert!(scene.log.decide(Decision::Apply));
+    let answer = late.await.expect("no panic").expect_err("another process lives");
+    assert_eq!(answer.wire().reason, Some("superseded"));
+    sleep(TTL - SCAN).await;
+    assert!(scene.is_alive("a"), "the new epoch has a lease of its own");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unchanged_registration_waits_for_the_outcome_of_the_expiry_too() {
+    let (scene, _) = Scene::with_an_expiry_under_way().await;
+    let repeat = tokio::spawn(scene.register(registration("a", 1, &["TopicA"])));
+    sleep(Duration::from_secs(1)).await;
+    assert!(!repeat.is_finished());
+    assert!(scene.log.decide(Decision::Apply));
+    assert_eq!(repeat.await.expect("no panic"), Err(ServiceError::Expired));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_changed_registration_that_races_its_expiry_is_not_called_done() {
+    let (scene, _) = Scene::with_an_expiry_under_way().await;
+    let change = tokio::spawn(scene.register(registration("a", 2, &["TopicA", "TopicB"])));
+    within(2 * TTL, || scene.log.held() == 2).await;
+    // The change is applied first; the expiry names the same epoch and is applied after it.
+    assert!(scene.log.decide_at(1, Decision::Apply));
+    sleep(Duration::from_secs(1)).await;
+    assert!(!change.is_finished(), "its lease is still being decided");
+    assert!(scene.log.decide(Decision::Apply));
+    let answer = change.await.expect("no panic").expect_err("it is gone");
+    assert_eq!(answer.wire().status, 504, "it was visible for a moment: {answer}");
 }

@@ -1,8 +1,6 @@
 //! Registrations are compared at the leader with the last registered content: what says nothing
 //! new writes nothing, and what differs is written alone.
 
-mod stock;
-
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -29,19 +27,13 @@ fn stock(topics: &[&str]) -> Register {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_renews_the_lease() {
+async fn a_retry_renews_the_lease_and_needs_a_quorum() {
     let scene = Scene::new();
     scene.register(registration("a", 1, &["T"])).await.expect("registered");
     for _ in 0..5 {
         sleep(Duration::from_secs(100)).await;
         scene.register(registration("a", 1, &["T"])).await.expect("alive all the time");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn unchanged_is_said_only_with_a_quorum() {
-    let scene = Scene::new();
-    scene.register(registration("a", 1, &["T"])).await.expect("registered");
     scene.log.set_rounds(Rounds::Hold);
     let answer = scene.register(registration("a", 1, &["T"])).await;
     assert_eq!(answer, Err(Unavailable::NoQuorum.into()));
@@ -129,22 +121,6 @@ async fn a_refused_registration_writes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slave_is_told_its_master_also_when_nothing_changes() {
-    let scene = Scene::new();
-    let ha_address = "a:10912".to_owned();
-    let of_master = Register { ha_address: ha_address.clone(), ..registration("a", 1, &["T"]) };
-    scene.register(of_master).await.expect("registered");
-    let slave = Register {
-        key: BrokerKey { id: 1, ..master("a") },
-        address: "a1:10911".into(),
-        ..registration("a", 1, &[])
-    };
-    let master = Some(("a:10911".to_owned(), ha_address));
-    assert_eq!(scene.register(slave.clone()).await.expect("registered").master, master);
-    assert_eq!(scene.register(slave).await.expect("a retry").master, master);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_patch_merges_is_idempotent_and_renews() {
     let scene = Scene::new();
     let epoch = scene.register(registration("a", 1, &["A", "B"])).await.expect("registered").epoch;
@@ -167,4 +143,85 @@ async fn a_patch_merges_is_idempotent_and_renews() {
     assert_eq!(topics(&scene), ["A", "C"]);
     let moved = send(Patch { epoch: epoch + 1, ..patch }).await;
     assert_eq!(moved, Err(ServiceError::Moved { epoch }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stock_broker_with_the_name_of_another_cluster_s_raises_the_alarm_and_is_registered() {
+    for (address, stand) in [("elsewhere:1", 1), ("a:10911", 0)] {
+        let scene = Scene::new();
+        let first = Register { address: "a:10911".into(), ..stock(&["T", "U"]) };
+        scene.register_stock(first.clone(), None).await.expect("registered");
+        let key = BrokerKey { cluster: "D".into(), ..master("a") };
+        let second = Register { key, address: address.into(), ..first };
+        scene.register_stock(second, None).await.expect("registered, too");
+        let alarms = scene.operator().alarms(scene.deadline()).await.expect("the leader's");
+        assert_eq!(alarms.len(), stand, "{address}: a broker that has moved counts once");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stock_broker_begins_anew_only_where_its_former_connection_renewed_the_live_epoch() {
+    let scene = Scene::new();
+    let register =
+        async |former| scene.register_stock(stock(&["A", "B"]), former).await.expect("registered");
+    let first = register(None).await;
+    assert_eq!(first.content_digest, None, "what a write made of the content is not known yet");
+    let epoch = first.registered.epoch;
+    // Another replica's connection, one that knows of an older epoch, and one of a later.
+    for former in [None, Some(epoch - 1), Some(epoch + 9)] {
+        let joined = register(former).await;
+        assert_eq!((joined.registered.epoch, joined.registered.changed), (epoch, false));
+        assert!(joined.content_digest.is_some());
+    }
+    let second = register(Some(epoch)).await.registered;
+    assert!(second.epoch > epoch && second.changed);
+    assert_eq!(register(Some(epoch)).await.registered.epoch, second.epoch, "begun once");
+    assert_eq!(scene.log.proposed().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_that_somebody_else_began_first_is_joined() {
+    let scene = Scene::new();
+    let first = scene.register_stock(stock(&["A", "B"]), None).await.expect("registered");
+    let epoch = first.registered.epoch;
+    scene.log.set_proposals(Proposals::Hold);
+    let late = tokio::spawn(scene.register_stock(stock(&["A", "B", "C"]), Some(epoch)));
+    scene.until_held(1).await;
+    // Through another leader, whose entries this one inherits before its own is applied.
+    let claim = Some(Claim { incarnation: 2, seq: 1 });
+    let begun = scene.log.apply(RouteCommand::Register(Register { claim, ..stock(&["A", "B"]) }));
+    scene.log.set_proposals(Proposals::Apply);
+    scene.log.decide(Decision::Apply);
+    let late = late.await.expect("no panic").expect("joined").registered;
+    assert_eq!(late.epoch, begun.index);
+    assert!(scene.tables().topic("C").is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeats_are_answered_one_by_one_in_one_call() {
+    let scene = Scene::new();
+    let deadline = scene.deadline();
+    let register = || scene.register_stock(stock(&["A", "B"]), None);
+    let epoch = register().await.expect("registered").registered.epoch;
+    let compared = register().await.expect("unchanged");
+    let content_digest = compared.content_digest.expect("compared");
+    let renewal = |epoch, content_digest| StockRenewal { key: master("a"), epoch, content_digest };
+    let renewals = vec![
+        renewal(epoch, Some(content_digest)),
+        renewal(epoch, None),
+        renewal(epoch, Some(content_digest ^ 1)),
+        renewal(epoch + 1, Some(content_digest)),
+        StockRenewal { key: master("nobody"), epoch, content_digest: None },
+    ];
+    let unchanged = StockRenewalAnswer::Unchanged { master: None };
+    let anew = StockRenewalAnswer::CompareAnew;
+    let caller = scene.operator();
+    let asked = renewals.into_iter().map(|renewal| caller.renewal(renewal)).collect();
+    let answers = scene.service.renew_unchanged(asked, deadline).await;
+    let expected = vec![unchanged.clone(), unchanged, anew.clone(), anew.clone(), anew];
+    assert_eq!(answers, Ok(expected));
+    scene.log.set_rounds(Rounds::Hold);
+    let asked = vec![caller.renewal(renewal(epoch, None))];
+    let refused = scene.service.renew_unchanged(asked, deadline).await;
+    assert_eq!(refused, Err(Unavailable::NoQuorum.into()));
 }

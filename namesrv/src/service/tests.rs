@@ -5,6 +5,7 @@ mod access;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use signpost_raft::machine::NodeId;
 use signpost_raft::replica::{CallFuture, CallHandler};
 use tokio::time::{Instant, sleep, timeout};
@@ -42,6 +43,11 @@ impl Pair {
         follower_log.begin_term(1, 1);
         follower_log.set_peer(Arc::new(PeerCallHandler::to(&leader)));
         Self { leader_log, leader, follower_log, follower, replicated: 0 }
+    }
+
+    /// Sends a request to the leader, without a caller and with 700 ms left.
+    async fn call(&self, request: Request) -> Reply {
+        self.send(encode(&Envelope { remaining_ms: 700, request }).expect("small")).await
     }
 
     /// Sends these bytes to the leader as a call of the follower.
@@ -89,10 +95,8 @@ async fn a_forwarded_call_is_not_forwarded_again() {
 async fn the_callers_deadline_travels_with_the_call() {
     let pair = Pair::new();
     pair.leader_log.set_rounds(Rounds::Hold);
-    pair.follower_log.set_calls(Calls::Deliver);
-    let envelope = Envelope { remaining_ms: 700, request: Request::Heartbeat(heartbeat(1)) };
     let begun = Instant::now();
-    let reply = pair.send(encode(&envelope).expect("small")).await;
+    let reply = pair.call(Request::Heartbeat(heartbeat(1))).await;
     assert_eq!(reply, Err(Unavailable::NoQuorum.into()));
     assert_eq!(begun.elapsed().as_millis(), 700, "the leader gives up when the caller does");
 }
@@ -102,12 +106,8 @@ struct Distant(PeerCallHandler);
 
 impl CallHandler for Distant {
     fn handle(&self, from: NodeId, request: Vec<u8>) -> CallFuture {
-        let answer = self.0.handle(from, request);
-        Box::pin(async move {
-            let answer = answer.await;
-            sleep(Duration::from_millis(60)).await;
-            answer
-        })
+        let delayed = |answer| sleep(Duration::from_millis(60)).map(|()| answer);
+        Box::pin(self.0.handle(from, request).then(delayed))
     }
 }
 

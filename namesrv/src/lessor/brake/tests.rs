@@ -64,18 +64,13 @@ fn it_holds_before_the_first_removal_when_more_than_half_are_silent() {
 }
 
 #[test]
-fn half_is_not_more_than_half() {
-    let mut scene = BrakeScene::of(20);
-    scene.now += TTL / 2 + Duration::from_secs(1);
-    scene.hear(10..20);
-    assert_eq!(scene.judge(), BrakeVerdict::Allowed);
-}
-
-#[test]
-fn fewer_than_five_missing_never_hold_it() {
-    let mut scene = BrakeScene::of(4);
-    scene.now += TTL;
-    assert_eq!(scene.judge(), BrakeVerdict::Allowed);
+fn half_of_all_or_fewer_than_five_do_not_hold_it() {
+    for (brokers, silent) in [(20, 10), (4, 4)] {
+        let mut scene = BrakeScene::of(brokers);
+        scene.now += TTL;
+        scene.hear(silent..brokers);
+        assert_eq!(scene.judge(), BrakeVerdict::Allowed, "{silent} of {brokers}");
+    }
 }
 
 #[test]

@@ -191,7 +191,9 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
     pair.replicate();
     for service in [&pair.leader, &pair.follower] {
         let signer = service.access.signer("ak").expect("decrypted").expect("known");
-        assert_eq!(signer.secret.expose(), "not-a-real-secret");
+        let mut request = signpost_remoting::RemotingCommand::request(105);
+        signpost_remoting::SigningKey::new("ak", "not-a-real-secret").sign(&mut request);
+        assert!(signer.key.has_signed(&request));
         assert!(service.access.signer("unknown").expect("nothing to decrypt").is_none());
     }
     let shipped = add(&pair.leader, key("rocketmq2", "12345678")).await;
@@ -252,21 +254,15 @@ async fn an_upgrade_is_finished_when_all_members_are_new() {
 
 #[tokio::test(start_paused = true)]
 async fn calls_without_a_caller_are_refused_once_the_rules_are_enforced() {
-    let pair = Pair::secured().await;
+    let mut pair = Pair::secured().await;
     let put = || {
         let brokers = [("a".to_owned(), queues())].into();
         Request::PutTopic { topic: "T".into(), brokers }
     };
-    let send = async |request: Request| {
-        pair.send(encode(&Envelope { remaining_ms: 1_000, request }).expect("small")).await
-    };
     pair.leader_log.apply(RouteCommand::Register(registration("a", 1, &[])));
-    send(put()).await.expect("from a replica that has not applied the version yet");
-    let change =
-        ModeChange { mode: Some(AccessMode::Enforced), anonymous_reads: None, force: true };
-    let operator = pair.leader.by_operator();
-    operator.change_access_mode(change, pair.leader.deadline()).await.expect("enforced");
-    refused_with(send(put()).await.expect_err("nobody is named"), 503, "retry");
+    pair.call(put()).await.expect("from a replica that has not applied the version yet");
+    pair.set_mode(AccessMode::Enforced, true).await.expect("enforced");
+    refused_with(pair.call(put()).await.expect_err("nobody is named"), 503, "retry");
     let moved = Request::AddMember { id: 2, peer: "moved-2:7876".into() };
-    send(moved).await.expect("a replica tells its own address");
+    pair.call(moved).await.expect("a replica tells its own address");
 }
