@@ -16,7 +16,7 @@ use super::command::{
     Base, BrokerKey, Claim, DataVersion, Patch, Protocol, QueueMapping, Refusal, Register, Topic,
     Unregister,
 };
-use super::difference::Difference;
+use super::content::Difference;
 use super::pace::{Pace, at_once};
 use super::row::Registration;
 use super::tables::RouteTables;
@@ -52,6 +52,7 @@ impl Change<'_> {
     /// leader proposes the result instead of the whole registration.
     pub fn to_difference(&self, whole: &Register) -> Register {
         let topics = self.difference.topics.iter();
+        let mapped = topics.clone().filter_map(|(topic, ..)| whole.mappings.get_key_value(*topic));
         Register {
             key: whole.key.clone(),
             address: whole.address.clone(),
@@ -61,18 +62,9 @@ impl Change<'_> {
             base: Some(self.base),
             topics: topics.map(|(topic, queues, _)| (*topic, *queues)).collect(),
             gone: self.difference.gone.iter().map(|topic| topic.to_string()).collect(),
-            mappings: self.mappings(whole),
+            mappings: mapped.map(|(topic, mapping)| (topic.clone(), mapping.clone())).collect(),
             ..*whole
         }
-    }
-
-    fn mappings(&self, whole: &Register) -> BTreeMap<Topic, QueueMapping> {
-        if whole.mappings.is_empty() {
-            return BTreeMap::new();
-        }
-        let changed = self.difference.topics.iter().map(|(topic, ..)| *topic);
-        let mapped = changed.filter_map(|topic| whole.mappings.get_key_value(topic));
-        mapped.map(|(topic, mapping)| (topic.clone(), mapping.clone())).collect()
     }
 }
 
@@ -238,10 +230,7 @@ impl RouteTables {
     /// operator's, removes the current registration.
     pub(super) fn admit_unregister(&self, unregister: &Unregister) -> Result<bool, Refusal> {
         let Some(live) = self.registration(&unregister.key) else { return Ok(false) };
-        let incarnation = unregister.claim.map(|claim| claim.incarnation);
-        if let Some(highest) = self.superseding(&unregister.key, incarnation) {
-            return Err(Refusal::Superseded { highest });
-        }
+        self.refuse_superseded(&unregister.key, unregister.claim.map(|claim| claim.incarnation))?;
         if unregister.epoch.is_some_and(|epoch| epoch != live.epoch) {
             return Err(Refusal::Moved { epoch: live.epoch });
         }
@@ -273,9 +262,7 @@ impl RouteTables {
         incarnation: Option<u64>,
         epoch: Index,
     ) -> Result<&Registration, Refusal> {
-        if let Some(highest) = self.superseding(key, incarnation) {
-            return Err(Refusal::Superseded { highest });
-        }
+        self.refuse_superseded(key, incarnation)?;
         let live = self.registration(key).ok_or(Refusal::NotRegistered)?;
         if incarnation.is_some_and(|incarnation| incarnation > live.claim.incarnation) {
             return Err(Refusal::NotRegistered);
@@ -286,10 +273,14 @@ impl RouteTables {
         Ok(live)
     }
 
-    /// The claim of a newer process than this one, if any is known.
-    fn superseding(&self, key: &BrokerKey, incarnation: Option<u64>) -> Option<Claim> {
-        let highest = self.highest_claim(key)?;
-        incarnation.is_some_and(|incarnation| incarnation < highest.incarnation).then_some(highest)
+    /// Refuses a process if a newer one is known.
+    fn refuse_superseded(&self, key: &BrokerKey, incarnation: Option<u64>) -> Result<(), Refusal> {
+        match self.highest_claim(key).zip(incarnation) {
+            Some((highest, own)) if own < highest.incarnation => {
+                Err(Refusal::Superseded { highest })
+            }
+            _ => Ok(()),
+        }
     }
 }
 

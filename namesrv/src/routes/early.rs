@@ -5,12 +5,9 @@
 //! command's changes except those of topics, and a topic is updated only when a reader asks for it. The same functions
 //! update the final tables, so both give the same answers at one index.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use signpost_raft::machine::Index;
 
-use super::command::{Protocol, QueueMapping, Register, RouteCommand, Topic, TopicList};
+use super::command::RouteCommand;
 use super::row::Name;
 use super::tables::RouteTables;
 
@@ -23,36 +20,15 @@ pub struct EarlyTables {
     index: Index,
     /// Complete except for the topics.
     tables: RouteTables,
-    change: ChangeOfTopics,
+    change: Box<ChangeOfTopic>,
 }
 
-/// What a command does to each topic that it concerns.
-pub(super) enum ChangeOfTopics {
-    /// A new registration begins. If `perm_mask` is None, it adds no queues to its topics.
-    Began { register: Arc<Register>, broker: Name, perm_mask: Option<u32> },
-    /// A live registration has changed in these topics. `gone` is sorted.
-    Changed {
-        topics: TopicList,
-        mappings: BTreeMap<Topic, QueueMapping>,
-        gone: Vec<Name>,
-        broker: Name,
-        perm_mask: Option<u32>,
-    },
-    /// The queues of a broker name change in all its topics.
-    AllTopicsOfBroker { broker: Name, change: BrokerQueuesChange },
-}
-
-/// How a broker name's queues change in all its topics.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum BrokerQueuesChange {
-    Removed,
-    Writable,
-    ReadOnly,
-}
+/// Does to one topic what the command does to it.
+type ChangeOfTopic = dyn Fn(&mut RouteTables, &Name) + Send + Sync;
 
 impl EarlyTables {
     /// `tables` have everything that the command does, except this change of topics.
-    pub(super) fn new(index: Index, mut tables: RouteTables, change: ChangeOfTopics) -> Self {
+    pub(super) fn new(index: Index, mut tables: RouteTables, change: Box<ChangeOfTopic>) -> Self {
         // The list of changes is dropped, because nobody needs it here and each reader would copy it.
         tables.take_changes();
         Self { index, tables, change }
@@ -69,7 +45,7 @@ impl EarlyTables {
         let mut tables = self.tables.clone();
         for topic in topics {
             let topic = tables.topic_name(topic);
-            tables.change_topic(self.index, &topic, &self.change);
+            (self.change)(&mut tables, &topic);
         }
         tables
     }
@@ -95,28 +71,6 @@ impl RouteTables {
             _ => 0,
         };
         topics > LONG_TOPICS
-    }
-
-    fn change_topic(&mut self, index: Index, topic: &Name, change: &ChangeOfTopics) {
-        let (topics, mappings, broker, perm_mask, may_be_gone) = match change {
-            ChangeOfTopics::Began { register, broker, perm_mask } => {
-                let lists_all = register.protocol == Protocol::Http;
-                (&register.topics, &register.mappings, broker, perm_mask, lists_all)
-            }
-            ChangeOfTopics::Changed { topics, mappings, gone, broker, perm_mask } => {
-                (topics, mappings, broker, perm_mask, gone.binary_search(topic).is_ok())
-            }
-            ChangeOfTopics::AllTopicsOfBroker { broker, change } => {
-                self.change_queue(index, topic, broker, *change);
-                return;
-            }
-        };
-        let Some(perm_mask) = *perm_mask else { return };
-        if let Some(queues) = topics.get(topic) {
-            self.register_queue(index, topic, broker, (queues, mappings.get(&**topic)), perm_mask);
-        } else if may_be_gone {
-            self.unregister_queue(index, topic, broker);
-        }
     }
 }
 

@@ -7,7 +7,7 @@ use signpost_api::PENDING_TOPICS;
 use signpost_raft::machine::NodeId;
 
 use super::command::{
-    AccessChange, BrokerKey, DrainChange, Expire, ExpiryCause, RouteCommand, RouteOutcome,
+    AccessChange, BrokerKey, DrainChange, ExpiryCause, RouteCommand, RouteOutcome,
 };
 use super::group::GroupChange;
 
@@ -94,7 +94,13 @@ impl Summary {
                 summary(Action::Unregistered, &unregister.key.name, role(&unregister.key))
             }
             RouteCommand::Expire(expire) | RouteCommand::ExpireAt { expire, .. } => {
-                Self::of_expiry(expire)
+                let cause = match expire.cause {
+                    ExpiryCause::Silent => "was silent for its whole ttl",
+                    ExpiryCause::Closed => {
+                        "has closed its connections, and its port refuses new ones"
+                    }
+                };
+                summary(Action::Expired, &expire.key.name, format!("{} {cause}", role(&expire.key)))
             }
             RouteCommand::SetWritePermission { broker_name, writable: true, .. } => {
                 summary(Action::PermissionRestored, broker_name, "")
@@ -172,14 +178,6 @@ impl Summary {
             _ => format!("voters {}; learners {}", list(voters), list(learners)),
         };
         summary(Action::MembersChanged, "", detail)
-    }
-
-    fn of_expiry(Expire { key, cause, .. }: &Expire) -> Self {
-        let cause = match cause {
-            ExpiryCause::Silent => "was silent for its whole ttl",
-            ExpiryCause::Closed => "has closed its connections, and its port refuses new ones",
-        };
-        summary(Action::Expired, &key.name, format!("{} {cause}", role(key)))
     }
 
     fn of_group(name: &str, change: &GroupChange) -> Self {

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use signpost_raft::machine::Index;
 
 use super::command::ClusterName;
+use super::row::Registration;
 
 /// How many brokers a group may have. A broker that loses its disk comes back under a new id.
 const MEMBERS_MAX: usize = 64;
@@ -170,13 +171,6 @@ pub enum GroupRefusal {
     IsMaster(u64),
 }
 
-/// The broker that is registered as the master of the group's name, whoever has made it that.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct RegisteredMaster<'a> {
-    pub(crate) address: &'a str,
-    pub(crate) master_epoch: i32,
-}
-
 impl Group {
     /// The id of its master.
     pub fn master(&self) -> Option<u64> {
@@ -208,14 +202,15 @@ impl Group {
             && master_epoch <= self.master_epoch.into()
     }
 
-    /// The group after a change at this log index. `None` means that there is no such group.
+    /// The group after a change at this log index. `None` means that there is no such group. `registered` is the broker
+    /// that is registered as the master of the group's name, whoever has made it that.
     ///
     /// # Errors
     /// The change does not fit the group.
     pub(crate) fn after(
         before: Option<&Self>,
         (index, cluster, change): (Index, &str, &GroupChange),
-        registered: Option<RegisteredMaster<'_>>,
+        registered: Option<&Registration>,
     ) -> Result<Option<Self>, GroupRefusal> {
         let mut group = match (before, change) {
             (Some(group), _) if group.cluster != cluster => {
@@ -247,14 +242,14 @@ impl Group {
         Ok(Some(group))
     }
 
-    fn new(cluster: &str, registered: Option<RegisteredMaster<'_>>) -> Self {
-        let awaited = |master: RegisteredMaster<'_>| Mastership::Awaited(master.address.into());
+    fn new(cluster: &str, registered: Option<&Registration>) -> Self {
+        let awaited = |master: &Registration| Mastership::Awaited(master.address.to_string());
         Self {
             cluster: cluster.to_owned(),
             members: BTreeMap::new(),
             next_id: 1,
             mastership: registered.map_or(Mastership::FirstToAsk, awaited),
-            master_epoch: registered.map_or(0, |master| master.master_epoch),
+            master_epoch: registered.map_or(0, |master| master.master_epoch()),
             in_sync: BTreeSet::new(),
             in_sync_epoch: 0,
             preferred: None,
@@ -293,12 +288,12 @@ impl Group {
         Ok(())
     }
 
-    fn adopt(&mut self, master_epoch: i32, registered: Option<RegisteredMaster<'_>>) {
+    fn adopt(&mut self, master_epoch: i32, registered: Option<&Registration>) {
         if master_epoch <= self.master_epoch {
             return;
         }
-        self.mastership = match registered.filter(|master| master.master_epoch >= master_epoch) {
-            Some(master) => Mastership::Awaited(master.address.into()),
+        self.mastership = match registered.filter(|master| master.master_epoch() >= master_epoch) {
+            Some(master) => Mastership::Awaited(master.address.to_string()),
             None => Mastership::Unknown,
         };
         self.master_epoch = master_epoch;

@@ -9,7 +9,7 @@ use signpost_raft::machine::Index;
 
 use super::changes::RegistrationEvent;
 use super::command::{BrokerKey, Refusal, Register, RouteOutcome};
-use super::group::{ADOPTED_EPOCH_MAX, Group, GroupChange, GroupRefusal, RegisteredMaster};
+use super::group::{ADOPTED_EPOCH_MAX, Group, GroupChange, GroupRefusal};
 use super::pace::Pace;
 use super::row::{Name, Registration, Row};
 use super::tables::RouteTables;
@@ -73,12 +73,8 @@ impl RouteTables {
     ) -> RouteOutcome {
         let key = BrokerKey { cluster: cluster.to_owned(), name: name.to_owned(), id: 0 };
         let live = self.registration(&key).cloned();
-        let registered = live.as_ref().map(|live| RegisteredMaster {
-            address: &live.address,
-            master_epoch: live.master_epoch(),
-        });
         let before = self.group(name).map(|group| &**group);
-        let after = match Group::after(before, (index, cluster, change), registered) {
+        let after = match Group::after(before, (index, cluster, change), live.as_deref()) {
             Ok(_) if before.is_none() && self.groups.len() >= GROUPS_MAX => Err(GroupRefusal::Full),
             after => after,
         };

@@ -6,7 +6,7 @@
 //! | `apply` | **the one place where the tables change** |
 //! | `tables`, `row` | the tables and what can be asked of them; their rows |
 //! | `admission` | whether a write may be made, for `apply` and for the leader's check |
-//! | `content`, `difference` | what a broker registered last, as hashes, and how a new registration differs |
+//! | `content` | what a broker registered last, as hashes, and how a new registration differs |
 //! | `register`, `removal`, `topics`, `kv` | the rules of each command |
 //! | `access` | who may ask for which command ([`crate::access`]) |
 //! | `drains` | brokers to which producers send nothing for a while |
@@ -28,7 +28,6 @@ pub(crate) mod changes;
 mod check;
 pub mod command;
 pub(crate) mod content;
-mod difference;
 mod drains;
 pub(crate) mod early;
 mod events;

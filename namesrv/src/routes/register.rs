@@ -11,11 +11,10 @@ use signpost_raft::machine::Index;
 use super::admission::{Admission, Change};
 use super::changes::RegistrationEvent;
 use super::command::{
-    BrokerKey, Claim, Patch, Protocol, QueueConfig, QueueMapping, Register, RouteOutcome,
+    BrokerKey, Claim, Patch, Protocol, QueueConfig, QueueMapping, Register, RouteOutcome, TopicList,
 };
-use super::content::{Content, topic_hash};
-use super::difference::{Difference, rest_hash_of, unlisted};
-use super::early::{ChangeOfTopics, EarlyTables};
+use super::content::{Content, Difference, rest_hash_of, topic_hash, unlisted};
+use super::early::EarlyTables;
 use super::pace::Pace;
 use super::row::{BrokerRow, Name, Registration, Slot};
 use super::tables::RouteTables;
@@ -79,9 +78,8 @@ impl RouteTables {
         pace: &mut Pace,
     ) -> RouteOutcome {
         let live = self.live.get(&register.key).expect("a change is admitted to a live one");
-        let before = live.clone();
-        let mut registration = self.registration_of(register, change.claim, before.epoch);
-        registration.content = before.content.clone();
+        let mut registration = self.registration_of(register, change.claim, live.epoch);
+        registration.content = live.content.clone();
         if self.others_at_address(&registration).next().is_none() {
             self.show_early_change(index, &registration, change, pace, |tables| {
                 tables.put_registration(index, register, &registration);
@@ -91,7 +89,7 @@ impl RouteTables {
         self.put_registration(index, register, &registration);
         self.drop_others_at_address(index, &registration, pace).await;
         self.contribute(index, &registration, listing, pace).await;
-        self.registered(&register.key, before.epoch, false, true)
+        self.registered(&register.key, registration.epoch, false, true)
     }
 
     /// Begins a new epoch, with the whole content.
@@ -116,10 +114,8 @@ impl RouteTables {
             let all = self.topics_of(&register.key.name);
             listing.gone = unlisted(all, register.topics.names(), pace).await;
         }
-        let filter_servers = match &register.filter_servers {
-            Some(filter_servers) => filter_servers,
-            None => self.filter_servers(&register.key),
-        };
+        let current = self.filter_servers(&register.key);
+        let filter_servers = register.filter_servers.as_deref().unwrap_or(current);
         registration.rest_hash = rest_hash_of(register, filter_servers);
         registration.content_digest = registration.content.digest(registration.rest_hash);
 
@@ -147,9 +143,17 @@ impl RouteTables {
         tables.remove_fence(&register.key);
         tables.put_registration(index, register, &registration);
         let perm_mask = tables.queue_permissions(&registration);
-        let broker = tables.name(&register.key.name);
-        let change = ChangeOfTopics::Began { register: Arc::clone(register), broker, perm_mask };
-        show(EarlyTables::new(index, tables, change));
+        let (broker, register) = (tables.name(&register.key.name), Arc::clone(register));
+        let change = move |tables: &mut Self, topic: &Name| {
+            let Some(perm_mask) = perm_mask else { return };
+            if let Some(queues) = register.topics.get(topic) {
+                let mapping = register.mappings.get(&**topic);
+                tables.register_queue(index, topic, &broker, (queues, mapping), perm_mask);
+            } else if register.protocol == Protocol::Http {
+                tables.unregister_queue(index, topic, &broker);
+            }
+        };
+        show(EarlyTables::new(index, tables, Box::new(change)));
     }
 
     /// Like [`Self::show_early_begin`], but for a change of a live registration. `put` makes the
@@ -170,14 +174,21 @@ impl RouteTables {
         gone.sort_unstable();
         // This work blocks the thread instead of running in steps, because readers wait for it and steps would take
         // longer.
-        let change = run_blocking(|| ChangeOfTopics::Changed {
-            topics: topics.iter().map(|(topic, queues, _)| (topic, *queues)).collect(),
-            mappings: change.mappings.cloned().unwrap_or_default(),
-            gone,
-            broker: tables.name(&registration.key.name),
-            perm_mask,
+        let (topics, mappings): (TopicList, _) = run_blocking(|| {
+            let topics = topics.iter().map(|(topic, queues, _)| (topic, *queues));
+            (topics.collect(), change.mappings.cloned().unwrap_or_default())
         });
-        show(EarlyTables::new(index, tables, change));
+        let broker = tables.name(&registration.key.name);
+        let change = move |tables: &mut Self, topic: &Name| {
+            let Some(perm_mask) = perm_mask else { return };
+            if let Some(queues) = topics.get(topic) {
+                let mapping = mappings.get(&**topic);
+                tables.register_queue(index, topic, &broker, (queues, mapping), perm_mask);
+            } else if gone.binary_search(topic).is_ok() {
+                tables.unregister_queue(index, topic, &broker);
+            }
+        };
+        show(EarlyTables::new(index, tables, Box::new(change)));
     }
 
     /// The registration that this command describes, still without its content.
@@ -230,12 +241,6 @@ impl RouteTables {
             Some(servers) => self.put_filter_servers(&registration.key, servers),
             None => false,
         };
-        self.put_address(index, registration, filters_changed);
-        self.put_live(registration.clone());
-    }
-
-    /// Puts its address under its broker name and id.
-    fn put_address(&mut self, index: Index, registration: &Registration, filters_changed: bool) {
         let name = self.name(&registration.key.name);
         let cluster = stored_name(&self.clusters, &registration.key.cluster);
         let known = self.brokers.get(&name);
@@ -249,6 +254,7 @@ impl RouteTables {
         let slot = Slot { address: registration.address.clone(), cluster };
         row.addresses.insert(registration.key.id, slot);
         self.put_broker(index, &name, row, filters_changed);
+        self.put_live(registration.clone());
     }
 
     /// Live registrations of the same name that this one replaces, because it has their address.

@@ -9,10 +9,10 @@ use signpost_raft::machine::Index;
 
 use super::changes::RegistrationEvent;
 use super::command::{BrokerKey, Claim, Expire, RouteOutcome, Unregister};
-use super::early::BrokerQueuesChange;
 use super::pace::Pace;
 use super::row::{BrokerRow, Name, Registration, Slot};
 use super::tables::RouteTables;
+use super::topics::BrokerQueuesChange;
 
 impl RouteTables {
     pub(super) async fn unregister(

@@ -117,12 +117,8 @@ impl RouteTables {
                 continue;
             }
             for (id, slot) in &broker.addresses {
-                let key = BrokerKey {
-                    cluster: slot.cluster.to_string(),
-                    name: name.to_string(),
-                    id: *id,
-                };
-                if let Some(servers) = self.filter_servers.get(&key) {
+                let (cluster, name, id) = (slot.cluster.to_string(), name.to_string(), *id);
+                if let Some(servers) = self.filter_servers.get(&BrokerKey { cluster, name, id }) {
                     view.filter_server_table.insert(slot.address.clone(), servers.clone());
                 }
             }

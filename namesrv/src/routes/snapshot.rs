@@ -13,6 +13,7 @@ use super::command::BrokerKey;
 use super::history::{Event, History};
 use super::row::{Name, Registration, Row, TopicRow};
 use super::tables::RouteTables;
+use super::write::stored_name;
 use crate::access::{ACCESS_VERSION, AccessSettings};
 
 /// A section is closed before it grows past this size. A larger record gets a section of its own.
@@ -124,7 +125,13 @@ impl RouteTables {
                 }
                 _ if head.is_none() => return Err("a row before the head record".into()),
                 Record::Row(row) => self.load_row(row)?,
-                Record::Content { key, topics } => self.load_content(&key, topics)?,
+                Record::Content { key, topics } => {
+                    let live = self.live.get_mut(&key).ok_or("content before its registration")?;
+                    let content = &mut Arc::make_mut(live).content;
+                    for (topic, hash) in topics {
+                        content.set(stored_name(&self.topics, &topic), hash);
+                    }
+                }
                 Record::History { floor, checksum } => {
                     (self.history, *history_checksum) = (History::after(floor), Some(checksum));
                 }
@@ -181,17 +188,6 @@ impl RouteTables {
             Row::Group { name, group } => self.groups.insert(name, group).is_some(),
         };
         if is_second { Err("a row that was there already".into()) } else { Ok(()) }
-    }
-
-    fn load_content(&mut self, key: &BrokerKey, topics: Vec<(Name, u64)>) -> Result<(), String> {
-        let interned: Vec<(Name, u64)> =
-            topics.into_iter().map(|(topic, hash)| (self.topic_name(&topic), hash)).collect();
-        let live = self.live.get_mut(key).ok_or("content before its registration")?;
-        let live = Arc::make_mut(live);
-        for (topic, hash) in interned {
-            live.content.set(topic, hash);
-        }
-        Ok(())
     }
 }
 

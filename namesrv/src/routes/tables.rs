@@ -220,12 +220,8 @@ impl RouteTables {
 
     /// The live master that routes name for this broker name.
     pub(crate) fn live_master(&self, name: &str) -> Option<&Arc<Registration>> {
-        let slot = self.broker(name)?.addresses.get(&0)?;
-        self.registration(&BrokerKey {
-            cluster: slot.cluster.to_string(),
-            name: name.into(),
-            id: 0,
-        })
+        let cluster = &self.broker(name)?.addresses.get(&0)?.cluster;
+        self.registrations_in(cluster, name).find(|live| live.key.id == 0)
     }
 
     /// All broker names and their addresses, sorted.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use signpost_raft::machine::Index;
 
 use super::command::{BrokerName, QueueConfig, Refusal, RouteOutcome};
-use super::early::{BrokerQueuesChange, ChangeOfTopics, EarlyTables};
+use super::early::EarlyTables;
 use super::pace::Pace;
 use super::row::{Name, QueueRow};
 use super::tables::RouteTables;
@@ -17,6 +17,14 @@ pub(crate) const WRITE: u32 = 2;
 
 /// Restoring the write permission sets this: read and write. As in RocketMQ, an inherit bit is lost.
 const READ_WRITE: u32 = 6;
+
+/// How a broker name's queues change in all its topics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum BrokerQueuesChange {
+    Removed,
+    Writable,
+    ReadOnly,
+}
 
 impl RouteTables {
     pub(super) async fn put_topic(
@@ -87,8 +95,11 @@ impl RouteTables {
         pace: &Pace,
     ) {
         if let Some(show) = pace.early_publisher(self.topics_of_len(broker)) {
-            let change = ChangeOfTopics::AllTopicsOfBroker { broker: broker.clone(), change };
-            show(EarlyTables::new(index, self.clone(), change));
+            let broker = broker.clone();
+            let change = move |tables: &mut Self, topic: &Name| {
+                tables.change_queue(index, topic, &broker, change);
+            };
+            show(EarlyTables::new(index, self.clone(), Box::new(change)));
         }
     }
 
@@ -114,7 +125,7 @@ impl RouteTables {
     }
 
     /// Like [`Self::change_queues`], but for one topic.
-    pub(super) fn change_queue(
+    fn change_queue(
         &mut self,
         index: Index,
         topic: &Name,

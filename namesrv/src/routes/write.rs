@@ -14,14 +14,6 @@ use super::row::{BrokerRow, Name, Registration, Row};
 use super::tables::{NameIndex, RouteTables};
 
 impl RouteTables {
-    fn add_to_digest(&mut self, row: &Row) {
-        self.add_share(row.share());
-    }
-
-    fn take_from_digest(&mut self, row: &Row) {
-        self.remove_share(row.share());
-    }
-
     /// Notes in the digest that one row has gone and another has come. Either may be missing.
     pub(super) fn replace_in_digest<V>(
         &mut self,
@@ -63,7 +55,7 @@ impl RouteTables {
     pub(super) fn remove_broker(&mut self, name: &str) {
         if let Some((name, row)) = self.brokers.remove_with_key(name) {
             self.changes.brokers.insert(name.clone());
-            self.take_from_digest(&Row::Broker { name, row });
+            self.remove_share(Row::Broker { name, row }.share());
         }
     }
 
@@ -71,47 +63,35 @@ impl RouteTables {
     pub(super) fn put_live(&mut self, registration: Registration) {
         let key = registration.key.clone();
         let registration = Arc::new(registration);
-        if let Some(before) = self.live.get(&*key).cloned() {
-            self.take_from_digest(&Row::Live(before));
-        } else {
-            let name = self.name(&key.name);
-            self.put_cluster_member(&key.cluster, name.clone());
-            self.names.entry(name).or_default().keys.insert(key.clone());
+        let before = self.live.insert(key.clone(), registration.clone());
+        if before.is_none() {
+            let broker = self.name(&key.name);
+            self.names.entry(broker.clone()).or_default().keys.insert(key.clone());
+            if !self.is_in_cluster(&key.cluster, &broker) {
+                let cluster = stored_name(&self.clusters, &key.cluster);
+                self.clusters.entry(cluster.clone()).or_default().insert(broker.clone());
+                self.add_share(Row::ClusterMember { cluster, broker }.share());
+            }
         }
-        self.add_to_digest(&Row::Live(registration.clone()));
-        self.live.insert(key, registration);
+        self.replace_in_digest(before, Some(registration), Row::Live);
     }
 
     /// Undoes `put_live`.
     pub(super) fn remove_live(&mut self, key: &BrokerKey) -> Option<Arc<Registration>> {
         let registration = self.live.remove(key)?;
-        self.take_from_digest(&Row::Live(registration.clone()));
+        self.remove_share(Row::Live(registration.clone()).share());
         self.update_index(&key.name, |names| names.keys.remove(key));
-        if self.registrations_of(&key.name).all(|other| other.key.cluster != key.cluster) {
-            self.remove_cluster_member(&key.cluster, &key.name);
+        let cluster = stored_name(&self.clusters, &key.cluster);
+        if self.registrations_in(&cluster, &key.name).next().is_none()
+            && let Some(names) = self.clusters.get_mut(&cluster)
+            && let Some(broker) = names.remove(key.name.as_str())
+        {
+            if names.is_empty() {
+                self.clusters.remove(&cluster);
+            }
+            self.remove_share(Row::ClusterMember { cluster, broker }.share());
         }
         Some(registration)
-    }
-
-    fn put_cluster_member(&mut self, cluster: &str, broker: Name) {
-        if self.is_in_cluster(cluster, &broker) {
-            return;
-        }
-        let cluster = stored_name(&self.clusters, cluster);
-        self.clusters.entry(cluster.clone()).or_default().insert(broker.clone());
-        self.add_to_digest(&Row::ClusterMember { cluster, broker });
-    }
-
-    fn remove_cluster_member(&mut self, cluster: &str, broker: &str) {
-        let Some((cluster, names)) = self.clusters.get_key_value(cluster) else { return };
-        let (cluster, mut names) = (cluster.clone(), names.clone());
-        let Some(broker) = names.remove(broker) else { return };
-        if names.is_empty() {
-            self.clusters.remove(&cluster);
-        } else {
-            self.clusters.insert(cluster.clone(), names);
-        }
-        self.take_from_digest(&Row::ClusterMember { cluster, broker });
     }
 
     /// Sets or removes a broker's filter servers. Returns whether they have changed.
