@@ -50,12 +50,6 @@ impl EncodedRoute {
     fn get(&self, wanted: RouteForm) -> Option<Bytes> {
         self.forms.iter().find(|(form, _)| *form == wanted).map(|(_, bytes)| bytes.clone())
     }
-
-    fn put(&mut self, form: RouteForm, bytes: Bytes) {
-        self.forms.retain(|(kept, _)| *kept != form);
-        self.forms.reserve_exact(1);
-        self.forms.push((form, bytes));
-    }
 }
 
 impl RouteCache {
@@ -131,7 +125,9 @@ impl RouteCache {
         if encoded.modified < modified {
             *encoded = EncodedRoute { modified, ..EncodedRoute::default() };
         }
-        encoded.put(form, bytes);
+        encoded.forms.retain(|(kept, _)| *kept != form);
+        encoded.forms.reserve_exact(1);
+        encoded.forms.push((form, bytes));
         entries.bytes += encoded.bytes();
         while entries.bytes > self.bytes_max
             && let Some(oldest) = entries.order.pop_front()
@@ -165,16 +161,6 @@ mod tests {
     const LEGACY: RouteForm = RouteForm { legacy: true, acting_master: false };
 
     #[test]
-    fn only_the_asked_for_change_is_answered() {
-        let cache = RouteCache::new(10_000, false);
-        cache.put("t", STANDARD, 5, Bytes::from_static(b"five"));
-        assert_eq!(cache.get("t", STANDARD, 5).as_deref(), Some(&b"five"[..]));
-        assert_eq!(cache.get("t", STANDARD, 6), None);
-        cache.put("t", STANDARD, 4, Bytes::from_static(b"late"));
-        assert_eq!(cache.get("t", STANDARD, 5).as_deref(), Some(&b"five"[..]));
-    }
-
-    #[test]
     fn what_was_checked_at_an_index_is_answered_at_that_index_only() {
         let cache = RouteCache::new(10_000, false);
         cache.put("t", STANDARD, 5, Bytes::from_static(b"five"));
@@ -186,18 +172,15 @@ mod tests {
         cache.set_checked("t", 8, 9);
         assert_eq!(cache.get_checked("t", STANDARD, 9), None, "what is kept is older");
         cache.put("t", STANDARD, 8, Bytes::from_static(b"eight"));
-        assert_eq!(
-            cache.get_checked("t", STANDARD, 7),
-            None,
-            "what was checked was another answer"
-        );
+        assert_eq!(cache.get_checked("t", STANDARD, 7), None, "another answer was checked");
     }
 
     #[test]
-    fn forms_are_kept_apart_and_go_out_of_date_together() {
+    fn only_the_latest_change_is_kept_in_each_form_that_was_asked_for() {
         let cache = RouteCache::new(10_000, false);
         cache.put("t", STANDARD, 5, Bytes::from_static(b"standard"));
-        assert_eq!(cache.get("t", LEGACY, 5), None);
+        assert_eq!((cache.get("t", LEGACY, 5), cache.get("t", STANDARD, 6)), (None, None));
+        cache.put("t", STANDARD, 4, Bytes::from_static(b"late"));
         cache.put("t", LEGACY, 5, Bytes::from_static(b"legacy"));
         assert_eq!(cache.get("t", STANDARD, 5).as_deref(), Some(&b"standard"[..]));
         assert_eq!(cache.get("t", LEGACY, 5).as_deref(), Some(&b"legacy"[..]));

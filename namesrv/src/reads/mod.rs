@@ -103,7 +103,6 @@ pub struct Reads {
     rounds: Arc<ReadRounds>,
     index_wait_limit: ConcurrencyLimit,
     waiters: Arc<Waiters>,
-    runtime: Handle,
     cache: RouteCache,
     topics_max: usize,
     call_timeout: std::time::Duration,
@@ -127,7 +126,6 @@ impl Reads {
                 "reads waiting for an index",
             ),
             waiters: Arc::new(Waiters::new(limits.waiters, Handle::current())),
-            runtime: Handle::current(),
             cache: RouteCache::new(limits.answer_cache_bytes, config.order_message_enable),
             topics_max: limits.topics_per_read,
             call_timeout: config.timings.call_timeout,
@@ -171,14 +169,23 @@ impl Reads {
             return Ok(self.answer(topics, &view));
         }
         drop(view);
-        let view = match self.wait_for_change(topics, wait).await? {
-            Some(view) => view,
-            // Nothing has changed. The answer must still be as fresh as the caller asked for.
-            None => {
-                let deadline = read.deadline.max(Instant::now() + self.call_timeout);
-                self.view(Some(topics), &ReadOptions { deadline, ..read }).await?
+        let waiter = self.waiters.listen(topics)?;
+        loop {
+            let view = self.published.load();
+            if self.modified(topics, &view.tables) > wait.index {
+                return Ok(self.answer(topics, &view));
             }
-        };
+            drop(view);
+            tokio::select! {
+                () = self.stop.cancelled() => return Err(Unavailable::Stopping.into()),
+                () = sleep_until(wait.until) => break,
+                () = waiter.changed() => {}
+            }
+        }
+        drop(waiter);
+        // Nothing has changed. The answer must still be as fresh as the caller asked for.
+        let deadline = read.deadline.max(Instant::now() + self.call_timeout);
+        let view = self.view(Some(topics), &ReadOptions { deadline, ..read }).await?;
         Ok(self.answer(topics, &view))
     }
 
@@ -252,7 +259,7 @@ impl Reads {
     fn wake_in_background(&self, everything: bool, view: &View) {
         let (waiters, before) = (Arc::clone(&self.waiters), self.published.applied_before());
         let (tables, with_order_conf) = (view.tables.clone(), self.with_order_conf);
-        self.runtime.spawn(async move {
+        self.waiters.runtime.spawn(async move {
             let has_changed =
                 |topic: &str| everything || tables.route_modified(topic, with_order_conf) > before;
             waiters.wake_where(has_changed).await;
@@ -269,60 +276,24 @@ impl Reads {
         self.rounds.may_answer()?;
         let mut index = 0;
         if read.consistency == Consistency::Linearizable {
-            match topics {
-                Some(_) => {
-                    let round = self.rounds.confirm_early(read.deadline, &self.published);
-                    index = round.await?.index;
-                }
-                None => {
-                    self.rounds.confirm(read.deadline).await?;
-                }
-            }
+            index = match topics {
+                Some(_) => self.rounds.confirm_early(read.deadline, &self.published).await?.index,
+                None => self.rounds.confirm(read.deadline).await?.index,
+            };
         }
         if let Some(min_index) = planted::min_index(read, &self.rounds)
             && self.published.applied() < min_index
         {
-            self.wait_for_index(min_index, read.deadline).await?;
+            let _permit = self.index_wait_limit.acquire()?;
+            let reached = timeout_at(read.deadline, self.published.wait_for_index(min_index));
+            if self.stop.run_until_cancelled(reached).await.ok_or(Unavailable::Stopping)?.is_err() {
+                return Err(Unavailable::Behind { applied: self.applied(), min_index }.into());
+            }
         }
         Ok(match topics {
             Some(topics) => self.published.load_for(topics, index),
             None => self.published.load(),
         })
-    }
-
-    async fn wait_for_index(
-        &self,
-        min_index: Index,
-        deadline: Instant,
-    ) -> Result<(), ServiceError> {
-        let _permit = self.index_wait_limit.acquire()?;
-        tokio::select! {
-            () = self.stop.cancelled() => Err(Unavailable::Stopping.into()),
-            reached = timeout_at(deadline, self.published.wait_for_index(min_index)) => reached.map_err(|_| {
-                Unavailable::Behind { applied: self.published.applied(), min_index }.into()
-            }),
-        }
-    }
-
-    /// Waits until one of these topics changes after the index. `None` means that none has changed in time.
-    async fn wait_for_change(
-        &self,
-        topics: &[Topic],
-        wait: WaitForChange,
-    ) -> Result<Option<Arc<View>>, ServiceError> {
-        let waiter = self.waiters.listen(topics)?;
-        loop {
-            let view = self.published.load();
-            if self.modified(topics, &view.tables) > wait.index {
-                return Ok(Some(view));
-            }
-            drop(view);
-            tokio::select! {
-                () = self.stop.cancelled() => return Err(Unavailable::Stopping.into()),
-                () = sleep_until(wait.until) => return Ok(None),
-                () = waiter.changed() => {}
-            }
-        }
     }
 
     fn modified(&self, topics: &[Topic], tables: &RouteTables) -> Index {

@@ -28,7 +28,7 @@ type Signals = BTreeMap<u64, Arc<Signal>>;
 #[derive(Debug, Default)]
 struct Signal {
     notify: Notify,
-    /// Whether it is in the [`WakeQueue`]. Changed only under the queue's lock.
+    /// Whether it is in [`Waiters::to_wake`]. Changed only under the queue's lock.
     is_queued: AtomicBool,
 }
 
@@ -46,7 +46,9 @@ pub(crate) struct Waiters {
     by_topic: Mutex<BTreeMap<Topic, Signals>>,
     next_id: AtomicU64,
     places: ConcurrencyLimit,
-    to_wake: Arc<WakeQueue>,
+    /// The reads that are to be woken. While this queue is not empty, a task is draining it.
+    to_wake: Mutex<VecDeque<Arc<Signal>>>,
+    pub(super) runtime: Handle,
 }
 
 /// One waiting read. Dropping it ends the wait.
@@ -66,7 +68,8 @@ impl Waiters {
             by_topic: Mutex::default(),
             next_id: AtomicU64::new(0),
             places: ConcurrencyLimit::new(places, "waiting reads"),
-            to_wake: Arc::new(WakeQueue { signals: Mutex::default(), runtime }),
+            to_wake: Mutex::default(),
+            runtime,
         }
     }
 
@@ -89,23 +92,23 @@ impl Waiters {
     }
 
     /// Wakes the reads that wait for one of these topics.
-    pub(crate) fn wake<'t>(&self, topics: impl IntoIterator<Item = &'t str>) {
+    pub(crate) fn wake<'t>(self: &Arc<Self>, topics: impl IntoIterator<Item = &'t str>) {
         let by_topic = lock(&self.by_topic);
         let signals = topics.into_iter().filter_map(|topic| by_topic.get(topic));
-        self.to_wake.add(signals.flat_map(Signals::values));
+        self.enqueue(signals.flat_map(Signals::values));
     }
 
     /// Wakes the reads that wait for a topic for which `has_changed` is true. This may take long, so it yields to other
     /// tasks regularly.
-    pub(crate) async fn wake_where(&self, has_changed: impl Fn(&str) -> bool) {
-        let mut after = Bound::Unbounded;
+    pub(crate) async fn wake_where(self: &Arc<Self>, has_changed: impl Fn(&str) -> bool) {
+        let mut after: Bound<Topic> = Bound::Unbounded;
         loop {
             let last = {
                 let by_topic = lock(&self.by_topic);
-                let part = by_topic.range::<str, _>((as_str(&after), Bound::Unbounded));
+                let part = by_topic.range((after, Bound::Unbounded));
                 let part: Vec<_> = part.take(TOPICS_AT_ONCE).collect();
                 let changed = part.iter().filter(|(topic, _)| has_changed(topic));
-                self.to_wake.add(changed.flat_map(|(_, signals)| signals.values()));
+                self.enqueue(changed.flat_map(|(_, signals)| signals.values()));
                 part.last().map(|(topic, _)| (*topic).clone())
             };
             let Some(last) = last else { return };
@@ -113,27 +116,11 @@ impl Waiters {
             tokio::task::yield_now().await;
         }
     }
-}
 
-fn as_str(bound: &Bound<Topic>) -> Bound<&str> {
-    match bound {
-        Bound::Excluded(topic) => Bound::Excluded(topic),
-        _ => Bound::Unbounded,
-    }
-}
-
-/// The reads that are to be woken. If thousands were woken at once, they would delay all other tasks, including Raft's
-/// heartbeats. So they are woken in portions, and other tasks run after each.
-#[derive(Debug)]
-struct WakeQueue {
-    /// While this queue is not empty, a task is draining it.
-    signals: Mutex<VecDeque<Arc<Signal>>>,
-    runtime: Handle,
-}
-
-impl WakeQueue {
-    fn add<'s>(self: &Arc<Self>, signals: impl Iterator<Item = &'s Arc<Signal>>) {
-        let mut queue = lock(&self.signals);
+    /// If thousands of reads were woken at once, they would delay all other tasks, including Raft's heartbeats. So they
+    /// are woken in portions, and other tasks run after each.
+    fn enqueue<'s>(self: &Arc<Self>, signals: impl Iterator<Item = &'s Arc<Signal>>) {
+        let mut queue = lock(&self.to_wake);
         let is_working = !queue.is_empty();
         // A read that is queued already will look at the tables that are published by now.
         let is_new = |signal: &&Arc<Signal>| !signal.is_queued.swap(true, Ordering::Relaxed);
@@ -151,7 +138,7 @@ impl WakeQueue {
     async fn work(self: Arc<Self>) {
         loop {
             {
-                let mut queue = lock(&self.signals);
+                let mut queue = lock(&self.to_wake);
                 let portion = queue.len().min(PORTION);
                 queue.drain(..portion).for_each(|signal| signal.send());
                 if queue.is_empty() {
@@ -196,14 +183,10 @@ mod tests {
         timeout(Duration::from_millis(1), waiter.changed()).await.is_ok()
     }
 
-    fn topics(names: &[&str]) -> Vec<Topic> {
-        names.iter().map(|name| (*name).to_owned()).collect()
-    }
-
     #[tokio::test(start_paused = true)]
     async fn one_topic_wakes_its_own_waiters_only() {
-        let waiters = Waiters::new(10, Handle::current());
-        let (t, u) = (topics(&["T"]), topics(&["U"]));
+        let waiters = Arc::new(Waiters::new(10, Handle::current()));
+        let (t, u) = (["T".to_owned()], ["U".to_owned()]);
         let (of_t, of_u) = (waiters.listen(&t).expect("room"), waiters.listen(&u).expect("room"));
         waiters.wake(["T"]);
         assert!(is_woken(&of_t).await && !is_woken(&of_u).await);
@@ -225,7 +208,7 @@ mod tests {
         for _ in 0..MULTITUDE {
             let (waiters, woken) = (Arc::clone(&waiters), Arc::clone(&woken));
             tokio::spawn(async move {
-                let topics = topics(&["T"]);
+                let topics = ["T".to_owned()];
                 waiters.listen(&topics).expect("room").changed().await;
                 woken.fetch_add(1, Ordering::Relaxed);
             });
@@ -245,6 +228,6 @@ mod tests {
             steps += 1;
             assert!(steps < 1_000, "only {seen} were woken");
         }
-        assert!(lock(&waiters.to_wake.signals).is_empty());
+        assert!(lock(&waiters.to_wake).is_empty());
     }
 }
