@@ -13,7 +13,7 @@
 //! | `DELETE /v1/access/broker-key` | | [`Written`](super::Written) |
 //! | `POST /v1/cluster/finish-upgrade` | | [`UpgradeFinished`] |
 //!
-//! All of them need an administrator, in every mode: otherwise somebody could make himself one before access control is
+//! All of them need an administrator, in every mode: otherwise anybody could become one before access control is
 //! enforced. No answer holds a secret.
 
 use std::fmt;
@@ -220,51 +220,5 @@ impl fmt::Display for AccessMode {
             Self::Observe => "observe",
             Self::Enforced => "enforced",
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_kind_of_proof_has_its_own_field() {
-        let key = SigningKey { access_key: "a".into(), secret_key: "s".into() };
-        for (proof, text) in [
-            (NewProof::TokenSha256("00ff".into()), r#"{"tokenSha256":"00ff"}"#),
-            (NewProof::SigningKey(key), r#"{"signingKey":{"accessKey":"a","secretKey":"s"}}"#),
-            (NewProof::Certificate("b.example".into()), r#"{"certificate":"b.example"}"#),
-            (NewProof::Network("10.0.0.0/8".into()), r#"{"network":"10.0.0.0/8"}"#),
-        ] {
-            assert_eq!(serde_json::to_string(&proof).unwrap(), text);
-            assert_eq!(serde_json::from_str::<NewProof>(text).unwrap(), proof);
-        }
-        let typo = r#"{"signingKey":{"accessKey":"a","secretkey":"s"}}"#;
-        assert!(serde_json::from_str::<NewProof>(typo).is_err());
-    }
-
-    #[test]
-    fn a_secret_is_sent_and_not_shown() {
-        let proof = NewProof::SigningKey(SigningKey {
-            access_key: "broker-a".into(),
-            secret_key: "hidden-from-logs".into(),
-        });
-        let shown = format!("{proof:?}");
-        assert!(shown.contains("broker-a") && !shown.contains("hidden-from-logs"), "{shown}");
-        assert!(serde_json::to_string(&proof).unwrap().contains("hidden-from-logs"));
-    }
-
-    #[test]
-    fn only_the_mode_must_be_given() {
-        let mode: PutAccessMode = serde_json::from_str(r#"{"mode":"observe"}"#).unwrap();
-        assert_eq!(mode, PutAccessMode { mode: AccessMode::Observe, ..PutAccessMode::default() });
-        let nulls = r#"{"mode":"observe","anonymousReads":null,"force":null}"#;
-        assert_eq!(serde_json::from_str::<PutAccessMode>(nulls).unwrap(), mode);
-        let reader: PutCredential = serde_json::from_str(r#"{"role":"reader"}"#).unwrap();
-        assert!(reader.brokers.is_empty());
-        let role = |role: AccessRole| serde_json::to_string(&role).unwrap();
-        for known in [AccessRole::Reader, AccessRole::Broker, AccessRole::Admin] {
-            assert_eq!(role(known), format!("\"{known}\""), "shown as it is written");
-        }
     }
 }

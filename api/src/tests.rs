@@ -63,3 +63,26 @@ fn names_are_percent_encoded() {
     assert_eq!(headers::encode_name("Topic_A-1.~"), "Topic_A-1.~");
     assert_eq!(headers::encode_name("a/b c,é"), "a%2Fb%20c%2C%C3%A9");
 }
+
+#[test]
+fn a_secret_is_sent_and_not_shown() {
+    let key = SigningKey { access_key: "broker-a".into(), secret_key: "hidden-from-logs".into() };
+    let proof = NewProof::SigningKey(key);
+    let shown = format!("{proof:?}");
+    assert!(shown.contains("broker-a") && !shown.contains("hidden-from-logs"), "{shown}");
+    assert!(serde_json::to_string(&proof).unwrap().contains("hidden-from-logs"));
+}
+
+#[test]
+fn only_the_mode_must_be_given() {
+    let mode: PutAccessMode = serde_json::from_str(r#"{"mode":"observe"}"#).unwrap();
+    assert_eq!(mode, PutAccessMode { mode: AccessMode::Observe, ..PutAccessMode::default() });
+    let nulls = r#"{"mode":"observe","anonymousReads":null,"force":null}"#;
+    assert_eq!(serde_json::from_str::<PutAccessMode>(nulls).unwrap(), mode);
+    let reader: PutCredential = serde_json::from_str(r#"{"role":"reader"}"#).unwrap();
+    assert!(reader.brokers.is_empty());
+    let role = |role: AccessRole| serde_json::to_string(&role).unwrap();
+    for known in [AccessRole::Reader, AccessRole::Broker, AccessRole::Admin] {
+        assert_eq!(role(known), format!("\"{known}\""), "shown as it is written");
+    }
+}

@@ -48,10 +48,8 @@ impl HistoryScene {
     }
 
     fn put(&mut self, queues: QueueConfig) -> Index {
-        self.ask(RouteCommand::PutTopic {
-            topic: "T".into(),
-            brokers: [("a".into(), queues)].into(),
-        })
+        let brokers = [("a".into(), queues)].into();
+        self.ask(RouteCommand::PutTopic { topic: "T".into(), brokers })
     }
 
     fn delete(&mut self) -> Index {

@@ -58,8 +58,7 @@ async fn a_wrong_body_is_not_repeated() {
 #[tokio::test(start_paused = true)]
 async fn a_wrong_token_is_not_repeated_however_long() {
     let (log, _guard) = listen();
-    let api = TestApi::secured().await;
-    api.enforce().await;
+    let api = TestApi::enforced().await;
     for (times, status) in [(1, 401), (4 * 1024, 401), (1024 * 1024 / SECRET.len() + 1, 431)] {
         for call in ["GET /v1/routes/T", "DELETE /v1/topics/T"] {
             let reply = api.request(call).bearer(&SECRET.repeat(times)).send().await;
@@ -77,8 +76,7 @@ async fn a_wrong_token_is_not_repeated_however_long() {
 #[tokio::test(start_paused = true)]
 async fn all_refusals_are_counted_and_few_are_logged() {
     let (log, _guard) = listen();
-    let api = TestApi::secured().await;
-    api.enforce().await;
+    let api = TestApi::enforced().await;
     for lines in 1..=2 {
         for _ in 0..50 {
             assert_eq!(api.delete("/v1/topics/T").await.status, 401);
@@ -118,9 +116,7 @@ async fn the_log_names_who_has_changed_the_members() {
 
 #[tokio::test]
 async fn a_revoked_token_is_refused_on_an_open_connection() {
-    let api = TestApi::secured().await;
-    api.enforce().await;
-    let served = serving_api(api, PortSecurity::Plain).await;
+    let served = serving_api(TestApi::enforced().await, PortSecurity::Plain).await;
     let mut stream = served.dial().await;
     let token = token_of("reader");
     let get =
@@ -137,9 +133,7 @@ async fn a_revoked_token_is_refused_on_an_open_connection() {
 
 #[tokio::test]
 async fn a_large_registration_is_told_that_it_is_refused() {
-    let api = TestApi::secured().await;
-    api.enforce().await;
-    let served = serving_api(api, PortSecurity::Plain).await;
+    let served = serving_api(TestApi::enforced().await, PortSecurity::Plain).await;
     let bytes = 32 * 1024 * 1024;
     let (mut reading, mut writing) = served.dial().await.into_split();
     let sending = tokio::spawn(async move {

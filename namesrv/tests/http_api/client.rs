@@ -65,8 +65,7 @@ async fn a_brokers_life() {
 
 #[tokio::test]
 async fn an_operator_closes_a_cluster() {
-    let api = TestApi::secured().await;
-    let served = serving_api(api, PortSecurity::Plain).await;
+    let served = serving_api(TestApi::secured().await, PortSecurity::Plain).await;
     let client_with = |options| Client::new([served.address.to_string()], options);
     let admin_token = Some(TOKEN.into());
     let operator = client_with(Options { admin_token, ..Options::default() }).expect("an address");

@@ -153,15 +153,13 @@ impl Operation {
             head.headers.iter().filter(|(name, _)| name.as_str().starts_with("signpost-"));
         let headers =
             headers.map(|(name, value)| (name.as_str(), value.to_str().unwrap_or_default()));
+        let places =
+            [("path", variables), ("query", query.collect()), ("header", headers.collect())];
         let mut given = HashMap::new();
-        for (place, pairs) in
-            [("path", variables), ("query", query.collect()), ("header", headers.collect())]
-        {
+        for (place, pairs) in places {
             for (name, value) in pairs {
-                given.insert(
-                    (place, name.to_owned()),
-                    percent_decode_str(value).decode_utf8_lossy(),
-                );
+                let value = percent_decode_str(value).decode_utf8_lossy();
+                given.insert((place, name.to_owned()), value);
             }
         }
         for parameter in self.parameters() {

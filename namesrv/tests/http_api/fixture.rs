@@ -102,10 +102,12 @@ impl TestApi {
         api
     }
 
-    /// Enforces access control, also for reads.
-    pub(crate) async fn enforce(&self) {
-        self.operate(r#"PUT /v1/access/mode {"mode":"observe","anonymousReads":false}"#).await;
-        self.operate(r#"PUT /v1/access/mode {"mode":"enforced"}"#).await;
+    /// Like [`Self::secured`], but access control is enforced, also for reads.
+    pub(crate) async fn enforced() -> Self {
+        let api = Self::secured().await;
+        api.operate(r#"PUT /v1/access/mode {"mode":"observe","anonymousReads":false}"#).await;
+        api.operate(r#"PUT /v1/access/mode {"mode":"enforced"}"#).await;
+        api
     }
 
     /// An operator makes a call, which succeeds.

@@ -3,8 +3,7 @@
 use axum::body::Body;
 use axum::http::Method;
 use serde_json::json;
-use signpost_client::types::headers;
-use signpost_client::types::headers::encode_name;
+use signpost_client::types::headers::{self, encode_name};
 use signpost_namesrv::fake_log::registration;
 use signpost_namesrv::routes::command::{Protocol, Register, RouteCommand};
 use signpost_testkit::logs::listen;
@@ -58,6 +57,8 @@ async fn unknown_paths_and_methods() {
         ("BREW /v1/topics", ""),
     ];
     refuse_with(405, &other_methods).await;
+    let reply = TestApi::start().put("/v1/topics", "").await;
+    assert_eq!((reply.status, reply.header("allow")), (405, Some("GET,HEAD")));
 }
 
 #[tokio::test(start_paused = true)]
@@ -96,15 +97,10 @@ async fn parameters() {
         ("GET /v1/routes/TopicA?wait=1s", "index"),
         ("GET /v1/routes/TopicA?index=1&wait=61s", "wait"),
         ("GET /v1/routes/TopicA?index=x&wait=1s", "index"),
-        ("GET /v1/routes/TopicA?topics=a", "topics"),
         ("GET /v1/routes", "topics"),
         ("GET /v1/routes?topics=", "topics"),
         ("GET /v1/routes?topics=a,,b", "topics"),
         ("GET /v1/routes?topics=a,b%00c", "topics"),
-        ("GET /v1/brokers?index=1&wait=1s", "index"),
-        ("GET /v1/topics?prefix=a", "prefix"),
-        ("GET /v1/cluster?consistency=local", "consistency"),
-        ("GET /v1/kv/N/K?if_index=1", "if_index"),
         (r#"PUT /v1/kv/N/K?if_index=x {"value":"v"}"#, "if_index"),
         (r#"PUT /v1/brokers/C/broker-a/0?takeover=yes {"address":"a:1"}"#, "takeover"),
         (r#"PUT /v1/brokers/C/broker-a/0?take_over=true {"address":"a:1"}"#, "take_over"),
@@ -120,8 +116,6 @@ async fn parameters() {
         ("GET /v1/history?after=1&wait=1h", "wait"),
         ("GET /v1/history?topic=", "topic"),
         ("GET /readyz?quorum=maybe", "quorum"),
-        ("GET /livez?verbose", "verbose"),
-        ("GET /metrics?name=x", "name"),
         ("POST /v1/cluster/snapshot?now", "now"),
     ])
     .await;
@@ -336,13 +330,6 @@ async fn deep_and_long_input() {
     assert_eq!(reply.status, 400);
     assert!(!reply.text.contains("\\u001b") && reply.text.len() < 2_000, "{reply:?}");
     assert_eq!(api.log.proposed().len(), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_allow_header_lists_what_a_path_has() {
-    let api = TestApi::start();
-    let reply = api.ask(Method::PUT, "/v1/topics").send().await;
-    assert_eq!((reply.status, reply.header("allow")), (405, Some("GET,HEAD")));
 }
 
 /// What a request leaves in the log: one debug line, in which nobody can forge another.

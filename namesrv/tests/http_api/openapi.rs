@@ -211,18 +211,10 @@ async fn statuses_of(example: &Example) -> BTreeSet<u16> {
         replies.push(wrong.send().await);
     }
     replies.push(example.send(&scene().await).await);
-    let missing = json!("missing");
-    for (name, value) in [
-        ("if_index", &json!(1)),
-        ("brokers", &json!({ "missing": {} })),
-        ("name", &missing),
-        ("topic", &missing),
-        ("key", &missing),
-        ("broker", &missing),
-        ("kind", &missing),
-        ("subgroup", &missing),
-    ] {
-        replies.push(example.clone().with(name, value).send(&api).await);
+    let names = ["name", "topic", "key", "broker", "kind", "subgroup"];
+    let others = [("if_index", json!(1)), ("brokers", json!({ "missing": {} }))];
+    for (name, value) in others.into_iter().chain(names.map(|name| (name, json!("missing")))) {
+        replies.push(example.clone().with(name, &value).send(&api).await);
     }
     let api = scene().await;
     Example::named("unregisterBroker").only_required().send(&api).await;

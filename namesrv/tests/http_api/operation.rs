@@ -14,12 +14,9 @@ use crate::fixture::{TOKEN, TestApi};
 async fn the_status_is_this_replicas_own_view() {
     let api = TestApi::with_broker(&["A"]).await;
     let status = api.get("/v1/cluster").await.json();
-    assert_eq!(status["cluster"], json!(uuid::Uuid::from_u128(0xC1).to_string()));
-    assert_eq!(status["clusterName"], "tests");
-    assert_eq!((&status["nodeId"], &status["role"]), (&json!(1), &json!("leader")));
-    assert_eq!((&status["term"], &status["leader"]), (&json!(1), &json!(1)));
-    assert_eq!(status["applied"], json!(api.log.last_index()));
-    assert_eq!(status["digest"], json!(format!("{:032x}", api.log.digest())));
+    let expected = json!({"cluster":uuid::Uuid::from_u128(0xC1),"clusterName":"tests","nodeId":1,"role":"leader","term":1,
+        "leader":1,"applied":api.log.last_index(),"digest":format!("{:032x}", api.log.digest()),"members":status["members"]});
+    assert_eq!(status, expected);
     let member = json!({"id":3,"role":"voter","peer":"peer-3:7876","http":"http-3:8876","remoting":"remoting-3:9876",
         "diskId":uuid::Uuid::from_u128(3).to_string()});
     assert_eq!(status["members"][2], member);
@@ -83,11 +80,12 @@ async fn the_leadership_is_handed_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn alarms_are_shown_and_released() {
+async fn a_name_in_two_clusters_is_refused_and_its_alarm_is_shown_and_released() {
     let api = TestApi::start();
     assert_eq!(api.get("/v1/alarms").await.json(), json!({"alarms":[]}));
     api.register("broker-a", &[]).await;
-    api.put("/v1/brokers/D/broker-a/1", r#"{"address":"b:1"}"#).await;
+    let refused = api.put("/v1/brokers/D/broker-a/1", r#"{"address":"b:1"}"#).await;
+    assert_eq!((refused.status, refused.problem().field.as_deref()), (409, Some("cluster")));
     let alarms = api.get("/v1/alarms").await.json();
     let kind = alarms["alarms"][0]["kind"].as_str().expect("a kind").to_owned();
     assert!(alarms["alarms"][0]["detail"].is_string() && alarms["alarms"][0]["ageMs"].is_u64());
@@ -105,8 +103,13 @@ async fn probes_tell_why_not() {
     assert_eq!(api.get("/livez").await.json(), ready);
     assert_eq!(api.get("/readyz").await.json(), ready);
     assert_eq!(api.get("/readyz?quorum").await.json(), ready);
+    api.log.set_status(|status| status.non_members = vec![2, 3]);
+    assert_eq!(api.get("/readyz").await.json(), ready, "these peers have become members");
+    api.log.set_status(|status| status.members.truncate(1));
+    assert!(api.get("/readyz").await.text.contains("replicas 2 and 3, which are no members"));
     for (spoil, word) in [
         ((|s| s.initialized = false) as fn(&mut signpost_raft::status::Status), "no data"),
+        (|s| (s.initialized, s.waiting_for) = (false, Some("no such host".into())), "no such host"),
         (|s| s.removed = true, "removed"),
         (|s| s.disk_ok = false, "disk"),
     ] {
@@ -143,7 +146,8 @@ async fn metrics_are_what_happened() {
     let epoch = api.register("broker-a", &["A"]).await;
     api.heartbeat(epoch).await;
     api.get("/v1/routes/A").await;
-    api.get("/v1/routes/Never").await;
+    // This one goes through the router, and the one before it took the shortcut.
+    api.get("/v1/routes/N%65ver").await;
     for path in ["/no/such/path", "/nor/this"] {
         api.get(path).await;
     }

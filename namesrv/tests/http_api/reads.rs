@@ -1,42 +1,23 @@
-//! Reads: RocketMQ's field names, one index, freshness as asked for.
+//! Reads: one index, freshness as asked for. `tests/remoting/routes.rs` has the fields of a route.
 
 use std::time::Duration;
 
 use axum::http::Method;
 use serde_json::json;
-use signpost_client::types::{Route, headers};
+use signpost_client::types::headers;
 use signpost_namesrv::fake_log::Rounds;
 use tokio::time::Instant;
 
 use crate::fixture::TestApi;
 
 #[tokio::test(start_paused = true)]
-async fn a_route_has_rocketmqs_fields() {
-    let api = TestApi::start();
-    let epoch = api.register("broker-a", &["TopicA"]).await;
-    let reply = api.get("/v1/routes/TopicA").await;
-    let expected = json!({
-        "brokerDatas":[{"brokerAddrs":{"0":"broker-a:10911"},"brokerName":"broker-a","cluster":"C",
-            "enableActingMaster":false}],
-        "filterServerTable":{},
-        "queueDatas":[{"brokerName":"broker-a","perm":6,"readQueueNums":16,"topicSysFlag":0,
-            "writeQueueNums":16}]});
-    assert_eq!(reply.json(), expected);
-    assert_eq!(reply.header("content-type"), Some("application/json"));
-    assert_eq!(reply.modified(), epoch);
-    let route: Route = serde_json::from_str(&reply.text).expect("the client's own type");
-    assert_eq!(route.broker_datas[0].master(), Some("broker-a:10911"));
-}
-
-#[tokio::test(start_paused = true)]
 async fn headers_say_where_an_answer_comes_from() {
     let api = TestApi::with_broker(&["TopicA"]).await;
     let reply = api.get("/v1/routes/TopicA").await;
-    assert_eq!(reply.index(), api.log.last_index());
-    assert_eq!(reply.number(headers::LEADER), Some(1));
-    assert_eq!(reply.number(headers::TERM), Some(1));
-    assert_eq!(reply.number(headers::NODE), Some(1));
-    assert_eq!(reply.number(headers::MEMBERS), Some(1));
+    assert_eq!([reply.index(), reply.modified()], [api.log.last_index(); 2]);
+    assert_eq!(reply.header("content-type"), Some("application/json"));
+    let numbers = [headers::LEADER, headers::TERM, headers::NODE, headers::MEMBERS];
+    assert_eq!(numbers.map(|name| reply.number(name)), [Some(1); 4]);
     let cluster = uuid::Uuid::from_u128(0xC1).to_string();
     assert_eq!(reply.header(headers::CLUSTER), Some(cluster.as_str()));
     assert_eq!(reply.header(headers::CONSISTENCY), Some("linearizable"));
@@ -56,16 +37,9 @@ async fn a_linearizable_read_waits_for_its_round_and_a_local_one_does_not() {
     let begun = Instant::now();
     assert_eq!(api.get("/v1/routes/TopicA?consistency=local").await.status, 200);
     assert_eq!(begun.elapsed(), Duration::ZERO);
-    for uri in [
-        "/v1/routes/TopicA",
-        "/v1/routes?topics=TopicA",
-        "/v1/brokers",
-        "/v1/clusters",
-        "/v1/topics",
-        "/v1/kv/N",
-    ] {
-        let begun = Instant::now();
-        assert_eq!(api.get(uri).await.status, 200, "{uri}");
+    for path in ["routes/TopicA", "routes?topics=TopicA", "brokers", "clusters", "topics", "kv/N"] {
+        let (uri, begun) = (format!("/v1/{path}"), Instant::now());
+        assert_eq!(api.get(&uri).await.status, 200, "{uri}");
         assert!(begun.elapsed() >= Duration::from_millis(70), "{uri} did not wait for its round");
     }
 }

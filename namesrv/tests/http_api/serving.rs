@@ -110,12 +110,9 @@ async fn connections_are_kept_alive_and_without_delay() {
 #[tokio::test]
 async fn connections_beyond_the_bound_wait_for_a_place() {
     let served = serving(ServeLimits { connections_max: 2, ..ServeLimits::default() }).await;
-    let mut first = served.dial().await;
-    let mut second = served.dial().await;
-    for stream in [&mut first, &mut second] {
-        send(stream, GET).await;
-        is_answered(stream).await;
-    }
+    let (mut first, mut second) = (served.sent(GET).await, served.sent(GET).await);
+    is_answered(&mut first).await;
+    is_answered(&mut second).await;
     let mut third = served.sent(GET).await;
     let mut byte = [0];
     let early = timeout(Duration::from_millis(300), third.read(&mut byte)).await;
@@ -183,15 +180,10 @@ async fn garbage_ends_its_connection_and_nothing_else() {
 #[tokio::test]
 async fn a_head_that_is_too_large_is_answered_with_what_to_do() {
     let served = serving(ServeLimits::default()).await;
-    let padded = |bytes: usize| {
-        format!("GET /v1/topics HTTP/1.1\r\nhost: x\r\nx-padding: {}\r\n\r\n", "y".repeat(bytes))
-    };
-    let path = |bytes: usize| {
-        format!("GET /v1/routes?topics={} HTTP/1.1\r\nhost: x\r\n\r\n", "t".repeat(bytes))
-    };
-    let headers = |number: usize| {
-        format!("GET /v1/topics HTTP/1.1\r\nhost: x\r\n{}\r\n", "a: b\r\n".repeat(number))
-    };
+    let get = |uri: &str, more: &str| format!("GET {uri} HTTP/1.1\r\nhost: x\r\n{more}\r\n");
+    let padded = |bytes| get("/v1/topics", &format!("x-padding: {}\r\n", "y".repeat(bytes)));
+    let path = |bytes| get(&format!("/v1/routes?topics={}", "t".repeat(bytes)), "");
+    let headers = |number| get("/v1/topics", &"a: b\r\n".repeat(number));
     for (request, status, word) in [
         (padded(127 * 1024), "200", "[]}"),
         (padded(129 * 1024), "431", "128 KiB"),

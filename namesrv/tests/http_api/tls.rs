@@ -50,10 +50,9 @@ async fn a_port_that_needs_tls_does_nothing_in_plain_text() {
 #[tokio::test]
 async fn a_certificate_or_a_token_proves_who_calls() {
     let authority = TestAuthority::new();
-    let api = TestApi::secured().await;
+    let api = TestApi::enforced().await;
     let certificate = r#"{"certificate":"reader.example"}"#;
     api.operate(&format!("POST /v1/access/credentials/reader/proofs {certificate}")).await;
-    api.enforce().await;
     let served = serving_api(api, PortSecurity::Both(authority.keys(&["127.0.0.1"]))).await;
     let bearer = |name: &str| format!("authorization: Bearer {}\r\n", token_of(name));
     let reader = || connect(&served, authority.keys(&["reader.example"]));

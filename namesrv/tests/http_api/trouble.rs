@@ -15,34 +15,28 @@ async fn gauge(api: &TestApi, name: &str) -> String {
     value.unwrap_or_else(|| panic!("no {name} in\n{text}")).trim().to_owned()
 }
 
+/// Changes the replica's status, and waits for the alarm, which follows in a task of its own.
+async fn set_trouble(api: &TestApi, leader: Option<u64>, trouble: Option<Trouble>) {
+    api.log.set_status(|status| (status.leader, status.trouble) = (leader, trouble));
+    tokio::time::sleep(Duration::from_millis(1)).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_lost_quorum_is_told_everywhere_until_it_is_back() {
     let api = TestApi::start();
     let no_quorum = r#"signpost_alarm{kind="no-quorum"}"#;
     assert_eq!(gauge(&api, no_quorum).await, "0");
     let trouble = Trouble::NoQuorum { silent: vec![2, 3], voters: 3 };
-    api.log.set_status(|status| {
-        status.leader = None;
-        status.trouble = Some(trouble.clone());
-    });
-    // The alarm follows in a task of its own.
-    tokio::time::sleep(Duration::from_millis(1)).await;
-    let ready = api.get("/readyz").await;
-    assert_eq!(
-        (ready.status, ready.json()),
-        (200, json!({"ok":true,"reasons":[trouble.to_string()]}))
-    );
+    set_trouble(&api, None, Some(trouble.clone())).await;
+    let (ready, reason) = (api.get("/readyz").await, trouble.to_string());
+    assert_eq!((ready.status, ready.json()), (200, json!({"ok":true,"reasons":[reason]})));
     let alarms = api.get("/v1/alarms").await.json();
     assert_eq!(alarms["alarms"][0]["kind"], "no-quorum");
-    assert_eq!(alarms["alarms"][0]["detail"], json!(trouble.to_string()));
+    assert_eq!(alarms["alarms"][0]["detail"], reason);
     assert_eq!(gauge(&api, no_quorum).await, "1");
     assert_eq!(gauge(&api, "signpost_is_leader").await, "0");
 
-    api.log.set_status(|status| {
-        status.leader = Some(1);
-        status.trouble = None;
-    });
-    tokio::time::sleep(Duration::from_millis(1)).await;
+    set_trouble(&api, Some(1), None).await;
     assert_eq!(api.get("/readyz").await.json(), json!({"ok":true,"reasons":[]}));
     assert_eq!(api.get("/v1/alarms").await.json(), json!({"alarms":[]}));
     assert_eq!(gauge(&api, no_quorum).await, "0");
@@ -52,13 +46,10 @@ async fn a_lost_quorum_is_told_everywhere_until_it_is_back() {
 async fn a_slow_network_is_told_with_settings_that_fit() {
     let api = TestApi::start();
     let trouble = Trouble::SlowNetwork { round_trip: Duration::from_millis(200) };
-    api.log.set_status(|status| status.trouble = Some(trouble));
-    tokio::time::sleep(Duration::from_millis(1)).await;
+    set_trouble(&api, Some(1), Some(trouble)).await;
     let reasons = api.get("/readyz").await.text;
-    assert!(
-        reasons.contains("--heartbeat-interval 200ms --election-timeout 1000ms..2000ms"),
-        "{reasons}"
-    );
+    let settings = "--heartbeat-interval 200ms --election-timeout 1000ms..2000ms";
+    assert!(reasons.contains(settings), "{reasons}");
     assert_eq!(gauge(&api, r#"signpost_alarm{kind="slow-network"}"#).await, "1");
     assert_eq!(gauge(&api, r#"signpost_peer_round_trip_seconds{peer="2"}"#).await, "0.001");
     assert_eq!(gauge(&api, r#"signpost_peer_round_trip_seconds{peer="3"}"#).await, "-1.0");

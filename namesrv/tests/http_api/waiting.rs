@@ -5,16 +5,12 @@ use std::time::Duration;
 use axum::http::Method;
 use signpost_client::types::headers;
 use signpost_namesrv::fake_log::Rounds;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::fixture::TestApi;
 
-/// Runs until everything that can go on without time passing has done so.
-async fn let_tasks_run() {
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
-}
+/// The clock is paused, so a sleep ends only when no other task can go on.
+const MOMENT: Duration = Duration::from_millis(1);
 
 #[tokio::test(start_paused = true)]
 async fn a_wait_ends_with_a_change_of_its_topics() {
@@ -27,7 +23,7 @@ async fn a_wait_ends_with_a_change_of_its_topics() {
         let uri = format!("/v1/routes{topics}index={}&wait=30s", api.log.last_index());
         let begun = Instant::now();
         let changing = async {
-            let_tasks_run().await;
+            sleep(MOMENT).await;
             api.request(change).send().await
         };
         let (reply, changed) = tokio::join!(api.get(&uri), changing);
@@ -38,20 +34,12 @@ async fn a_wait_ends_with_a_change_of_its_topics() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_has_changed_already_is_answered_at_once() {
+async fn what_has_changed_already_is_answered_at_once_but_after_its_round() {
     let api = TestApi::start();
     let epoch = api.register("broker-a", &["A"]).await;
-    let begun = Instant::now();
-    let reply = api.get(&format!("/v1/routes/A?index={}&wait=30s", epoch - 1)).await;
-    assert_eq!((reply.status, begun.elapsed()), (200, Duration::ZERO));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_linearizable_wait_does_its_round_first() {
-    let api = TestApi::start();
-    let epoch = api.register("broker-a", &["A"]).await;
+    let (uri, begun) = (format!("/v1/routes/A?index={}&wait=30s", epoch - 1), Instant::now());
+    assert_eq!((api.get(&uri).await.status, begun.elapsed()), (200, Duration::ZERO));
     api.log.set_rounds(Rounds::Hold);
-    let uri = format!("/v1/routes/A?index={}&wait=30s", epoch - 1);
     let refused = api.ask(Method::GET, &uri).header(headers::DEADLINE_MS, "200").send().await;
     assert_eq!(refused.status, 503, "the change is there, but no quorum vouches for it");
     let local = api.get(&format!("{uri}&consistency=local")).await;
@@ -73,7 +61,7 @@ async fn waiters_are_bounded_and_leave_room_when_they_go() {
     api.register("broker-a", &["A"]).await;
     let uri = format!("/v1/routes/A?index={}&wait=10s", api.log.last_index());
     let fourth = async {
-        let_tasks_run().await;
+        sleep(MOMENT).await;
         let refused = api.get(&uri).await;
         assert_eq!(refused.status, 429, "{refused:?}");
         api.get("/v1/routes/A").await.status
@@ -88,14 +76,10 @@ async fn waiters_are_bounded_and_leave_room_when_they_go() {
 async fn a_caller_who_leaves_gives_up_the_place() {
     let api = TestApi::with_broker(&["A"]).await;
     let uri = format!("/v1/routes/A?index={}&wait=60s", api.log.last_index());
-    let look = async {
-        let_tasks_run().await;
-        api.service.counters().waiters
-    };
-    tokio::select! {
-        reply = api.get(&uri) => panic!("nothing has changed: {reply:?}"),
-        waiters = look => assert_eq!(waiters, 1),
-    }
+    let mut waiting = Box::pin(api.get(&uri));
+    timeout(MOMENT, &mut waiting).await.expect_err("nothing has changed");
+    assert_eq!(api.service.counters().waiters, 1);
+    drop(waiting);
     assert_eq!(api.service.counters().waiters, 0);
 }
 

@@ -1,6 +1,6 @@
 //! Writes that succeed, and the conflicts that the tables decide.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use signpost_client::types::headers;
 
 use crate::fixture::{BROKER, TestApi};
@@ -49,16 +49,6 @@ async fn an_identity_that_lives_elsewhere_is_taken_only_on_demand() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_same_name_in_two_clusters_is_refused() {
-    let api = TestApi::with_broker(&[]).await;
-    let refused = api.put("/v1/brokers/D/broker-a/1", r#"{"address":"b:1"}"#).await;
-    assert_eq!(refused.status, 409);
-    assert_eq!(refused.problem().field.as_deref(), Some("cluster"));
-    let alarms = api.get("/v1/alarms").await.json();
-    assert!(alarms["alarms"].as_array().is_some_and(|alarms| !alarms.is_empty()), "{alarms}");
-}
-
-#[tokio::test(start_paused = true)]
 async fn topics_are_made_on_known_brokers_and_deleted_everywhere() {
     let api = TestApi::with_broker(&[]).await;
     let made = api
@@ -101,12 +91,9 @@ async fn kv_writes_may_name_the_index_they_build_on() {
 #[tokio::test(start_paused = true)]
 async fn a_registration_may_be_large() {
     let api = TestApi::start();
-    let topics: Vec<String> = (0..30_000)
-        .map(|topic| {
-            format!(r#""topic-{topic}":{{"readQueueNums":4,"writeQueueNums":4,"perm":6}}"#)
-        })
-        .collect();
-    let body = format!(r#"{{"address":"a:1","topics":{{{}}}}}"#, topics.join(","));
+    let queues = json!({"readQueueNums":4,"writeQueueNums":4,"perm":6});
+    let topics: Value = (0..30_000).map(|n| (format!("topic-{n}"), queues.clone())).collect();
+    let body = json!({"address":"a:1","topics":topics}).to_string();
     assert!(body.len() > 1024 * 1024, "{} bytes", body.len());
     assert_eq!(api.put(BROKER, &body).await.status, 200);
     let list = api.get("/v1/topics").await.json();

@@ -1,8 +1,9 @@
 //! 205, 216, 217, 318, 319, 327.
 
+use serde_json::json;
 use signpost_remoting::RemotingCommand;
 
-use crate::replica::{NEW, Replica, json, look_up, request, text};
+use crate::replica::{NEW, Replica, json, look_up, remark, request, text};
 
 async fn perm(replica: &Replica, topic: &str) -> u64 {
     let route = json(&replica.ask(look_up(topic, NEW)).await);
@@ -16,21 +17,14 @@ fn put_topic(topic: &str, body: &str) -> RemotingCommand {
 #[tokio::test]
 async fn write_permission_is_wiped_and_restored_with_the_same_count_each_time() {
     let replica = Replica::with_master(&["T", "U"]).await;
-    let of = |code: i32, name: &str| request(code, &[("brokerName", name)]);
-    for _replica in 0..3 {
-        let wiped = replica.ask(of(205, "a")).await;
-        assert_eq!((wiped.code, wiped.ext.get("wipeTopicCount")), (0, Some("2")));
-        assert_eq!(perm(&replica, "T").await, 4);
+    for (code, count, expected) in [(205, "wipeTopicCount", 4), (327, "addTopicCount", 6)] {
+        // mqadmin sends the request to each replica.
+        for (name, topics) in [("a", "2"), ("a", "2"), ("a", "2"), ("nobody", "0")] {
+            let answer = replica.ask(request(code, &[("brokerName", name)])).await;
+            assert_eq!((answer.code, answer.ext.get(count)), (0, Some(topics)), "{code} {name}");
+            assert_eq!([perm(&replica, "T").await, perm(&replica, "U").await], [expected; 2]);
+        }
     }
-    for _replica in 0..3 {
-        let restored = replica.ask(of(327, "a")).await;
-        assert_eq!((restored.code, restored.ext.get("addTopicCount")), (0, Some("2")));
-        assert_eq!(perm(&replica, "U").await, 6);
-    }
-    let unknown = replica.ask(of(205, "nobody")).await;
-    assert_eq!((unknown.code, unknown.ext.get("wipeTopicCount")), (0, Some("0")));
-    let unknown = replica.ask(of(327, "nobody")).await;
-    assert_eq!((unknown.code, unknown.ext.get("addTopicCount")), (0, Some("0")));
     let nameless = replica.ask(request(205, &[])).await;
     assert_eq!((nameless.code, nameless.ext.get("wipeTopicCount")), (0, Some("0")));
 }
@@ -58,25 +52,20 @@ async fn a_topic_is_deleted_everywhere_or_from_one_cluster() {
 #[tokio::test]
 async fn a_topic_is_made_on_known_brokers_or_quietly_not_at_all() {
     let replica = Replica::with_master(&["T"]).await;
-    let on = |broker: &str, queues: i32| {
-        format!(
-            r#"{{"brokerName":"{broker}","perm":6,"readQueueNums":{queues},"topicSysFlag":0,"writeQueueNums":4}}"#
-        )
+    let on = |brokers: &[&str], queues: i32| {
+        let of = |name| json!({"brokerName":name,"perm":6,"readQueueNums":queues,"topicSysFlag":0,"writeQueueNums":4});
+        json!({"queueDatas": Vec::from_iter(brokers.iter().map(of))}).to_string()
     };
-    let made = put_topic("New", &format!(r#"{{"queueDatas":[{}]}}"#, on("a", 8)));
-    assert_eq!(replica.ask(made).await.code, 0);
+    assert_eq!(replica.ask(put_topic("New", &on(&["a"], 8))).await.code, 0);
     let route = json(&replica.ask(look_up("New", NEW)).await);
     assert_eq!(route["queueDatas"][0]["readQueueNums"], 8);
-    let half = format!(r#"{{"queueDatas":[{},{}]}}"#, on("a", 4), on("nobody", 4));
-    assert_eq!(replica.ask(put_topic("Half", &half)).await.code, 0);
+    assert_eq!(replica.ask(put_topic("Half", &on(&["a", "nobody"], 4))).await.code, 0);
     assert_eq!(replica.ask(look_up("Half", NEW)).await.code, 17, "all of it or nothing");
     for nothing in ["", "{}", r#"{"queueDatas":[]}"#] {
         assert_eq!(replica.ask(put_topic("None", nothing)).await.code, 0, "{nothing}");
     }
     let proposed = replica.log.proposed().len();
-    let many = format!(r#"{{"queueDatas":[{}]}}"#, on("a", 65_536));
-    let negative = format!(r#"{{"queueDatas":[{}]}}"#, on("a", -1));
-    for wrong in ["[", "nonsense", &many, &negative] {
+    for wrong in ["[", "nonsense", &on(&["a"], 65_536), &on(&["a"], -1)] {
         assert_eq!(replica.ask(put_topic("Wrong", wrong)).await.code, 1, "{wrong}");
     }
     assert_eq!(replica.ask(put_topic(&"x".repeat(256), "{}")).await.code, 1);
@@ -99,8 +88,6 @@ async fn settings_are_shown_and_never_changed() {
         assert!(!text(&shown).contains(secret), "{lines:?}");
     }
     let change = request(318, &[]).with_body("orderMessageEnable=false\n");
-    let refused = replica.ask(change).await;
-    assert_eq!(refused.code, 16);
-    assert!(refused.remark.expect("a remark").contains("cannot be changed over the wire"));
+    assert!(remark(replica.ask(change).await, 16).contains("cannot be changed over the wire"));
     assert_eq!(replica.ask(request(319, &[])).await.body, shown.body);
 }

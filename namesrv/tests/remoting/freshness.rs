@@ -7,7 +7,7 @@ use signpost_namesrv::fake_log::{Calls, Proposals, Rounds};
 use signpost_remoting::RemotingCommand;
 use tokio::time::{Instant, timeout};
 
-use crate::replica::{DEADLINE, NEW, Replica, consistency, look_up, request};
+use crate::replica::{DEADLINE, NEW, Replica, consistency, look_up, remark, request};
 
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -111,9 +111,7 @@ async fn a_write_that_nobody_can_do_is_an_error_in_time() {
     let replica = Replica::start_with(|config| config.remoting.write_patience = patience).await;
     lose_the_leader(&replica);
     let begun = Instant::now();
-    let refused = replica.ask(put()).await;
-    assert_eq!(refused.code, 1);
-    assert!(refused.remark.expect("a remark").contains("no leader"));
+    assert!(remark(replica.ask(put()).await, 1).contains("no leader"));
     // A leader elsewhere who cannot be reached is as good as none.
     replica.log.begin_term(2, 2);
     replica.log.set_calls(Calls::Refuse);
@@ -123,20 +121,11 @@ async fn a_write_that_nobody_can_do_is_an_error_in_time() {
 }
 
 #[tokio::test]
-async fn a_write_whose_outcome_is_unknown_is_not_done_again() {
+async fn a_write_whose_outcome_is_unknown_is_not_done_again_and_too_many_are_told_to_come_later() {
     let replica = Replica::start().await;
     replica.log.set_proposals(Proposals::ApplyAndForget);
-    let answer = replica.ask(put()).await;
-    assert_eq!(answer.code, 1);
-    assert!(answer.remark.expect("a remark").contains("unknown"));
+    assert!(remark(replica.ask(put()).await, 1).contains("unknown"));
     assert_eq!(replica.log.proposed().len(), 1);
-}
-
-#[tokio::test]
-async fn too_many_writes_are_told_to_come_later() {
-    let replica = Replica::start().await;
     replica.log.set_proposals(Proposals::Overload);
-    let answer = replica.ask(put()).await;
-    assert_eq!(answer.code, 2, "SYSTEM_BUSY");
-    assert!(answer.remark.expect("a remark").starts_with("[OVERLOAD]"));
+    assert!(remark(replica.ask(put()).await, 2).starts_with("[OVERLOAD]"), "SYSTEM_BUSY");
 }

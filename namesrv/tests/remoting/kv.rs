@@ -2,7 +2,7 @@
 
 use signpost_remoting::{HeaderKind, RemotingCommand};
 
-use crate::replica::{Replica, request, text};
+use crate::replica::{Replica, remark, request, text};
 
 fn put(namespace: &str, key: &str, value: &str) -> RemotingCommand {
     request(100, &[("namespace", namespace), ("key", key), ("value", value)])
@@ -19,9 +19,7 @@ fn delete(namespace: &str, key: &str) -> RemotingCommand {
 #[tokio::test]
 async fn a_values_life() {
     let replica = Replica::start().await;
-    let missing = replica.ask(get("N", "K")).await;
-    assert_eq!(missing.code, 22);
-    assert_eq!(missing.remark.as_deref(), Some("No config item, Namespace: N Key: K"));
+    assert_eq!(remark(replica.ask(get("N", "K")).await, 22), "No config item, Namespace: N Key: K");
     for _ in 0..2 {
         let done = replica.ask(put("N", "K", "a:4;b:4 \"é\"")).await;
         assert_eq!((done.code, done.remark), (0, None));
@@ -37,9 +35,7 @@ async fn a_values_life() {
 async fn a_namespace() {
     let replica = Replica::start().await;
     let list = || request(219, &[("namespace", "N")]);
-    let missing = replica.ask(list()).await;
-    assert_eq!(missing.code, 22);
-    assert_eq!(missing.remark.as_deref(), Some("No config item, Namespace: N"));
+    assert_eq!(remark(replica.ask(list()).await, 22), "No config item, Namespace: N");
     replica.ask(put("N", "b", "2")).await;
     replica.ask(put("N", "a", "1")).await;
     assert_eq!(text(&replica.ask(list()).await), r#"{"table":{"a":"1","b":"2"}}"#);

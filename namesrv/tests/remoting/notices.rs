@@ -59,8 +59,8 @@ async fn telling() -> Replica {
     replica
 }
 
-/// On a runtime of one thread, whoever is awake has had its turn after a few of ours.
-async fn everybody_has_looked() {
+/// The runtime has one thread, so all tasks that can go on have run when this returns.
+async fn let_tasks_run() {
     for _ in 0..100 {
         tokio::task::yield_now().await;
     }
@@ -80,7 +80,7 @@ async fn who_remains_is_told_when_the_smallest_leaves_and_when_a_smaller_comes()
     replica.register(one.registers_as(1, true));
     replica.register(two.registers_as(2, true));
     // What changes and changes back between two looks is not told.
-    everybody_has_looked().await;
+    let_tasks_run().await;
     expire(&replica, 1);
     let left = two.hear().await;
     assert_eq!((left.min_broker_id, left.ha_broker_addr), (Some(2), None));
@@ -100,12 +100,12 @@ async fn only_the_leader_tells_and_only_groups_that_may_act() {
     for (broker, id) in [(&one, 1), (&two, 2), (&three, 3)] {
         replica.register(broker.registers_as(id, false));
     }
-    everybody_has_looked().await;
+    let_tasks_run().await;
     expire(&replica, 1); // Nobody may act as master: nobody is told.
-    everybody_has_looked().await;
+    let_tasks_run().await;
     replica.log.begin_term(2, 2);
     replica.register(one.registers_as(1, true)); // Another one leads: it tells.
-    everybody_has_looked().await;
+    let_tasks_run().await;
     replica.log.begin_term(3, 1);
     replica.register(two.registers_as(0, true));
     let first = three.hear().await;

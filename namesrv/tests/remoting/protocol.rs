@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::replica::{DEADLINE, NEW, Replica, look_up, request};
+use crate::replica::{DEADLINE, NEW, Replica, look_up, remark, request};
 
 #[tokio::test]
 async fn unknown_codes_are_3_in_both_header_kinds() {
@@ -19,9 +19,7 @@ async fn unknown_codes_are_3_in_both_header_kinds() {
     for code in [310, 34, 905, 300, 0, -1, 32_767] {
         for header in [HeaderKind::Json, HeaderKind::Binary] {
             let answer = peer.ask(RemotingCommand { header, ..request(code, &[]) }).await;
-            assert_eq!(answer.code, 3);
-            let remark = format!(" request type {code} not supported");
-            assert_eq!(answer.remark.as_deref(), Some(remark.as_str()));
+            assert_eq!(remark(answer, 3), format!(" request type {code} not supported"));
         }
     }
 }
@@ -36,8 +34,7 @@ async fn large_bodies_are_for_registrations_only() {
     let mut peer = replica.dial().await;
     let body = |bytes: usize| vec![b' '; bytes];
     let refused = peer.ask(request(217, &[("topic", "T")]).with_body(body(1_001))).await;
-    assert_eq!(refused.code, 1);
-    assert!(refused.remark.expect("a remark").contains("limit of 1000"));
+    assert!(remark(refused, 1).contains("limit of 1000"));
     // The connection lives on; a frame that is larger than any registration ends it, unread.
     assert_eq!(peer.ask(request(106, &[])).await.code, 0);
     let mut stream = TcpStream::connect(replica.address).await.expect("it listens");
@@ -51,7 +48,7 @@ async fn large_bodies_are_for_registrations_only() {
 /// What a connection may begin with instead of a frame: the header of a load balancer.
 #[tokio::test]
 async fn a_connection_behind_a_load_balancer_is_served_and_its_client_known_if_that_is_trusted() {
-    let (pages, _guard) = listen();
+    let (log, _guard) = listen();
     let trusting = |config: &mut NodeConfig| {
         config.remoting.trusted_proxies =
             ["10.0.0.0/8", "127.0.0.0/8"].map(|network| network.parse().expect("CIDR")).into();
@@ -64,7 +61,7 @@ async fn a_connection_behind_a_load_balancer_is_served_and_its_client_known_if_t
         let header = b"PROXY TCP4 10.1.1.1 10.1.1.2 40000 9876\r\n";
         peer.frames.get_mut().write_all(header).await.expect("connected");
         assert_eq!(peer.ask(request(206, &[])).await.code, 0);
-        let told = pages.lines("connection opened");
+        let told = log.lines("connection opened");
         let last = told.last().expect("it was told of");
         assert!(last.contains(&format!("origin={client}")), "{last}");
     }

@@ -18,7 +18,8 @@ use signpost_namesrv::routes::command::{
     BrokerKey, Protocol, Register, RouteCommand, RouteOutcome,
 };
 use signpost_namesrv::service::NameService;
-use signpost_remoting::{ExtFields, FrameCodec, RemotingCommand};
+use signpost_remoting::{FrameCodec, RemotingCommand};
+pub(crate) use signpost_testkit::requests::command as request;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -67,8 +68,7 @@ impl Replica {
 
     /// Puts a registration into the log.
     pub(crate) fn register(&self, register: Register) {
-        let applied = self.log.apply(RouteCommand::Register(register));
-        assert!(matches!(applied.outcome, RouteOutcome::Registered { .. }), "{applied:?}");
+        self.apply(RouteCommand::Register(register));
     }
 
     /// Puts a master with these topics into the log.
@@ -155,11 +155,6 @@ pub(crate) fn stock_broker(name: &str, id: u64, address: &str, topics: &[&str]) 
     Register { key, protocol, claim: None, address, ..registration(name, 1, topics) }
 }
 
-/// A request with these header fields.
-pub(crate) fn request(code: i32, fields: &[(&str, &str)]) -> RemotingCommand {
-    RemotingCommand::request(code).with_ext(fields.iter().copied().collect::<ExtFields>())
-}
-
 /// A route look-up by a client of this version.
 pub(crate) fn look_up(topic: &str, version: i32) -> RemotingCommand {
     RemotingCommand { version, ..request(105, &[("topic", topic)]) }
@@ -169,6 +164,13 @@ pub(crate) fn look_up(topic: &str, version: i32) -> RemotingCommand {
 pub(crate) fn json(answer: &RemotingCommand) -> Value {
     assert_eq!(answer.code, 0, "{answer:?}");
     serde_json::from_slice(&answer.body).unwrap_or_else(|error| panic!("{error}: {answer:?}"))
+}
+
+/// The remark of an error, which must have this code.
+#[track_caller]
+pub(crate) fn remark(answer: RemotingCommand, code: i32) -> String {
+    assert_eq!(answer.code, code, "{answer:?}");
+    answer.remark.expect("a remark")
 }
 
 /// A body as text.

@@ -7,7 +7,9 @@ use signpost_namesrv::routes::command::Register;
 use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::TopicRouteData;
 
-use crate::replica::{NEW, OLD, Replica, consistency, json, look_up, request, stock_broker, text};
+use crate::replica::{
+    NEW, OLD, Replica, consistency, json, look_up, remark, request, stock_broker, text,
+};
 
 /// A slave of 5.x that may act as master.
 fn slave(name: &str, id: u64, topics: &[&str]) -> Register {
@@ -55,12 +57,8 @@ async fn the_plain_form_is_that_of_http_byte_for_byte() {
 async fn a_topic_that_does_not_exist_is_17_with_rocketmqs_words() {
     let replica = Replica::start().await;
     let begins = "No topic route info in name server for the topic: Never\n";
-    let answer = replica.ask(look_up("Never", NEW)).await;
-    assert_eq!(answer.code, 17);
-    assert!(answer.remark.expect("a remark").starts_with(begins));
-    let nameless = replica.ask(request(105, &[])).await;
-    assert_eq!(nameless.code, 17);
-    assert!(nameless.remark.expect("a remark").contains("topic: null"));
+    assert!(remark(replica.ask(look_up("Never", NEW)).await, 17).starts_with(begins));
+    assert!(remark(replica.ask(request(105, &[])).await, 17).contains("topic: null"));
 }
 
 #[tokio::test]
@@ -93,12 +91,8 @@ async fn a_zone_sees_its_own_brokers_and_groups_without_a_master() {
     let brokers = |answer: &RemotingCommand| {
         assert_eq!(answer.code, 0, "{answer:?}");
         let route = TopicRouteData::from_json(&answer.body).expect("a route");
-        let of = |name: &String| {
-            assert!(route.broker_datas.iter().any(|broker| broker.broker_name == *name));
-            name.clone()
-        };
-        assert_eq!(route.broker_datas.len(), route.queue_datas.len());
-        let names = route.queue_datas.iter().map(|queue| of(&queue.broker_name)).collect();
+        let names: Vec<_> = route.queue_datas.into_iter().map(|it| it.broker_name).collect();
+        assert!(route.broker_datas.iter().map(|it| &it.broker_name).eq(&names), "{names:?}");
         let filters: Vec<String> =
             route.filter_server_table.into_iter().map(|(of, _)| of).collect();
         (names, filters)

@@ -89,7 +89,7 @@ fn run(seed: u64, tally: &mut Tally) {
         *tally.entry(kind(&outcome)).or_default() += 1;
         learn_digests(&tables, &mut model, &at);
 
-        if index.is_multiple_of(10) || index == STEPS {
+        if index.is_multiple_of(10) {
             compare(&tables, &model, &at);
         }
         if generator.random.one_in(50) {

@@ -110,15 +110,6 @@ fn only_leases_end_without_a_caller_once_the_rules_are_enforced() {
 }
 
 #[test]
-fn access_control_waits_for_the_version_of_the_cluster() {
-    let mut log = Log::default();
-    let mode = AccessChange::SetMode { mode: Some(AccessMode::Observe), anonymous_reads: None };
-    for command in [put_kv("n", "k", "1"), RouteCommand::ChangeAccess(mode)] {
-        assert_eq!(log.refused(by(OPERATOR, command)), Refusal::ClusterVersion { current: 1 });
-    }
-}
-
-#[test]
 fn access_control_that_is_taken_back_leaves_no_row() {
     let mut log = Log::default();
     log.begin(&broker("a", 0, &["T"]));

@@ -41,13 +41,16 @@ fn restore(sections: Vec<Vec<u8>>) -> Result<RouteTables, String> {
 }
 
 #[test]
-fn a_snapshot_holds_the_access_table() {
+fn restored_tables_have_all_rows_but_forget_deletions() {
     let log = full();
-    let restored = restore(log.tables.sections().collect()).expect("a good snapshot");
+    let mut restored = restore(log.tables.sections().collect()).expect("a good snapshot");
     assert_eq!(restored.digest(), log.tables.digest());
     assert_eq!(restored.recompute_digest(), log.tables.digest());
     assert_eq!(restored.access(), log.tables.access());
     assert_eq!(restored.access().mode(), AccessMode::Observe);
+    assert_eq!(log.tables.absent_modified("topic-7"), 5);
+    assert_eq!((restored.absent_modified("topic-7"), restored.deletions_floor()), (50, 50));
+    assert!(restored.take_changes().everything, "anything may have changed");
 }
 
 #[test]
@@ -64,15 +67,6 @@ fn a_frozen_snapshot_does_not_see_later_commands() {
     log.unregister(&key("a", 0));
     log.unregister(&key("b", 0));
     assert_eq!(restore(sections.collect()).expect("a good snapshot").digest(), digest);
-}
-
-#[test]
-fn restoring_sets_the_floor_and_reports_that_anything_may_have_changed() {
-    let log = full();
-    assert_eq!(log.tables.absent_modified("topic-7"), 5);
-    let mut restored = restore(log.tables.sections().collect()).expect("a good snapshot");
-    assert_eq!((restored.absent_modified("topic-7"), restored.deletions_floor()), (50, 50));
-    assert!(restored.take_changes().everything);
 }
 
 #[test]

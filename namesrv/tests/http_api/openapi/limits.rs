@@ -8,20 +8,9 @@ use super::{Example, as_text, scene};
 use crate::description::{check_text, entries, is_valid, text};
 
 fn values() -> Vec<Value> {
-    let highest = [
-        -1,
-        0,
-        7,
-        9,
-        999,
-        1_000,
-        65_535,
-        86_400_000,
-        2_592_000_000,
-        (1 << 31) - 1,
-        (1_i64 << 53) - 1,
-    ];
-    let numbers = highest.into_iter().flat_map(|number| [json!(number), json!(number + 1)]);
+    let small = [-1, 0, 7, 9, 999, 1_000, 65_535];
+    let large = [86_400_000, 2_592_000_000, (1 << 31) - 1, (1_i64 << 53) - 1];
+    let numbers = small.into_iter().chain(large).flat_map(|limit| [json!(limit), json!(limit + 1)]);
     let long = [255, 256, 512, 513, 65_536, 65_537].map(|bytes| "x".repeat(bytes));
     let texts = [
         "", "a", "a b", "a.b", "a/b", "a,", "a\u{85}", "a:1", "a:0", "a:65536", "60s", "61s", "2m",

@@ -103,16 +103,12 @@ impl Model {
     pub(super) fn act(&mut self, index: u64, command: &RouteCommand) -> RouteOutcome {
         let denied = |denial| RouteOutcome::Refused(Refusal::Denied(denial));
         match command {
+            RouteCommand::By { .. } if self.version < 2 => {
+                RouteOutcome::Refused(Refusal::ClusterVersion { current: self.version })
+            }
             RouteCommand::By { caller, command, .. } => {
-                if self.version < 2 {
-                    return RouteOutcome::Refused(Refusal::ClusterVersion {
-                        current: self.version,
-                    });
-                }
-                match self.denial(&caller.identity, command) {
-                    Some(denial) => denied(denial),
-                    None => self.perform(index, command),
-                }
+                let denial = self.denial(&caller.identity, command);
+                denial.map_or_else(|| self.perform(index, command), denied)
             }
             RouteCommand::Expire(_)
             | RouteCommand::ExpireAt { .. }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use signpost_namesrv::fake_log::queues;
 use signpost_namesrv::routes::command::*;
 
 use super::{Broker, Living, Model};
@@ -49,9 +50,6 @@ impl Model {
         let filters = r.filter_servers.clone().unwrap_or(filters_before.clone());
         match live {
             Some(live) if is_same_process => {
-                if claim.seq < live.claim.seq {
-                    return refused(Refusal::Stale { highest: live.claim });
-                }
                 after.epoch = live.epoch;
                 if r.base.is_some() || r.protocol == Protocol::Remoting {
                     after.topics = live.topics.clone();
@@ -66,12 +64,11 @@ impl Model {
                 }
                 let like_before = Living { claim: live.claim, ..after.clone() };
                 let is_same = like_before == live && filters == filters_before;
-                if claim.seq == live.claim.seq {
-                    return if is_same {
-                        self.ok(&r.key, false, false)
-                    } else {
-                        refused(Refusal::Stale { highest: live.claim })
-                    };
+                if claim.seq == live.claim.seq && is_same {
+                    return self.ok(&r.key, false, false);
+                }
+                if claim.seq <= live.claim.seq {
+                    return refused(Refusal::Stale { highest: live.claim });
                 }
                 if r.base.is_some_and(|base| !self.base_holds(&r.key, base)) {
                     return refused(Refusal::Moved { epoch: live.epoch });
@@ -134,15 +131,15 @@ impl Model {
                     }
                 }
                 self.fences.remove(&r.key);
-                // Nothing was registered under this epoch: all topics are new, and over HTTP the
-                // ones that stand there as registered go unless listed.
-                let mut stand = BTreeMap::new();
+                // In a new epoch all topics are new. Over HTTP, topics that an earlier epoch has
+                // registered are removed unless they are listed again.
+                let mut unlisted = BTreeMap::new();
                 if r.protocol == Protocol::Http {
                     for topic in self.topics.keys().filter(|t| !r.topics.contains(t)) {
-                        stand.insert(topic.clone(), any_config());
+                        unlisted.insert(topic.clone(), queues());
                     }
                 }
-                self.store_registration(index, r, after, &stand);
+                self.store_registration(index, r, after, &unlisted);
                 self.ok(&r.key, true, true)
             }
         }
@@ -202,12 +199,10 @@ impl Model {
                     }
                     queues.insert(key.name.clone(), (config, true));
                 }
-                Some(_) => {}
-                None => {
-                    if queues.get(&key.name).is_some_and(|(_, registered)| *registered) {
-                        queues.remove(&key.name);
-                    }
+                None if queues.get(&key.name).is_some_and(|(_, registered)| *registered) => {
+                    queues.remove(&key.name);
                 }
+                _ => {}
             }
         }
         self.topics.retain(|_, queues| !queues.is_empty());
@@ -305,8 +300,4 @@ impl Model {
             self.set_writable(&key.name, false);
         }
     }
-}
-
-fn any_config() -> QueueConfig {
-    QueueConfig { read_queues: 0, write_queues: 0, perm: 0, sys_flag: 0, order: false }
 }
