@@ -13,7 +13,7 @@ use crate::answers::{AccessRefusals, ModeChange, RefusedCall};
 
 /// `GET /v1/access`: the mode and all credentials, without their secrets.
 pub(super) async fn status(request: CallerRequest) -> HttpResult {
-    let caller = request.sender.clone();
+    let api = request.api.clone();
     let (view, headers) = request.view().await?;
     let table = view.tables.access();
     let mode = match table.mode() {
@@ -26,7 +26,7 @@ pub(super) async fn status(request: CallerRequest) -> HttpResult {
         anonymous_reads: table.settings().anonymous_reads,
         broker_key: table.brokers_key().map(|key| key.access_key.clone()),
         credentials: table.credentials().map(|(name, of)| credential_entry(name, of)).collect(),
-        problems: caller.service().access.problems(),
+        problems: api.service.access.problems(),
     }))
 }
 
@@ -40,8 +40,7 @@ pub(super) async fn set_mode(mut request: CallerRequest) -> HttpResult {
         types::AccessMode::Enforced => AccessMode::Enforced,
     };
     let change = ModeChange { mode: Some(mode), anonymous_reads, force };
-    let written = request.sender.change_access_mode(change, due).await?;
-    Ok(request.api.written(written.index))
+    Ok(request.api.written(request.sender.change_access_mode(change, due).await?))
 }
 
 /// `PUT /v1/access/credentials/{name}`: creates a credential without proofs, or changes what one allows.
@@ -53,16 +52,14 @@ pub(super) async fn put_credential(mut request: CallerRequest<String>) -> HttpRe
         types::AccessRole::Broker => AccessRole::Broker,
         types::AccessRole::Admin => AccessRole::Admin,
     };
-    let written = request.sender.put_credential(request.path, role, &brokers, due).await?;
-    Ok(request.api.written(written.index))
+    Ok(request.api.written(request.sender.put_credential(request.path, role, &brokers, due).await?))
 }
 
 /// `DELETE /v1/access/credentials/{name}`: removes it with all its proofs. Succeeds also when there is none.
 pub(super) async fn remove_credential(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
     let due = request.no_body().await?;
-    let written = request.sender.remove_credential(request.path, due).await?;
-    Ok(request.api.written(written.index))
+    Ok(request.api.written(request.sender.remove_credential(request.path, due).await?))
 }
 
 /// `POST /v1/access/credentials/{name}/proofs`: adds a proof. Earlier ones stay valid.
@@ -79,8 +76,7 @@ pub(super) async fn remove_proof(mut request: CallerRequest<(String, String)>) -
     names::registered("label", &request.path.1)?;
     let due = request.no_body().await?;
     let (name, label) = request.path;
-    let written = request.sender.remove_proof(name, label, due).await?;
-    Ok(request.api.written(written.index))
+    Ok(request.api.written(request.sender.remove_proof(name, label, due).await?))
 }
 
 /// `GET /v1/access/refusals`: the calls of the last day that members have refused, or would refuse.
@@ -100,15 +96,13 @@ pub(super) async fn forget_refusals(mut request: CallerRequest) -> HttpResult {
 /// `PUT /v1/access/broker-key`: the key with which replicas sign their calls to brokers.
 pub(super) async fn set_broker_key(mut request: CallerRequest) -> HttpResult {
     let (key, due) = request.secret_json().await?;
-    let written = request.sender.set_brokers_key(Some(key), due).await?;
-    Ok(request.api.written(written.index))
+    Ok(request.api.written(request.sender.set_brokers_key(Some(key), due).await?))
 }
 
 /// `DELETE /v1/access/broker-key`: replicas no longer sign their calls to brokers.
 pub(super) async fn remove_broker_key(mut request: CallerRequest) -> HttpResult {
     let due = request.no_body().await?;
-    let written = request.sender.set_brokers_key(None, due).await?;
-    Ok(request.api.written(written.index))
+    Ok(request.api.written(request.sender.set_brokers_key(None, due).await?))
 }
 
 fn credential_entry(name: &str, credential: &Credential) -> types::CredentialEntry {

@@ -118,6 +118,7 @@ impl LastHeaders {
             }
         }
         if self.cluster != freshness.cluster {
+            let value_of = |id: Uuid| id.to_string().parse().expect("hex digits and hyphens");
             set(&mut self.headers, &CLUSTER, freshness.cluster.map(value_of));
             self.cluster = freshness.cluster;
         }
@@ -137,12 +138,6 @@ fn set(headers: &mut HeaderMap, name: &HeaderName, value: Option<HeaderValue>) {
         Some(value) => drop(headers.insert(name, value)),
         None => drop(headers.remove(name)),
     }
-}
-
-fn value_of(cluster: Uuid) -> HeaderValue {
-    let mut text = Uuid::encode_buffer();
-    let text = cluster.hyphenated().encode_lower(&mut text);
-    HeaderValue::from_str(text).expect("hexadecimal digits and hyphens")
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, HeaderName, header};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
@@ -12,7 +12,6 @@ use signpost_raft::blocking::{LARGE_BYTES, run_blocking_if};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::admission::header_text;
 use super::problem::{Excerpt, HttpError, HttpResult};
 use crate::errors::ServiceError;
 
@@ -60,12 +59,9 @@ impl BudgetShare {
     /// Takes enough for a body of which so many bytes have arrived. Bytes that were only announced take nothing from
     /// other bodies.
     fn grow(&mut self, budget: &BodyBudget, bytes: usize) -> HttpResult<()> {
-        if bytes <= SMALL_BYTES_MAX {
-            return Ok(());
-        }
         let held = self.0.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         let missing = bytes.div_ceil(UNIT_BYTES).saturating_sub(held);
-        if missing == 0 {
+        if bytes <= SMALL_BYTES_MAX || missing == 0 {
             return Ok(());
         }
         let more = u32::try_from(missing)
@@ -132,6 +128,10 @@ impl LimitedBody<'_> {
         };
         tokio::time::timeout_at(self.deadline, collect).await.unwrap_or(Err(HttpError::SlowBody))
     }
+}
+
+pub(super) fn header_text(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
+    headers.get(name)?.to_str().ok()
 }
 
 /// Reads the body of a request that is refused, and keeps nothing of it. If the connection was closed while its peer
@@ -258,10 +258,7 @@ mod tests {
     async fn a_body_that_is_announced_and_does_not_come_keeps_nobody_out() {
         let budget = BodyBudget::new(2 * MIB as u64);
         let slow = || async {
-            let bytes = futures_util::stream::iter(b"{").then(|byte| async move {
-                tokio::time::sleep(Duration::from_secs(1)).await;
-                Ok::<_, std::io::Error>(Bytes::from_static(std::slice::from_ref(byte)))
-            });
+            let bytes = futures_util::stream::iter([std::io::Result::Ok("{")]);
             let body = Body::from_stream(bytes.chain(futures_util::stream::pending()));
             read(&budget, Some(2 * MIB as u64), body).await.err()
         };

@@ -99,8 +99,7 @@ pub(super) async fn unregister(mut request: CallerRequest<BrokerPath>) -> HttpRe
     names::within("epoch", epoch.unwrap_or(1), 1, EXACT_MAX)?;
     let unregister = Unregister { key, claim: claim(incarnation, seq)?, epoch };
     let due = request.no_body().await?;
-    let written = request.sender.unregister(unregister, due).await?;
-    Ok(request.api.written(written.index))
+    Ok(request.api.written(request.sender.unregister(unregister, due).await?))
 }
 
 /// `POST /v1/brokers/{cluster}/{name}/write-permission`: takes it from all topics of a broker, or gives it back.
@@ -193,13 +192,11 @@ fn patch_of(key: BrokerKey, body: types::Patch, limits: &Limits) -> Result<Patch
 }
 
 fn claim(incarnation: Option<u64>, seq: Option<u64>) -> Result<Option<Claim>, ServiceError> {
-    let Some(incarnation) = incarnation else {
+    if incarnation.is_none() && seq.is_some() {
         let expected = "a value, because seq is given; seq orders the writes of one process";
-        return match seq {
-            None => Ok(None),
-            Some(_) => Err(ServiceError::invalid("incarnation", expected)),
-        };
-    };
+        return Err(ServiceError::invalid("incarnation", expected));
+    }
+    let Some(incarnation) = incarnation else { return Ok(None) };
     let seq = seq.unwrap_or(FIRST_SEQ);
     names::within("incarnation", incarnation, 1, EXACT_MAX)?;
     names::within("seq", seq, 0, EXACT_MAX)?;

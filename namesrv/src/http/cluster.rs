@@ -42,19 +42,12 @@ pub(super) fn cluster_status(status: Status, view: &View) -> types::ClusterStatu
     }
 }
 
-fn member(member: Member) -> types::Member {
-    let role = match member.role {
+fn member(Member { id, role, peer, http, remoting, disk_id }: Member) -> types::Member {
+    let role = match role {
         MemberRole::Voter => "voter",
         MemberRole::Learner => "learner",
     };
-    types::Member {
-        id: member.id,
-        role: role.to_owned(),
-        peer: member.peer,
-        http: member.http,
-        remoting: member.remoting,
-        disk_id: member.disk_id.to_string(),
-    }
+    types::Member { id, role: role.to_owned(), peer, http, remoting, disk_id: disk_id.to_string() }
 }
 
 /// `POST /v1/cluster/members`: adds a learner.
@@ -62,24 +55,21 @@ pub(super) async fn add(mut request: CallerRequest) -> HttpResult {
     let (types::AddMember { id, peer }, due) = request.json().await?;
     names::within("id", id, 1, EXACT_MAX)?;
     names::address("peer", &peer)?;
-    let written = request.sender.add_member(id, peer, due).await?;
-    Ok(request.api.written(written.index))
+    Ok(request.api.written(request.sender.add_member(id, peer, due).await?))
 }
 
 /// `POST /v1/cluster/members/{id}/promote`: makes a learner a voter.
 pub(super) async fn promote(mut request: CallerRequest<String>) -> HttpResult {
     let id = number("id", &request.path)?;
     let due = request.no_body().await?;
-    let written = request.sender.promote_member(id, due).await?;
-    Ok(request.api.written(written.index))
+    Ok(request.api.written(request.sender.promote_member(id, due).await?))
 }
 
 /// `DELETE /v1/cluster/members/{id}`: removes a replica for ever.
 pub(super) async fn remove(mut request: CallerRequest<String>) -> HttpResult {
     let id = number("id", &request.path)?;
     let due = request.no_body().await?;
-    let written = request.sender.remove_member(id, due).await?;
-    Ok(request.api.written(written.index))
+    Ok(request.api.written(request.sender.remove_member(id, due).await?))
 }
 
 /// `POST /v1/cluster/transfer`: transfers the leadership.

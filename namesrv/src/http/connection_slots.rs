@@ -29,7 +29,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) struct ConnectionSlots {
     regular: Arc<Semaphore>,
     extra: Arc<Semaphore>,
-    waiting: Arc<Semaphore>,
+    waiting: Semaphore,
     limit: usize,
     warned_at: Mutex<Option<Instant>>,
 }
@@ -48,7 +48,7 @@ impl ConnectionSlots {
         Arc::new(Self {
             regular: semaphore(limit),
             extra: semaphore(EXTRA),
-            waiting: semaphore(WAITING),
+            waiting: Semaphore::new(WAITING),
             limit,
             warned_at: Mutex::default(),
         })
@@ -128,15 +128,9 @@ mod tests {
 
     #[test]
     fn health_checks_and_operators_are_known_by_their_paths() {
-        for path in [
-            "/livez",
-            "/readyz",
-            "/metrics",
-            "/v1/cluster",
-            "/v1/cluster/members/3",
-            "/v1/alarms",
-            "/v1/access/mode",
-        ] {
+        let of_operators =
+            ["/v1/cluster", "/v1/cluster/members/3", "/v1/alarms", "/v1/access/mode"];
+        for path in ["/livez", "/readyz", "/metrics"].into_iter().chain(of_operators) {
             assert!(is_for_operators(path), "{path}");
         }
         for path in ["/", "/v1/clusters", "/v1/routes/livez", "/livezz", "/v1"] {

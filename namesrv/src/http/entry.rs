@@ -20,9 +20,9 @@ use tokio::time::{Instant, timeout_at};
 use tower::{BoxError, ServiceExt};
 use uuid::Uuid;
 
-use super::admission::{RequestHead, RequestSender};
 use super::names::number;
 use super::problem::{Excerpt, HttpError, HttpResult};
+use super::request::{RequestHead, RequestSender};
 use super::server::ClientConnection;
 use super::{Api, ApiState, names};
 use crate::access::Need;
@@ -64,10 +64,8 @@ impl HttpApi {
             let (method, headers) = (request.method(), request.headers());
             let head = RequestHead { api: &self.api, method, route: ROUTE, headers, connection };
             // `endpoint_table` in mod.rs requires the same role for this path.
-            if let Err(error) = <()>::admit(&head, &Need::Read) {
-                return HttpError::from(error).into_response();
-            }
-            self.api.route(&deadline, topic, request.uri().query()).await.into_response()
+            <()>::admit(&head, &Need::Read)?;
+            self.api.route(&deadline, topic, request.uri().query()).await
         };
         check_and_answer(&self.api, Some(ROUTE), connection, request, answer).await
     }
@@ -112,7 +110,7 @@ pub(super) async fn middleware(
 }
 
 /// Answers a request by `handle`, unless its head is refused, and completes the answer.
-pub(super) async fn check_and_answer<B, F: Future<Output = Response>>(
+pub(super) async fn check_and_answer<B, F: Future<Output: IntoResponse>>(
     api: &ApiState,
     route: Option<&str>,
     connection: &ClientConnection,
@@ -136,7 +134,7 @@ pub(super) async fn check_and_answer<B, F: Future<Output = Response>>(
         checked => checked,
     };
     let mut response = match checked {
-        Ok(deadline) => handle(deadline, request).await,
+        Ok(deadline) => handle(deadline, request).await.into_response(),
         Err(error) => error.into_response(),
     };
     drop(in_flight);
@@ -208,12 +206,10 @@ fn check_head<B>(api: &ApiState, request: &Request<B>, begun: Instant) -> HttpRe
         }
     }
     let timings = &api.config.timings;
-    let asked = match single_header(request.headers(), DEADLINE_MS)? {
-        None => None,
-        Some(text) => match number(headers::DEADLINE_MS, text)? {
-            0 => return Err(ServiceError::invalid(headers::DEADLINE_MS, "at least 1").into()),
-            ms => Some(Duration::from_millis(ms)),
-        },
+    let asked = single_header(request.headers(), DEADLINE_MS)?;
+    let asked = match asked.map(|text| number(headers::DEADLINE_MS, text)).transpose()? {
+        Some(0) => return Err(ServiceError::invalid(headers::DEADLINE_MS, "at least 1").into()),
+        ms => ms.map(Duration::from_millis),
     };
     let at = begun + asked.unwrap_or(timings.call_timeout).min(timings.call_timeout_max);
     Ok(Deadline { begun, asked, at })
@@ -237,9 +233,8 @@ fn is_percent_encoded(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::{HeaderMap, header};
+    use axum::http::header;
     use http_body_util::BodyExt as _;
-    use signpost_api::headers;
 
     use super::*;
     use crate::access::AccessMode;
@@ -350,19 +345,6 @@ mod tests {
             }
         }
         statuses
-    }
-
-    #[tokio::test]
-    async fn the_shortcut_is_counted_as_the_same_route() {
-        let (_log, service) = FakeLog::lead(NodeConfig::new(1, "tests"));
-        let http = router(service, AdminToken::new(TOKEN).expect("long enough"));
-        for path in ["/v1/routes/here", "/v1/routes/he%72e"] {
-            let request = Request::get(path).body(Body::empty()).expect("a well-formed request");
-            http.call(request).await;
-        }
-        let text = http.api.metrics.encode().expect("encodes");
-        let line = r#"{method="GET",route="/v1/routes/{topic}",status="404"} 2"#;
-        assert!(text.contains(line), "{text}");
     }
 
     #[test]

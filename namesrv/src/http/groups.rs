@@ -48,8 +48,7 @@ pub(super) async fn clean(mut request: CallerRequest<String>) -> HttpResult {
     let member = query.number("member")?;
     let call = GroupCall::Clean { ids: member.map(|id| [id].into()), force: query.flag("force")? };
     let due = request.no_body().await?;
-    let Written { index, .. } = request.sender.call_group((None, request.path), call, due).await?;
-    Ok(request.api.written(index))
+    Ok(request.api.written(request.sender.call_group((None, request.path), call, due).await?))
 }
 
 fn entry(state: &GroupState) -> types::GroupEntry {

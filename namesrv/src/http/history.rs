@@ -7,8 +7,7 @@ use signpost_raft::blocking::run_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::answer_headers::AnswerHeaders;
-use super::names;
-use super::names::Query;
+use super::names::{self, Query};
 use super::problem::HttpResult;
 use super::request::{ApiRequest, read_options};
 use crate::errors::{ServiceError, Unavailable};

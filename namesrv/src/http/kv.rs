@@ -46,8 +46,7 @@ pub(super) async fn put(mut request: CallerRequest<KvPath>) -> HttpResult {
         let expected = format!("a string of at most {VALUE_BYTES_MAX} bytes");
         return Err(ServiceError::invalid("value", expected).into());
     }
-    let written = request.sender.put_kv(namespace, key, value, if_index, due).await?;
-    Ok(request.api.written(written.index))
+    Ok(request.api.written(request.sender.put_kv(namespace, key, value, if_index, due).await?))
 }
 
 /// `DELETE /v1/kv/{namespace}/{key}`: deletes a value. Succeeds also when there is none.
@@ -55,6 +54,5 @@ pub(super) async fn delete(mut request: CallerRequest<KvPath>) -> HttpResult {
     let (namespace, key) = names_of(&request)?;
     let if_index = request.query(&["if_index"])?.number("if_index")?;
     let due = request.no_body().await?;
-    let written = request.sender.delete_kv(namespace, key, if_index, due).await?;
-    Ok(request.api.written(written.index))
+    Ok(request.api.written(request.sender.delete_kv(namespace, key, if_index, due).await?))
 }

@@ -68,11 +68,8 @@ impl Metrics {
             Family::new_with_constructor(|| Histogram::new(exponential_buckets(5e-5, 2.0, 20)));
         let in_flight = Gauge::default();
         registry.register("http_requests", "Requests answered", requests.clone());
-        registry.register(
-            "http_request_seconds",
-            "Time from a request's head to its answer, waiting reads included",
-            seconds.clone(),
-        );
+        let help = "Time from a request's head to its answer, waiting reads included";
+        registry.register("http_request_seconds", help, seconds.clone());
         registry.register("http_in_flight", "Requests being answered", in_flight.clone());
         registry.register_collector(Box::new(replica));
         let route =

@@ -6,11 +6,10 @@
 //! | `server`, `connection_slots` | serves connections: who is at the other end, how many there may be, and how they end |
 //! | `peer_stream` | closes connections whose peer does not read; explains what hyper refuses |
 //! | `entry`, `answer_headers` | axum's router and a shortcut past it; what happens to every request and answer: deadline, headers, metrics, log |
-//! | `admission`, `request` | who sends a request, whether that is allowed, and how handlers read it |
+//! | `request` | who sends a request, whether that is allowed, and how handlers read it |
 //! | `brokers`, `topics`, `kv`, `routes`, `drains`, `groups`, `history`, `cluster`, `access` | the handlers under `/v1`, each with the conversions of its bodies |
 //! | `console` | `/` and `/console`: pages for people, with a table of paths of their own |
-//! | `nsaddr` | `/rocketmq/nsaddr`: where stock clients find the name servers |
-//! | `probes`, `metrics`, `replica_metrics` | `/livez`, `/readyz`, `/metrics`, `/v1/openapi.json` |
+//! | `probes`, `metrics`, `replica_metrics` | `/livez`, `/readyz`, `/metrics`, `/v1/openapi.json`, `/rocketmq/nsaddr` |
 //! | `body`, `names` | strict checks of what callers send |
 //! | `problem` | errors as RFC 9457 problem details; callers' strings, made safe for logs |
 //! | `token` | the admin token |
@@ -18,7 +17,6 @@
 //! Handlers check the request, call the name service and answer. They decide nothing.
 
 mod access;
-mod admission;
 mod answer_headers;
 mod body;
 mod brokers;
@@ -32,7 +30,6 @@ mod history;
 mod kv;
 mod metrics;
 mod names;
-mod nsaddr;
 mod peer_stream;
 mod probes;
 mod problem;
@@ -50,12 +47,9 @@ use axum::http::Method;
 use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
 use serde::Serialize;
-use signpost_api::Written;
 use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
-pub use self::admission::CallRole;
-use self::admission::RequestSender;
 use self::answer_headers::AnswerHeaders;
 use self::body::BodyBudget;
 pub use self::entry::HttpApi;
@@ -64,9 +58,11 @@ use self::metrics::Metrics;
 use self::problem::{HttpError, HttpResult};
 pub use self::replica_metrics::Storage;
 use self::replica_metrics::{AskStorage, ReplicaMetrics};
-use self::request::{ApiRequest, PathVariables};
+pub use self::request::CallRole;
+use self::request::{ApiRequest, PathVariables, RequestSender};
 pub use self::server::{ServeLimits, nodelay, serve};
 pub use self::token::{ADMIN_TOKEN_FILE, AdminToken, admin_token};
+use crate::answers::Written;
 use crate::config::NodeConfig;
 use crate::reads::Consistency;
 use crate::service::NameService;
@@ -127,7 +123,7 @@ fn endpoint_table() -> Vec<Endpoint> {
         delete("/v1/access/refusals", AdminAlways, access::forget_refusals),
         put("/v1/access/broker-key", AdminAlways, access::set_broker_key),
         delete("/v1/access/broker-key", AdminAlways, access::remove_broker_key),
-        get("/rocketmq/{subgroup}", Anyone, nsaddr::addresses),
+        get("/rocketmq/{subgroup}", Anyone, probes::addresses),
         get("/livez", Anyone, probes::live),
         get("/readyz", Anyone, probes::ready),
         get("/metrics", Anyone, probes::metrics),
@@ -198,7 +194,7 @@ fn build(service: Arc<NameService>, token: AdminToken, storage: AskStorage) -> H
     let leaderless = Mutex::new(Some(Instant::now()));
     let api = ApiState { service, config, token, metrics, bodies, leaderless, for_anyone };
     let api = Arc::new(api);
-    let mut router = console::router(calls());
+    let mut router = console::router();
     for Endpoint { path, handler, .. } in endpoints {
         router = router.route(path, handler);
     }
@@ -233,8 +229,8 @@ impl ApiState {
     }
 
     /// Like [`Self::answer`], but for a write that returns nothing but its index.
-    fn written(&self, index: Index) -> Response {
-        self.answer(index, Written { index })
+    fn written(&self, Written { index, .. }: Written) -> Response {
+        self.answer(index, signpost_api::Written { index })
     }
 
     /// An answer that was not read from the tables.

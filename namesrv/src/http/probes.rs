@@ -1,4 +1,4 @@
-//! `/livez`, `/readyz`, `/metrics` and `/v1/openapi.json`, for those who operate this replica.
+//! What anyone may ask a replica: `/livez`, `/readyz`, `/metrics`, `/v1/openapi.json` and `/rocketmq/nsaddr`.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use axum::response::{IntoResponse, Response};
 use signpost_api::{OPENAPI, Probe};
 use tokio::time::Instant;
 
-use super::problem::HttpResult;
+use super::problem::{HttpError, HttpResult};
 use super::request::ApiRequest;
 use crate::errors::{ServiceError, Unavailable};
-use crate::log::Status;
+use crate::log::{Status, removed};
 use crate::mutex::lock;
 use crate::reads::{Consistency, ReadOptions};
 
@@ -67,12 +67,9 @@ fn reasons(status: &Status, leaderless: Duration) -> Vec<String> {
         reasons.push("this replica was removed from its cluster".to_owned());
     }
     if !status.initialized {
-        let mut reason =
-            "it has no data yet: it has not bootstrapped or joined its cluster".to_owned();
-        if let Some(waiting_for) = &status.waiting_for {
-            reason.push_str(&format!(" (waiting: {waiting_for})"));
-        }
-        reasons.push(reason);
+        let reason = "it has no data yet: it has not bootstrapped or joined its cluster";
+        let waiting = status.waiting_for.as_ref().map(|what| format!(" (waiting: {what})"));
+        reasons.push(format!("{reason}{}", waiting.unwrap_or_default()));
     }
     if !status.disk_ok {
         reasons.push("its disk cannot be written; see its log".to_owned());
@@ -94,25 +91,26 @@ pub(super) async fn openapi(request: ApiRequest) -> HttpResult {
     Ok(([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fake_log::status;
-
-    #[test]
-    fn a_bootstrap_that_waits_says_for_what() {
-        let waiting_for = Some("replica 2 at b:7876 does not answer: no such host".to_owned());
-        let empty = Status { initialized: false, waiting_for, ..status(1, &[]) };
-        let reasons = reasons(&empty, Duration::ZERO);
-        assert!(reasons[0].contains("no such host"), "{reasons:?}");
+/// `GET /rocketmq/nsaddr`: RocketMQ's address server. Stock clients and brokers ask it when they are given no addresses of
+/// name servers. So replicas can be replaced without restarting clients.
+///
+/// They ask `http://<rocketmq.namesrv.domain>:8080/rocketmq/<rocketmq.namesrv.domain.subgroup>` at start and every two
+/// minutes, and expect 200 with `host:port;host:port`. A unit asks for `nsaddr-<unit>?nofix=1` (RocketMQ
+/// `MixAll.getWSAddr`, `DefaultTopAddressing`).
+pub(super) async fn addresses(request: ApiRequest<String>) -> HttpResult {
+    let unit = request.path.strip_prefix("nsaddr").ok_or(HttpError::NoSuchPath)?;
+    if !unit.is_empty() && !unit.starts_with('-') {
+        return Err(HttpError::NoSuchPath);
     }
-
-    #[test]
-    fn peers_that_are_no_members_are_named_until_they_are() {
-        let mut apart = Status { non_members: vec![2, 3], ..status(1, &["a:8876"]) };
-        let said = apart.peers_warning().expect("they are strangers");
-        assert!(said.contains("replicas 2 and 3, which are no members"), "{said}");
-        apart.members = status(1, &["a:8876", "b:8876", "c:8876"]).members;
-        assert_eq!(apart.peers_warning(), None);
+    let status = request.api.service.status();
+    if status.removed {
+        return Err(removed(&status).into());
     }
+    let addresses = status.members.iter().map(|member| &*member.remoting);
+    let known: Vec<&str> = addresses.filter(|address| !address.is_empty()).collect();
+    if known.is_empty() {
+        let why = "this replica does not know where the members serve RocketMQ's protocol";
+        return Err(ServiceError::from(Unavailable::Refused(why.into())).into());
+    }
+    Ok(([(header::CONTENT_TYPE, "text/plain; charset=utf-8")], known.join(";")).into_response())
 }

@@ -12,7 +12,7 @@ use signpost_api::Problem;
 use signpost_api::headers::PROBLEM_JSON;
 use signpost_remoting::response;
 
-use crate::errors::{Missing, ServiceError};
+use crate::errors::{Missing, ServiceError, WireError};
 
 /// `Retry-After` of an overloaded replica, in seconds.
 const RETRY_AFTER_S: u64 = 1;
@@ -84,19 +84,11 @@ impl HttpError {
                 (431, "too-large", None, detail)
             }
         };
-        Problem {
-            kind: kind(reason),
-            title: title(status).to_owned(),
-            status,
-            detail: detail.to_owned(),
-            code: Some(match self {
-                Self::PlainText => response::NO_PERMISSION,
-                _ => response::REQUEST_CODE_NOT_SUPPORTED,
-            }),
-            field: field.map(str::to_owned),
-            reason: Some(reason.to_owned()),
-            ..Problem::default()
-        }
+        let code = match self {
+            Self::PlainText => response::NO_PERMISSION,
+            _ => response::REQUEST_CODE_NOT_SUPPORTED,
+        };
+        problem_of(WireError { status, code, reason: Some(reason), field }, detail)
     }
 }
 
@@ -108,31 +100,30 @@ impl IntoResponse for HttpError {
         let mut response = (status, Json(problem)).into_response();
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(PROBLEM_JSON));
-        match status {
-            StatusCode::TOO_MANY_REQUESTS => {
-                headers.insert(header::RETRY_AFTER, HeaderValue::from(RETRY_AFTER_S));
-            }
-            StatusCode::UNAUTHORIZED => {
-                headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-            }
-            _ => {}
+        if status == StatusCode::TOO_MANY_REQUESTS {
+            headers.insert(header::RETRY_AFTER, HeaderValue::from(RETRY_AFTER_S));
+        } else if status == StatusCode::UNAUTHORIZED {
+            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         response
     }
 }
 
-fn of_service(error: &ServiceError) -> Problem {
-    let wire = error.wire();
-    let mut problem = Problem {
-        kind: wire.reason.map_or_else(|| "about:blank".to_owned(), kind),
-        title: title(wire.status).to_owned(),
-        status: wire.status,
-        detail: format!("{:.DETAIL_BYTES_MAX$}", Excerpt(&error.to_string())),
-        code: Some(wire.code),
-        field: wire.field.map(|field| Excerpt(field).to_string()),
-        reason: wire.reason.map(ToOwned::to_owned),
+fn problem_of(WireError { status, code, reason, field }: WireError<'_>, detail: &str) -> Problem {
+    Problem {
+        kind: format!("urn:signpost:problem:{}", reason.unwrap_or_default()),
+        title: title(status).to_owned(),
+        status,
+        detail: format!("{:.DETAIL_BYTES_MAX$}", Excerpt(detail)),
+        code: Some(code),
+        field: field.map(|field| Excerpt(field).to_string()),
+        reason: reason.map(str::to_owned),
         ..Problem::default()
-    };
+    }
+}
+
+fn of_service(error: &ServiceError) -> Problem {
+    let mut problem = problem_of(error.wire(), &error.to_string());
     match error {
         ServiceError::Superseded { highest } | ServiceError::Stale { highest } => {
             problem.highest_incarnation = Some(highest.incarnation);
@@ -146,10 +137,6 @@ fn of_service(error: &ServiceError) -> Problem {
         _ => {}
     }
     problem
-}
-
-fn kind(reason: &str) -> String {
-    format!("urn:signpost:problem:{reason}")
 }
 
 /// One title for each status, as RFC 9457 asks.

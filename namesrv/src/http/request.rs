@@ -1,4 +1,4 @@
-//! The request that a handler gets, and how its path, parameters and body are read.
+//! The request that a handler gets: who sends it, whether that is allowed, and how its path, parameters and body are read.
 //!
 //! Only [`ApiRequest::admit`] makes one, and it takes the role that the call needs. So a handler without a role does not
 //! compile. The shortcut in `entry.rs` admits its sender in the same way.
@@ -8,17 +8,18 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, MatchedPath, Path, Request};
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method, header};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::admission::{CallRole, RequestHead, RequestSender};
 use super::answer_headers::AnswerHeaders;
-use super::body::{self, BudgetShare, LimitedBody, explain, locate};
+use super::body::{self, BudgetShare, LimitedBody, explain, header_text, locate};
 use super::entry::Deadline;
 use super::names::{Query, number};
 use super::problem::{HttpError, HttpResult};
 use super::server::ClientConnection;
-use super::{Api, names};
+use super::{Api, ApiState, names};
+use crate::access::{AccessMode, Identity, Need};
 use crate::errors::ServiceError;
 use crate::machine::View;
 use crate::reads::{Consistency, ReadOptions};
@@ -176,10 +177,9 @@ impl<P, S> ApiRequest<P, S> {
         let (api, _, deadline, query) = self.into_read();
         let query = Query::parse(query.as_deref(), &["consistency", "min_index"])?;
         let read = read_options(&query, &deadline)?;
-        let reads = api.service.reads();
-        let view = reads.view(topics, &read).await?;
-        let (freshness, consistency) = (reads.rounds().freshness(view.applied), read.consistency);
-        Ok((view, AnswerHeaders { freshness, consistency, modified: None }))
+        let view = api.service.reads().view(topics, &read).await?;
+        let headers = api.headers(view.applied, read.consistency);
+        Ok((view, headers))
     }
 }
 
@@ -194,4 +194,106 @@ pub(super) fn read_options(
         Some(_) => return Err(ServiceError::invalid("consistency", "linearizable or local")),
     };
     Ok(ReadOptions { consistency, min_index: query.number("min_index")?, deadline: deadline.at })
+}
+
+/// What a call needs its caller to be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CallRole {
+    /// Anyone may call, in every mode. Such calls are served in plain text even on a port that otherwise requires TLS.
+    Anyone,
+    /// A reader. Anonymous callers are readers, too, unless that is switched off.
+    Reader,
+    /// The broker that the path names.
+    Broker,
+    /// An administrator.
+    Admin,
+    /// An administrator in every mode: for membership, leadership and access control itself.
+    AdminAlways,
+}
+
+impl CallRole {
+    /// Converts the role to the right that access control checks. `broker` is the one that the path names.
+    pub(super) fn need(self, broker: Option<&BrokerKey>) -> Need<'_> {
+        match self {
+            Self::Anyone => Need::Anyone,
+            Self::Reader => Need::Read,
+            Self::Broker => Need::brokers(broker),
+            Self::Admin => Need::Admin,
+            Self::AdminAlways => Need::AdminAlways,
+        }
+    }
+}
+
+/// The parts of a request that say who sends it, and what it asks for.
+pub(super) struct RequestHead<'r> {
+    pub(super) api: &'r ApiState,
+    pub(super) method: &'r Method,
+    /// The pattern of its path.
+    pub(super) route: &'r str,
+    pub(super) headers: &'r HeaderMap,
+    pub(super) connection: &'r ClientConnection,
+}
+
+impl RequestHead<'_> {
+    /// Returns the name of this call in logs and errors: its method and its path pattern.
+    fn call(&self) -> String {
+        format!("{} {}", self.method, self.route)
+    }
+}
+
+/// What a handler is told about the sender of a request.
+pub(super) trait RequestSender: Sized + Send + 'static {
+    /// Admits the sender, or says why not.
+    fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Result<Self, ServiceError>;
+}
+
+/// Admits requests that are not forwarded. While access is open, this costs one look at the mode.
+impl RequestSender for () {
+    fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Result<(), ServiceError> {
+        let access = &head.api.service.access;
+        let is_open = || *need != Need::AdminAlways && access.mode() == AccessMode::Open;
+        if *need == Need::Anyone || is_open() {
+            return Ok(());
+        }
+        let identity = identity(head.api, head.headers, head.connection);
+        access.check(&identity, need, head.connection.host(), &head.call())
+    }
+}
+
+/// Admits calls in the sender's name, which may go to the leader.
+impl RequestSender for AdmittedCaller {
+    fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Result<Self, ServiceError> {
+        let identity = identity(head.api, head.headers, head.connection);
+        head.api.service.admit(identity, need, head.connection.host(), head.call())
+    }
+}
+
+/// Identifies the sender by the request's token. If the token is missing or unknown, the connection's certificate is
+/// used. If neither is known, the sender is anonymous.
+pub(super) fn identity(
+    api: &ApiState,
+    headers: &HeaderMap,
+    connection: &ClientConnection,
+) -> Identity {
+    let by_token = bearer_token(headers).and_then(|token| holder_of_token(api, token));
+    let by_certificate = || match connection.tls.names() {
+        [] => None,
+        names => api.service.access.holder_of_certificate(names),
+    };
+    by_token.or_else(by_certificate).unwrap_or(Identity::Anonymous)
+}
+
+/// This replica's operator, or the credential that has this token.
+pub(super) fn holder_of_token(api: &ApiState, token: &str) -> Option<Identity> {
+    match api.token.equals(token) {
+        true => Some(Identity::Operator { replica: api.config.node_id }),
+        false => api.service.access.holder_of_token(token),
+    }
+}
+
+/// The token in `Authorization: Bearer …`.
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let value = header_text(headers, header::AUTHORIZATION)?;
+    let (scheme, token) = value.trim().split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }

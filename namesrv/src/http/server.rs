@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::http::{Extensions, HeaderValue, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::serve::{Listener, ListenerExt};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -185,7 +185,7 @@ impl ServedConnection {
             return self.api.answer(request, &self.client).await;
         } else {
             let error = ServiceError::overloaded("connections");
-            let refuse = |_, _| async { HttpError::from(error).into_response() };
+            let refuse = |_, _| async { HttpError::from(error) };
             check_and_answer(&self.api.api, None, &self.client, request, refuse).await
         };
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));

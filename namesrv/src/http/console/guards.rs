@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use super::layout::PageError;
 use super::page_request::PageRequest;
-use crate::http::admission::header_text;
+use crate::http::body::header_text;
 
 /// Nothing is loaded from elsewhere, nothing inline is run, and no other page may frame ours.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \

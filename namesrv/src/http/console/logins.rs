@@ -18,7 +18,7 @@ use super::page_request::PageRequest;
 use super::{LOGIN, guards};
 use crate::access::{Identity, token_hash};
 use crate::http::ApiState;
-use crate::http::admission::holder_of_token;
+use crate::http::request::holder_of_token;
 use crate::http::token::random_text;
 use crate::mutex::lock;
 

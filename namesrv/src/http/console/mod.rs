@@ -39,8 +39,8 @@ use self::logins::Logins;
 use self::page_request::PageRequest;
 use self::pages::Section;
 use super::Api;
-use super::admission::CallRole;
 use super::problem::HttpError;
+use super::request::CallRole;
 use crate::concurrency_limit::ConcurrencyLimit;
 
 const LOGIN: &str = "/console/login";
@@ -78,6 +78,10 @@ const fn action(action: ConsoleAction, call: &'static str) -> ConsolePath {
     (action.path(), Target::Action(action), Some(call))
 }
 
+const fn asset(path: &'static str, kind: &'static str, text: &'static str) -> ConsolePath {
+    (path, Target::Asset(kind, text), None)
+}
+
 const PATHS: [ConsolePath; 20] = [
     page(Section::Cluster, "GET /v1/cluster"),
     page(Section::Brokers, "GET /v1/brokers"),
@@ -97,13 +101,9 @@ const PATHS: [ConsolePath; 20] = [
     (CHANGES, Target::Changes, Some("GET /v1/cluster")),
     (LOGIN, Target::Login, None),
     (LOGOUT, Target::Logout, None),
-    (STYLE, Target::Asset("text/css; charset=utf-8", include_str!("assets/console.css")), None),
-    (
-        SCRIPT,
-        Target::Asset("text/javascript; charset=utf-8", include_str!("assets/console.js")),
-        None,
-    ),
-    (ICON, Target::Asset("image/svg+xml", include_str!("assets/icon.svg")), None),
+    asset(STYLE, "text/css; charset=utf-8", include_str!("assets/console.css")),
+    asset(SCRIPT, "text/javascript; charset=utf-8", include_str!("assets/console.js")),
+    asset(ICON, "image/svg+xml", include_str!("assets/icon.svg")),
 ];
 
 /// What all requests share.
@@ -129,10 +129,10 @@ pub(super) fn paths() -> impl Iterator<Item = &'static str> {
     PATHS.into_iter().map(|(path, ..)| path)
 }
 
-/// A router with these paths. `calls` is the route table of the API.
-pub(super) fn router(calls: Vec<(Method, &'static str, CallRole)>) -> Router<Api> {
+/// A router with these paths.
+pub(super) fn router() -> Router<Api> {
     let streams = ConcurrencyLimit::new(STREAMS_MAX, "open pages of the console");
-    let console = Arc::new(Console { calls, logins: Logins::default(), streams });
+    let console = Arc::new(Console { calls: super::calls(), logins: Logins::default(), streams });
     PATHS.into_iter().fold(Router::new(), |router, row| {
         let console = Arc::clone(&console);
         let handler =
@@ -142,7 +142,7 @@ pub(super) fn router(calls: Vec<(Method, &'static str, CallRole)>) -> Router<Api
 }
 
 async fn answer(api: Api, console: Arc<Console>, row: ConsolePath, request: Request) -> Response {
-    let (path, target, call) = row;
+    let (path, target, _) = row;
     let (head, body) = request.into_parts();
     let reads = matches!(head.method, Method::GET | Method::HEAD);
     // Clients of the API are told that there is nothing at `/`.
@@ -157,8 +157,7 @@ async fn answer(api: Api, console: Arc<Console>, row: ConsolePath, request: Requ
     if !methods.split(',').any(|method| method == head.method.as_str()) {
         return ([(header::ALLOW, methods)], HttpError::Method).into_response();
     }
-    let role = call.map_or(CallRole::Anyone, |call| console.role_of(call));
-    let mut request = PageRequest::new(api, console, path, role, head);
+    let mut request = PageRequest::new(api, console, row, head);
     let answered = match request.read_fields(body).await {
         Ok(()) => serve(&request, target).await,
         Err(refusal) => Err(refusal),
@@ -187,7 +186,7 @@ async fn serve(request: &PageRequest, target: Target) -> Result<Response, PageEr
     match target {
         Target::Page(section) => Ok(section.show(request, &caller).await?.answer(request)),
         Target::Action(action) => action.serve(request, &caller).await,
-        Target::Changes => changes::stream(request),
+        Target::Changes => changes::stream(request.clone()),
         Target::Login if request.is_post() => Ok(logins::log_in(request)),
         Target::Login => Ok(logins::form(request, None).answer(request)),
         Target::Logout => Ok(logins::log_out(request)),

@@ -9,16 +9,16 @@ use axum::http::request::Parts;
 use maud::{Markup, html};
 use tokio::time::Instant;
 
-use super::Console;
 use super::layout::PageError;
 use super::logins::Login;
+use super::{Console, ConsolePath};
 use crate::access::Identity;
 use crate::errors::ServiceError;
 use crate::http::Api;
-use crate::http::admission::{CallRole, identity};
 use crate::http::body::{self, LimitedBody};
 use crate::http::names::number;
 use crate::http::problem::Excerpt;
+use crate::http::request::{CallRole, identity};
 use crate::http::server::ClientConnection;
 use crate::machine::View;
 use crate::reads::{Consistency, ReadOptions};
@@ -27,6 +27,7 @@ use crate::service::caller::AdmittedCaller;
 /// How long a page waits for a quorum or for the leader. Then it shows what this replica knows.
 const PATIENCE: Duration = Duration::from_secs(1);
 
+#[derive(Clone)]
 pub(super) struct PageRequest {
     pub(super) api: Api,
     pub(super) console: Arc<Console>,
@@ -43,13 +44,9 @@ pub(super) struct PageRequest {
 }
 
 impl PageRequest {
-    pub(super) fn new(
-        api: Api,
-        console: Arc<Console>,
-        path: &'static str,
-        role: CallRole,
-        head: Parts,
-    ) -> Self {
+    pub(super) fn new(api: Api, console: Arc<Console>, row: ConsolePath, head: Parts) -> Self {
+        let (path, _, call) = row;
+        let role = call.map_or(CallRole::Anyone, |call| console.role_of(call));
         let connection = ClientConnection::of(&head.extensions);
         let login = console.logins.of_request(&api, &head.headers);
         let identity = match &login {
@@ -131,7 +128,7 @@ const LONG_FIELDS: [&str; 2] = ["brokers", "next"];
 const FIELDS_MAX: usize = 32;
 
 /// The fields of a form or a query. One that is missing counts as empty, because browsers send empty fields.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Fields(Vec<(String, String)>);
 
 impl Fields {

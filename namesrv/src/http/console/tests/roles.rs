@@ -8,13 +8,8 @@ fn each_path_that_shows_anything_names_a_call_of_the_api() {
     let known: Vec<_> =
         calls().iter().map(|(method, path, _)| format!("{method} {path}")).collect();
     for (path, target, call) in PATHS {
-        match call {
-            Some(call) => assert!(known.iter().any(|known| known == call), "{path}: {call}"),
-            None => assert!(
-                matches!(target, Target::Login | Target::Logout | Target::Asset(..)),
-                "{path}"
-            ),
-        }
+        let shows_nothing = matches!(target, Target::Login | Target::Logout | Target::Asset(..));
+        assert!(call.map_or(shows_nothing, |call| known.contains(&call.to_owned())), "{path}");
     }
 }
 
@@ -83,5 +78,5 @@ async fn a_readers_pages_leave_out_what_only_administrators_may_ask_for() {
         assert!(page.status == 200 && !page.text.contains(part), "{address}");
     }
     let refusals = scene.call("GET /v1/access/refusals", json!({})).await;
-    assert_eq!(refusals["refusals"], json!([]), "he has not asked for these parts");
+    assert_eq!(refusals["refusals"], json!([]), "the reader has not asked for these parts");
 }

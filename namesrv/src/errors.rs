@@ -1,11 +1,10 @@
 //! Why a call was not done, or may not have been. The HTTP API and the gateway for RocketMQ's protocol share this
-//! error; [`ServiceError::wire`] says how they report it.
-
-mod wire;
+//! error; [`ServiceError::wire`] says how they report it (docs/HTTP.md, "Errors").
 
 use serde::{Deserialize, Serialize};
 use signpost_raft::machine::{Index, NodeId};
 use signpost_remoting::namesrv::HeaderError;
+use signpost_remoting::response;
 use uuid::Uuid;
 
 use crate::access::{AccessConflict, Denial, Identity};
@@ -211,5 +210,156 @@ impl From<AccessConflict> for ServiceError {
     }
 }
 
+/// How an error is reported over HTTP and on port 9876.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct WireError<'a> {
+    /// The HTTP status.
+    pub(crate) status: u16,
+    /// RocketMQ's response code.
+    pub(crate) code: i32,
+    /// `reason` of the problem details, one of those in docs/HTTP.md, "Errors".
+    pub(crate) reason: Option<&'static str>,
+    /// `field` of the problem details.
+    pub(crate) field: Option<&'a str>,
+}
+
+impl ServiceError {
+    pub(crate) fn wire(&self) -> WireError<'_> {
+        let (status, reason) = match self {
+            Self::Invalid { .. } => (400, "invalid"),
+            // As HTTP has it: a caller that has proved nothing may try again with a proof.
+            Self::Unauthorized | Self::Denied { is_known: false, .. } => (401, "unauthorized"),
+            Self::Denied { is_known: true, .. } => (403, "denied"),
+            Self::NotFound(Missing::Topic { .. }) => (404, "no-such-topic"),
+            Self::NotFound(Missing::KvKey { .. }) => (404, "no-such-key"),
+            Self::NotFound(Missing::KvNamespace(_)) => (404, "no-such-namespace"),
+            Self::NotFound(Missing::Broker(_)) => (404, "no-such-broker"),
+            Self::NotFound(Missing::Alarm(_)) => (404, "no-such-alarm"),
+            Self::NotFound(Missing::Credential(_)) => (404, "no-such-credential"),
+            Self::Group { why: GroupRefusal::UnknownGroup, .. } => (404, "no-such-group"),
+            Self::Group { .. } => (409, "group"),
+            Self::Superseded { .. } => (409, "superseded"),
+            Self::LiveElsewhere { .. } | Self::NameInOtherCluster { .. } => (409, "live-elsewhere"),
+            Self::Stale { .. } => (409, "stale"),
+            Self::Moved { .. } => (409, "moved"),
+            Self::OtherHistory { .. } => (409, "other-history"),
+            Self::Expired => (410, "expired"),
+            Self::IndexMismatch { .. } => (412, "if-index"),
+            Self::TooLarge { .. } => (413, "too-large"),
+            Self::Removed { .. } => (421, "removed"),
+            Self::Overloaded { .. } => (429, "overloaded"),
+            Self::Unavailable(why) => (503, why.reason()),
+            Self::Unknown { .. } => (504, "unknown"),
+        };
+        let code = match self {
+            Self::Unauthorized | Self::Denied { .. } => response::NO_PERMISSION,
+            Self::NotFound(Missing::Topic { .. }) => response::TOPIC_NOT_EXIST,
+            Self::NotFound(Missing::KvKey { .. } | Missing::KvNamespace(_)) => {
+                response::QUERY_NOT_FOUND
+            }
+            Self::Overloaded { .. } => response::SYSTEM_BUSY,
+            _ => response::SYSTEM_ERROR,
+        };
+        let field = match self {
+            Self::Invalid { field, .. } => Some(field.as_str()),
+            Self::LiveElsewhere { .. } => Some("address"),
+            Self::NameInOtherCluster { .. } => Some("cluster"),
+            Self::Stale { .. } => Some("seq"),
+            Self::Moved { .. } => Some("epoch"),
+            Self::IndexMismatch { .. } => Some("if_index"),
+            _ => None,
+        };
+        WireError { status, code, reason: Some(reason), field }
+    }
+
+    /// What a response on 9876 says beside [`WireError::code`]. Where stock tools print, or people
+    /// look for, RocketMQ's own words, it is those (`DefaultRequestProcessor`,
+    /// `ClientRequestProcessor`).
+    pub(crate) fn remark(&self) -> String {
+        match self {
+            Self::NotFound(Missing::Topic { .. }) => format!(
+                "{self}\nSee https://rocketmq.apache.org/docs/bestPractice/06FAQ for further details."
+            ),
+            Self::NotFound(Missing::KvKey { namespace, key }) => {
+                format!("No config item, Namespace: {namespace} Key: {key}")
+            }
+            Self::NotFound(Missing::KvNamespace(namespace)) => {
+                format!("No config item, Namespace: {namespace}")
+            }
+            Self::Overloaded { what } => format!("[OVERLOAD]system busy: too many {what}"),
+            other => other.to_string(),
+        }
+    }
+}
+
+impl Unavailable {
+    /// The `reason` of the problem details.
+    pub(crate) fn reason(&self) -> &'static str {
+        match self {
+            Self::NoLeader => "no-leader",
+            Self::NotLeader { .. } => "not-leader",
+            Self::LeaderUnreachable(_) | Self::NotMember(_) => "leader-unreachable",
+            Self::NoQuorum => "no-quorum",
+            Self::Behind { .. } => "behind",
+            Self::ExpiryUndecided => "expiry-undecided",
+            Self::Contended => "contended",
+            Self::NoData => "not-fed",
+            Self::Stopping => "stopping",
+            Self::ClusterVersion { .. } => "cluster-version",
+            Self::Refused(_) => "refused",
+        }
+    }
+}
+
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_error_has_its_status_and_a_remark_and_survives_forwarding() {
+        let conflicts = ["superseded", "live-elsewhere", "stale", "moved", "other-history"];
+        let highest = Claim { incarnation: 9, seq: 2 };
+        let denied =
+            |identity| ServiceError::denied(&identity, "REGISTER_BROKER", &Denial::Removed);
+        let proved = Identity::Credential { name: "a".into(), proof: "key:ak".into() };
+        for (error, status) in [
+            (ServiceError::invalid("perm", "0 to 7"), 400),
+            (ServiceError::Unauthorized, 401),
+            (ServiceError::NotFound(Missing::Topic { topic: "t".into(), modified: 3 }), 404),
+            (ServiceError::Superseded { highest }, 409),
+            (ServiceError::LiveElsewhere { address: "a:1".into() }, 409),
+            (ServiceError::NameInOtherCluster { cluster: "c".into() }, 409),
+            (ServiceError::Stale { highest }, 409),
+            (ServiceError::Moved { epoch: 4 }, 409),
+            (ServiceError::OtherHistory { cluster: None }, 409),
+            (ServiceError::Expired, 410),
+            (ServiceError::IndexMismatch { modified: 1 }, 412),
+            (ServiceError::TooLarge { what: "bytes of body".into(), limit: 1 }, 413),
+            (ServiceError::Removed { peers: vec!["h:1".into()] }, 421),
+            (ServiceError::overloaded("proposals"), 429),
+            (Unavailable::NoLeader.into(), 503),
+            (ServiceError::unknown("lost"), 504),
+            (denied(Identity::Anonymous), 401),
+            (denied(proved), 403),
+            (AccessConflict::UnknownCredential { name: "a".into() }.into(), 404),
+        ] {
+            assert_eq!(error.wire().status, status, "{error}");
+            assert!(status != 409 || conflicts.map(Some).contains(&error.wire().reason), "{error}");
+            assert!(!error.remark().is_empty(), "{error:?}");
+            let bytes = signpost_raft::codec::encode(&error).expect("an error is small");
+            let back: ServiceError = signpost_raft::codec::decode(&bytes).expect("own encoding");
+            assert_eq!(back, error);
+        }
+    }
+
+    #[test]
+    fn a_refused_caller_can_search_for_what_it_is_told() {
+        let broker = Denial::Broker { cluster: Some("C".into()), name: "b".into() };
+        let caller = Identity::Credential { name: "x".into(), proof: "key:ak".into() };
+        let refused = ServiceError::denied(&caller, "REGISTER_BROKER", &broker);
+        assert_eq!(refused.wire().code, response::NO_PERMISSION);
+        let remark = refused.remark();
+        assert!(remark.starts_with("access denied by Signpost: credential \"x\""), "{remark}");
+        assert!(remark.contains("C/b") && remark.contains("REGISTER_BROKER"), "{remark}");
+    }
+}
