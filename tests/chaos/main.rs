@@ -6,18 +6,26 @@
 
 #![allow(clippy::print_stdout, reason = "a test reports to whoever runs it")]
 
-mod observed;
-
+use std::error::Error;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
+use std::time::Duration;
 
+use signpost_chaos::judge::{Judgement, judge};
+use signpost_chaos::observe::{ObserveRequest, observe};
 use signpost_chaos::scenario;
+use signpost_chaos::scenario::Scenario;
 use signpost_chaos::series::{FinishedRun, PlannedRun, SeriesSettings, run};
 use signpost_chaos::summary::Summary;
 use signpost_chaos::verdict::{Required, Verdict};
+use signpost_local::cluster::LocalCluster;
+use signpost_local::http;
+use signpost_local::plan::{ReplicaPlan, options};
+use signpost_local::ports::Ports;
 use signpost_testkit::harness;
 use signpost_testkit::needs::{self, Need};
 use signpost_testkit::random::number_from;
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 /// How long faults are injected in each.
@@ -31,6 +39,9 @@ const SEED: &str = "SIGNPOST_CHAOS_SEED";
 const SCENARIOS: usize = 16;
 /// Operations of each history.
 const OPERATIONS_MIN: u64 = 2_000;
+/// How long a cluster is observed, and the operations of that history.
+const OBSERVED_S: u64 = 5;
+const OBSERVED_MIN: usize = 50;
 
 /// What all of them must have covered: less proves little.
 const REQUIRED: [Required; 14] = [
@@ -60,7 +71,7 @@ const REQUIRED_OF_MESSAGES: [Required; 4] = [
 
 fn main() -> ExitCode {
     let mut tests: Vec<harness::Test> = vec![
-        ("observed", observed),
+        ("observed", || observed().map_err(|error| error.to_string())),
         ("scenarios", scenarios),
         ("messages", messages),
         ("demo", demo),
@@ -75,13 +86,6 @@ fn program() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_signpost"))
 }
 
-fn observed() -> Result<(), String> {
-    if needs::skipped(&[Need::Minutes]) {
-        return Ok(());
-    }
-    observed::nothing_is_left_behind(program()).map_err(|error| error.to_string())
-}
-
 /// What `cargo test` has time for, on a machine without any tools too.
 fn one_scenario() -> Result<(), String> {
     all_pass("--scenario", vec!["failover"], SHORT_DURATION, &[]).map(drop)
@@ -92,15 +96,12 @@ fn scenarios() -> Result<(), String> {
         return Ok(());
     }
     let summary = all_pass("--scenario", scenario::short().collect(), DURATION, &REQUIRED)?;
-    let mut short = Vec::new();
+    assert_eq!(summary.runs.len(), SCENARIOS);
     for run in &summary.runs {
-        let missing = run.judgement.coverage.shortfalls(&[("operations", OPERATIONS_MIN)]);
-        short.extend(missing.iter().map(|missing| format!("{}: {missing}", run.name)));
+        let operations = run.judgement.coverage.get("operations");
+        assert!(operations >= OPERATIONS_MIN, "{}: only {operations} operations", run.name);
     }
-    if summary.runs.len() != SCENARIOS {
-        short.push(format!("{} scenarios of {SCENARIOS}", summary.runs.len()));
-    }
-    if short.is_empty() { Ok(()) } else { Err(short.join("\n")) }
+    Ok(())
 }
 
 fn messages() -> Result<(), String> {
@@ -137,12 +138,8 @@ async fn all_pass(
     let came = run(planned.collect(), &place, &CancellationToken::new(), told).await;
     let summary = Summary::new(came.map_err(|error| error.to_string())?, required);
     println!("{}", summary.text());
-    match summary.verdict {
-        Verdict::Pass => Ok(summary),
-        verdict => {
-            Err(format!("all together: {verdict}; another schedule: {SEED}=N; this one: {seed}"))
-        }
-    }
+    assert_eq!(summary.verdict, Verdict::Pass, "another schedule: {SEED}=N; this one: {seed}");
+    Ok(summary)
 }
 
 /// `signpost demo` kills a master. Only the promise of the pair is judged here, because others have time limits
@@ -158,4 +155,42 @@ fn demo() -> Result<(), String> {
     let parts = ["  kept ", "a slave takes over", ", 0 missing; sends went on"];
     let is_kept = |line: &str| parts.iter().all(|part| line.contains(part));
     if said.lines().any(is_kept) { Ok(()) } else { Err(said) }
+}
+
+/// `--observe`: a cluster that was there already is worked on and judged, and keeps nothing of it.
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+async fn observed() -> Result<(), Box<dyn Error>> {
+    if needs::skipped(&[Need::Minutes]) {
+        return Ok(());
+    }
+    let (dir, mut ports) = (tempfile::tempdir()?, Ports::default());
+    let cluster = LocalCluster::new(&program(), dir.path(), options([("cluster-id", "test")]))?;
+    for id in 1..=3 {
+        cluster.plan_replica(id, ReplicaPlan::on_loopback(&mut ports)?);
+    }
+    cluster.start_replicas().await?;
+
+    let urls = cluster.namesrv().split(',').map(str::to_owned).collect();
+    let scenario = Scenario { duration_s: OBSERVED_S, ..Scenario::default() };
+    let request = ObserveRequest { urls, dialer: Default::default(), scenario, seed: 1 };
+    let run = observe(request, oneshot::channel().0, CancellationToken::new()).await?;
+    let Judgement { verdict, violations, doubts, claims, .. } = judge(&run);
+    assert_eq!(verdict, Verdict::Pass, "{violations:?} {doubts:?}");
+    let operations = run.evidence.operations.len();
+    assert!(operations >= OBSERVED_MIN, "{operations} operations of at least {OBSERVED_MIN}");
+    for claim in claims {
+        let judged: u64 = claim.judged.values().sum();
+        match claim.number.as_str() {
+            // Those that need a journal, or a fault.
+            "4" | "5" | "8" | "10" | "–" => assert!(claim.not_made.is_some(), "{claim:?}"),
+            _ => assert!(claim.not_made.is_none() && judged > 0, "{claim:?}"),
+        }
+    }
+    let first = cluster.plan(1).expect("it was planned").http;
+    for path in ["/v1/brokers", "/v1/topics", "/v1/clusters"] {
+        let body = http::get(first, path, Duration::from_secs(5)).await?.text();
+        assert!(!body.contains("chaos-observe"), "{path} still has {body}");
+    }
+    println!("observed: {operations} operations, nothing left behind");
+    Ok(())
 }

@@ -1,12 +1,12 @@
 //! Who catches which bug.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::collections::BTreeMap;
 use std::time::Instant;
 
+use futures_util::{StreamExt as _, stream};
 use signpost_raft::planted::Bug;
 
-use crate::programs::{Ended, Programs};
+use crate::programs::Programs;
 
 /// As many tests at once: the machine's processors are few, and some tests have times to keep.
 const AT_ONCE: usize = 2;
@@ -99,98 +99,57 @@ const fn by(bug: Bug) -> Option<Test> {
     }
 }
 
-/// One run, and what must come of it.
-#[derive(Debug, Clone, Copy)]
-struct Run {
-    test: Test,
-    bug: Option<Bug>,
-}
-
-#[test]
-fn each_planted_bug_makes_a_test_fail_that_passes_without_it() {
+#[tokio::test]
+async fn each_planted_bug_makes_a_test_fail_that_passes_without_it() {
     let begun = Instant::now();
-    let planted = Bug::ALL.iter().filter_map(|bug| Some(Run { test: by(*bug)?, bug: Some(*bug) }));
-    let planted: Vec<Run> = planted.collect();
-    let mut seen = BTreeSet::new();
-    let tests = planted.iter().filter(|run| seen.insert(run.test.name));
-    let without: Vec<Run> = tests.map(|run| Run { bug: None, ..*run }).collect();
-    let mut targets: BTreeSet<&str> = planted.iter().map(|run| run.test.of).collect();
-    targets.extend(["planted", "simulation"]);
-    let programs = Programs::build(&targets.into_iter().collect::<Vec<_>>());
+    let planted = || Bug::ALL.into_iter().filter_map(|bug| Some((by(bug)?, Some(bug))));
+    let without: BTreeMap<_, _> = planted().map(|(test, _)| (test.name, (test, None))).collect();
+    let targets = planted().map(|(test, _)| test.of).chain(["planted", "simulation"]);
+    let programs = &Programs::build(&targets.collect());
 
-    let mut rows = BTreeMap::new();
-    let mut wrong = Vec::new();
-    simulate(&programs, &mut rows, &mut wrong);
-    let outcomes = at_once(&programs, &[planted, without].concat());
-    for (run, ended) in &outcomes {
-        match (run.bug, judge(*run, ended)) {
-            (_, Err(why)) => wrong.push(format!("{run:?}: {why}\n{}", end_of(&ended.said))),
-            (Some(bug), Ok(())) => {
-                let Test { of, name, .. } = run.test;
-                let line = format!("| `{}` | {of}: `{name}` | {:.0?} |", bug.name(), ended.took);
-                rows.insert(bug.name(), line);
-            }
-            (None, Ok(())) => {}
+    let (mut rows, mut wrong) = (BTreeMap::new(), Vec::new());
+    // The simulation goes through its own list, and tells of each which seed found it.
+    let said = programs.run("simulation", &["planted"], None).await.said;
+    for name in Bug::ALL.into_iter().filter(|bug| by(*bug).is_none()).map(Bug::name) {
+        let told = format!("{name} found by seed ");
+        match said.lines().find_map(|line| line.strip_prefix(&told)?.split_once(" says ")) {
+            Some((found, _)) => drop(rows.insert(name, format!("simulation: seed {found} |"))),
+            None => wrong.push(format!("{name}: no seed found it\n{}", end_of(&said))),
+        }
+    }
+    let runs = stream::iter(planted().chain(without.into_values()));
+    let runs = runs.map(|(test, bug)| async move { (bug, run(programs, test, bug).await) });
+    for (bug, ended) in runs.buffer_unordered(AT_ONCE).collect::<Vec<_>>().await {
+        match ended {
+            Ok(row) => rows.extend(bug.map(|bug| (bug.name(), row))),
+            Err(why) => wrong.push(why),
         }
     }
     eprintln!("| bug | caught by | after |\n| --- | --- | --- |");
-    Bug::ALL.iter().filter_map(|bug| rows.get(bug.name())).for_each(|row| eprintln!("{row}"));
+    for (name, row) in Bug::ALL.iter().filter_map(|bug| rows.get_key_value(bug.name())) {
+        eprintln!("| `{name}` | {row} |");
+    }
     eprintln!("{} of {} bugs caught in {:.0?}", rows.len(), Bug::ALL.len(), begun.elapsed());
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
     assert_eq!(rows.len(), Bug::ALL.len(), "every bug has its row");
 }
 
-/// The simulation goes through its own list, and tells of each which seed found it.
-fn simulate(programs: &Programs, rows: &mut BTreeMap<&str, String>, wrong: &mut Vec<String>) {
-    let ended = programs.run("simulation", &["planted"], None);
-    for bug in Bug::ALL.into_iter().filter(|bug| by(*bug).is_none()) {
-        let told = format!("{} found by seed ", bug.name());
-        let found = ended.said.lines().find_map(|line| line.strip_prefix(&told));
-        match found.and_then(|found| found.split_once(" says ")) {
-            Some((found, _)) => {
-                let line = format!("| `{}` | simulation: seed {found} | |", bug.name());
-                rows.insert(bug.name(), line);
-            }
-            None => {
-                wrong.push(format!("{}: no seed found it\n{}", bug.name(), end_of(&ended.said)))
-            }
-        }
+/// Runs a test, which must fail with a bug and pass without one. Returns its cells of the table.
+async fn run(programs: &Programs, test: Test, bug: Option<Bug>) -> Result<String, String> {
+    let (Test { of, name, says }, mut wrong) = (test, String::new());
+    let tries = if bug.is_some() { TRIES } else { 1 };
+    for _ in 0..tries {
+        let ended = programs.run(of, &["--exact", name, "--nocapture"], bug).await;
+        let why = match bug {
+            _ if !ended.said.contains("running 1 test") => "there is no such test",
+            None if !ended.passed => "it fails without any bug",
+            Some(_) if ended.passed => "the bug went unnoticed",
+            Some(_) if !ended.said.contains(says) => "it failed, but did not say what it should",
+            _ => return Ok(format!("{of}: `{name}` | {:.0?}", ended.took)),
+        };
+        wrong = format!("{test:?} with {bug:?}: {why}\n{}", end_of(&ended.said));
     }
-}
-
-fn at_once(programs: &Programs, runs: &[Run]) -> Vec<(Run, Ended)> {
-    let (next, done) = (Mutex::new(runs.iter()), Mutex::new(Vec::new()));
-    std::thread::scope(|scope| {
-        for _ in 0..AT_ONCE {
-            scope.spawn(|| {
-                loop {
-                    let run = next.lock().expect("nobody panics with it").next();
-                    let Some(run) = run else { return };
-                    let arguments = ["--exact", run.test.name, "--nocapture"];
-                    let go = || programs.run(run.test.of, &arguments, run.bug.map(Bug::name));
-                    let mut ended = go();
-                    for _ in 1..TRIES {
-                        if run.bug.is_some() && judge(*run, &ended).is_err() {
-                            ended = go();
-                        }
-                    }
-                    done.lock().expect("nobody panics with it").push((*run, ended));
-                }
-            });
-        }
-    });
-    done.into_inner().expect("nobody panics with it")
-}
-
-fn judge(run: Run, ended: &Ended) -> Result<(), String> {
-    match run.bug {
-        _ if !ended.said.contains("running 1 test") => Err("there is no such test".into()),
-        None if ended.passed => Ok(()),
-        None => Err("it fails without any bug".into()),
-        Some(_) if ended.passed => Err("the bug went unnoticed".into()),
-        Some(_) if ended.said.contains(run.test.says) => Ok(()),
-        Some(_) => Err(format!("it failed, but did not say {:?}", run.test.says)),
-    }
+    Err(wrong)
 }
 
 fn end_of(said: &str) -> String {

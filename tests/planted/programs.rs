@@ -1,29 +1,22 @@
 //! The programs of the tests, as cargo builds them with the planted bugs, and what they say when they
 //! are run.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use signpost_local::process::PLANTED;
+use signpost_local::process::{PLANTED, Process};
+use signpost_raft::planted::Bug;
+use tokio::time::timeout;
 
 /// Longer than any of them takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(240);
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A built test program, and the directory that cargo would run it in.
-#[derive(Debug, Clone)]
-struct Program {
-    path: PathBuf,
-    package: PathBuf,
-}
-
+/// Each program by its name: its file, and the directory that cargo would run it in.
 #[derive(Debug)]
-pub(crate) struct Programs(BTreeMap<String, Program>);
+pub(crate) struct Programs(BTreeMap<String, (PathBuf, PathBuf)>);
 
 #[derive(Debug)]
 pub(crate) struct Ended {
@@ -37,7 +30,7 @@ impl Programs {
     ///
     /// # Panics
     /// When that fails.
-    pub(crate) fn build(targets: &[&str]) -> Self {
+    pub(crate) fn build(targets: &BTreeSet<&str>) -> Self {
         let mut command = Command::new(std::env::var_os("CARGO").unwrap_or("cargo".into()));
         command.args(["test", "--workspace", "--locked"]);
         command.args(["--no-run", "--message-format", "json"]);
@@ -51,9 +44,7 @@ impl Programs {
                 command.env_remove(name);
             }
         }
-        for target in targets {
-            command.args(["--test", target]);
-        }
+        command.args(targets.iter().flat_map(|target| ["--test", *target]));
         let built = command.stderr(Stdio::inherit()).output().expect("cargo can be run");
         assert!(built.status.success(), "the tests cannot be built");
         let messages = String::from_utf8_lossy(&built.stdout);
@@ -63,8 +54,7 @@ impl Programs {
                 message["executable"].as_str().filter(|_| message["profile"]["test"] == true)?;
             let name = message["target"]["name"].as_str()?.replace('-', "_");
             let manifest = PathBuf::from(message["manifest_path"].as_str()?);
-            let package = manifest.parent()?.to_owned();
-            Some((name, Program { path: path.into(), package }))
+            Some((name, (path.into(), manifest.parent()?.to_owned())))
         };
         Self(messages.lines().filter_map(program).collect())
     }
@@ -73,36 +63,16 @@ impl Programs {
     ///
     /// # Panics
     /// When there is no such program, or it does not start.
-    pub(crate) fn run(&self, target: &str, arguments: &[&str], bug: Option<&str>) -> Ended {
-        let program = self.0.get(target).unwrap_or_else(|| panic!("no program {target} was built"));
-        let output = tempfile::NamedTempFile::new().expect("a temporary file");
-        let handle = || File::options().append(true).open(output.path()).expect("it is there");
-        let begun = Instant::now();
-        let mut child = Command::new(&program.path)
-            .args(arguments)
-            .current_dir(&program.package)
-            // Whatever is asked for by name runs, also what takes long.
-            .env("SIGNPOST_LONG_TESTS", "1")
-            .env_remove(PLANTED)
-            .envs(bug.map(|bug| (PLANTED, bug)))
-            .stdin(Stdio::null())
-            .stdout(handle())
-            .stderr(handle())
-            .spawn()
-            .unwrap_or_else(|error| panic!("{}: {error}", program.path.display()));
-        let passed = loop {
-            match child.try_wait().expect("a child can be waited for") {
-                Some(status) => break status.success(),
-                None if begun.elapsed() > PATIENCE => {
-                    child.kill().expect("our own child");
-                    child.wait().expect("our own child");
-                    break false;
-                }
-                None => sleep(LOOK_INTERVAL),
-            }
-        };
-        let said = fs::read(output.path()).expect("it is there");
-        let said = String::from_utf8_lossy(&said).into_owned();
-        Ended { passed, said, took: begun.elapsed() }
+    pub(crate) async fn run(&self, target: &str, arguments: &[&str], bug: Option<Bug>) -> Ended {
+        let (path, package) =
+            self.0.get(target).unwrap_or_else(|| panic!("no program {target} was built"));
+        let log = tempfile::NamedTempFile::new().expect("a temporary file");
+        let (mut command, begun) = (Command::new(path), Instant::now());
+        // Whatever is asked for by name runs, also what takes long.
+        command.args(arguments).current_dir(package).env("SIGNPOST_LONG_TESTS", "1");
+        command.env_remove(PLANTED).envs(bug.map(|bug| (PLANTED, bug.name())));
+        let mut process = Process::start(target, command, log.path()).expect("it starts");
+        let passed = timeout(PATIENCE, process.wait()).await.is_ok_and(|status| status.success());
+        Ended { passed, said: process.log(), took: begun.elapsed() }
     }
 }
