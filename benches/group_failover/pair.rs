@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use signpost_local::log::tail;
+use signpost_local::plan::{on_any_disk, options};
 use signpost_testkit::credentials::TOKEN;
 use tokio::time::{Instant, sleep_until};
 
@@ -171,24 +172,18 @@ impl Pair {
         if let Some(stock) = self.stock_brokers.get_mut(broker) {
             return stock.run().await;
         }
-        let mut options = vec![
-            ("name", NAME),
-            ("replicate", "sync"),
-            ("ha-listen", "127.0.0.1:0"),
-            // The segments are those of the stock brokers, however full the disk of this machine is.
-            ("segment-size", "16MiB"),
-            ("disk-clean-above", "1"),
-            ("disk-refuse-above", "1"),
-        ];
-        options.extend(self.is_short.then_some(("lease-ttl", "3s")));
-        let token_file = self.place.path("brokers-token").display().to_string();
+        let mut own = on_any_disk();
+        own.extend(options([("name", NAME), ("replicate", "sync"), ("ha-listen", "127.0.0.1:0")]));
+        // The segments are those of the stock brokers.
+        own.insert("segment-size".into(), "16MiB".into());
+        own.extend(self.is_short.then(|| ("lease-ttl".to_owned(), "3s".to_owned())));
         if let Some(token) = *TOKEN {
-            std::fs::write(&token_file, token).expect("the token is written");
-            options.push(("token-file", &token_file));
+            let file = self.place.path("brokers-token");
+            std::fs::write(&file, token).expect("the token is written");
+            own.insert("token-file".into(), file.display().to_string());
         }
-        let options = options.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
         let (name, address) = (MEMBERS[broker], self.probe.brokers[broker]);
-        self.place.local.start_broker(name, address, options.collect()).expect("it starts");
+        self.place.local.start_broker(name, address, own).expect("it starts");
     }
 
     async fn stock_controller(&self, own: usize) -> Process {

@@ -7,17 +7,16 @@ use std::net::SocketAddr;
 use bytes::{Buf as _, Bytes, BytesMut};
 use signpost_remoting::{FrameCodec, FrameLimits, RemotingCommand, response};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio_util::codec::Decoder as _;
 
 use crate::Result;
-use crate::load::{Callers, ClientConnection, connect};
+use crate::load::{Callers, ClientConnection, connect, open_callers};
 
 const READ_BYTES: usize = 64 * 1024;
 /// The length before each frame.
 const PREFIX_BYTES: usize = 4;
 
-pub(crate) struct FrameConnection<S = TcpStream> {
+struct FrameConnection<S> {
     stream: S,
     buffer: BytesMut,
     /// How many answers each call gets.
@@ -27,32 +26,18 @@ pub(crate) struct FrameConnection<S = TcpStream> {
 }
 
 /// `count` callers that send the same request, `in_flight` times at once, and get a success each time.
-pub(crate) async fn callers(
-    address: SocketAddr,
+pub(crate) async fn callers<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+    connect: impl AsyncFn() -> io::Result<S>,
     request: &[u8],
     count: usize,
     in_flight: usize,
-) -> Result<Callers<FrameConnection>> {
-    callers_over(|| connect(address), request, count, in_flight).await
-}
-
-/// The same over connections of any kind.
-pub(crate) async fn callers_over<S, F>(
-    connect: impl Fn() -> F,
-    request: &[u8],
-    count: usize,
-    in_flight: usize,
-) -> Result<Callers<FrameConnection<S>>>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    F: Future<Output = io::Result<S>>,
-{
+) -> Result<Box<dyn Callers>> {
     let answer_bytes = FrameConnection::new(connect().await?).answer(request).await?.len();
     let requests = Bytes::from(request.repeat(in_flight));
     let open = async |_| {
         Ok(FrameConnection { in_flight, answer_bytes, ..FrameConnection::new(connect().await?) })
     };
-    Callers::open(count, open, move |_, _| requests.clone()).await
+    open_callers(count, open, move |_, _| requests.clone()).await
 }
 
 /// The bytes of the answer to these bytes of a request, which must be a success.
@@ -102,10 +87,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> FrameConnection<S> {
     }
 }
 
-impl<S> ClientConnection for FrameConnection<S>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
+impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> ClientConnection for FrameConnection<S> {
     async fn call(&mut self, requests: Bytes) -> Result<()> {
         self.stream.write_all(&requests).await?;
         self.stream.flush().await?;

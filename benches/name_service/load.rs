@@ -3,10 +3,10 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
@@ -31,7 +31,6 @@ pub(crate) trait ClientConnection: Send + 'static {
 }
 
 /// What callers have done.
-#[derive(Debug, Clone, Default)]
 pub(crate) struct Load {
     /// Between the first call's start and the last answer.
     pub(crate) elapsed: Duration,
@@ -79,42 +78,41 @@ impl<C: ClientConnection> Caller<C> {
     }
 }
 
-/// Callers that are kept between rounds.
-pub(crate) struct Callers<C>(Vec<Caller<C>>);
+/// Callers of any protocol that are kept between rounds.
+pub(crate) trait Callers {
+    /// Lets all of them call for as long as `span`. A call without success is an error.
+    fn run(&mut self, span: Duration) -> LocalBoxFuture<'_, Result<Load>>;
+}
 
-impl<C: ClientConnection> Callers<C> {
-    /// So many callers. `open` connects the one of a number, and `request` makes its request of a turn.
-    pub(crate) async fn open(
-        count: usize,
-        open: impl AsyncFn(usize) -> Result<C>,
-        request: impl Fn(usize, u64) -> Bytes + Clone + Send + 'static,
-    ) -> Result<Self> {
-        let mut callers = Vec::new();
-        for number in 0..count {
-            let request = request.clone();
-            let request = Box::new(move |turn| request(number, turn));
-            callers.push(Caller { connection: open(number).await?, turn: 0, request });
-        }
-        Ok(Self(callers))
+impl<C: ClientConnection> Callers for Vec<Caller<C>> {
+    fn run(&mut self, span: Duration) -> LocalBoxFuture<'_, Result<Load>> {
+        Box::pin(async move {
+            let begun = Instant::now();
+            let callers = self.drain(..).map(|caller| caller.call_until(begun + span));
+            let (mut running, mut latencies_us) = (JoinSet::from_iter(callers), Vec::new());
+            while let Some(done) = running.join_next().await {
+                let (caller, own_us) = done??;
+                self.push(caller);
+                latencies_us.extend(own_us);
+            }
+            Ok(Load { elapsed: begun.elapsed(), latencies_us })
+        })
     }
+}
 
-    /// Lets all of them call for as long as `span`.
-    ///
-    /// # Errors
-    /// When a call had no success.
-    pub(crate) async fn run(&mut self, span: Duration) -> Result<Load> {
-        let begun = Instant::now();
-        let callers = self.0.drain(..).map(|caller| caller.call_until(begun + span));
-        let mut running: JoinSet<_> = callers.collect();
-        let mut load = Load::default();
-        while let Some(done) = running.join_next().await {
-            let (caller, latencies_us) = done??;
-            self.0.push(caller);
-            load.latencies_us.extend(latencies_us);
-        }
-        load.elapsed = begun.elapsed();
-        Ok(load)
+/// So many callers. `open` connects the one of a number, and `request` makes its request of a turn.
+pub(crate) async fn open_callers<C: ClientConnection>(
+    count: usize,
+    open: impl AsyncFn(usize) -> Result<C>,
+    request: impl Fn(usize, u64) -> Bytes + Clone + Send + 'static,
+) -> Result<Box<dyn Callers>> {
+    let mut callers = Vec::new();
+    for number in 0..count {
+        let request = request.clone();
+        let request = Box::new(move |turn| request(number, turn));
+        callers.push(Caller { connection: open(number).await?, turn: 0, request });
     }
+    Ok(Box::new(callers))
 }
 
 /// The lanes warm up for this long: a JVM compiles in it what is hot.
@@ -122,33 +120,18 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// Of the order of the lanes in each round.
 const ORDER_SEED: u64 = 105;
 
-trait AnyCallers {
-    fn run(&mut self, span: Duration) -> Pin<Box<dyn Future<Output = Result<Load>> + '_>>;
-}
-
-impl<C: ClientConnection> AnyCallers for Callers<C> {
-    fn run(&mut self, span: Duration) -> Pin<Box<dyn Future<Output = Result<Load>> + '_>> {
-        Box::pin(Callers::run(self, span))
-    }
-}
-
 pub(crate) struct Lane {
     name: String,
-    callers: Box<dyn AnyCallers>,
+    callers: Box<dyn Callers>,
     /// The processes of the servers.
     pids: Vec<u32>,
     /// Requests of each call.
-    requests: usize,
+    pub(crate) requests: usize,
 }
 
 impl Lane {
-    pub(crate) fn new(name: &str, callers: Callers<impl ClientConnection>, pids: &[u32]) -> Self {
-        Self { name: name.into(), callers: Box::new(callers), pids: pids.to_vec(), requests: 1 }
-    }
-
-    /// The same with more requests in each call.
-    pub(crate) fn with_requests(self, requests: usize) -> Self {
-        Self { requests, ..self }
+    pub(crate) fn new(name: &str, callers: Box<dyn Callers>, pids: &[u32]) -> Self {
+        Self { name: name.into(), callers, pids: pids.to_vec(), requests: 1 }
     }
 }
 

@@ -4,13 +4,15 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use signpost_remoting::{ExtFields, RemotingCommand, request};
+use signpost_client::types::{AccessRole, NewProof, PutCredential, SigningKey as NewKey};
+use signpost_remoting::{ExtFields, RemotingCommand, SigningKey, request};
 use signpost_testkit::report;
 
 use crate::etcd::{Etcd, EtcdConnection, message};
 use crate::fixture::{self, BROKERS, TOPICS};
-use crate::load::{Callers, ClientConnection as _, Lane, compare};
+use crate::load::{ClientConnection as _, Lane, compare, connect, open_callers};
 use crate::registrations::{Broker, all_at_once};
+use crate::support::security::Certificates;
 use crate::{Result, cluster, frames, server};
 
 /// The version of a 5.x client.
@@ -63,9 +65,11 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
         all_at_once(&brokers).await?;
         let mut lanes = Vec::new();
         for (name, address, pid) in servers.iter().copied() {
-            let callers = frames::callers(address, &request, connections, in_flight).await?;
-            let lane = Lane::new(name, callers, &[pid]);
-            lanes.push(lane.with_requests(in_flight));
+            let callers =
+                frames::callers(|| connect(address), &request, connections, in_flight).await?;
+            let mut lane = Lane::new(name, callers, &[pid]);
+            lane.requests = in_flight;
+            lanes.push(lane);
         }
         let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
         if in_flight == 1 {
@@ -89,7 +93,7 @@ pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
     let (_, follower) = cluster.fill().await?;
     let Some(etcd) = Etcd::start(&options.etcd).await? else { return Ok(()) };
     let (address, request) = (cluster.remoting(follower), frames::bytes_of(&lookup())?);
-    let ours = frames::callers(address, &request, 64, 1).await?;
+    let ours = frames::callers(|| connect(address), &request, 64, 1).await?;
     let value = "v".repeat(frames::answer(address, &request).await?.len());
     let their_leader = etcd.leader().await?;
     let put = message(&["route", &value]);
@@ -97,7 +101,7 @@ pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
     let mut others = etcd.addresses().into_iter().filter(|address| *address != their_leader);
     let their_follower = others.next().ok_or("no follower")?;
     let open = async |_| EtcdConnection::open(their_follower, "Range").await;
-    let theirs = Callers::open(64, open, |_, _| message(&["route"])).await?;
+    let theirs = open_callers(64, open, |_, _| message(&["route"])).await?;
     let lanes =
         vec![Lane::new("signpost", ours, &cluster.pids()), Lane::new("etcd", theirs, &etcd.pids())];
     let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
@@ -106,10 +110,65 @@ pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
 }
 
 /// A lookup as a 5.x client sends it.
-pub(crate) fn lookup() -> RemotingCommand {
+fn lookup() -> RemotingCommand {
     let ext =
         ExtFields::new().with("topic", fixture::topic(0)).with("acceptStandardJsonOnly", true);
     let mut command = RemotingCommand::request(request::GET_ROUTEINFO_BY_TOPIC).with_ext(ext);
     command.version = CLIENT_VERSION;
     command
+}
+
+/// The key with which lookups are signed.
+const ACCESS_KEY: &str = "signpost-example";
+const SECRET_KEY: &str = "not-a-real-secret";
+
+#[derive(Debug, Args)]
+pub(crate) struct AccessArgs {
+    /// Seconds of each lane in each round: short, for a machine can be quicker for some seconds
+    #[arg(long, default_value = "0.25")]
+    seconds: f64,
+    /// Interleaved rounds
+    #[arg(long, default_value = "60")]
+    rounds: usize,
+    /// Connections of each lane, with one request at a time
+    #[arg(long, default_value = "64")]
+    connections: usize,
+}
+
+/// What access control costs a replica for each lookup: TLS, and signatures that it must check. All callers ask the same
+/// replica, which enforces access control.
+pub(crate) async fn access(options: &AccessArgs) -> Result<()> {
+    let AccessArgs { seconds, rounds, connections } = *options;
+    report::title(&format!(
+        "access: 105, local, {connections} connections, access control enforced; lookups/s"
+    ));
+    let certificates = Certificates::create().await;
+    // All replicas share one certificate.
+    let dir = certificates.dir("replica 1").display().to_string();
+    let cluster = cluster::start(&[("remoting-reads", "local"), ("tls-dir", &dir)]).await;
+    let (leader, _) = cluster.fill().await?;
+    cluster.finish_upgrade().await;
+    cluster.enforce_for_benchmarks().await;
+    let reader = PutCredential { role: AccessRole::Reader, brokers: Vec::new() };
+    cluster.admin(leader).put_credential("reader", &reader).await?;
+    let key = NewKey { access_key: ACCESS_KEY.to_owned(), secret_key: SECRET_KEY.into() };
+    cluster.admin(leader).add_proof("reader", &NewProof::SigningKey(key)).await?;
+
+    let (address, pid) = (cluster.remoting(leader), &[cluster.pid(leader)]);
+    let unsigned = frames::bytes_of(&lookup())?;
+    let mut signed = lookup();
+    SigningKey::new(ACCESS_KEY, SECRET_KEY).sign(&mut signed);
+    let signed = frames::bytes_of(&signed)?;
+    let tls = certificates.anonymous();
+    let plain = || connect(address);
+    let encrypted = async || tls.connect(connect(address).await?, &address.to_string()).await;
+    let lanes = vec![
+        Lane::new("plain", frames::callers(plain, &unsigned, connections, 1).await?, pid),
+        Lane::new("TLS", frames::callers(encrypted, &unsigned, connections, 1).await?, pid),
+        Lane::new("signed", frames::callers(plain, &signed, connections, 1).await?, pid),
+    ];
+    let cpu_us = compare(rounds, seconds, lanes).await?.cpu_us;
+    report::at_most("CPU for each lookup, TLS ÷ plain", cpu_us.ratio(1, 0), 1.3);
+    report::at_most("CPU for each lookup, signed − plain, µs", cpu_us.difference(2, 0), 3.0);
+    Ok(())
 }

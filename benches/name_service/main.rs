@@ -11,20 +11,19 @@
 //! | --- | --- |
 //! | [`reads`] | route reads over HTTP beside a bare axum handler, on the leader and on a follower |
 //! | [`lookups`] | route lookups by RocketMQ's protocol beside an echo, a stock name server and etcd |
-//! | [`access`] | what TLS and signatures cost a replica for each lookup |
+//! | [`lookups::access`] | what TLS and signatures cost a replica for each lookup |
 //! | [`writes`] | writes beside etcd's, their CPU time, entries per sync |
 //! | [`registrations`] | 100 brokers × 1,000 topics beside a stock name server, first and repeated |
-//! | [`repeats`] | 200 brokers × 5,000 topics that repeat themselves for a minute: the log does not grow |
+//! | [`registrations::repeats`] | 200 brokers × 5,000 topics that repeat themselves for a minute: the log does not grow |
 //! | [`memory`] | resident memory with 10,000 topics on four brokers |
 //! | [`wake`] | kill -9 of a broker → a waiting producer holds the new route |
 //! | [`neighbours`] | an honest client's p99 beside large registrations, removals, wakes, snapshots and restarts |
 //! | [`steps`] | the longest step in which a long command is applied |
 //! | [`failover`] | kill -9 of the leader → first acknowledged write; nothing lost |
 //! | [`groups`] | heartbeats of a thousand broker groups; a master ends → its slave is told |
-//! | [`steady`] | full write load for minutes: no election |
+//! | [`writes::steady`] | full write load for minutes: no election |
 //! | [`cluster`], [`etcd`] | what is measured, started and stopped |
-//! | [`server`] | a stock name server, a bare axum handler and an echo, each in a process of its own |
-//! | [`crowd`] | clients that wait, in a process of their own |
+//! | [`server`] | a stock name server, a bare axum handler, an echo and a crowd of waiting clients, each in a process of its own |
 //! | [`load`], [`http`], [`frames`] | callers in a closed loop, cheap enough not to be the limit |
 //! | [`fixture`] | registrations as JSON and as RocketMQ writes them |
 //!
@@ -33,9 +32,7 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to whoever runs it")]
 
-mod access;
 mod cluster;
-mod crowd;
 mod etcd;
 mod failover;
 mod fixture;
@@ -48,9 +45,7 @@ mod memory;
 mod neighbours;
 mod reads;
 mod registrations;
-mod repeats;
 mod server;
-mod steady;
 mod steps;
 #[path = "../../tests/support/mod.rs"]
 #[expect(dead_code, reason = "shared with suites that need all of it")]
@@ -93,13 +88,13 @@ enum Scenario {
     /// Linearizable lookups by RocketMQ's protocol on a follower beside etcd's reads
     LookupsLinearizable(lookups::LookupsArgs),
     /// What a lookup by RocketMQ's protocol costs over TLS, and signed, with access control enforced
-    Access(access::AccessArgs),
+    Access(lookups::AccessArgs),
     /// Writes on three processes beside etcd's
     Writes(writes::WritesArgs),
     /// Registrations of many brokers with the same topics beside a stock name server's
     Registrations(registrations::RegistrationsArgs),
     /// Minutes of many brokers that repeat themselves to all replicas and write nothing
-    Repeats(repeats::RepeatsArgs),
+    Repeats(registrations::RepeatsArgs),
     /// Resident memory of a replica
     Memory(memory::MemoryArgs),
     /// From a broker's death to the new route at a waiting producer
@@ -113,7 +108,7 @@ enum Scenario {
     /// Heartbeats of many broker groups, and from a master's end to the notice to its slave
     Groups(groups::GroupsArgs),
     /// Elections under full write load
-    Steady(steady::SteadyArgs),
+    Steady(writes::SteadyArgs),
     /// Serves fixed bytes: the bare handler that reads are measured beside
     #[command(hide = true)]
     Bare(server::BareArgs),
@@ -122,7 +117,7 @@ enum Scenario {
     Echo(server::EchoArgs),
     /// Waits for a topic, many times over
     #[command(hide = true)]
-    Crowd(crowd::CrowdArgs),
+    Crowd(server::CrowdArgs),
 }
 
 #[tokio::main]
@@ -133,7 +128,7 @@ async fn main() -> ExitCode {
         Scenario::All => all().await,
         Scenario::Bare(options) => server::serve_bare(options).await,
         Scenario::Echo(options) => server::serve_echo(options).await,
-        Scenario::Crowd(options) => crowd::wait(options).await,
+        Scenario::Crowd(options) => server::wait_as_crowd(options).await,
         one => measure(one).await,
     };
     match outcome {
@@ -175,16 +170,16 @@ async fn run(scenario: Scenario) -> Result<()> {
         Scenario::LookupsLocal(options) => lookups::local(&options).await,
         Scenario::LookupsLinearizable(options) => lookups::linearizable(&options).await,
         Scenario::Groups(options) => groups::run(&options).await,
-        Scenario::Access(options) => access::run(&options).await,
+        Scenario::Access(options) => lookups::access(&options).await,
         Scenario::Writes(options) => writes::run(&options).await,
         Scenario::Registrations(options) => registrations::run(&options).await,
-        Scenario::Repeats(options) => repeats::run(&options).await,
+        Scenario::Repeats(options) => registrations::repeats(&options).await,
         Scenario::Memory(options) => memory::run(&options).await,
         Scenario::Wake(options) => wake::run(&options).await,
         Scenario::Neighbours(options) => neighbours::run(&options).await,
         Scenario::Steps(options) => steps::run(&options),
         Scenario::Failover(options) => failover::run(&options).await,
-        Scenario::Steady(options) => steady::run(&options).await,
+        Scenario::Steady(options) => writes::steady(&options).await,
         Scenario::All | Scenario::Bare(_) | Scenario::Echo(_) | Scenario::Crowd(_) => Ok(()),
     }
 }

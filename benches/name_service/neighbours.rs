@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::http::{Connection, request};
 use crate::server::{self, Headers};
 use crate::support::cluster::Cluster;
-use crate::{Result, cluster, crowd, fixture};
+use crate::{Result, cluster, fixture};
 
 /// The brokers that are measured beside: one that stays with all topics, and the one that comes and goes.
 const STAYS: usize = 0;
@@ -99,7 +99,7 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
 
     let epoch = populate(at_leader, topics, brokers).await?;
     cluster.converged().await;
-    let crowd = crowd::gather(at_leader, AWAITED, waiting).await?;
+    let crowd = server::crowd(at_leader, AWAITED, waiting).await?;
     waits(&cluster, leader, waiting).await?;
 
     // Not the first one: all brokers share that, and nobody looks for it.

@@ -8,7 +8,7 @@ use signpost_testkit::report;
 
 use crate::cluster::{self, BesideArgs};
 use crate::http::{Connection, request};
-use crate::load::{Callers, Lane, compare};
+use crate::load::{Lane, compare, open_callers};
 use crate::server::{self, Headers};
 use crate::{Result, fixture};
 
@@ -103,6 +103,6 @@ async fn lane(
 ) -> Result<Lane> {
     let (request, open) =
         (Bytes::from(read(consistency)), async |_| Connection::open(address).await);
-    let callers = Callers::open(options.connections, open, move |_, _| request.clone()).await?;
+    let callers = open_callers(options.connections, open, move |_, _| request.clone()).await?;
     Ok(Lane::new(name, callers, &[pid]))
 }

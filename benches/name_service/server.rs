@@ -1,9 +1,10 @@
-//! Servers in processes of their own, to be measured beside the replicas.
+//! Servers in processes of their own, to be measured beside the replicas, and a crowd of waiting clients.
 
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -19,9 +20,11 @@ use signpost_local::process::Process;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use crate::Result;
-use crate::http::Answer;
+use crate::http::{Answer, Connection, number_in, request};
 
 /// A running server; its process dies with it.
 pub(crate) struct Server {
@@ -34,7 +37,7 @@ pub(crate) struct Server {
 
 impl Server {
     /// Starts what `command` makes for an address and a directory, and waits until it logs `ready`.
-    pub(crate) async fn start(
+    async fn start(
         name: &str,
         ready: &str,
         command: impl FnOnce(SocketAddr, &Path) -> Result<Command>,
@@ -194,5 +197,57 @@ async fn reply(mut stream: TcpStream, request_bytes: usize, answer: &[u8]) -> st
             answers.extend_from_slice(answer);
         }
         stream.write_all(&answers[..wanted]).await?;
+    }
+}
+
+/// How long each client of a crowd waits before it asks again.
+const WAIT: &str = "60s";
+/// Between the beginnings of two of them.
+const PACE: Duration = Duration::from_micros(200);
+
+/// Thousands of clients that wait for a topic to change, in a process of their own, so that their work is not taken
+/// for that of whoever measures.
+#[derive(Debug, Args)]
+pub(crate) struct CrowdArgs {
+    /// Whom to ask
+    #[arg(long)]
+    at: SocketAddr,
+    /// Wait for this topic
+    #[arg(long)]
+    topic: String,
+    /// How many wait
+    #[arg(long)]
+    clients: usize,
+}
+
+/// Starts so many clients that wait for a topic, again after each change. They may not all wait yet, and leave when the
+/// process is dropped.
+pub(crate) async fn crowd(at: SocketAddr, topic: &str, clients: usize) -> Result<Server> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["crowd", "--at", &at.to_string(), "--topic", topic]);
+    command.args(["--clients", &clients.to_string()]);
+    Server::start("crowd", "all have come", |_, _| Ok(command)).await
+}
+
+pub(crate) async fn wait_as_crowd(CrowdArgs { at, topic, clients }: CrowdArgs) -> Result<()> {
+    let mut waiting = JoinSet::new();
+    for _ in 0..clients {
+        waiting.spawn(wait_for(at, topic.clone()));
+        sleep(PACE).await;
+    }
+    println!("all have come");
+    while let Some(ended) = waiting.join_next().await {
+        ended??;
+    }
+    Ok(())
+}
+
+async fn wait_for(at: SocketAddr, topic: String) -> Result<()> {
+    let mut connection = Connection::open(at).await?;
+    let mut seen = 0;
+    loop {
+        let path = format!("/v1/routes/{topic}?consistency=local&index={seen}&wait={WAIT}");
+        let answer = connection.ask(&request("GET", &path, &[])).await?;
+        seen = number_in(answer.head, "signpost-index:")?;
     }
 }

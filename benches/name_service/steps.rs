@@ -43,19 +43,15 @@ pub(crate) fn run(&StepsArgs { topics, brokers, rounds }: &StepsArgs) -> Result<
         broker_name: fixture::broker(0),
         writable: false,
     };
+    let removal = RouteCommand::Unregister(Unregister { key: key(1), claim: None, epoch: None });
+    let deletion = RouteCommand::DeleteTopic { topic: fixture::topic(0), cluster: None };
     let commands = [
         ("a registration of new topics", registration(0, topics, 1)),
         ("a registration of known topics", registration(1, topics, 1)),
         ("a change of all its topics", registration(1, topics, 2)),
         ("a broker loses its write permission", closing),
-        (
-            "a removal",
-            RouteCommand::Unregister(Unregister { key: key(1), claim: None, epoch: None }),
-        ),
-        (
-            "a topic of all brokers is deleted",
-            RouteCommand::DeleteTopic { topic: fixture::topic(0), cluster: None },
-        ),
+        ("a removal", removal),
+        ("a topic of all brokers is deleted", deletion),
     ];
     let mut longest = commands.each_ref().map(|_| Vec::new());
     for _ in 0..rounds {

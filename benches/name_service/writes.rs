@@ -1,17 +1,20 @@
-//! Writes, acknowledged when a quorum of three processes has them on disk, beside etcd's.
+//! Writes, acknowledged when a quorum of three processes has them on disk: beside etcd's, and for minutes.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
+use signpost_local::usage::resident_memory;
 use signpost_testkit::report;
+use tokio::time::Instant;
 
 use crate::cluster::{self, BesideArgs};
 use crate::etcd::{Etcd, EtcdConnection, message};
 use crate::http::{Connection, request};
-use crate::load::{Callers, Lane, compare};
+use crate::load::{Lane, compare, open_callers};
 use crate::support::cluster::Cluster;
 use crate::{Result, fixture};
 
@@ -68,7 +71,7 @@ pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
         let open =
             async |client: usize| EtcdConnection::open(theirs[client % theirs.len()], "Put").await;
         let put = move |client, turn| message(&[&key(client, turn), &value]);
-        let puts = Callers::open(options.clients, open, put).await?;
+        let puts = open_callers(options.clients, open, put).await?;
         lanes.push(Lane::new("etcd's puts", puts, &etcd.pids()));
     }
     let first_other = lanes.len();
@@ -114,7 +117,7 @@ async fn lane(
         false => vec![cluster.http(cluster.leader().await.0)],
     };
     let open = async |client: usize| Connection::open(addresses[client % addresses.len()]).await;
-    Ok(Lane::new(name, Callers::open(options.clients, open, request).await?, &cluster.pids()))
+    Ok(Lane::new(name, open_callers(options.clients, open, request).await?, &cluster.pids()))
 }
 
 fn key(client: usize, turn: u64) -> String {
@@ -127,4 +130,62 @@ fn register(client: usize, turn: u64) -> Bytes {
     let registration = fixture::registration(client, TOPICS, turn + 1, queues);
     let body = serde_json::to_vec(&registration).unwrap_or_default();
     request("PUT", &fixture::path(&fixture::broker(client)), &body).into()
+}
+
+/// Between two looks at terms.
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Args)]
+pub(crate) struct SteadyArgs {
+    /// How long
+    #[arg(long, default_value = "1.0")]
+    minutes: f64,
+    /// Clients, each with a connection to the leader
+    #[arg(long, default_value = "16")]
+    clients: usize,
+}
+
+/// Full write load for minutes, with the default election timeouts: there must be no election.
+pub(crate) async fn steady(options: &SteadyArgs) -> Result<()> {
+    let SteadyArgs { minutes, clients } = *options;
+    report::title(&format!("steady: {clients} clients write for {minutes} minutes"));
+    let cluster = cluster::start(&[]).await;
+    let (leader, term) = cluster.leader().await;
+    let body = json!({ "value": "v".repeat(64) }).to_string();
+    let put = move |client, turn| {
+        request("PUT", &format!("/v1/kv/steady/{client}-{}", turn % KEYS), body.as_bytes()).into()
+    };
+    let open = async |_| Connection::open(cluster.http(leader)).await;
+    let mut callers = open_callers(clients, open, put).await?;
+    let end = Instant::now() + Duration::from_secs_f64(minutes * 60.0);
+    let (mut writes, mut rates, mut slowest_ms) = (0, Vec::new(), 0.0_f64);
+    while Instant::now() < end {
+        let load = callers.run(LOOK_INTERVAL).await?;
+        writes += load.calls();
+        rates.push(load.rate());
+        slowest_ms = slowest_ms.max(load.percentile_ms(1.0));
+        // A term never goes back, so one look at the end would do; this one tells when.
+        let (leader_now, term_now) = cluster.leader().await;
+        if (leader_now, term_now) != (leader, term) {
+            return Err(format!(
+                "an election after {writes} writes: replica {leader} in term {term}, then replica \
+                 {leader_now} in term {term_now}"
+            )
+            .into());
+        }
+    }
+    let at = |share| report::percentile(rates.iter().copied(), share);
+    report::figure("writes acknowledged, failed", format!("{writes}, 0"));
+    report::figure(
+        "writes/s: median, slowest two seconds",
+        format!("{:.0}, {:.0}", at(0.5), at(0.0)),
+    );
+    report::figure("slowest write", format!("{slowest_ms:.0} ms"));
+    report::figure("elections", 0);
+    let mut peak = 0;
+    for id in cluster.ids() {
+        peak = peak.max(resident_memory(cluster.pid(id))?.1);
+    }
+    report::figure("resident memory, the most of any replica", format!("{} MiB", peak >> 20));
+    Ok(())
 }
