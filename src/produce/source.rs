@@ -22,9 +22,9 @@ const LINE_BYTES_MAX: u64 = 4 << 20;
 
 pub(super) enum MessageSource {
     /// This one, so many times more.
-    Same { message: Box<Message>, left: u64 },
+    Same { message: Message, left: u64 },
     /// One message for each line that is not empty.
-    Lines { lines: Lines, like: Box<Message> },
+    Lines(Lines),
 }
 
 impl MessageSource {
@@ -35,10 +35,8 @@ impl MessageSource {
                 Some(text) => text.clone().into(),
                 None => FILLER.iter().copied().cycle().take(options.size).collect(),
             };
-            let message = Box::new(options.message(body));
-            return Ok(Self::Same { message, left: options.count });
+            return Ok(Self::Same { message: options.message(body), left: options.count });
         };
-        let like = Box::new(options.message(Bytes::new()));
         let reader: Input = match path == Path::new("-") {
             true => Box::new(BufReader::with_capacity(READ_BYTES, tokio::io::stdin())),
             false => {
@@ -46,14 +44,14 @@ impl MessageSource {
                 Box::new(BufReader::with_capacity(READ_BYTES, file))
             }
         };
-        Ok(Self::Lines { lines: Lines::of(reader), like })
+        Ok(Self::Lines(Lines::of(reader, options.message(Bytes::new()))))
     }
 
     /// How many there are, if that is known.
     pub(super) fn count(&self) -> Option<u64> {
         match self {
             Self::Same { left, .. } => Some(*left),
-            Self::Lines { .. } => None,
+            Self::Lines(_) => None,
         }
     }
 
@@ -69,56 +67,13 @@ impl MessageSource {
     }
 
     async fn take(&mut self, most: u64, only_ready: bool) -> io::Result<Vec<Message>> {
-        let mut messages = Vec::new();
-        while (messages.len() as u64) < most {
-            if only_ready && !messages.is_empty() && !self.is_ready() {
-                break;
-            }
-            match self.one().await {
-                Ok(Some(message)) => messages.push(message),
-                Ok(None) => break,
-                Err(error) => {
-                    let Self::Lines { lines, .. } = self else { return Err(error) };
-                    // What is left may begin within a line, which others would take for a message.
-                    lines.reader = Box::new(tokio::io::empty());
-                    if messages.is_empty() {
-                        return Err(error);
-                    }
-                    // The messages before it are sound, and go first.
-                    lines.broken = Some(error);
-                    break;
-                }
-            }
-        }
-        Ok(messages)
-    }
-
-    /// Whether the next message is here already: whoever types lines is not kept waiting for more.
-    fn is_ready(&mut self) -> bool {
-        match self {
-            Self::Same { left, .. } => *left > 0,
-            Self::Lines { lines, .. } => {
-                let read = lines.reader.fill_buf().now_or_never();
-                matches!(read, Some(Ok(bytes)) if bytes.contains(&b'\n'))
-            }
-        }
-    }
-
-    async fn one(&mut self) -> io::Result<Option<Message>> {
         match self {
             Self::Same { message, left } => {
-                let is_left = *left > 0;
-                *left = left.saturating_sub(1);
-                Ok(is_left.then(|| (**message).clone()))
+                let count = most.min(*left);
+                *left -= count;
+                Ok((0..count).map(|_| message.clone()).collect())
             }
-            Self::Lines { lines, like } => {
-                while let Some(line) = lines.next().await? {
-                    if !line.is_empty() {
-                        return Ok(Some(Message { body: line.into(), ..(**like).clone() }));
-                    }
-                }
-                Ok(None)
-            }
+            Self::Lines(lines) => lines.take(most, only_ready).await,
         }
     }
 }
@@ -129,6 +84,8 @@ type Input = Box<dyn AsyncBufRead + Send + Unpin>;
 /// else is taken as it is, whatever it means, but for a byte-order mark.
 pub(super) struct Lines {
     reader: Input,
+    /// Each message is like this one, but for its body.
+    like: Message,
     /// `None` means that nothing has been read yet.
     encoding: Option<Encoding>,
     /// Why there is nothing more, when that is yet to be told.
@@ -136,14 +93,37 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    fn of(reader: Input) -> Self {
-        Self { reader, encoding: None, broken: None }
+    fn of(reader: Input, like: Message) -> Self {
+        Self { reader, like, encoding: None, broken: None }
+    }
+
+    async fn take(&mut self, most: u64, only_ready: bool) -> io::Result<Vec<Message>> {
+        let mut messages = Vec::new();
+        while (messages.len() as u64) < most && self.broken.is_none() {
+            if only_ready && !messages.is_empty() && !self.is_ready() {
+                break;
+            }
+            match self.next().await {
+                Ok(Some(line)) if line.is_empty() => {}
+                Ok(Some(line)) => messages.push(Message { body: line.into(), ..self.like.clone() }),
+                Ok(None) => break,
+                Err(error) => {
+                    // What is left may begin within a line, which others would take for a message.
+                    self.reader = Box::new(tokio::io::empty());
+                    self.broken = Some(error);
+                }
+            }
+        }
+        // The messages before an error are sound, and go first.
+        self.broken.take_if(|_| messages.is_empty()).map_or(Ok(messages), Err)
+    }
+
+    /// Whether the next line is here already: whoever types lines is not kept waiting for more.
+    fn is_ready(&mut self) -> bool {
+        matches!(self.reader.fill_buf().now_or_never(), Some(Ok(bytes)) if bytes.contains(&b'\n'))
     }
 
     async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
-        if let Some(error) = self.broken.take() {
-            return Err(error);
-        }
         let encoding = match self.encoding {
             Some(encoding) => encoding,
             None => self.begin().await?,
@@ -207,8 +187,8 @@ mod tests {
     use super::*;
 
     fn lines(text: &[u8]) -> MessageSource {
-        let lines = Lines::of(Box::new(io::Cursor::new(text.to_vec())));
-        MessageSource::Lines { lines, like: Box::new(Message::new("t", "").with_tag("A")) }
+        let like = Message::new("t", "").with_tag("A");
+        MessageSource::Lines(Lines::of(Box::new(io::Cursor::new(text.to_vec())), like))
     }
 
     #[tokio::test]
@@ -264,10 +244,11 @@ mod tests {
     #[tokio::test]
     async fn nobody_waits_for_lines_that_are_yet_to_be_typed() {
         let (mut typing, typed) = tokio::io::duplex(100);
-        typing.write_all(b"one\ntwo\nthr").await.expect("typed");
-        let lines = Lines::of(Box::new(BufReader::new(typed)));
-        let mut source = MessageSource::Lines { lines, like: Box::new(Message::new("t", "")) };
-        assert_eq!(source.next_ready(9).await.expect("lines").len(), 2);
+        typing.write_all(b"one\ntwo\n\nthr").await.expect("typed");
+        let lines = Lines::of(Box::new(BufReader::new(typed)), Message::new("t", ""));
+        let mut source = MessageSource::Lines(lines);
+        let ready = source.next_ready(9).now_or_never().expect("an empty line holds nothing back");
+        assert_eq!(ready.expect("lines").len(), 2);
         typing.write_all(b"ee\nfour\nfive\n").await.expect("typed");
         assert_eq!(source.next_ready(2).await.expect("lines").len(), 2);
         drop(typing);
@@ -277,7 +258,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_same_message_comes_as_often_as_asked() {
-        let mut source = MessageSource::Same { message: Box::new(Message::new("t", "x")), left: 3 };
+        let mut source = MessageSource::Same { message: Message::new("t", "x"), left: 3 };
         assert_eq!(source.count(), Some(3));
         assert_eq!(source.next(2).await.expect("two").len(), 2);
         assert_eq!(source.next(2).await.expect("one").len(), 1);
