@@ -119,7 +119,8 @@ pub(super) struct HeldQueue {
 pub(super) enum Awaited {
     Lock,
     Room,
-    EmptyHands,
+    /// The program works on no message of the queue.
+    Idle,
 }
 
 #[derive(Default)]
@@ -205,7 +206,7 @@ impl HeldQueue {
         match awaited {
             Awaited::Lock => self.is_ours(state),
             Awaited::Room => state.window.room(self.shared.settings.buffer).is_some(),
-            Awaited::EmptyHands => state.window.in_hand() == 0,
+            Awaited::Idle => state.window.in_hand() == 0,
         }
     }
 

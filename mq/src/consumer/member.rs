@@ -1,7 +1,8 @@
 //! The task of a member: it stays known to the brokers, and takes and gives up queues as the group and the routes change.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,17 +14,17 @@ use signpost_remoting::body::Heartbeat;
 use signpost_remoting::body::consumers::ConsumerIds;
 use signpost_remoting::body::heartbeat::ConsumerData;
 use signpost_remoting::broker::UnregisterClientHeader;
-use signpost_remoting::{RemotingCommand, request};
-use tokio::sync::oneshot;
+use signpost_remoting::connection::CloseReason;
+use signpost_remoting::{Connection, Handler, RemotingCommand, Reply, request, response};
+use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep};
 
 use super::builder::Settings;
 use super::held::Shared;
-use super::notices::Notices;
 use super::received::RETRY_PREFIX;
 use super::{StartFrom, lock, reader};
-use crate::brokers::{about_group, command};
+use crate::brokers::{about_group, command, offset_table};
 use crate::error::Error;
 use crate::topics::readable;
 
@@ -153,7 +154,7 @@ impl Member {
         let shared = Arc::clone(&self.shared);
         let settings = &shared.settings;
         let (mut ours, mut unknown, mut outcome) = (BTreeSet::new(), BTreeSet::new(), Ok(()));
-        let (mut lists, mut has_company) = (BTreeMap::new(), false);
+        let (mut lists, mut has_others) = (BTreeMap::new(), false);
         let mut routed = BTreeSet::new();
         for (topic, route) in routes(table) {
             let queues = readable(topic, route);
@@ -168,7 +169,7 @@ impl Member {
             }
             match self.members(route, &mut lists).await {
                 Ok(members) => {
-                    has_company |= members.len() > 1;
+                    has_others |= members.len() > 1;
                     ours.extend(settings.allocation.share(&settings.client_id, members, queues));
                 }
                 Err(error) => {
@@ -187,7 +188,7 @@ impl Member {
                 held.stop.cancel();
             }
         }
-        let waits = has_company && !settings.needs_locks();
+        let waits = has_others && !settings.needs_locks();
         let delay = if waits { TAKEOVER_DELAY } else { Duration::ZERO };
         for queue in ours {
             // All messages of a queue that is younger than this consumer are new to it.
@@ -268,5 +269,57 @@ fn heartbeat(settings: &Settings) -> Heartbeat {
         client_id: settings.client_id.clone(),
         consumer_data_set: vec![consumer],
         producer_data_set: Vec::new(),
+    }
+}
+
+/// What brokers tell a member by themselves, and what happens to its connections.
+#[derive(Default)]
+pub(super) struct Notices {
+    /// Wakes the member's task: the group may have changed, or a broker needs a heartbeat.
+    changed: Notify,
+    pub(super) consumer: OnceLock<Weak<Shared>>,
+    connections: Mutex<BTreeMap<SocketAddr, Connection>>,
+}
+
+impl Notices {
+    /// A 4.9 broker leaves it to the members to reset their offsets. Later ones answer a pull with the new offset.
+    fn reset(&self, body: &[u8]) {
+        let Some(shared) = self.consumer.get().and_then(Weak::upgrade) else { return };
+        let offsets = offset_table::<i64>(body).unwrap_or_else(|problem| {
+            tracing::warn!(problem, "a broker's request to reset offsets cannot be read");
+            Vec::new()
+        });
+        for (queue, offset) in offsets {
+            let held = lock(&shared.held).get(&queue).map(Arc::clone);
+            if let Some(held) = held {
+                tracing::warn!(%queue, to = offset, "the broker has moved the offset");
+                held.with(|state| state.seek(offset.max(0)));
+            }
+        }
+    }
+}
+
+impl Handler for Notices {
+    fn request(&self, _connection: &Connection, request: RemotingCommand) -> Reply {
+        match request.code {
+            request::NOTIFY_CONSUMER_IDS_CHANGED => self.changed.notify_one(),
+            request::RESET_CONSUMER_CLIENT_OFFSET => self.reset(&request.body),
+            other => return Reply::Now(RemotingCommand::not_supported(other)),
+        }
+        Reply::Now(RemotingCommand::response(response::SUCCESS))
+    }
+
+    /// A connection that has gone silent is replaced, but stays open. A stock broker would list this member once for
+    /// each, and nobody would read the second share.
+    fn connected(&self, connection: &Connection) {
+        if let Some(former) = lock(&self.connections).insert(connection.peer(), connection.clone())
+        {
+            former.close();
+        }
+    }
+
+    fn closed(&self, _connection: &Connection, _reason: &CloseReason) {
+        lock(&self.connections).retain(|_, connection| !connection.is_closed());
+        self.changed.notify_one();
     }
 }

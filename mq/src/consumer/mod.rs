@@ -3,10 +3,9 @@
 //! | file | holds |
 //! | --- | --- |
 //! | `builder.rs` | [`ConsumerBuilder`] and the start; the settings, their defaults and their check |
-//! | `group.rs`, `pull.rs` | the two consumers |
-//! | `workers.rs` | the tasks that run a handler |
+//! | `group.rs`, `pull.rs` | the two consumers; the tasks that run a handler |
 //! | `delivery.rs`, `received.rs` | a message that waits for its outcome, retries and dead letters; its content (pure) |
-//! | `member.rs`, `notices.rs` | the task that sends heartbeats and takes and gives up queues; what brokers tell it |
+//! | `member.rs` | the task that sends heartbeats and takes and gives up queues; what brokers tell it |
 //! | `allocation.rs` | which queues a member reads (pure) |
 //! | `held.rs`, `reader.rs` | the state of one queue of this consumer; its task, which locks, pulls and stores progress |
 //! | `window.rs` | which messages are open, what the progress is, and whether there is room for more (pure) |
@@ -23,13 +22,11 @@ mod group;
 mod held;
 mod marks;
 mod member;
-mod notices;
 mod progress_file;
 mod pull;
 mod reader;
 mod received;
 mod window;
-mod workers;
 
 pub use allocation::{Allocation, AllocationFn};
 pub use builder::{ConsumerBuilder, StartFrom};

@@ -50,9 +50,9 @@ pub(super) fn hold(
             held.stop.run_until_cancelled(pulls).await;
             let Shared { settings, stop: closing, .. } = &*held.shared;
             if settings.needs_locks() {
-                closing.run_until_cancelled(held.until(Awaited::EmptyHands)).await;
+                closing.run_until_cancelled(held.until(Awaited::Idle)).await;
             }
-            let idle = held.until(Awaited::EmptyHands);
+            let idle = held.until(Awaited::Idle);
             let is_idle = timeout(settings.handover_timeout, idle).await.is_ok();
             is_given_up.cancel();
             is_idle

@@ -167,23 +167,8 @@ mod tests {
     use super::*;
 
     fn record(queue_offset: i64, tag: &str) -> StoredMessage {
-        let host = ([127, 0, 0, 1], 1).into();
-        StoredMessage {
-            queue_id: 0,
-            flag: 0,
-            queue_offset,
-            physical_offset: 0,
-            sys_flag: 0,
-            born_timestamp_ms: 0,
-            born_host: host,
-            store_timestamp_ms: 0,
-            store_host: host,
-            reconsume_times: 0,
-            prepared_transaction_offset: 0,
-            body: Bytes::from_static(b"body"),
-            topic: "T".into(),
-            properties: format!("TAGS\u{1}{tag}"),
-        }
+        let properties = format!("TAGS\u{1}{tag}");
+        StoredMessage { queue_offset, body: "body".into(), properties, ..StoredMessage::default() }
     }
 
     fn read(records: Vec<StoredMessage>, from: i64, tags: &[String]) -> Vec<(i64, i64, String)> {
