@@ -67,11 +67,8 @@ fn read_tail(path: &Path) -> io::Result<String> {
     file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
     // The first line is most likely cut.
-    let whole = if length > TAIL_BYTES {
-        text.split_once('\n').map_or("", |(_, rest)| rest)
-    } else {
-        &text
-    };
+    let after_first = text.split_once('\n').map_or("", |(_, rest)| rest);
+    let whole = if length > TAIL_BYTES { after_first } else { &text };
     Ok(whole.trim_end().to_owned())
 }
 
