@@ -2,17 +2,14 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`queue`] | reads one queue: where it begins and ends, pulls, the tag filter |
-//! | [`follow`] | goes on with what arrives, whoever is restarted meanwhile |
+//! | [`queue`] | reads the queues to their ends, or follows them |
 //! | [`group`] | reads as a member of a consumer group |
 //! | [`shown`] | a message as it is shown (pure) |
 
-mod follow;
 mod group;
 mod queue;
 mod shown;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -25,7 +22,6 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use self::follow::Follower;
 use self::queue::{QueueReader, readable};
 use crate::cli::broker_access::BrokerAccess;
 use crate::cli::target::{Freshness, Target, Topic, other_topic};
@@ -120,36 +116,24 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
         return group::run(&mq, group, options, format, &stop).await;
     }
     let brokers = Client::new(connections).signing_with(key);
-    let reader = QueueReader { brokers, from: options.from, tags: options.tag.clone() };
     let (messages, mut arriving) = mpsc::channel(READ_AHEAD);
-    let mut reading = JoinSet::new();
-    // The readers' clones of `messages` are the only ones: the channel ends with the last reader.
-    if options.follow {
-        let follower = Follower::new(reader, messages);
-        reading.spawn(follower.run(client, topic.to_owned(), queues).map(Ok));
-    } else {
-        let reader = Arc::new(reader);
-        for queue in queues {
-            let (reader, messages) = (Arc::clone(&reader), messages.clone());
-            reading.spawn(async move { reader.read(queue, messages).await });
-        }
-        drop(messages);
-    }
-    let mut left = options.count.unwrap_or(u64::MAX);
-    while left > 0 {
-        let Some(Some(message)) = stop.run_until_cancelled(arriving.recv()).await else { break };
+    let reader = QueueReader { brokers, from: options.from, tags: options.tag.clone(), messages };
+    let mut reading = match options.follow {
+        true => JoinSet::from_iter([reader.follow(client, topic.to_owned(), queues).map(Ok)]),
+        false => queues.into_iter().map(move |queue| reader.clone().read(queue)).collect(),
+    };
+    for _ in 0..options.count.unwrap_or(u64::MAX) {
+        let Some(next) = stop.run_until_cancelled(arriving.recv()).await else { break };
+        let Some(message) = next else {
+            // All readers have ended, and some may have failed.
+            while let Some(ended) = reading.join_next().await {
+                ended.map_err(Failure::failed)??;
+            }
+            break;
+        };
         if !output::streamed(format, &message, || message.for_people())? {
-            return Ok(OK);
+            break;
         }
-        left -= 1;
-    }
-    // Those that have more to give see that nobody takes it.
-    drop(arriving);
-    if left == 0 || stop.is_cancelled() {
-        return Ok(OK);
-    }
-    while let Some(ended) = reading.join_next().await {
-        ended.map_err(Failure::failed)??;
     }
     Ok(OK)
 }

@@ -1,27 +1,46 @@
-//! Reads one queue of a broker.
+//! Reads a topic's queues without a group: to their ends, or for as long as somebody takes the messages.
+//!
+//! Unlike [`signpost_mq::PullConsumer`], it shows records as they are stored, takes any expression of tags, and needs no
+//! name service once it knows the brokers.
 
-use std::fmt::Display;
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chrono::Utc;
 use signpost_client::types::Route;
+use signpost_client::{Client as Names, ReadMode};
+use signpost_local::lock;
 use signpost_remoting::body::heartbeat::{SUBSCRIBE_ALL, TAG};
+use signpost_remoting::broker::OffsetResponseHeader;
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
-use signpost_remoting::{Client, ExtFields, RemotingCommand, request, response};
+use signpost_remoting::response::{
+    PULL_NOT_FOUND, PULL_OFFSET_MOVED, PULL_RETRY_IMMEDIATELY, SUCCESS,
+};
+use signpost_remoting::{Client, ExtFields, RemotingCommand, request};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use super::StartAt;
 use super::shown::ShownMessage;
 use crate::failure::Failure;
+use crate::output::complain;
 
 /// The group that RocketMQ's own tools read with: brokers know it and keep nothing for it.
 pub(super) const GROUP: &str = "TOOLS_CONSUMER";
 /// Messages of one pull.
 const MAX_MESSAGES: i32 = 32;
 /// How long a broker may hold a pull while there is nothing.
-pub(super) const HOLD: Duration = Duration::from_secs(15);
+const HOLD: Duration = Duration::from_secs(15);
 /// Beyond that: stock brokers look at held pulls every 5 s.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// Between two looks at the route of a topic that is followed.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Before a broker is asked again that had nothing or did not answer.
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// RocketMQ's `PermName.PERM_READ`.
 const PERM_READ: u32 = 4;
@@ -33,21 +52,6 @@ pub(super) struct Queue {
     pub(super) broker: String,
     pub(super) address: String,
     pub(super) id: u32,
-}
-
-impl Queue {
-    fn failed(&self, why: impl Display) -> Failure {
-        let Self { id, broker, address, .. } = self;
-        Failure::failed(format!("queue {id} of broker {broker} at {address}: {why}"))
-    }
-
-    fn refused(&self, answer: RemotingCommand) -> Failure {
-        self.failed(format!("answered {} {}", answer.code, answer.remark.unwrap_or_default()))
-    }
-
-    fn unreadable(&self, problem: impl Display) -> Failure {
-        self.failed(format!("an answer that cannot be read: {problem}"))
-    }
 }
 
 /// The readable queues of brokers that have a master.
@@ -76,62 +80,122 @@ pub(super) enum Place {
     Time(i64),
 }
 
+/// What is known of the master of a broker that is followed.
+#[derive(Default)]
+struct Master {
+    address: String,
+    /// Whether it was reported as not answering. That is said once for all its queues.
+    is_silent: bool,
+}
+
+/// Each queue's task has a clone, so the channel of messages ends with the last task.
+#[derive(Clone)]
 pub(super) struct QueueReader {
     pub(super) brokers: Client,
     pub(super) from: StartAt,
     pub(super) tags: Option<String>,
-}
-
-/// What a pull has brought.
-pub(super) struct Pulled {
-    /// All that was there, in order.
-    pub(super) found: Vec<StoredMessage>,
-    /// Where to go on; it may lie before the offset that was asked for.
-    pub(super) next: i64,
+    pub(super) messages: mpsc::Sender<ShownMessage>,
 }
 
 impl QueueReader {
-    /// Reads a queue into `messages`, to its end as it is now.
-    pub(super) async fn read(
-        &self,
-        queue: Queue,
-        messages: mpsc::Sender<ShownMessage>,
-    ) -> Result<(), Failure> {
+    /// Reads a queue to its end as it is now.
+    pub(super) async fn read(self, queue: Queue) -> Result<(), Failure> {
         let end = self.offset(&queue, Place::End).await?;
         let mut offset = match self.from {
             StartAt::Earliest => self.offset(&queue, Place::First).await?,
             StartAt::Latest => end,
         };
-        while offset < end {
-            let Pulled { found, next } = self.pull(&queue, offset, Duration::ZERO).await?;
+        while offset < end && !self.messages.is_closed() {
+            let (found, next) = self.pull(&queue, offset, Duration::ZERO).await?;
             if found.is_empty() && next <= offset {
-                return Ok(());
+                break;
             }
-            for message in found.iter().filter(|message| self.is_wanted(message)) {
-                let shown = ShownMessage::of(message, &queue.broker);
-                if message.queue_offset >= end || messages.send(shown).await.is_err() {
-                    return Ok(());
-                }
+            for message in found.iter().filter(|message| message.queue_offset < end) {
+                self.show(&queue, message).await;
             }
             offset = next;
         }
         Ok(())
     }
 
-    /// Brokers filter by the tags' hashes: others with the same hash are left out here.
-    pub(super) fn is_wanted(&self, message: &StoredMessage) -> bool {
-        let Some(tags) = &self.tags else { return true };
-        let own = message.property(properties::TAGS);
-        tags.split("||").map(str::trim).any(|tag| tag == SUBSCRIBE_ALL || Some(tag) == own)
+    /// Follows these queues and all that are added: over restarts of brokers and replicas, and to a broker's new
+    /// address. Ends with its task only.
+    pub(super) async fn follow(self, names: Names, topic: String, mut queues: Vec<Queue>) {
+        let mut masters = BTreeMap::<String, Arc<Mutex<Master>>>::new();
+        let (mut known, mut reading) = (BTreeSet::new(), JoinSet::new());
+        // In a queue that is found later, all is new that has come since now.
+        let (mut begin, later) = match self.from {
+            StartAt::Earliest => (Place::First, Place::First),
+            StartAt::Latest => (Place::End, Place::Time(Utc::now().timestamp_millis())),
+        };
+        loop {
+            for queue in queues.drain(..) {
+                let master = Arc::clone(masters.entry(queue.broker.clone()).or_default());
+                lock(&master).address.clone_from(&queue.address);
+                if known.insert((queue.broker.clone(), queue.id)) {
+                    reading.spawn(self.clone().follow_queue(queue, master, begin));
+                }
+            }
+            begin = later;
+            sleep(LOOK_INTERVAL).await;
+            // Without an answer, and while the topic has no route, the queues stay as they were.
+            let answer = names.route(&topic, ReadMode::Local).await;
+            if let Some(route) = answer.ok().and_then(|answer| answer.value) {
+                queues = readable(&topic, &route);
+            }
+        }
     }
 
-    /// What is at an offset. While there is nothing, the broker may hold the pull so long.
-    pub(super) async fn pull(
+    async fn follow_queue(self, mut queue: Queue, master: Arc<Mutex<Master>>, begin: Place) {
+        let (mut offset, mut has_failed) = (None, false);
+        let oldest_ms = if let Place::Time(ms) = begin { ms } else { i64::MIN };
+        let swap_silent = |is_silent| std::mem::replace(&mut lock(&master).is_silent, is_silent);
+        while !self.messages.is_closed() {
+            queue.address.clone_from(&lock(&master).address);
+            let pulled = match offset {
+                Some(offset) => self.pull(&queue, offset, HOLD).await,
+                None => self.offset(&queue, begin).await.map(|next| (Vec::new(), next)),
+            };
+            match &pulled {
+                Ok(_) if has_failed && swap_silent(false) => {
+                    complain(format!("signpost: broker {} answers again", queue.broker));
+                }
+                Err(failure) if !swap_silent(true) => {
+                    complain(format!("signpost: {failure}; it is asked again until it answers"));
+                }
+                _ => {}
+            }
+            has_failed = pulled.is_err();
+            let Ok((found, next)) = pulled else {
+                sleep(PAUSE).await;
+                continue;
+            };
+            for message in found.iter().filter(|message| message.store_timestamp_ms >= oldest_ms) {
+                self.show(&queue, message).await;
+            }
+            if offset.replace(next).is_some_and(|before| found.is_empty() && next <= before) {
+                sleep(PAUSE).await;
+            }
+        }
+    }
+
+    /// Passes a message on if it has a wanted tag. Brokers compare only the hashes of tags.
+    async fn show(&self, queue: &Queue, message: &StoredMessage) {
+        let mut tags = self.tags.as_deref().unwrap_or(SUBSCRIBE_ALL).split("||").map(str::trim);
+        if tags.any(|tag| tag == SUBSCRIBE_ALL || Some(tag) == message.property(properties::TAGS)) {
+            // The callers end when the channel is closed.
+            let _ = self.messages.send(ShownMessage::of(message, &queue.broker)).await;
+        }
+    }
+
+    /// The records from an offset on, and where to go on, which may lie before that offset. While there are none, the
+    /// broker may hold the pull so long.
+    async fn pull(
         &self,
         queue: &Queue,
         offset: i64,
         hold: Duration,
-    ) -> Result<Pulled, Failure> {
+    ) -> Result<(Vec<StoredMessage>, i64), Failure> {
         let suspend = if hold.is_zero() { 0 } else { sys_flag::SUSPEND };
         let header = PullHeader {
             consumer_group: GROUP.to_owned(),
@@ -147,37 +211,45 @@ impl QueueReader {
             ..PullHeader::default()
         };
         let command = RemotingCommand::request(request::PULL_MESSAGE).with_ext(header.to_ext());
-        let answer = self.brokers.invoke(&queue.address, command, TIMEOUT).await;
-        let answer = answer.map_err(|error| queue.failed(error.cause()))?;
-        let found = match answer.code {
-            response::SUCCESS => {
-                StoredMessage::decode_all(answer.body).map_err(|error| queue.unreadable(error))?
-            }
-            response::PULL_NOT_FOUND
-            | response::PULL_RETRY_IMMEDIATELY
-            | response::PULL_OFFSET_MOVED => Vec::new(),
-            _ => return Err(queue.refused(answer)),
+        let expected = [SUCCESS, PULL_NOT_FOUND, PULL_RETRY_IMMEDIATELY, PULL_OFFSET_MOVED];
+        let read = |answer: RemotingCommand| {
+            let body = if answer.code == SUCCESS { answer.body } else { Default::default() };
+            let next = PullResponse::from_ext(&answer.ext)?.next_begin_offset;
+            Ok((StoredMessage::decode_all(body)?, next))
         };
-        let place = PullResponse::from_ext(&answer.ext).map_err(|error| queue.unreadable(error))?;
-        Ok(Pulled { found, next: place.next_begin_offset })
+        self.ask(queue, command, &expected, read).await
     }
 
     /// The offset of a place in the queue. For a time it may be that of the message before.
     pub(super) async fn offset(&self, queue: &Queue, place: Place) -> Result<i64, Failure> {
-        let Queue { topic, broker, address, id } = queue;
+        let Queue { topic, broker, id, .. } = queue;
         let ext = ExtFields::new().with("topic", topic).with("queueId", id).with("bname", broker);
         let (code, ext) = match place {
             Place::First => (request::GET_MIN_OFFSET, ext),
             Place::End => (request::GET_MAX_OFFSET, ext),
             Place::Time(ms) => (request::SEARCH_OFFSET_BY_TIMESTAMP, ext.with("timestamp", ms)),
         };
-        let command = RemotingCommand::request(code).with_ext(ext);
-        let answer = self.brokers.invoke(address, command, TIMEOUT).await;
-        let answer = answer.map_err(|error| queue.failed(error.cause()))?;
-        if answer.code != response::SUCCESS {
-            return Err(queue.refused(answer));
-        }
-        let offset = answer.ext.get("offset").and_then(|text| text.parse().ok());
-        offset.ok_or_else(|| queue.unreadable("no offset in it"))
+        let read =
+            |answer: RemotingCommand| Ok(OffsetResponseHeader::from_ext(&answer.ext)?.offset);
+        self.ask(queue, RemotingCommand::request(code).with_ext(ext), &[SUCCESS], read).await
+    }
+
+    /// Sends a request to a queue's master, and reads an answer that has one of the expected codes.
+    async fn ask<T>(
+        &self,
+        Queue { id, broker, address, .. }: &Queue,
+        command: RemotingCommand,
+        expected: &[i32],
+        read: impl FnOnce(RemotingCommand) -> Result<T, Box<dyn Error>>,
+    ) -> Result<T, Failure> {
+        let why = match self.brokers.invoke(address, command, TIMEOUT).await {
+            Ok(answer) if expected.contains(&answer.code) => match read(answer) {
+                Ok(value) => return Ok(value),
+                Err(problem) => format!("an answer that cannot be read: {problem}"),
+            },
+            Ok(answer) => format!("answered {} {}", answer.code, answer.remark.unwrap_or_default()),
+            Err(error) => error.cause().to_string(),
+        };
+        Err(Failure::failed(format!("queue {id} of broker {broker} at {address}: {why}")))
     }
 }

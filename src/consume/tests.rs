@@ -1,12 +1,11 @@
 //! Reads from a broker with one queue, on RocketMQ's wire.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use signpost_client::Options;
-use signpost_remoting::message::{StoredMessage, properties};
+use signpost_remoting::message::StoredMessage;
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::{
     Client, ClientOptions, Connection, ExtFields, Handler, RemotingCommand, Reply, ServerLimits,
@@ -20,8 +19,8 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::StartAt;
-use super::follow::Follower;
 use super::queue::{GROUP, Place, Queue, QueueReader};
+use super::shown::ShownMessage;
 
 /// The offset of the oldest message.
 const FIRST: i64 = 5;
@@ -31,24 +30,16 @@ struct Broker(Mutex<Vec<&'static str>>);
 
 /// A message of queue 2 as the broker has it, with one property.
 pub(super) fn message(offset: i64, tag: &str, body: impl Into<Bytes>) -> StoredMessage {
-    let mut text = String::new();
-    properties::append(&mut text, properties::TAGS, tag);
-    let host = SocketAddr::from((Ipv4Addr::LOCALHOST, 10_911));
     StoredMessage {
         queue_id: 2,
-        flag: 0,
         queue_offset: offset,
         physical_offset: offset * 100,
-        sys_flag: 0,
-        born_timestamp_ms: 1,
-        born_host: host,
         store_timestamp_ms: 2,
-        store_host: host,
-        reconsume_times: 0,
-        prepared_transaction_offset: 0,
+        store_host: ([127, 0, 0, 1], 10_911).into(),
         body: body.into(),
         topic: "t".to_owned(),
-        properties: text,
+        properties: format!("TAGS\u{1}{tag}"),
+        ..StoredMessage::default()
     }
 }
 
@@ -98,32 +89,31 @@ async fn serve_at(address: &str, broker: &Arc<Broker>) -> (String, DropGuard) {
     (address, stop.drop_guard())
 }
 
-fn reader(from: StartAt, tags: Option<&str>) -> QueueReader {
+fn reader(from: StartAt, tags: Option<&str>) -> (QueueReader, mpsc::Receiver<ShownMessage>) {
     let brokers = Client::new(ClientOptions::default());
-    QueueReader { brokers, from, tags: tags.map(str::to_owned) }
+    let (messages, arriving) = mpsc::channel(100);
+    (QueueReader { brokers, from, tags: tags.map(str::to_owned), messages }, arriving)
 }
 
-async fn offsets(reader: QueueReader, queue: Queue) -> Vec<i64> {
-    let (messages, mut arriving) = mpsc::channel(100);
-    reader.read(queue, messages).await.expect("read to its end");
+async fn offsets(queue: &Queue, from: StartAt, tags: Option<&str>) -> Vec<i64> {
+    let (reader, mut arriving) = reader(from, tags);
+    reader.read(queue.clone()).await.expect("read to its end");
     std::iter::from_fn(|| arriving.try_recv().ok()).map(|message| message.queue_offset).collect()
 }
 
 #[tokio::test]
 async fn a_queue_is_read_from_its_oldest_message_to_its_end() {
     let (_broker, queue, _stop) = stage(&["A", "B", "A", "C", "B"]).await;
-    let all = offsets(reader(StartAt::Earliest, None), queue.clone()).await;
-    assert_eq!(all, [5, 6, 7, 8, 9]);
-    let some = offsets(reader(StartAt::Earliest, Some("A || C")), queue.clone()).await;
+    assert_eq!(offsets(&queue, StartAt::Earliest, None).await, [5, 6, 7, 8, 9]);
+    let some = offsets(&queue, StartAt::Earliest, Some("A || C")).await;
     assert_eq!(some, [5, 7, 8], "others of the same hash are left out");
-    let none = offsets(reader(StartAt::Latest, None), queue).await;
-    assert_eq!(none, [0_i64; 0]);
+    assert_eq!(offsets(&queue, StartAt::Latest, None).await, [0_i64; 0]);
 }
 
 #[tokio::test]
 async fn a_broker_that_refuses_is_named() {
     let (_broker, queue, _stop) = stage(&[]).await;
-    let failure = reader(StartAt::Earliest, None).offset(&queue, Place::Time(1)).await;
+    let failure = reader(StartAt::Earliest, None).0.offset(&queue, Place::Time(1)).await;
     let failure = failure.expect_err("refused").to_string();
     assert!(failure.contains("queue 2 of broker b") && failure.contains("answered 3"), "{failure}");
 }
@@ -132,11 +122,10 @@ async fn a_broker_that_refuses_is_named() {
 async fn what_arrives_is_shown_once_over_a_broker_s_restart() {
     let (broker, queue, stop) = stage(&["A"]).await;
     let address = queue.address.clone();
-    let (messages, mut arriving) = mpsc::channel(1);
-    let follower = Follower::new(reader(StartAt::Earliest, None), messages);
+    let (reader, mut arriving) = reader(StartAt::Earliest, None);
     // No replica answers, so the queues stay as they are.
     let nobody = signpost_client::Client::new(["127.0.0.1:1"], Options::default()).expect("valid");
-    let following = tokio::spawn(follower.run(nobody, "t".to_owned(), vec![queue]));
+    let following = tokio::spawn(reader.follow(nobody, "t".to_owned(), vec![queue]));
     let mut next = async || {
         let message = timeout(PATIENCE, arriving.recv()).await.expect("in time");
         message.expect("it goes on").queue_offset
