@@ -115,7 +115,7 @@ pub(crate) fn make_files(action: &CertsAction) -> Result<MadeFiles, Failure> {
         CertsAction::Init { dir } => init(dir),
         CertsAction::Replica { id, hosts, issue } => {
             let name = replica_name(*id);
-            let made = make(&format!("replica-{id}"), name, &listed(&hosts.hosts), issue, true)?;
+            let made = make(&format!("replica-{id}"), &name, &listed(&hosts.hosts), issue, true)?;
             let advice = format!(
                 "copy it to the host of replica {id}, readable by its user alone, and start the replica with\n  \
                  --tls-dir DIRECTORY\n"
@@ -124,12 +124,23 @@ pub(crate) fn make_files(action: &CertsAction) -> Result<MadeFiles, Failure> {
         }
         CertsAction::Broker { name, hosts, issue } => {
             let own = own_name(name, "broker")?;
-            let made = make(&format!("broker-{name}"), own, &listed(&hosts.hosts), issue, false)?;
-            Ok(MadeFiles { advice: advice_for_broker(name, &made), ..made })
+            let made = make(&format!("broker-{name}"), &own, &listed(&hosts.hosts), issue, false)?;
+            let advice = format!(
+                "copy it to the host of the broker. `signpost broker` takes it as\n  --tls-dir DIRECTORY\n\
+                 and a stock broker as properties of its JVM\n  \
+                 -Dtls.enable=true -Dtls.test.mode.enable=false\n  \
+                 -Dtls.client.certPath=DIRECTORY/tls.crt -Dtls.client.keyPath=DIRECTORY/tls.key\n  \
+                 -Dtls.client.authServer=true -Dtls.client.trustCertPath=DIRECTORY/ca.crt\n  \
+                 -Dtls.server.certPath=DIRECTORY/tls.crt -Dtls.server.keyPath=DIRECTORY/tls.key\n\
+                 let it register:\n  \
+                 signpost access add {name} --role broker --brokers 'DefaultCluster/{name}' --certificate-name {own} \
+                 --token-file …\n"
+            );
+            Ok(MadeFiles { advice, ..made })
         }
         CertsAction::Client { name, issue } => {
             let own = own_name(name, "client")?;
-            let made = make(&format!("client-{name}"), own.clone(), &[], issue, false)?;
+            let made = make(&format!("client-{name}"), &own, &[], issue, false)?;
             let advice = format!(
                 "copy it to where the client runs; commands take it as\n  --tls-dir DIRECTORY\n\
                  let it do more than read:\n  \
@@ -159,7 +170,7 @@ fn init(dir: &Path) -> Result<MadeFiles, Failure> {
 /// Makes a directory with a certificate for this name and these hosts.
 fn make(
     directory: &str,
-    name: String,
+    name: &str,
     hosts: &[String],
     issue: &Issue,
     is_replica: bool,
@@ -177,7 +188,7 @@ fn make(
     let ca = read("ca.crt")?;
     let authority = Authority::open(&ca, &read("ca.key")?).map_err(Failure::failed)?;
     let secrets_key = if is_replica { read(SECRETS_KEY_FILE)? } else { String::new() };
-    let names = [std::slice::from_ref(&name), hosts].concat();
+    let names = [&[name.to_owned()][..], hosts].concat();
     let own = authority.issue(names, DAY * u32::from(issue.days)).map_err(Failure::failed)?;
 
     let dir = issue.out.clone().unwrap_or_else(|| issue.authority.join(directory));
@@ -189,7 +200,7 @@ fn make(
     if is_replica {
         files.push((SECRETS_KEY_FILE, &secrets_key, Readers::Owner));
     }
-    Ok(MadeFiles { certificate_name: Some(name), ..write_all(&dir, &files)? })
+    Ok(MadeFiles { certificate_name: Some(name.to_owned()), ..write_all(&dir, &files)? })
 }
 
 /// Writes all of these files, or none if one of them is there already.
@@ -229,21 +240,6 @@ fn is_host(host: &str) -> bool {
     let is_name = host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._*".contains(&b));
     let is_own = host.to_ascii_lowercase().trim_end_matches('.').ends_with(OWN_DOMAIN);
     host.parse::<std::net::IpAddr>().is_ok() || (!host.is_empty() && is_name && !is_own)
-}
-
-fn advice_for_broker(name: &str, made: &MadeFiles) -> String {
-    let own = made.certificate_name.as_deref().unwrap_or_default();
-    format!(
-        "copy it to the host of the broker. `signpost broker` takes it as\n  --tls-dir DIRECTORY\n\
-         and a stock broker as properties of its JVM\n  \
-         -Dtls.enable=true -Dtls.test.mode.enable=false\n  \
-         -Dtls.client.certPath=DIRECTORY/tls.crt -Dtls.client.keyPath=DIRECTORY/tls.key\n  \
-         -Dtls.client.authServer=true -Dtls.client.trustCertPath=DIRECTORY/ca.crt\n  \
-         -Dtls.server.certPath=DIRECTORY/tls.crt -Dtls.server.keyPath=DIRECTORY/tls.key\n\
-         let it register:\n  \
-         signpost access add {name} --role broker --brokers 'DefaultCluster/{name}' --certificate-name {own} \
-         --token-file …\n"
-    )
 }
 
 fn for_people(made: &MadeFiles) -> String {

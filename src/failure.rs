@@ -41,6 +41,10 @@ impl Failure {
     pub(crate) fn cannot_go_on(message: impl fmt::Display) -> Self {
         Self { code: CANNOT_GO_ON, message: message.to_string() }
     }
+
+    pub(crate) fn with_line(self, line: impl fmt::Display) -> Self {
+        Self { message: format!("{self}\n{line}"), ..self }
+    }
 }
 
 /// A failure that is about this file or directory.

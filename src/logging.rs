@@ -111,11 +111,8 @@ fn cannot_start(error: impl fmt::Display) -> String {
 }
 
 fn start_queue(format: LogFormat) -> io::Result<Arc<LogQueue>> {
-    let notice = match format {
-        LogFormat::Text => |count, why: &str| LogFormat::Text.line(Level::WARN, &lost(count, why)),
-        LogFormat::Json => |count, why: &str| LogFormat::Json.line(Level::WARN, &lost(count, why)),
-    };
-    let queue = LogQueue::start(Stderr, notice)?;
+    let notice = move |count, why: &str| format.line(Level::WARN, &lost(count, why));
+    let queue = LogQueue::start(Stderr, Box::new(notice))?;
     let service = SERVICE.get_or_init(|| ServiceLog { queue: Arc::clone(&queue), format });
     std::panic::set_hook(Box::new(|info| service.panicked(info)));
     Ok(queue)

@@ -25,11 +25,18 @@ pub(crate) fn on_signals() -> io::Result<CancellationToken> {
     Ok(stop)
 }
 
-/// The same token, which the end of stdin cancels too if `on_stdin_close` is set.
+/// The same token, which the end of stdin cancels too if `on_stdin_close` is set. A parent that holds the other end of
+/// the pipe takes its children along however it dies, kill -9 included.
 pub(crate) fn on_signals_or_stdin(on_stdin_close: bool) -> io::Result<CancellationToken> {
     let stop = on_signals()?;
     if on_stdin_close {
-        when_stdin_closes(stop.clone())?;
+        let stop = stop.clone();
+        // A thread of its own: tokio's stdin would keep the runtime from ending.
+        std::thread::Builder::new().name("stdin".to_owned()).spawn(move || {
+            while let Ok(1..) = io::stdin().read(&mut [0; 64]) {}
+            stop.cancel();
+            tracing::info!("the parent is gone: stopping");
+        })?;
     }
     Ok(stop)
 }
@@ -39,18 +46,4 @@ async fn either(terminate: &mut Signal, interrupt: &mut Signal) {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
-}
-
-/// Cancels the token when stdin ends. A parent that holds the other end of the pipe takes its
-/// children along however it dies, kill -9 included.
-fn when_stdin_closes(stop: CancellationToken) -> io::Result<()> {
-    // A thread of its own: tokio's stdin would keep the runtime from ending.
-    let watch = move || {
-        let mut sink = [0_u8; 64];
-        while let Ok(1..) = io::stdin().read(&mut sink) {}
-        stop.cancel();
-        tracing::info!("the parent is gone: stopping");
-    };
-    std::thread::Builder::new().name("stdin".to_owned()).spawn(watch)?;
-    Ok(())
 }

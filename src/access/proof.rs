@@ -109,29 +109,21 @@ impl PreparedProof {
     }
 
     /// What is shown when the proof is valid.
-    pub(super) fn shown<'a>(
-        &'a self,
-        credential: &'a str,
-        added: &'a ProofAdded,
-    ) -> ShownProof<'a> {
+    pub(super) fn shown<'a>(&'a self, name: &'a str, added: &'a ProofAdded) -> ShownProof<'a> {
         let secret = self.minted.as_ref().filter(|_| self.file.is_none());
-        ShownProof { credential, added, file: self.file.as_deref(), secret }
+        ShownProof { credential: name, added, file: self.file.as_deref(), secret }
     }
 
     /// Why the proof was not added. Its file goes, unless it may have been added after all.
     pub(crate) fn not_added(&self, error: CallError) -> Failure {
-        let is_definite = error.is_definite();
-        let mut failure = Failure::from(error);
-        match &self.file {
+        let Some(file) = &self.file else { return error.into() };
+        if error.is_definite() {
             // If it cannot be removed, it does no harm.
-            Some(file) if is_definite => drop(fs::remove_file(file)),
-            Some(file) => {
-                let kept = format!("\n{} is kept, for its secret may be valid", file.display());
-                failure.message.push_str(&kept);
-            }
-            None => {}
+            let _ = fs::remove_file(file);
+            return error.into();
         }
-        failure
+        let kept = format!("{} is kept, for its secret may be valid", file.display());
+        Failure::from(error).with_line(kept)
     }
 }
 

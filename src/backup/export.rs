@@ -11,8 +11,7 @@ use signpost_client::types::TopicSettings;
 use signpost_namesrv::routes::RouteTables;
 
 use super::Export;
-use super::file::{self, NewFile};
-use super::kind::FileKind;
+use super::file::{self, FileKind, NewFile};
 use crate::failure::{Failure, about};
 use crate::output::{self, Format};
 

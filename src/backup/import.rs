@@ -9,9 +9,8 @@ use serde::Serialize;
 use signpost_client::types::{MissingBroker, TopicSettings};
 use signpost_client::{CallError, Client, ReadMode};
 
-use super::Import;
 use super::export::{Document, FORMAT};
-use super::kind::FileKind;
+use super::{FileKind, Import};
 use crate::failure::{Failure, about};
 use crate::output::{self, Format};
 use crate::text;
@@ -26,8 +25,11 @@ const WRITES_AT_ONCE: usize = 16;
 const ROUTES_AT_ONCE: usize = 40;
 
 /// One call.
+#[derive(derive_more::Display)]
 enum Change<'d> {
+    #[display("key {key:?} of namespace {namespace:?}")]
     Kv { namespace: &'d str, key: &'d str, value: &'d str },
+    #[display("topic {topic:?}")]
     Topic { topic: &'d str, brokers: &'d BTreeMap<String, TopicSettings> },
 }
 
@@ -41,13 +43,6 @@ impl Change<'_> {
             Self::Topic { topic, brokers } => {
                 Ok(client.change_topic(topic, brokers.clone()).await?.value.missing_brokers)
             }
-        }
-    }
-
-    fn name(&self) -> String {
-        match self {
-            Self::Kv { namespace, key, .. } => format!("key {key:?} of namespace {namespace:?}"),
-            Self::Topic { topic, .. } => format!("topic {topic:?}"),
         }
     }
 }
@@ -108,7 +103,7 @@ pub(super) async fn run(options: &Import, format: Format) -> Result<(), Failure>
                 }
             }
             (Err(error), _) => {
-                output::complain(format!("{}: {error}", change.name()));
+                output::complain(format!("{change}: {error}"));
                 // Other failures are not about this change, so those after it would fail, too.
                 if !matches!(error.status(), Some(400 | 404 | 413 | 414)) {
                     goes_on.set(false);

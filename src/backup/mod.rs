@@ -3,8 +3,7 @@
 //! | module | holds |
 //! | --- | --- |
 //! | this file | the options; `save`, `inspect`, `verify` |
-//! | `file` | reads and downloads backups; writes files whole or not at all |
-//! | `kind` | tells what a file is that was given to the wrong command |
+//! | `file` | reads and downloads backups; tells other files from them; writes files whole or not at all |
 //! | `directory` | reads, prepares and replaces the data of a replica that does not run |
 //! | `restore` | `restore` and `force-new-cluster` |
 //! | `export`, `import` | KV configuration and topics as JSON |
@@ -13,7 +12,6 @@ mod directory;
 mod export;
 mod file;
 mod import;
-mod kind;
 mod restore;
 
 use std::ffi::OsString;
@@ -29,8 +27,8 @@ use signpost_options::parse_duration;
 use uuid::Uuid;
 
 use self::directory::StoppedDirectory;
+pub(crate) use self::file::FileKind;
 use self::file::NewFile;
-pub(crate) use self::kind::FileKind;
 use crate::cli::target::{Freshness, Target};
 use crate::failure::{Failure, OK};
 use crate::output::{self, Format};

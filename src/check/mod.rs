@@ -19,11 +19,12 @@ use clap::error::ErrorKind;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 
+use self::surroundings::Findings;
 use crate::cli::Command;
 use crate::failure::{Failure, OK, USAGE};
 use crate::output::{self, Format, Table};
 use crate::serve;
-use crate::settings::{self, OptionValue, Source};
+use crate::settings::{self, OptionValue, Settings, Source};
 
 /// Options that differ between processes which share a file, with values that do no harm: the units
 /// in `deploy/` give them on the command line.
@@ -65,19 +66,8 @@ pub(crate) enum Service {
     Broker,
 }
 
-impl Service {
-    /// The command that runs it.
-    pub(crate) fn command(self) -> &'static str {
-        match self {
-            Self::Namesrv => "namesrv",
-            Self::Broker => "broker",
-        }
-    }
-}
-
 /// What programs get.
 #[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
 struct CheckReport {
     /// All services would start.
     ok: bool,
@@ -90,10 +80,8 @@ struct CheckReport {
 struct ServiceVerdict {
     service: &'static str,
     ok: bool,
-    /// Why it would not start.
-    problems: Vec<String>,
-    /// What may be meant so, or may be otherwise where and when the service starts.
-    warnings: Vec<String>,
+    #[serde(flatten)]
+    found: Findings,
     /// Options that the command line must add.
     left_open: Vec<String>,
     /// What it would run with.
@@ -115,7 +103,8 @@ pub(crate) async fn run(
         )));
     }
     let services = match check.service {
-        Some(service) => vec![service.command()],
+        Some(Service::Namesrv) => vec!["namesrv"],
+        Some(Service::Broker) => vec!["broker"],
         None => settings::services_in(file).map_err(Failure::usage)?,
     };
     let mut verdicts = Vec::new();
@@ -134,23 +123,23 @@ pub(crate) async fn run(
 /// Reads options as the service would, and again without those that were refused, until nothing more
 /// is found.
 async fn judge(service: &'static str, mut args: Vec<OsString>) -> ServiceVerdict {
-    let (mut problems, mut left_open) = (Vec::new(), Vec::new());
+    let (mut found, mut left_open) = (Findings::default(), Vec::new());
     let (mut refused, mut options) = (BTreeSet::new(), None);
-    let accepted = loop {
+    loop {
         match settings::read_without(&args, &refused) {
-            Ok(mut settings) => {
-                let problem = problem_of(&mut settings.cli.command, &left_open).await;
-                let Some(problem) = problem else { break Some(settings) };
+            Ok(Settings { mut cli, values }) => {
+                options.get_or_insert_with(|| values.clone());
+                let Some(problem) = problem_of(&mut cli.command, &left_open).await else {
+                    surroundings::look(&cli.command, &left_open, &mut found).await;
+                    break;
+                };
+                found.problems.push(problem.clone());
                 // It begins with the option's name.
                 let option = problem.split([' ', ':']).next().unwrap_or_default().trim_matches('`');
-                let is_it = |value: &&OptionValue| value.option == option;
-                let set =
-                    settings.values.iter().find(is_it).is_some_and(|v| v.from == Source::File);
-                let more = set && refused.insert(option.to_owned());
-                problems.push(problem);
-                options.get_or_insert(settings.values);
-                if !more {
-                    break None;
+                let is_in_file =
+                    |one: &OptionValue| one.option == option && one.from == Source::File;
+                if !values.iter().any(is_in_file) || !refused.insert(option.to_owned()) {
+                    break;
                 }
             }
             Err(error) => {
@@ -161,9 +150,9 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> ServiceVerdict
                     // An option that must be given is not missing if its value was left out as wrong.
                     let is_missing = error.error.kind() == ErrorKind::MissingRequiredArgument;
                     if refused.is_empty() || !is_missing {
-                        problems.extend(error.problems);
+                        found.problems.extend(error.problems);
                     }
-                    break None;
+                    break;
                 }
                 for (name, value) in open {
                     args.push(format!("--{name}={value}").into());
@@ -171,17 +160,10 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> ServiceVerdict
                 }
             }
         }
-    };
-    let mut warnings = Vec::new();
-    if let Some(settings) = accepted {
-        let found = surroundings::of(&settings.cli.command, &left_open).await;
-        problems.extend(found.problems);
-        warnings = found.warnings;
-        options.get_or_insert(settings.values);
     }
     let mut options = options.unwrap_or_default();
     options.retain(|value| !left_open.contains(&value.option));
-    ServiceVerdict { service, ok: problems.is_empty(), problems, warnings, left_open, options }
+    ServiceVerdict { service, ok: found.problems.is_empty(), found, left_open, options }
 }
 
 /// What the service itself would have against its options.
@@ -225,10 +207,10 @@ impl fmt::Display for CheckReport {
                 write!(f, " and {} on its command line", open.join(", "))?;
             }
             writeln!(f)?;
-            for problem in &verdict.problems {
+            for problem in &verdict.found.problems {
                 writeln!(f, "  wrong: {}", problem.replace('\n', "\n    "))?;
             }
-            for warning in &verdict.warnings {
+            for warning in &verdict.found.warnings {
                 writeln!(f, "  doubtful: {warning}")?;
             }
             let mut table = Table::new(["OPTION", "VALUE", "FROM"]);

@@ -18,30 +18,30 @@ const LOOKUP_PATIENCE: Duration = Duration::from_secs(3);
 /// Where RocketMQ's own protocol is served by default.
 const REMOTING_PORT: &str = "9876";
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, serde::Serialize)]
 pub(super) struct Findings {
+    /// Why it would not start.
     pub(super) problems: Vec<String>,
+    /// What may be meant so, or may be otherwise where and when the service starts.
     pub(super) warnings: Vec<String>,
 }
 
 /// Looks around for a service. Options in `left_open` have no value of their own.
-pub(super) async fn of(command: &Command, left_open: &[String]) -> Findings {
-    let mut found = Findings::default();
+pub(super) async fn look(command: &Command, left_open: &[String], found: &mut Findings) {
     let data_dir = match command {
         Command::Namesrv(options) => {
-            of_replica(options, left_open, &mut found).await;
+            of_replica(options, left_open, found).await;
             &options.data_dir
         }
         Command::Broker(options) => {
-            of_broker(options, &mut found).await;
+            of_broker(options, found).await;
             &options.config.data_dir
         }
-        _ => return found,
+        _ => return,
     };
     if !left_open.iter().any(|option| option == "data-dir") {
         found.warnings.extend(unwritable(data_dir).map(|why| format!("data-dir: {why}")));
     }
-    found
 }
 
 async fn of_replica(options: &namesrv::NamesrvArgs, left_open: &[String], found: &mut Findings) {

@@ -18,13 +18,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Before the next try at a file that does not block and has no room just now.
 const ROOM_INTERVAL: Duration = Duration::from_millis(10);
 
+/// How the log says that so many lines were lost, and why.
+type Notice = Box<dyn Fn(u64, &str) -> String + Send + Sync>;
+
 /// The queue. Writing to `&LogQueue` puts one line into it, and never fails or blocks.
-#[derive(Debug)]
 pub(super) struct LogQueue {
     state: Mutex<State>,
     changed: Condvar,
-    /// How the log says that so many lines were lost, and why.
-    notice: fn(u64, &str) -> String,
+    notice: Notice,
 }
 
 #[derive(Debug, Default)]
@@ -47,10 +48,7 @@ struct Line {
 
 impl LogQueue {
     /// A queue whose lines a thread of its own writes to `log`, for as long as the process lives.
-    pub(super) fn start<W>(log: W, notice: fn(u64, &str) -> String) -> io::Result<Arc<Self>>
-    where
-        W: Write + Send + 'static,
-    {
+    pub(super) fn start(log: impl Write + Send + 'static, notice: Notice) -> io::Result<Arc<Self>> {
         let queue = Arc::new(Self { state: Mutex::default(), changed: Condvar::new(), notice });
         let writer = Arc::clone(&queue);
         thread::Builder::new().name("log".to_owned()).spawn(move || writer.write_to(log))?;

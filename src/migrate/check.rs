@@ -3,7 +3,6 @@
 //! The replicas are asked over RocketMQ's protocol, too, because that is what clients will be answered by.
 
 use std::collections::BTreeSet;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -29,27 +28,6 @@ const LOOKS: usize = 3;
 
 /// The time between two looks.
 const PAUSE: Duration = Duration::from_secs(1);
-
-/// A name server that is compared.
-struct Compared {
-    server: NameServer,
-    side: Side,
-    /// Its first failure. It is asked nothing after that, or each topic would wait for it.
-    problem: OnceLock<String>,
-}
-
-impl Compared {
-    async fn ask<T>(&self, call: impl Future<Output = Result<T, String>>) -> Option<T> {
-        if self.problem.get().is_some() {
-            return None;
-        }
-        call.await.map_err(|why| self.problem.get_or_init(|| why)).ok()
-    }
-
-    fn answer(&self, facts: Facts) -> Answer<'_> {
-        Answer { server: &self.server.address, side: self.side, facts }
-    }
-}
 
 /// All that one server tells beside its routes.
 #[derive(Default)]
@@ -79,9 +57,7 @@ pub(super) async fn run(
     let namespaces = kv_file::namespaces(&options.namespaces)?;
     let replicas = replicas(options, target).await?;
     refuse_own(option, &stock, &replicas).await?;
-    let of_side = |side| move |server| Compared { server, side, problem: OnceLock::new() };
-    let mut servers: Vec<_> = stock.into_iter().map(of_side(Side::Stock)).collect();
-    servers.extend(replicas.into_iter().map(of_side(Side::Signpost)));
+    let servers: Vec<_> = stock.into_iter().chain(replicas).collect();
 
     let (states, differences) = survey(&servers, source, &namespaces).await;
     let report = Report::new(source, states, namespaces, differences, options.limit);
@@ -102,7 +78,7 @@ async fn replicas(options: &MigrateCheck, target: &Target) -> Result<Vec<NameSer
     let members = cluster.cluster_status().await?.value.members;
     let addresses = members.into_iter().map(|member| member.remoting);
     let known = addresses.filter(|address| !address.is_empty());
-    Ok(known.map(|address| NameServer::new(address, &client, target.timeout)).collect())
+    Ok(known.map(|at| NameServer::new(at, Side::Signpost, &client, target.timeout)).collect())
 }
 
 /// Compared with itself, Signpost would always be ready.
@@ -124,11 +100,11 @@ async fn refuse_own(
 
 /// How the servers stand, and what differs at every look.
 async fn survey(
-    servers: &[Compared],
+    servers: &[NameServer],
     source: Side,
     namespaces: &[String],
 ) -> (Vec<ServerState>, Vec<Difference>) {
-    let list_topics = || join_all(servers.iter().map(|one| one.ask(one.server.topics())));
+    let list_topics = || join_all(servers.iter().map(|one| one.unless_failed(one.topics())));
     let count = |list: &Option<Vec<Box<str>>>| list.as_ref().map_or(0, Vec::len);
     let lists = list_topics().await;
     let mut counts: Vec<usize> = lists.iter().map(count).collect();
@@ -157,10 +133,10 @@ async fn survey(
         in_routes = compare_routes(servers, source, again).await;
     }
 
-    let state = |((one, tables), topics): ((&Compared, Option<Tables>), usize)| {
+    let state = |((one, tables), topics): ((&NameServer, Option<Tables>), usize)| {
         let tables = tables.unwrap_or_default();
         ServerState {
-            address: one.server.address.clone(),
+            address: one.address.clone(),
             side: one.side,
             problem: one.problem.get().cloned(),
             brokers: tables.brokers.len(),
@@ -174,7 +150,7 @@ async fn survey(
 }
 
 /// The tables of each server that answers.
-async fn read_tables(servers: &[Compared], namespaces: &[String]) -> Vec<Option<Tables>> {
+async fn read_tables(servers: &[NameServer], namespaces: &[String]) -> Vec<Option<Tables>> {
     let read = async |server: &NameServer| {
         let settings = server.settings().await?;
         let brokers = facts::of_brokers(&server.brokers().await?);
@@ -184,18 +160,22 @@ async fn read_tables(servers: &[Compared], namespaces: &[String]) -> Vec<Option<
         }
         Ok(Tables { settings, kv, brokers })
     };
-    join_all(servers.iter().map(|one| one.ask(read(&one.server)))).await
+    join_all(servers.iter().map(|one| one.unless_failed(read(one)))).await
+}
+
+fn answer(server: &NameServer, facts: Facts) -> Answer<'_> {
+    Answer { server: &server.address, side: server.side, facts }
 }
 
 fn compare_tables(
-    servers: &[Compared],
+    servers: &[NameServer],
     source: Side,
     tables: &[Option<Tables>],
 ) -> Vec<Difference> {
     let of_kind = |kind, facts_of: fn(&Tables) -> Facts| {
         let answered = servers.iter().zip(tables);
         let answers =
-            answered.filter_map(|(one, tables)| Some(one.answer(facts_of(tables.as_ref()?))));
+            answered.filter_map(|(one, tables)| Some(answer(one, facts_of(tables.as_ref()?))));
         compare(kind, source, &answers.collect::<Vec<_>>())
     };
     let mut differences = of_kind(Kind::Setting, |tables| facts::of_settings(&tables.settings));
@@ -206,14 +186,15 @@ fn compare_tables(
 
 /// The topics whose routes differ. All servers are asked for a route at the same moment, and equal ones are not kept.
 async fn compare_routes<'t>(
-    servers: &[Compared],
+    servers: &[NameServer],
     source: Side,
     topics: impl IntoIterator<Item = &'t str>,
 ) -> Vec<(&'t str, Difference)> {
     let of_topic = |topic: &'t str| async move {
-        let routes = join_all(servers.iter().map(|one| one.ask(one.server.route(topic)))).await;
+        let routes = join_all(servers.iter().map(|one| one.unless_failed(one.route(topic)))).await;
         let answers = servers.iter().zip(routes).filter_map(|(one, route)| {
-            Some(one.answer(route?.map(|route| facts::of_route(topic, &route)).unwrap_or_default()))
+            let facts = route?.map(|route| facts::of_route(topic, &route));
+            Some(answer(one, facts.unwrap_or_default()))
         });
         Some((topic, compare_route(source, &answers.collect::<Vec<_>>())?))
     };

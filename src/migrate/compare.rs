@@ -11,9 +11,10 @@ use super::facts::Facts;
 use super::shortened;
 
 /// Whose name server it is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, derive_more::Display)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, derive_more::Display)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Side {
+    #[default]
     #[display("stock")]
     Stock,
     Signpost,

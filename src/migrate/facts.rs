@@ -2,7 +2,6 @@
 //! whatever the order of a list or the release of the name server. Pure.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use signpost_remoting::body::{ClusterInfo, TopicRouteData};
 
@@ -54,14 +53,13 @@ pub(super) fn of_route(topic: &str, route: &TopicRouteData) -> Facts {
     for queues in &route.queue_datas {
         let (read, write) = (queues.read_queue_nums, queues.write_queue_nums);
         let mut value = format!("{read} read and {write} write queues, perm {}", queues.perm);
-        // Writing into a string does not fail.
         if queues.topic_sys_flag != 0 {
-            let _ = write!(value, ", topicSysFlag {}", queues.topic_sys_flag);
+            value += &format!(", topicSysFlag {}", queues.topic_sys_flag);
         }
         // Stock name servers keep the mappings of brokers that are gone. So only those with queues count.
         if let Some(mapping) = route.topic_queue_mapping_by_broker.get(&queues.broker_name) {
             let (epoch, total, ids) = (mapping.epoch, mapping.total_queues, &mapping.curr_id_map);
-            let _ = write!(value, ", static in epoch {epoch} with {ids:?} of {total}");
+            value += &format!(", static in epoch {epoch} with {ids:?} of {total}");
         }
         add(format!("broker {}", queues.broker_name), value);
     }

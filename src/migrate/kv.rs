@@ -21,7 +21,7 @@ const WRITES_AT_ONCE: usize = 16;
 const CONFLICTS_SHOWN: usize = 10;
 
 /// Namespace, key and value.
-type Entry<'a> = (&'a str, &'a str, &'a str);
+pub(super) type Entry<'a> = (&'a str, &'a str, &'a str);
 
 /// What one destination needs, to have the wanted values.
 #[derive(Debug, Default, Serialize)]
@@ -217,8 +217,8 @@ pub(super) async fn export(
     let outcome = Outcome::new(&wanted, plans, how);
     // One at a time: a stock name server writes its whole file at each change, and 4.9 lets such writes overlap.
     for (server, plan) in servers.iter().zip(outcome.to_write()) {
-        for (namespace, key, value) in &plan.writes {
-            let put = server.put_kv(namespace, key, value).await;
+        for &(namespace, key, value) in &plan.writes {
+            let put = server.put_kv((namespace, key, value)).await;
             put.map_err(|failure| stopped(&server.address, namespace, key, failure))?;
         }
     }
@@ -240,11 +240,8 @@ async fn read_ours<'a>(
 
 /// Says at which write a copy has ended, and how to go on.
 fn stopped(destination: &str, namespace: &str, key: &str, failure: Failure) -> Failure {
-    let message = format!(
-        "{destination}, namespace {}, key {}: {failure}\nwhat was written before stays; run the \
-         command again to write the rest",
-        excerpt(namespace),
-        excerpt(key)
-    );
+    let (namespace, key) = (excerpt(namespace), excerpt(key));
+    let message = format!("{destination}, namespace {namespace}, key {key}: {failure}");
     Failure { message, ..failure }
+        .with_line("what was written before stays; run the command again to write the rest")
 }

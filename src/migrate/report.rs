@@ -39,7 +39,7 @@ struct KindCounts {
 }
 
 /// All that a check tells.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(super) struct Report {
     /// Whether clients may be moved.
     pub(super) ready: bool,
@@ -68,34 +68,26 @@ impl Report {
             let rank = |one: &Difference| (one.kind, one.finding, !one.stock_disagrees);
             (rank(a), &a.name, &a.part).cmp(&(rank(b), &b.name, &b.part))
         });
-        let advisor = Advisor { source, servers: &servers, differences: &differences };
-        let (mut next, notes) = (advisor.obstacles(), advisor.notes());
-        let ready = next.is_empty() && !differences.iter().any(|one| one.finding.blocks());
-        next.push(match ready {
-            true => format!("Give the clients NAMESRV_ADDR='{}'.", advisor.list(|to| to != source)),
+        let mut report = Self { source, servers, namespaces, differences, ..Self::default() };
+        (report.next, report.notes) = (report.obstacles(), report.remarks());
+        let is_blocked = report.differences.iter().any(|one| one.finding.blocks());
+        report.ready = report.next.is_empty() && !is_blocked;
+        report.next.push(match report.ready {
+            true => format!("Give the clients NAMESRV_ADDR='{}'.", report.list(|to| to != source)),
             false => "Run this check again.".to_owned(),
         });
         let kinds = [Kind::Setting, Kind::Kv, Kind::Broker, Kind::Route];
-        let mut counts = BTreeMap::from(kinds.map(|kind| (kind, KindCounts::default())));
-        differences.retain(|one| {
-            let counts = counts.entry(one.kind).or_default();
+        report.counts = kinds.map(|kind| (kind, KindCounts::default())).into();
+        report.differences.retain(|one| {
+            let counts = report.counts.entry(one.kind).or_default();
             counts.blocking += usize::from(one.finding.blocks());
             counts.harmless += usize::from(!one.finding.blocks());
             counts.among_stock += usize::from(one.stock_disagrees);
             counts.blocking + counts.harmless <= limit
         });
-        Self { ready, source, servers, namespaces, counts, differences, notes, next }
+        report
     }
-}
 
-/// Knows what to do about each finding.
-struct Advisor<'a> {
-    source: Side,
-    servers: &'a [ServerState],
-    differences: &'a [Difference],
-}
-
-impl Advisor<'_> {
     /// The servers of these sides, as stock programs take them.
     fn list(&self, is_meant: impl Fn(Side) -> bool) -> String {
         let meant = self.servers.iter().filter(|server| is_meant(server.side));
@@ -183,10 +175,10 @@ impl Advisor<'_> {
     }
 
     /// What does not keep clients from moving, but must be known.
-    fn notes(&self) -> Vec<String> {
+    fn remarks(&self) -> Vec<String> {
         let mut notes = Vec::new();
         let has_replica = self.of(Side::Signpost).any(|server| server.problem.is_none());
-        for server in self.servers {
+        for server in &self.servers {
             let address = &server.address;
             if server.side == Side::Signpost && server.problem.is_some() && has_replica {
                 notes.push(format!(
@@ -236,14 +228,8 @@ impl fmt::Display for Report {
             let [brokers, topics, kv] =
                 [server.brokers, server.topics, server.kv_values].map(known);
             let problem = cell(server.problem.as_deref().map(printable));
-            servers.row([
-                &printable(&server.address),
-                &server.side,
-                &brokers,
-                &topics,
-                &kv,
-                &problem,
-            ]);
+            let address = printable(&server.address);
+            servers.row([&address, &server.side, &brokers, &topics, &kv, &problem]);
         }
         writeln!(f, "{servers}")?;
         self.differences.iter().try_for_each(|difference| difference.fmt(f))?;

@@ -2,17 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use signpost_options::parse_host_port;
 use signpost_remoting::body::{BodyError, ClusterInfo, KvTable, TopicList, TopicRouteData};
 use signpost_remoting::namesrv::PutKvConfigHeader;
-use signpost_remoting::{
-    Client, ClientOptions, DialTls, ExtFields, RemotingCommand, request, response,
-};
+use signpost_remoting::{Client, ClientOptions, DialTls, RemotingCommand, request, response};
 use signpost_tls::{ServerCheck, TlsClient, TlsFiles, TlsKeys};
 use tokio::time::Instant;
 
+use super::compare::Side;
+use super::kv::Entry;
 use super::{StockAccess, excerpt};
 use crate::cli::target::Target;
 use crate::failure::Failure;
@@ -24,6 +25,9 @@ const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// One name server. Errors are sentences without its address.
 pub(super) struct NameServer {
     pub(super) address: String,
+    pub(super) side: Side,
+    /// Its first failure in a comparison.
+    pub(super) problem: OnceLock<String>,
     client: Client,
     timeout: Duration,
 }
@@ -59,13 +63,24 @@ pub(super) fn stock_servers(
     let keys = access.stock_tls.then(|| TlsKeys::load(TlsFiles::default()));
     let keys = keys.transpose().map_err(Failure::usage)?;
     let client = client(keys.map(|keys| TlsClient::new(keys, ServerCheck::Nothing)));
-    let server = |address| NameServer::new(address, &client, target.timeout);
+    let server = |address| NameServer::new(address, Side::Stock, &client, target.timeout);
     Ok(addresses.into_iter().map(server).collect())
 }
 
 impl NameServer {
-    pub(super) fn new(address: String, client: &Client, timeout: Duration) -> Self {
-        Self { address, client: client.clone(), timeout }
+    pub(super) fn new(address: String, side: Side, client: &Client, timeout: Duration) -> Self {
+        Self { address, side, problem: OnceLock::new(), client: client.clone(), timeout }
+    }
+
+    /// Makes one of its calls, unless an earlier one has failed. Otherwise each topic would wait for a silent server.
+    pub(super) async fn unless_failed<T, F>(&self, call: F) -> Option<T>
+    where
+        F: Future<Output = Result<T, String>>,
+    {
+        if self.problem.get().is_some() {
+            return None;
+        }
+        call.await.map_err(|why| self.problem.get_or_init(|| why)).ok()
     }
 
     /// Where its address leads, if a connection can be made.
@@ -76,18 +91,17 @@ impl NameServer {
 
     /// Its settings, as lines `name=value`.
     pub(super) async fn settings(&self) -> Result<String, String> {
-        let answer = self.ask(RemotingCommand::request(request::GET_NAMESRV_CONFIG)).await?;
+        let answer = self.ask(request::GET_NAMESRV_CONFIG, &[]).await?;
         body(&answer, "its settings", |body| Ok(String::from_utf8_lossy(body).into_owned()))
     }
 
     pub(super) async fn brokers(&self) -> Result<ClusterInfo, String> {
-        let answer = self.ask(RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO)).await?;
+        let answer = self.ask(request::GET_BROKER_CLUSTER_INFO, &[]).await?;
         body(&answer, "its brokers", ClusterInfo::from_json)
     }
 
     pub(super) async fn topics(&self) -> Result<Vec<Box<str>>, String> {
-        let asked = RemotingCommand::request(request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER);
-        let answer = self.ask(asked).await?;
+        let answer = self.ask(request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER, &[]).await?;
         if answer.code != response::SUCCESS && answer.remark.as_deref() == Some("disable") {
             return Err("it does not list its topics: allow that by `mqadmin updateNamesrvConfig \
                         -k enableAllTopicList -v true`"
@@ -98,8 +112,7 @@ impl NameServer {
 
     /// `None` means that it has no route for this topic.
     pub(super) async fn route(&self, topic: &str) -> Result<Option<TopicRouteData>, String> {
-        let asked = RemotingCommand::request(request::GET_ROUTEINFO_BY_TOPIC);
-        let answer = self.ask(asked.with_ext(ExtFields::new().with("topic", topic))).await?;
+        let answer = self.ask(request::GET_ROUTEINFO_BY_TOPIC, &[("topic", topic)]).await?;
         match answer.code {
             response::TOPIC_NOT_EXIST => Ok(None),
             _ => body(&answer, "a route", TopicRouteData::from_json).map(Some),
@@ -108,9 +121,8 @@ impl NameServer {
 
     /// The values of a KV namespace. One that does not exist is empty.
     pub(super) async fn kv(&self, namespace: &str) -> Result<BTreeMap<String, String>, String> {
-        let asked = RemotingCommand::request(request::GET_KVLIST_BY_NAMESPACE);
         let answer =
-            self.ask(asked.with_ext(ExtFields::new().with("namespace", namespace))).await?;
+            self.ask(request::GET_KVLIST_BY_NAMESPACE, &[("namespace", namespace)]).await?;
         if answer.code == response::QUERY_NOT_FOUND {
             return Ok(BTreeMap::new());
         }
@@ -118,12 +130,7 @@ impl NameServer {
         Ok(values.into_iter().map(|(key, value)| (key.into(), value.into())).collect())
     }
 
-    pub(super) async fn put_kv(
-        &self,
-        namespace: &str,
-        key: &str,
-        value: &str,
-    ) -> Result<(), Failure> {
+    pub(super) async fn put_kv(&self, (namespace, key, value): Entry<'_>) -> Result<(), Failure> {
         let (namespace, key) = (namespace.to_owned(), key.to_owned());
         let header = PutKvConfigHeader { namespace, key, value: Some(value.to_owned()) };
         let asked = RemotingCommand::request(request::PUT_KV_CONFIG).with_ext(header.to_ext());
@@ -135,7 +142,8 @@ impl NameServer {
     }
 
     /// A read. It is tried twice, because one of 100,000 may meet a closed connection or a full queue.
-    async fn ask(&self, asked: RemotingCommand) -> Result<RemotingCommand, String> {
+    async fn ask(&self, code: i32, fields: &[(&str, &str)]) -> Result<RemotingCommand, String> {
+        let asked = RemotingCommand::request(code).with_ext(fields.iter().copied().collect());
         let attempt = || self.client.invoke(&self.address, asked.clone(), self.timeout);
         match attempt().await {
             Ok(answer) if answer.code != response::SYSTEM_BUSY => Ok(answer),

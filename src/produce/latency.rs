@@ -33,9 +33,7 @@ impl Latencies {
 
     /// The latency that this share (0 to 1) of all did not exceed; None when there is none.
     pub(crate) fn percentile(&self, share: f64) -> Option<Duration> {
-        if self.recorded == 0 {
-            return None;
-        }
+        let longest = self.longest()?;
         // At least one; the product is far below 2^53 in practice, and only rounds beyond.
         let rank = ((self.recorded as f64 * share).ceil() as u64).clamp(1, self.recorded);
         let mut seen = 0;
@@ -44,7 +42,7 @@ impl Latencies {
             seen >= rank
         });
         let upper = Duration::from_micros(upper_micros(reached?));
-        Some(upper.min(self.longest))
+        Some(upper.min(longest))
     }
 
     pub(crate) fn longest(&self) -> Option<Duration> {

@@ -262,8 +262,9 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
     producer.close().await;
     let elapsed = job.begun.elapsed();
     job.progress.finish_and_clear();
-    let report = job.tally().report(count, elapsed);
-    output::answer(format, &report, || report.to_string())?;
+    let mut report = job.tally();
+    report.finish(count, elapsed);
+    output::answer(format, &*report, || report.to_string())?;
     // That the input was bad does not make known what became of the messages before.
     let code = report.exit_code();
     input.map(|()| code).map_err(|error| Failure { code: code.max(FAILED), ..error.into() })
@@ -361,7 +362,7 @@ async fn work_in_order(job: Arc<Job>, mut sender: OrderedSender) -> io::Result<(
                 Err(error) => {
                     let mut tally = job.tally();
                     tally.failed(&error, request.len() as u64);
-                    tally.break_off();
+                    tally.broke_off = true;
                     return Ok(());
                 }
             }

@@ -14,84 +14,10 @@ use crate::units::readable_duration;
 /// Different error messages that are kept.
 const ERRORS_MAX: usize = 5;
 
-/// Counts sends into a report.
-#[derive(Debug)]
-pub(super) struct Tally {
-    counted: SendReport,
-    /// Of the acknowledged.
-    latencies: Latencies,
-}
-
-impl Tally {
-    pub(super) fn new(topic: &str) -> Self {
-        let topic = topic.to_owned();
-        let counted = SendReport { topic, acknowledged: true, ..SendReport::default() };
-        Self { counted, latencies: Latencies::default() }
-    }
-
-    /// Counts one send.
-    pub(super) fn count(&mut self, outcome: &Result<Sent, SendError>, latency: Duration) {
-        match outcome {
-            Ok(sent) => self.sent(std::slice::from_ref(sent), latency),
-            Err(error) => self.failed(error, 1),
-        }
-    }
-
-    /// Counts messages that were sent together, or one.
-    pub(super) fn sent(&mut self, all: &[Sent], latency: Duration) {
-        for sent in all {
-            self.counted.sent += 1;
-            self.counted.retried += u64::from(sent.attempts > 1);
-            self.counted.less_safe += u64::from(sent.status != SendStatus::Ok);
-            self.latencies.record(latency);
-        }
-    }
-
-    /// Counts a message that nobody answers for.
-    pub(super) fn handed_over(&mut self) {
-        self.counted.sent += 1;
-        self.counted.acknowledged = false;
-    }
-
-    /// Counts a send of so many messages that had no success.
-    pub(super) fn failed(&mut self, error: &SendError, messages: u64) {
-        let SendReport { failed, unknown, errors, .. } = &mut self.counted;
-        let count = if error.is_definite() { failed } else { unknown };
-        *count += messages;
-        let words = error.to_string();
-        if errors.len() < ERRORS_MAX || errors.contains_key(&words) {
-            *errors.entry(words).or_default() += messages;
-        }
-    }
-
-    /// Notes that what came after a failure was not sent, to keep the order.
-    pub(super) fn break_off(&mut self) {
-        self.counted.broke_off = true;
-    }
-
-    /// The report at the end. `asked`: how many were to be sent, if that is known.
-    pub(super) fn report(&self, asked: Option<u64>, elapsed: Duration) -> SendReport {
-        let millis = |latency: Option<Duration>| latency.map(|l| l.as_secs_f64() * 1e3);
-        let SendReport { sent, failed, unknown, .. } = self.counted;
-        let seconds = elapsed.as_secs_f64();
-        SendReport {
-            not_tried: asked.map_or(0, |asked| asked.saturating_sub(sent + failed + unknown)),
-            elapsed_ms: seconds * 1e3,
-            sent_per_second: if seconds > 0.0 { sent as f64 / seconds } else { 0.0 },
-            latency_ms: LatencyMs {
-                p50: millis(self.latencies.percentile(0.5)),
-                p99: millis(self.latencies.percentile(0.99)),
-                max: millis(self.latencies.longest()),
-            },
-            ..self.counted.clone()
-        }
-    }
-}
-
-/// The report at the end.
-#[derive(Debug, Clone, Default, Serialize)]
+/// What became of the sends. It is printed at the end.
+#[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct SendReport {
+pub(super) struct Tally {
     topic: String,
     sent: u64,
     /// Surely not stored.
@@ -106,22 +32,78 @@ pub(super) struct SendReport {
     /// false: sent means handed over to a connection, no more.
     acknowledged: bool,
     /// true: what came after a failure was not sent, to keep the order.
-    broke_off: bool,
+    pub(super) broke_off: bool,
     elapsed_ms: f64,
     sent_per_second: f64,
     latency_ms: LatencyMs,
     /// How often each error message came.
     errors: BTreeMap<String, u64>,
+    /// Of the acknowledged.
+    #[serde(skip)]
+    latencies: Latencies,
 }
 
-#[derive(Debug, Clone, Default, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct LatencyMs {
     p50: Option<f64>,
     p99: Option<f64>,
     max: Option<f64>,
 }
 
-impl SendReport {
+impl Tally {
+    pub(super) fn new(topic: &str) -> Self {
+        Self { topic: topic.to_owned(), acknowledged: true, ..Self::default() }
+    }
+
+    /// Counts one send.
+    pub(super) fn count(&mut self, outcome: &Result<Sent, SendError>, latency: Duration) {
+        match outcome {
+            Ok(sent) => self.sent(std::slice::from_ref(sent), latency),
+            Err(error) => self.failed(error, 1),
+        }
+    }
+
+    /// Counts messages that were sent together, or one.
+    pub(super) fn sent(&mut self, all: &[Sent], latency: Duration) {
+        for sent in all {
+            self.sent += 1;
+            self.retried += u64::from(sent.attempts > 1);
+            self.less_safe += u64::from(sent.status != SendStatus::Ok);
+            self.latencies.record(latency);
+        }
+    }
+
+    /// Counts a message that nobody answers for.
+    pub(super) fn handed_over(&mut self) {
+        self.sent += 1;
+        self.acknowledged = false;
+    }
+
+    /// Counts a send of so many messages that had no success.
+    pub(super) fn failed(&mut self, error: &SendError, messages: u64) {
+        let Tally { failed, unknown, errors, .. } = self;
+        let count = if error.is_definite() { failed } else { unknown };
+        *count += messages;
+        let words = error.to_string();
+        if errors.len() < ERRORS_MAX || errors.contains_key(&words) {
+            *errors.entry(words).or_default() += messages;
+        }
+    }
+
+    /// Adds what is known only at the end. `asked`: how many were to be sent, if that is known.
+    pub(super) fn finish(&mut self, asked: Option<u64>, elapsed: Duration) {
+        let millis = |latency: Option<Duration>| latency.map(|l| l.as_secs_f64() * 1e3);
+        let seconds = elapsed.as_secs_f64();
+        self.not_tried = asked.unwrap_or(0).saturating_sub(self.sent + self.failed + self.unknown);
+        self.elapsed_ms = seconds * 1e3;
+        self.sent_per_second = if seconds > 0.0 { self.sent as f64 / seconds } else { 0.0 };
+        self.latency_ms = LatencyMs {
+            p50: millis(self.latencies.percentile(0.5)),
+            p99: millis(self.latencies.percentile(0.99)),
+            max: millis(self.latencies.longest()),
+        };
+    }
+
     /// An unknown outcome weighs most: the others may simply be sent again.
     pub(super) fn exit_code(&self) -> u8 {
         match (self.unknown, self.failed + self.not_tried) {
@@ -132,7 +114,7 @@ impl SendReport {
     }
 }
 
-impl fmt::Display for SendReport {
+impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let elapsed = readable_duration(Duration::from_secs_f64(self.elapsed_ms / 1e3));
         let sent = if self.acknowledged { "sent" } else { "handed over unacknowledged" };
@@ -141,11 +123,8 @@ impl fmt::Display for SendReport {
         if self.not_tried > 0 {
             write!(f, ", {} not tried", self.not_tried)?;
         }
-        writeln!(
-            f,
-            " in {elapsed} ({:.0} sent/s, {} retried)",
-            self.sent_per_second, self.retried
-        )?;
+        let Self { sent_per_second, retried, .. } = self;
+        writeln!(f, " in {elapsed} ({sent_per_second:.0} sent/s, {retried} retried)")?;
         if self.less_safe > 0 {
             writeln!(f, "{} of them were not flushed or replicated in time", self.less_safe)?;
         }
@@ -189,10 +168,11 @@ mod tests {
         Err(SendError::Unknown { cause: Cause::Deadline, attempts: Vec::new() })
     }
 
-    fn report(asked: u64, outcomes: &[Result<Sent, SendError>]) -> SendReport {
+    fn report(asked: u64, outcomes: &[Result<Sent, SendError>]) -> Tally {
         let mut tally = Tally::new("t");
         outcomes.iter().for_each(|outcome| tally.count(outcome, Duration::from_millis(2)));
-        tally.report(Some(asked), Duration::from_secs(2))
+        tally.finish(Some(asked), Duration::from_secs(2));
+        tally
     }
 
     #[test]
@@ -231,10 +211,11 @@ mod tests {
         let batch = [1, 2].map(|attempts| sent(attempts).expect("sent"));
         tally.sent(&batch, Duration::from_millis(1));
         tally.failed(&unknown().expect_err("unknown"), 3);
-        assert_eq!((tally.counted.sent, tally.counted.retried, tally.counted.unknown), (2, 1, 3));
+        assert_eq!((tally.sent, tally.retried, tally.unknown), (2, 1, 3));
         let mut tally = Tally::new("t");
         tally.handed_over();
-        let shown = tally.report(None, Duration::from_secs(1)).to_string();
+        tally.finish(None, Duration::from_secs(1));
+        let shown = tally.to_string();
         assert!(shown.starts_with("t: 1 handed over unacknowledged, 0 failed"), "{shown}");
     }
 

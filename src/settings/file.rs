@@ -77,7 +77,7 @@ pub(super) fn read(tree: &Command, run: &str, text: &str) -> Result<FileSettings
         return read(tree, "namesrv", text).map(with_address_for_health);
     }
     let table: Table = text.parse().map_err(|error: toml::de::Error| error.to_string())?;
-    let mut reader = KeyReader { tree, run, found: FileSettings::default(), of_run: Vec::new() };
+    let mut reader = KeyReader { tree, run, found: FileSettings::default() };
     let run = tree.find_subcommand(run);
     let is_of_command =
         |(key, value): &(&String, &Value)| value.is_table() && tree.find_subcommand(key).is_some();
@@ -98,10 +98,7 @@ pub(super) fn read(tree: &Command, run: &str, text: &str) -> Result<FileSettings
             reader.unknown(key, key, known.collect());
         }
     }
-    let KeyReader { mut found, of_run, .. } = reader;
-    // Last, so that they win over those that all commands share.
-    found.settings.extend(of_run);
-    Ok(found)
+    Ok(reader.found)
 }
 
 /// Gives `health` the replica's address. It comes first, so that a table `[health]` wins over it.
@@ -119,8 +116,6 @@ struct KeyReader<'a> {
     tree: &'a Command,
     run: &'a str,
     found: FileSettings,
-    /// Options of all commands that stand in the table of the one that runs.
-    of_run: Vec<Setting>,
 }
 
 impl<'a> KeyReader<'a> {
@@ -137,8 +132,8 @@ impl<'a> KeyReader<'a> {
                 self.section(&[commands, &[next]].concat(), section, &path);
             } else if let Some(arg) = option(self.tree, key) {
                 match self.setting(&[], arg, &path, value) {
-                    Ok(setting) if commands[0].get_name() == self.run => self.of_run.push(setting),
-                    Ok(_) => {}
+                    Ok(_) if commands[0].get_name() != self.run => {}
+                    Ok(setting) => self.found.settings.push(setting),
                     Err(why) => self.found.problems.push(why),
                 }
             } else {

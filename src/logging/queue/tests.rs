@@ -69,8 +69,8 @@ impl Write for Log {
 
 fn start(behaviour: Behaviour) -> (Log, Arc<LogQueue>) {
     let log = Log(Arc::new((Mutex::new((behaviour, Vec::new())), Condvar::new())));
-    let queue = LogQueue::start(log.clone(), |count, why| format!("{count} lost: {why}\n"));
-    (log, queue.expect("a thread"))
+    let notice = Box::new(|count, why: &str| format!("{count} lost: {why}\n"));
+    (log.clone(), LogQueue::start(log, notice).expect("a thread"))
 }
 
 fn say(mut queue: &LogQueue, line: &str) {
