@@ -11,8 +11,8 @@
 //! | [`migrate`] | moving in from stock name servers |
 //! | [`produce`] | sends messages, counts and measures |
 //! | [`consume`] | shows a topic's messages, alone or as a member of a group |
-//! | [`local`] | a cluster of child processes on this machine |
-//! | [`dev`], [`demo`] | the same to play with, and to watch |
+//! | [`dev`], [`demo`] | a cluster of child processes on this machine: to play with, and to watch |
+//! | [`data_dir`] | the directory of such a cluster |
 //! | [`chaos`] | faults and proof, by the crate `signpost-chaos` |
 //! | [`check`] | would a service start with this file? |
 //! | [`probe`] | one request to one replica |
@@ -31,11 +31,11 @@ mod chaos;
 mod check;
 mod cli;
 mod consume;
+mod data_dir;
 mod demo;
 mod dev;
 mod failure;
 mod key_file;
-mod local;
 mod logging;
 mod migrate;
 mod output;
@@ -121,7 +121,7 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
         Command::Consume(options) => consume::run(&options, format).await,
         Command::Consumers(options) => cli::consumers::run(&options, format).await,
         Command::Route(options) => cli::route::run(&options, format).await,
-        Command::Explain(options) => cli::explain::run(&options, format).await,
+        Command::Explain(options) => cli::history::explain(&options, format).await,
         Command::History(options) => cli::history::run(&options, format).await,
         Command::Drain(options) => cli::drain::run(&options, format).await,
         Command::Topic(options) => cli::topic::run(&options, format).await,
@@ -133,7 +133,7 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
         Command::Certs(options) => certs::run(&options, format),
         Command::Backup(options) => backup::run(&options, format).await,
         Command::Health(options) => cli::health::run(&options, format).await,
-        Command::Completions(options) => cli::completions::run(&options),
+        Command::Completions(options) => cli::man::completions(&options),
         Command::Man(options) => cli::man::run(&options),
         Command::Migrate(options) => migrate::run(&options, format).await,
         Command::Config(options) => {

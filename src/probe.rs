@@ -1,13 +1,13 @@
 //! Questions to one replica. Everything else goes through the client, which may ask another replica.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use signpost_chaos::workload::settings::ReplicaDialer;
 use signpost_client::types::ClusterStatus;
-use signpost_client::{BoxedStream, Dial, Secret};
-use signpost_local::http::{Answer, Caller, Connect, read_status};
+use signpost_client::{Dial, Secret};
+use signpost_local::http::{Answer, read_status};
 use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request};
 
 use crate::units::{host_of, is_loopback, port_of};
@@ -19,20 +19,10 @@ const PROTOCOL_PATIENCE: Duration = Duration::from_millis(500);
 const REMOTING_ABOVE_HTTP: u16 = 1000;
 
 /// Asks single replicas over the same connections as the client.
-#[derive(Clone)]
 pub(crate) struct Prober {
     pub(crate) dialer: Arc<dyn Dial>,
     pub(crate) token: Option<Secret>,
     pub(crate) timeout: Duration,
-}
-
-/// Lets `signpost-local` make its requests over these connections.
-impl Connect for &Prober {
-    type Stream = BoxedStream;
-
-    async fn connect(&self, address: &str) -> io::Result<BoxedStream> {
-        self.dialer.dial(address).await
-    }
 }
 
 impl Prober {
@@ -61,21 +51,20 @@ impl Prober {
             match self.get(replica, "/livez", PROTOCOL_PATIENCE).await {
                 Ok(answered) if answered.status != 200 && !has_told => {
                     wrong.push(format!("{replica} answers {}", answered.text()));
-                    continue;
                 }
-                Ok(_) => continue,
-                Err(_) if !speaks_rocketmq(replica).await => continue,
-                Err(_) => {}
+                Err(_) if speaks_rocketmq(replica).await => {
+                    let port = port_of(replica).parse::<u16>().unwrap_or(0);
+                    let probably = match port.saturating_sub(REMOTING_ABOVE_HTTP) {
+                        0 => String::new(),
+                        port => format!("; try {}:{port}", host_of(replica)),
+                    };
+                    wrong.push(format!(
+                        "{replica} is a port of RocketMQ's own protocol (9876 by default), and HTTP is needed here \
+                         (8876 by default){probably}"
+                    ));
+                }
+                _ => {}
             }
-            let port = port_of(replica).parse::<u16>().unwrap_or(0);
-            let probably = match port.checked_sub(REMOTING_ABOVE_HTTP) {
-                Some(port) if port > 0 => format!("; try {}:{port}", host_of(replica)),
-                _ => String::new(),
-            };
-            wrong.push(format!(
-                "{replica} is a port of RocketMQ's own protocol (9876 by default), and HTTP is needed here \
-                 (8876 by default){probably}"
-            ));
         }
         wrong
     }
@@ -85,7 +74,10 @@ impl Prober {
         // whoever listens.
         let is_safe = self.dialer.is_encrypted() || is_loopback(host_of(replica));
         let token = self.token.clone().filter(|_| is_safe);
-        Caller::new(self).with_token(token).get(replica, path, within).await
+        ReplicaDialer { dial: Arc::clone(&self.dialer), token }
+            .caller()
+            .get(replica, path, within)
+            .await
     }
 }
 

@@ -1,35 +1,42 @@
 //! `signpost chaos`: parses what is wanted, enters namespaces, shows how far the run is, prints the
 //! verdict and writes the report. The run itself is the crate `signpost-chaos`'s.
 
-mod live;
-mod series;
+mod options;
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
+use std::time::Duration;
 
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
-use signpost_chaos::access::AccessChoice;
 use signpost_chaos::faults::kind::{FaultKind, MessageRunKind};
 use signpost_chaos::judge::{Judgement, judge};
 use signpost_chaos::network::{self, namespaces};
 use signpost_chaos::observe::{self, observe};
 use signpost_chaos::run::Run;
-use signpost_chaos::scenario::{BUILT_IN, RunRequest, Scenario};
-use signpost_chaos::summary::{line, quantile, removal_times};
+use signpost_chaos::scenario::RunRequest;
+use signpost_chaos::series::{self, FinishedRun, SeriesSettings};
+use signpost_chaos::summary::{Summary, line, quantile, removal_times};
 use signpost_chaos::verdict::Verdict;
+use signpost_chaos::watch::Watch;
 use signpost_chaos::workload::settings::ReplicaDialer;
 use signpost_chaos::{messages, report, runner};
+use signpost_local::lock;
+use tokio::sync::oneshot;
+use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
 
-use self::live::with_progress;
-use crate::cli::chaos::ChaosArgs;
-use crate::cli::cluster_access::dialer;
+pub(crate) use self::options::ChaosArgs;
+use self::options::{ALL, command_of, planned_runs, scenario};
+use crate::data_dir::DataDir;
 use crate::failure::{FAILED, Failure, OK, UNKNOWN};
-use crate::local::data_dir::DataDir;
 use crate::output::{self, Format};
 use crate::stop;
 use crate::units::readable_duration;
+
+/// Between two looks at how far a run is.
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failure> {
     if let [addresses, handled] = &options.as_consumer[..] {
@@ -37,28 +44,26 @@ pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failu
         messages::consumer::work(addresses, handled.as_ref(), stop).await?;
         return Ok(OK);
     }
-    if options.seeds.is_some() || options.scenario.as_deref() == Some(series::ALL) {
-        return series::run_all(options, format).await;
+    if options.seeds.is_some() || options.scenario.as_deref() == Some(ALL) {
+        return run_series(options, format).await;
     }
     let scenario = scenario(options)?;
     let seed = options.seed.unwrap_or_else(|| u64::from(uuid::Uuid::new_v4().as_fields().0));
     let stop = stop::on_signals()?;
-    if options.observe.is_empty()
-        && !options.inside_namespaces
-        && scenario.network != network::NetworkKind::Proxies
-        && let Some(words) = namespaces::enter().await
-    {
-        return inside(&words).await;
-    }
     if !options.observe.is_empty() {
         let (urls, access) = (options.observe.clone(), &options.observer);
-        let dial =
-            access.tls.load().and_then(|keys| dialer(keys, &urls)).map_err(Failure::usage)?;
+        let dial = access.dialer(&urls)?;
         let dialer = ReplicaDialer { dial, token: access.token().map_err(Failure::usage)? };
         let request = observe::ObserveRequest { urls, dialer, scenario, seed };
         let duration = request.scenario.duration();
         let made = with_progress(duration, async |live| observe(request, live, stop).await).await;
         return finish(options, format, &judged(options, made?)?);
+    }
+    if !options.inside_namespaces
+        && scenario.network != network::NetworkKind::Proxies
+        && let Some(words) = namespaces::enter().await
+    {
+        return inside(&words).await;
     }
     let mut dir = DataDir::new(options.data_dir.as_deref(), "chaos")?;
     output::complain(format!("seed {seed}; data and logs in {}", dir.path.display()));
@@ -90,6 +95,73 @@ async fn break_one(
     let duration = request.scenario.duration();
     let made = with_progress(duration, async |live| runner::run(request, live, stop).await).await;
     judged(options, made?)
+}
+
+/// Makes many runs, each in a process of its own, and one summary.
+async fn run_series(options: &ChaosArgs, format: Format) -> Result<u8, Failure> {
+    let planned = planned_runs(options)?;
+    let stop = stop::on_signals()?;
+    let place = SeriesSettings {
+        program: std::env::current_exe()?,
+        dir: options.report.with_extension("runs"),
+        at_once: options.at_once,
+    };
+    let (count, mut done) = (planned.len(), 0);
+    output::complain(format!("{count} runs; their reports and logs in {}", place.dir.display()));
+    let told = |run: &FinishedRun| {
+        done += 1;
+        let faults = run.judgement.coverage.get("faults");
+        output::complain(format!(
+            "{done} of {count}: {}, seed {}: {}, {faults} faults",
+            run.name, run.seed, run.judgement.verdict
+        ));
+    };
+    let runs = series::run(planned, &place, &stop, told).await?;
+    let summary = Summary::new(runs, &[]);
+    let given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+    let command = format!("signpost {}", given.collect::<Vec<_>>().join(" "));
+    std::fs::write(&options.report, report::summary(&summary, &command))?;
+    let report = options.report.display();
+    output::answer(format, &summary, || {
+        format!("{}\n{}: {report}\n", summary.text(), in_words(summary.verdict))
+    })?;
+    Ok(exit_code(summary.verdict))
+}
+
+/// Makes a run that lasts for `duration`, and shows meanwhile what goes on.
+async fn with_progress<T>(
+    duration: Duration,
+    run: impl AsyncFnOnce(oneshot::Sender<Watch>) -> T,
+) -> T {
+    let (live, seen) = oneshot::channel();
+    let showing = tokio::spawn(show(seen, duration));
+    let made = run(live).await;
+    showing.abort();
+    made
+}
+
+/// Shows what goes on, until it is aborted.
+async fn show(seen: oneshot::Receiver<Watch>, duration: Duration) {
+    let Ok(live) = seen.await else { return };
+    let bar = ProgressBar::with_draw_target(Some(duration.as_secs()), ProgressDrawTarget::stderr());
+    if let Ok(style) = ProgressStyle::with_template("{elapsed:>4} {wide_bar} {msg}") {
+        bar.set_style(style);
+    }
+    let mut ticks = interval(LOOK_INTERVAL);
+    loop {
+        ticks.tick().await;
+        let faults = lock(&live.clients.recorder.faults).clone();
+        let going_on: Vec<&str> =
+            faults.iter().filter(|one| one.ended.is_none()).map(|one| one.kind.name()).collect();
+        let leader = live.leader().map_or("no leader".to_owned(), |(_, id)| format!("{id} leads"));
+        bar.set_position(live.clients.recorder.now().as_secs().min(duration.as_secs()));
+        bar.set_message(format!(
+            "{} operations, {} faults, {leader}; {}",
+            live.clients.recorder.count(),
+            faults.len(),
+            if going_on.is_empty() { "all well".to_owned() } else { going_on.join(", ") }
+        ));
+    }
 }
 
 /// A run that has been judged, as it is printed for programs.
@@ -136,55 +208,6 @@ fn in_words(verdict: Verdict) -> String {
     format!("{}: {}", verdict.to_string().to_uppercase(), verdict.meaning())
 }
 
-fn scenario(options: &ChaosArgs) -> Result<Scenario, Failure> {
-    let mut scenario = match &options.scenario {
-        None => Scenario::default(),
-        Some(name) => {
-            named(name).map_err(|why| Failure::usage(format!("scenario {name}: {why}")))?
-        }
-    };
-    if let Some(duration) = options.duration {
-        scenario.duration_s = duration.as_secs();
-    }
-    if !options.faults.is_empty() {
-        scenario.faults.clone_from(&options.faults);
-    }
-    if let (Some(kind), None) = (MessageRunKind::of(&scenario.faults), &options.scenario) {
-        // One producer learns of new routes at once, and the other one polls.
-        (scenario.name, scenario.producers) = (kind.name().to_owned(), 2);
-    }
-    scenario.access = match options.access.as_deref() {
-        Some("open") => AccessChoice::Open,
-        Some(_) => AccessChoice::Enforced,
-        None => scenario.access,
-    };
-    scenario.replicas = options.replicas.unwrap_or(scenario.replicas);
-    scenario.brokers = options.brokers.unwrap_or(scenario.brokers);
-    scenario.producers = match options.producers {
-        Some(producers) => producers,
-        // Without brokers there is nobody to send to.
-        None if scenario.brokers == 0 => 0,
-        None => scenario.producers,
-    };
-    scenario.check().map_err(Failure::usage)?;
-    Ok(scenario)
-}
-
-/// The scenario that comes with the program under this name, or else the one in this file.
-fn named(name: &str) -> Result<Scenario, String> {
-    if let Some(built_in) = Scenario::built_in(name) {
-        return built_in;
-    }
-    if !Path::new(name).is_file() {
-        let known: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
-        return Err(format!(
-            "there is no such file, and no scenario of this name: there are {}, and all, which is each but soak in turn",
-            known.join(", ")
-        ));
-    }
-    Scenario::read(&std::fs::read_to_string(name).map_err(|error| error.to_string())?)
-}
-
 /// The same command again, inside namespaces; answers its exit code.
 async fn inside(words: &[String]) -> Result<u8, Failure> {
     let mut command = tokio::process::Command::new(&words[0]);
@@ -194,37 +217,6 @@ async fn inside(words: &[String]) -> Result<u8, Failure> {
     let status = command.status().await?;
     let code = status.code().and_then(|code| u8::try_from(code).ok());
     Ok(code.unwrap_or(FAILED))
-}
-
-/// How to run the same again.
-fn command_of(options: &ChaosArgs, seed: u64, scenario: &Scenario) -> String {
-    let mut command = vec!["signpost chaos".to_owned(), format!("--seed {seed}")];
-    if !options.observe.is_empty() {
-        command.push(format!("--observe {}", options.observe.join(",")));
-        command.extend(options.observer.words());
-    }
-    if options.scenario.is_none() && options.duration.is_none() {
-        command.push(format!("--duration {}s", scenario.duration_s));
-    }
-    command.extend(words(options));
-    command.join(" ")
-}
-
-/// The options that say what a run consists of, as they were given.
-fn words(options: &ChaosArgs) -> Vec<String> {
-    let duration = options.duration.map(|duration| format!("{}s", duration.as_secs()));
-    let number = |given: Option<u64>| given.map(|number| number.to_string());
-    let given = [
-        ("--scenario", options.scenario.clone()),
-        ("--duration", duration),
-        ("--replicas", number(options.replicas)),
-        ("--brokers", number(options.brokers)),
-        ("--producers", number(options.producers)),
-        ("--access", options.access.clone()),
-        ("--faults", Some(options.faults.join(",")).filter(|faults| !faults.is_empty())),
-    ];
-    let given = given.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?]));
-    given.flatten().collect()
 }
 
 /// Writes what clients did and were told, if that is asked for.
@@ -239,37 +231,33 @@ fn write_history(options: &ChaosArgs, history: &[impl Serialize]) -> Result<(), 
 }
 
 fn for_people(finished: &Finished, report: &Path) -> String {
-    use std::fmt::Write as _;
     let Finished { command, network, judgement, left_out, .. } = finished;
     let mut text = String::new();
-    // Writing to a string does not fail.
     for (what, count) in &judgement.coverage.0 {
-        let _ = writeln!(text, "  {count:>8}  {what}");
+        text += &format!("  {count:>8}  {what}\n");
     }
     for (kind, why) in left_out {
-        let _ = writeln!(text, "  left out: {kind}: {why}");
+        text += &format!("  left out: {kind}: {why}\n");
     }
     let took = |percent| quantile(&judgement.failovers, percent).map(readable_duration);
     if let (Some(middle), Some(longest)) = (took(50), took(100)) {
         let count = judgement.failovers.len();
-        let _ = writeln!(
-            text,
+        text += &format!(
             "the leader was taken away {count} times; the next write went through after {middle} \
-             (median), {longest} at most"
+             (median), {longest} at most\n"
         );
     }
     text += &removal_times(&judgement.removal_times);
-    let _ = writeln!(text, "network: {network}");
+    text += &format!("network: {network}\n");
     for claim in &judgement.claims {
-        let _ = writeln!(text, "claim {:>2}: {}", claim.number, line(claim));
+        text += &format!("claim {:>2}: {}\n", claim.number, line(claim));
     }
     for violation in &judgement.violations {
-        let _ = writeln!(text, "VIOLATION ({}): {}", violation.check, violation.text);
+        text += &format!("VIOLATION ({}): {}\n", violation.check, violation.text);
     }
     for doubt in &judgement.doubts {
-        let _ = writeln!(text, "not enough is known ({}): {}", doubt.check, doubt.text);
+        text += &format!("not enough is known ({}): {}\n", doubt.check, doubt.text);
     }
     let verdict = in_words(judgement.verdict);
-    let _ = writeln!(text, "{verdict}\nreport: {}\nagain:  {command}", report.display());
-    text
+    format!("{text}{verdict}\nreport: {}\nagain:  {command}\n", report.display())
 }

@@ -90,10 +90,8 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
                 )));
             }
             let written = client.add_member(*id, peer).await?.value;
-            said(
-                written,
-                format!("replica {id} is a learner; give it a vote with `promote {id}`"),
-            )?;
+            let what = format!("replica {id} is a learner; give it a vote with `promote {id}`");
+            said(written, what)?;
         }
         ClusterAction::Move { id, peer } => {
             let client = target.admin_client()?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use signpost_client::{Client, Dial, Options as ClientOptions, Secret, TcpDialer, TlsDialer};
+use signpost_client::{Client, Dial, Options, Secret, TcpDialer, TlsDialer};
 use signpost_tls::{ServerCheck, TlsClient, TlsKeys};
 
 use super::tls::TlsOptions;
@@ -55,15 +55,14 @@ impl ClusterAccess {
         }
     }
 
+    /// Reads the certificates, and makes the [`dialer`] for these replicas.
+    pub(crate) fn dialer(&self, replicas: &[String]) -> Result<Arc<dyn Dial>, Failure> {
+        self.tls.load().and_then(|keys| dialer(keys, replicas)).map_err(Failure::usage)
+    }
+
     /// A client of these replicas, which shows no token yet.
-    pub(crate) fn client(
-        &self,
-        replicas: &[String],
-        options: ClientOptions,
-    ) -> Result<Client, Failure> {
-        let keys = self.tls.load().map_err(Failure::usage)?;
-        let dialer = dialer(keys, replicas).map_err(Failure::usage)?;
-        Client::with_dialer(replicas, options, dialer).map_err(Failure::usage)
+    pub(crate) fn client(&self, replicas: &[String], options: Options) -> Result<Client, Failure> {
+        Client::with_dialer(replicas, options, self.dialer(replicas)?).map_err(Failure::usage)
     }
 
     /// Gives the client each new token that is written into the file, for as long as the future is polled.
@@ -106,7 +105,7 @@ mod tests {
     }
 
     fn client(line: &str, replica: &str) -> Result<Client, Failure> {
-        access(line).client(&[replica.to_owned()], ClientOptions::default())
+        access(line).client(&[replica.to_owned()], Options::default())
     }
 
     #[test]

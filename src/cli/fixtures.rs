@@ -1,10 +1,8 @@
 //! What the tests of options share.
 
-use std::time::Duration;
-
 use clap::{Args, Command};
+use signpost_testkit::certificates::TestAuthority;
 use signpost_tls::PortSecurity;
-use signpost_tls::issue::Authority;
 
 use super::tls::PortProtocol;
 
@@ -26,14 +24,7 @@ pub(crate) fn served(port: &PortSecurity) -> PortProtocol {
 
 /// A directory as `signpost certs` makes it.
 pub(crate) fn certificate_dir() -> tempfile::TempDir {
-    let dir = tempfile::tempdir().expect("a directory");
-    let lifetime = Duration::from_secs(3600);
-    let (authority, ca) = Authority::create("test", lifetime).expect("an authority");
-    let own = authority.issue(vec!["localhost".to_owned()], lifetime).expect("a certificate");
-    for (file, text) in
-        [("ca.crt", ca.certificate), ("tls.crt", own.certificate), ("tls.key", own.key)]
-    {
-        std::fs::write(dir.path().join(file), text).expect("written");
-    }
-    dir
+    let authority = TestAuthority::new();
+    authority.keys(&["localhost"]);
+    authority.dir
 }

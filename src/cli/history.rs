@@ -1,15 +1,15 @@
-//! `signpost history`: the last changes in the name cluster.
+//! `signpost history` and `explain`: the last changes in the name cluster, and those that have made a route as it is.
 
 use std::time::Duration;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use signpost_client::types::{Author, EVENT_KINDS, Event, Events};
+use signpost_client::types::{Author, EVENT_KINDS, Event, Events, Explanation};
 use signpost_client::{CallError, Client, EventQuery};
 use signpost_options::Switch as _;
 
-use super::target::{Freshness, Target};
-use crate::failure::{Failure, OK};
+use super::target::{Freshness, Target, Topic, other_topic};
+use crate::failure::{FAILED, Failure, OK};
 use crate::output::{self, Format};
 use crate::stop;
 use crate::units::utc_time;
@@ -22,6 +22,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 const LIMIT_MAX: u64 = 1_000;
 /// How many topics a line names.
 const TOPICS_NAMED: usize = 3;
+/// How many brokers a sentence names.
+const BROKERS_NAMED: usize = 5;
 
 /// Shows the last changes of brokers, topics, KV configuration, access control and members
 ///
@@ -128,7 +130,7 @@ fn show(found: &Events, wanted: Option<u64>, format: Format) -> Result<bool, Fai
 }
 
 /// An event for people, without its index.
-pub(super) fn line(event: &Event) -> String {
+fn line(event: &Event) -> String {
     let time = event.time_ms.map_or_else(|| "-".to_owned(), |ms| utc_time(ms.cast_signed()));
     let words = [&*event.kind, &event.subject, &event.action];
     let words: Vec<&str> = words.into_iter().filter(|word| !word.is_empty()).collect();
@@ -155,5 +157,58 @@ pub(super) fn author(by: &Author) -> String {
     match &by.host {
         Some(host) => format!("{} from {host}", by.who),
         None => by.who.clone(),
+    }
+}
+
+/// Says why a topic has no route, or why its route is as it is
+///
+/// Exit codes: 0 producers can send to it and consumers can read it, 1 they cannot, or no replica could
+/// answer, 64 wrong options.
+#[derive(Debug, Args)]
+pub(crate) struct ExplainArgs {
+    #[command(flatten)]
+    topic: Topic,
+    #[command(flatten)]
+    pub(crate) target: Target,
+    #[command(flatten)]
+    freshness: Freshness,
+}
+
+pub(crate) async fn explain(options: &ExplainArgs, format: Format) -> Result<u8, Failure> {
+    let (client, topic) = (options.target.client()?, options.topic.name());
+    let answer = client.explain(topic, options.freshness.mode()).await;
+    let explanation = options.freshness.value_of(answer)?;
+    let is_unknown =
+        !explanation.routed && explanation.findings.iter().all(|of| of.event.is_none());
+    let other = if is_unknown { other_topic(&client, topic).await } else { String::new() };
+    output::answer(format, &explanation, || explained(topic, &explanation, &other))?;
+    let works = !explanation.writable.is_empty() && !explanation.readable.is_empty();
+    Ok(if works { OK } else { FAILED })
+}
+
+/// `other` ends the first sentence of a topic without a route.
+fn explained(topic: &str, explanation: &Explanation, other: &str) -> String {
+    let mut text = match explanation.routed {
+        false => format!("{topic} has no route{other}\n"),
+        true => format!(
+            "{topic} has a route: producers send to {}; consumers read from {}\n",
+            brokers(&explanation.writable),
+            brokers(&explanation.readable)
+        ),
+    };
+    for finding in &explanation.findings {
+        text += &format!("- {}\n", finding.detail);
+        if let Some(event) = &finding.event {
+            text += &format!("    index {}  {}\n", event.index, line(event));
+        }
+    }
+    text
+}
+
+fn brokers(names: &[String]) -> String {
+    match names.len() {
+        0 => "no broker".to_owned(),
+        1..=BROKERS_NAMED => names.join(", "),
+        count => format!("{count} brokers"),
     }
 }

@@ -1,9 +1,10 @@
-//! `signpost man`: manual pages, made from the same definitions as `--help`.
+//! `signpost man` and `completions`: manual pages and scripts for shells, made from the same definitions as `--help`.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use clap::{Args, Command, CommandFactory as _};
+use clap_complete::Shell;
 use clap_mangen::Man;
 
 use super::Cli;
@@ -58,4 +59,24 @@ fn below<'a>(command: &'a Command, name: &str) -> Result<&'a Command, Failure> {
         let above = command.get_bin_name().unwrap_or(command.get_name());
         Failure::usage(format!("`{above}` has no command {name:?}: see `{above} --help`"))
     })
+}
+
+/// Prints a script with which a shell completes commands and options
+///
+/// For the running bash: source <(signpost completions bash). For good, save it where the shell looks:
+/// ~/.local/share/bash-completion/completions/signpost, ~/.config/fish/completions/signpost.fish, or
+/// for zsh as _signpost in a directory of $fpath.
+#[derive(Debug, Args)]
+pub(crate) struct CompletionsArgs {
+    /// The shell
+    #[arg(value_enum)]
+    shell: Shell,
+}
+
+pub(crate) fn completions(options: &CompletionsArgs) -> Result<u8, Failure> {
+    // The generator panics when it cannot write, for instance to a closed pipe. So it writes to memory.
+    let mut script = Vec::new();
+    clap_complete::generate(options.shell, &mut Cli::command(), "signpost", &mut script);
+    output::text(&String::from_utf8_lossy(&script))?;
+    Ok(OK)
 }

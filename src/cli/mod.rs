@@ -8,8 +8,6 @@
 //! | `cluster_access` | whom a command trusts there, and how it shows who it is |
 //! | `broker_access` | the same for brokers |
 //! | `tls` | where certificates and keys are, and what a port serves |
-//!
-//! `replica_security` has those of `namesrv` for its ports and keys.
 
 use std::path::PathBuf;
 
@@ -18,24 +16,20 @@ use clap::{Args, Parser, Subcommand};
 use crate::logging::{LogFormat, parse_filter};
 use crate::output::Format;
 use crate::serve::{broker, namesrv};
-use crate::{access, backup, certs, check, consume, demo, dev, migrate, produce};
+use crate::{access, backup, certs, chaos, check, consume, demo, dev, migrate, produce};
 
 pub(crate) mod broker_access;
 pub(crate) mod brokers;
-pub(crate) mod chaos;
 pub(crate) mod cluster;
 pub(crate) mod cluster_access;
-pub(crate) mod completions;
 pub(crate) mod consumers;
 pub(crate) mod drain;
-pub(crate) mod explain;
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub(crate) mod groups;
 pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod man;
-pub(crate) mod replica_security;
 pub(crate) mod route;
 pub(crate) mod target;
 pub(crate) mod tls;
@@ -86,7 +80,7 @@ pub(crate) enum Command {
     Consume(Box<consume::ConsumeArgs>),
     Consumers(consumers::ConsumersArgs),
     Route(route::RouteArgs),
-    Explain(explain::ExplainArgs),
+    Explain(history::ExplainArgs),
     History(history::HistoryArgs),
     Topic(topic::TopicArgs),
     Brokers(brokers::BrokersArgs),
@@ -101,7 +95,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Backup(backup::BackupAction),
     Health(health::HealthArgs),
-    Completions(completions::CompletionsArgs),
+    Completions(man::CompletionsArgs),
     Man(man::ManArgs),
     Migrate(migrate::MigrateArgs),
     #[command(subcommand)]

@@ -148,7 +148,6 @@ async fn watch(client: &Client, topic: &str, format: Format) -> Result<u8, Failu
 
 #[cfg(test)]
 mod tests {
-
     use signpost_client::types::QueueData;
 
     use super::*;

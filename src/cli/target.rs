@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use signpost_client::{Answer, CallError, CallResult, Client, Options as ClientOptions, ReadMode};
 use signpost_options::parse_duration;
 
-use super::cluster_access::{ClusterAccess, dialer};
+use super::cluster_access::ClusterAccess;
 use super::tls::TlsOptions;
 use crate::failure::Failure;
 use crate::probe::Prober;
@@ -100,11 +100,9 @@ impl Freshness {
     pub(crate) fn unanswered(self, error: CallError) -> Failure {
         let reason = error.problem().and_then(|problem| problem.reason.as_deref());
         let no_quorum = matches!(reason, Some("no-quorum" | "no-leader" | "leader-unreachable"));
-        let mut failure = Failure::from(error);
-        if no_quorum && self.consistency != Some(Consistency::Local) {
-            failure.message.push_str("\nwith --consistency local a replica answers by itself");
-        }
-        failure
+        let advice = "with --consistency local a replica answers by itself";
+        let would_help = no_quorum && self.consistency != Some(Consistency::Local);
+        if would_help { Failure::from(error).with_line(advice) } else { error.into() }
     }
 }
 
@@ -155,8 +153,7 @@ impl Target {
 
     /// Asks each of the replicas by itself.
     pub(crate) fn prober(&self) -> Result<Prober, Failure> {
-        let keys = self.access.tls.load().map_err(Failure::usage)?;
-        let dialer = dialer(keys, &self.replicas()).map_err(Failure::usage)?;
+        let dialer = self.access.dialer(&self.replicas())?;
         // The client warns of a token that cannot be read.
         Ok(Prober { dialer, token: self.access.token().unwrap_or_default(), timeout: self.timeout })
     }

@@ -16,9 +16,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::story::{Story, TOPIC, say};
 use super::traffic::{Counts, Traffic, acknowledged, lost_writes};
 use super::{LOOK_INTERVAL, PATIENCE};
+use crate::dev::plan::{BROKERS, DEMO_PAIR, REPLICAS};
 use crate::failure::Failure;
-use crate::local::plan::DEMO_PAIR;
-use crate::local::{BROKERS, REPLICAS};
 use crate::units::{exact_duration, readable_duration};
 
 /// How long traffic flows before and after a kill.
@@ -59,7 +58,7 @@ impl Story<'_> {
         let tally = Counts::of_sends(&calls);
         let slowest = readable_duration(tally.slowest);
         say(format!("Messages meanwhile: {} sent; the slowest took {slowest}.", tally.done));
-        self.verdict.find(
+        self.verdict.add(
             "sends go on while the leader dies",
             tally.is_clean(),
             format!("{}; slowest {slowest}", tally.figures()),
@@ -75,7 +74,7 @@ impl Story<'_> {
             }
         }
         let failed = if failures.is_empty() { "0".to_owned() } else { failures.join(", ") };
-        self.verdict.find(
+        self.verdict.add(
             "no local read at a survivor fails",
             failures.is_empty() && answered > 0,
             format!("{answered} answered, {failed} failed"),
@@ -86,7 +85,7 @@ impl Story<'_> {
             "Writes to the name service: {} acknowledged, {} refused, {} of unknown outcome.",
             writes.done, writes.failed, writes.unknown
         ));
-        self.verdict.find(
+        self.verdict.add(
             "no acknowledged write is lost",
             lost == 0 && writes.done > 0,
             format!(
@@ -98,7 +97,7 @@ impl Story<'_> {
         Ok(leader)
     }
 
-    pub(super) async fn the_dead_returns(&mut self, id: u64) -> Result<(), Failure> {
+    pub(super) async fn the_replica_returns(&mut self, id: u64) -> Result<(), Failure> {
         self.act(&format!("Replica {id} is started again, on the disk that it left."));
         let begun = Instant::now();
         self.cluster.local.start_replica(id)?;
@@ -118,7 +117,7 @@ impl Story<'_> {
             say(format!("replica {node_id}: index {applied}, digest of the tables {digest}"));
         }
         let figures = format!("caught up {} after its start", readable_duration(begun.elapsed()));
-        self.verdict.find("a replica that returns holds the same tables", agree, figures);
+        self.verdict.add("a replica that returns holds the same tables", agree, figures);
         Ok(())
     }
 
@@ -163,7 +162,7 @@ impl Story<'_> {
             "Messages meanwhile: {} sent, {} of them at the second attempt.",
             tally.done, tally.retried
         ));
-        self.verdict.find(
+        self.verdict.add(
             "a killed broker is gone everywhere, within its lease and two scans at the latest",
             last <= limit && told.is_some_and(|after| after <= limit),
             format!(
@@ -174,7 +173,7 @@ impl Story<'_> {
                 exact_duration(scan)
             ),
         );
-        self.verdict.find("sends go on while a broker dies", tally.is_clean(), tally.figures());
+        self.verdict.add("sends go on while a broker dies", tally.is_clean(), tally.figures());
         self.compare_routes("the changed route is the same everywhere").await
     }
 
@@ -216,7 +215,7 @@ impl Story<'_> {
         let stored = stored::ids(&cluster.local, slave, PAIR_TOPIC).await?;
         let ids = acknowledged(&calls).remove(name).unwrap_or_default();
         let lost = ids.difference(&stored).count();
-        self.verdict.find(
+        self.verdict.add(
             "a slave takes over with every acknowledged message",
             lost == 0 && !ids.is_empty(),
             format!(

@@ -3,15 +3,13 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`story`] | what happens, in order; the good times |
+//! | [`story`] | what happens, in order; the acts without a failure; the verdict |
 //! | [`deaths`] | the acts in which something dies |
 //! | [`traffic`] | what goes on meanwhile: sends, writes to the name service, reads of it |
-//! | [`verdict`] | the promises, kept or broken |
 
 mod deaths;
 mod story;
 mod traffic;
-mod verdict;
 
 use std::time::Duration;
 
@@ -20,10 +18,10 @@ use signpost_options::parse_duration;
 use tokio::time::Instant;
 
 use self::story::Story;
+use crate::data_dir::DataDir;
+use crate::dev::cluster::DevCluster;
+use crate::dev::plan::{DEMO_PAIR, Plan, SINGLES};
 use crate::failure::{FAILED, Failure, OK};
-use crate::local::cluster::DevCluster;
-use crate::local::data_dir::DataDir;
-use crate::local::plan::{DEMO_PAIR, Plan, SINGLES};
 use crate::units::readable_duration;
 use crate::{output, stop};
 

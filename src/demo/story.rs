@@ -1,5 +1,5 @@
 //! What happens, in order. Each act says what it does, does it, and says what came of it. Here are
-//! the good times; those that something dies in are in [`super::deaths`].
+//! the acts without a failure; the others are in [`super::deaths`].
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,12 +16,10 @@ use signpost_producer::{Producer, ProducerConfig};
 use tokio::time::{Instant, sleep};
 
 use super::traffic::{Counts, Traffic, acknowledged};
-use super::verdict::Verdict;
 use super::{LOOK_INTERVAL, PATIENCE};
+use crate::dev::cluster::DevCluster;
+use crate::dev::plan::{BROKERS, Plan, REPLICAS, SINGLES};
 use crate::failure::Failure;
-use crate::local::cluster::DevCluster;
-use crate::local::plan::{Plan, SINGLES};
-use crate::local::{BROKERS, REPLICAS};
 use crate::output;
 use crate::units::{exact_duration, readable_duration};
 
@@ -30,7 +28,7 @@ pub(super) const TOPIC: &str = "orders";
 /// Its queues on each broker.
 const QUEUES: u32 = 4;
 /// How long messages flow before anything happens.
-const GOOD_TIMES: Duration = Duration::from_millis(1000);
+const FIRST_FLOW: Duration = Duration::from_millis(1000);
 
 /// A quiet time counts when no election came between; how often that is tried.
 const QUIET_ATTEMPTS: u32 = 3;
@@ -60,7 +58,7 @@ impl<'a> Story<'a> {
         self.brokers_register_once().await?;
         let producer = self.a_producer_sends().await?;
         let killed = self.the_leader_dies(&producer).await?;
-        self.the_dead_returns(killed).await?;
+        self.the_replica_returns(killed).await?;
         self.a_broker_dies(&producer).await?;
         producer.close().await;
         self.a_master_dies().await
@@ -80,7 +78,7 @@ impl<'a> Story<'a> {
             lost += missing;
         }
         let figures = format!("{total} acknowledged, {lost} missing from the brokers' logs");
-        self.verdict.find("no acknowledged message is lost", lost == 0 && total > 0, figures);
+        self.verdict.add("no acknowledged message is lost", lost == 0 && total > 0, figures);
         Ok(())
     }
 
@@ -113,7 +111,7 @@ impl<'a> Story<'a> {
         let alive = epochs(&self.registered().await?) == epochs(&registered);
         let live_on = if alive { "both registrations live on" } else { "a registration is gone" };
         say(format!("The log stands at {after}; {live_on}."));
-        self.verdict.find(
+        self.verdict.add(
             "heartbeats renew leases and write nothing to the log",
             before == after && alive,
             format!("log index {before} before, {after} after {}", readable_duration(quiet)),
@@ -147,7 +145,7 @@ impl<'a> Story<'a> {
         let config = ProducerConfig { group: "signpost-demo".into(), ..ProducerConfig::default() };
         let producer = Producer::start(&self.cluster.client, config).map_err(Failure::failed)?;
         let traffic = Traffic::send(TOPIC, &producer, 1);
-        sleep(GOOD_TIMES).await;
+        sleep(FIRST_FLOW).await;
         // On a slow disk the first sends may take all that time.
         for broker in BROKERS {
             let is_stored_there = |call: &Operation| {
@@ -159,7 +157,7 @@ impl<'a> Story<'a> {
         let (tally, brokers) = (Counts::of_sends(&calls), acknowledged(&calls).len());
         self.sends.extend(calls);
         say(format!("{} messages are sent, to {brokers} brokers.", tally.done));
-        self.verdict.find(
+        self.verdict.add(
             "no send fails while all is well",
             tally.is_clean() && brokers == BROKERS.len(),
             tally.figures(),
@@ -187,7 +185,7 @@ impl<'a> Story<'a> {
             ));
         }
         let figures = format!("three replicas, asked one by one at index {index}");
-        self.verdict.find(promise, are_equal(&answers), figures);
+        self.verdict.add(promise, are_equal(&answers), figures);
         Ok(())
     }
 
@@ -242,6 +240,45 @@ async fn routes(plan: &Plan) -> Result<(u64, Vec<Answer>), Failure> {
     Err(Failure::failed("the replicas do not come to the same index"))
 }
 
+/// The promises that were checked so far, each with its figures.
+#[derive(Default)]
+pub(super) struct Verdict {
+    findings: Vec<CheckedPromise>,
+}
+
+struct CheckedPromise {
+    kept: bool,
+    promise: &'static str,
+    figures: String,
+}
+
+impl Verdict {
+    /// Adds a promise, whether it was kept, and what was counted or measured.
+    pub(super) fn add(&mut self, promise: &'static str, kept: bool, figures: String) {
+        self.findings.push(CheckedPromise { kept, promise, figures });
+    }
+
+    /// Whether there were promises, and all were kept.
+    pub(super) fn is_kept(&self) -> bool {
+        !self.findings.is_empty() && self.findings.iter().all(|finding| finding.kept)
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let width = self.findings.iter().map(|finding| finding.promise.len()).max().unwrap_or(0);
+        for CheckedPromise { kept, promise, figures } in &self.findings {
+            let mark = if *kept { "kept  " } else { "BROKEN" };
+            writeln!(f, "  {mark}  {promise:<width$}  {figures}")?;
+        }
+        let broken = self.findings.iter().filter(|finding| !finding.kept).count();
+        match broken {
+            0 => write!(f, "All {} promises were kept.", self.findings.len()),
+            _ => write!(f, "{broken} of {} promises were BROKEN.", self.findings.len()),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use signpost_client::types::headers;
@@ -258,5 +295,18 @@ mod tests {
         assert!(!are_equal(&[answer("{}", 5), answer("{ }", 5)]));
         assert!(!are_equal(&[answer("{}", 5), answer("{}", 6)]));
         assert!(!are_equal(&[]));
+    }
+
+    #[test]
+    fn one_broken_promise_is_enough() {
+        let mut verdict = Verdict::default();
+        assert!(!verdict.is_kept(), "nothing shown is nothing kept");
+        verdict.add("no send fails", true, "10 of 10".into());
+        assert!(verdict.is_kept());
+        verdict.add("no acknowledged write is lost", false, "1 of 7 lost".into());
+        assert!(!verdict.is_kept());
+        let shown = verdict.to_string();
+        assert!(shown.contains("BROKEN  no acknowledged write is lost  1 of 7 lost"), "{shown}");
+        assert!(shown.ends_with("1 of 2 promises were BROKEN."), "{shown}");
     }
 }

@@ -3,9 +3,15 @@
 //!
 //! | module | holds |
 //! | --- | --- |
+//! | [`plan`] | who listens where, and with which options each is started; `demo` shares it |
+//! | [`cluster`] | the processes together, which [`signpost_local`] starts and stops |
+//! | [`security`] | their certificates and credentials, if the cluster is to have access control |
 //! | [`picture`] | the observed state, and the difference between two states in words |
 
+pub(crate) mod cluster;
 mod picture;
+pub(crate) mod plan;
+mod security;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,13 +23,12 @@ use signpost_local::process::describe_exit;
 use signpost_options::parse_duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
+use self::cluster::DevCluster;
 use self::picture::{Picture, differences};
+use self::plan::{BROKERS, BrokerPlan, PAIRS, PORT_OFFSET_MAX, Plan, REPLICAS, SINGLES};
+use self::security::SecurityFiles;
+use crate::data_dir::DataDir;
 use crate::failure::{Failure, OK};
-use crate::local::cluster::DevCluster;
-use crate::local::data_dir::DataDir;
-use crate::local::plan::{BrokerPlan, PAIRS, PORT_OFFSET_MAX, Plan, SINGLES};
-use crate::local::security::SecurityFiles;
-use crate::local::{BROKERS, REPLICAS};
 use crate::units::{exact_duration, readable_duration};
 use crate::{output, stop};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use signpost_local::plan::replica_name;
 
-use crate::local::cluster::Group;
+use super::cluster::Group;
 use crate::units::readable_duration;
 
 /// One look at the cluster.
@@ -132,8 +132,7 @@ mod tests {
         assert!(told.contains("replica 1 has ended: killed by signal 9"), "{told}");
         assert!(told.contains("signpost namesrv --node-id 1"), "{told}");
         assert!(told.contains("an election is due"), "{told}");
-        let mut healed = dead.clone();
-        healed.leader = Some((3, 2));
+        let healed = Picture { leader: Some((3, 2)), ..dead.clone() };
         let told = differences(&dead, &healed, Some(Duration::from_millis(310)));
         assert_eq!(told, ["replica 2 leads, in term 3, 310 ms after the former was missed"]);
         let mut back = healed.clone();

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::readiness::tell_systemd;
-use super::{ServiceProcess, certificates, open_files, upkeep};
+use super::{ServiceProcess, certificates, open_files, panicked};
 use crate::cli::cluster_access::{ClusterAccess, dialer};
 use crate::cli::tls::PortProtocol;
 use crate::failure::{Failure, OK};
@@ -98,7 +98,7 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     let exit = tokio::select! {
         exit = broker.ended() => exit,
         () = stop.cancelled() => broker.shutdown().await,
-        () = upkeep::panicked(&mut background) => {
+        () = panicked(&mut background) => {
             broker.shutdown().await;
             return Err(Failure::failed("a part of this broker has panicked; start it again"));
         }
@@ -167,7 +167,6 @@ async fn own_host(replicas: &[String]) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
     use crate::cli::fixtures::{certificate_dir, parse};
 

@@ -11,7 +11,6 @@
 //! | [`readiness`] | says in the log, and to systemd, when a start is over |
 //! | [`certificates`] | says in good time that certificates end |
 //! | [`open_files`] | sees to it that they may open enough files |
-//! | [`upkeep`] | notices a panic of a task that runs beside them |
 
 pub(crate) mod broker;
 mod certificates;
@@ -19,11 +18,11 @@ pub(crate) mod namesrv;
 mod open_files;
 mod readiness;
 pub(crate) mod replica_config;
-mod upkeep;
 
 use std::path::PathBuf;
 
 use clap::Args;
+use tokio::task::JoinSet;
 
 // Options of the process of a replica or broker.
 #[derive(Debug, Args)]
@@ -34,4 +33,34 @@ pub(crate) struct ServiceProcess {
     /// Stop when stdin ends: for a parent that wants no orphans
     #[arg(long, hide = true)]
     exit_on_stdin_close: bool,
+}
+
+/// Waits until one of the tasks beside a service panics. The process must then end, or it would run on until its
+/// certificate ends, for example.
+async fn panicked(tasks: &mut JoinSet<()>) {
+    while let Some(ended) = tasks.join_next().await {
+        if ended.is_err() {
+            return;
+        }
+    }
+    std::future::pending().await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_panic_ends_the_wait_and_the_end_of_a_task_does_not() {
+        let (mut tasks, patience) = (JoinSet::new(), Duration::from_secs(1));
+        tasks.spawn(async {});
+        timeout(patience, panicked(&mut tasks)).await.expect_err("nothing has panicked");
+        tasks.spawn(async {});
+        tasks.spawn(async { panic!("as planned") });
+        timeout(patience, panicked(&mut tasks)).await.expect("it is noticed");
+    }
 }

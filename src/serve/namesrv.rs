@@ -1,7 +1,7 @@
 //! One replica of the name service: disk → log → name service → HTTP and RocketMQ's protocol, and
 //! back down again.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,9 +22,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::readiness::tell_when_ready;
-use super::replica_config::{node_config, raft_config};
-use super::{ServiceProcess, certificates, open_files, upkeep};
-use crate::cli::replica_security::SecurityOptions;
+use super::replica_config::{SecurityOptions, node_config, raft_config};
+use super::{ServiceProcess, certificates, open_files, panicked};
 use crate::failure::{Failure, OK};
 use crate::units::{DurationRange, PeerEntry, host_of, is_loopback};
 use crate::{pid_file, stop};
@@ -149,22 +148,23 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
     let stop = stop::on_signals_or_stdin(options.process.exit_on_stdin_close)?;
     let _pid_file = options.process.pid_file.as_deref().map(pid_file::take).transpose()?;
 
-    std::fs::create_dir_all(&options.data_dir).map_err(|error| in_dir(&options.data_dir, error))?;
-    let token =
-        http::admin_token(&options.data_dir).map_err(|error| in_dir(&options.data_dir, error))?;
+    let dir = options.data_dir.display();
+    let in_dir = |error| Failure::failed(format!("data directory {dir}: {error}"));
+    std::fs::create_dir_all(&options.data_dir).map_err(in_dir)?;
+    let token = http::admin_token(&options.data_dir).map_err(in_dir)?;
     // All ports before the disk: a second start with the same options ends here, in clear words.
     let peers = bind("peer-addr", &options.peer_addr).await?;
     let clients = bind("http-addr", &options.http_addr).await?;
     let remoting = remoting_address(&options.remoting_addr).await?;
 
     let (assembly, machine) = Assembly::new(node_config).map_err(Failure::usage)?;
-    let disk = open_disk(&options.data_dir.join(RAFT_DIR), options.disk_cache).await?;
+    let disk = open_disk(options.data_dir.join(RAFT_DIR), options.disk_cache).await?;
     let http_advertise = raft_config.http_advertise.clone();
     let (network, peers) = secured(Arc::new(Tcp), Box::new(peers), security.peers);
     let opened = Replica::open(raft_config, disk, network, peers, machine).await;
     let replica = opened.map_err(|error| match error {
         OpenError::Config(why) => Failure::usage(why),
-        OpenError::Disk(error) if is_transient(&error) => in_dir(&options.data_dir, error),
+        OpenError::Disk(error) if is_transient(&error) => in_dir(error),
         damaged => Failure::cannot_go_on(damaged),
     })?;
     let service = assembly.start_on(&replica);
@@ -200,7 +200,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
         () = stop.cancelled() => Ok(OK),
         why = replica.failed() => Err(failure_of(&why)),
         () = service.panicked() => Err(failure_of(&StopReason::Panicked)),
-        () = upkeep::panicked(&mut background) => Err(failure_of(&StopReason::Panicked)),
+        () = panicked(&mut background) => Err(failure_of(&StopReason::Panicked)),
         // A listener that ends without an error has been told to stop, so its arm is ignored.
         Err(_) = &mut http_api => Err(failure_of(&StopReason::Panicked)),
         ended @ (Err(_) | Ok(Err(_))) = &mut gateway => Err(match ended {
@@ -257,18 +257,13 @@ async fn remoting_address(address: &str) -> Result<ReservedAddress, Failure> {
     ReservedAddress::bind(first).map_err(failed)
 }
 
-async fn open_disk(dir: &Path, cache_bytes: u64) -> Result<Arc<dyn Disk>, Failure> {
-    let dir = dir.to_owned();
+async fn open_disk(dir: PathBuf, cache_bytes: u64) -> Result<Arc<dyn Disk>, Failure> {
     let opened = tokio::task::spawn_blocking(move || SledDisk::open(&dir, cache_bytes)).await;
     let disk = opened.map_err(Failure::failed)?.map_err(|error| match error {
         DiskOpenError::Damaged { .. } => Failure::cannot_go_on(error),
         DiskOpenError::InUse { .. } | DiskOpenError::Io { .. } => Failure::failed(error),
     })?;
     Ok(Arc::new(disk))
-}
-
-fn in_dir(dir: &Path, error: std::io::Error) -> Failure {
-    Failure::failed(format!("data directory {}: {error}", dir.display()))
 }
 
 #[cfg(test)]

@@ -98,7 +98,7 @@ async fn watch(look: fn() -> Option<OpenFiles>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::serve::upkeep::panicked;
+    use crate::serve::panicked;
 
     #[tokio::test(start_paused = true)]
     async fn a_panic_of_the_watch_is_noticed() {

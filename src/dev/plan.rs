@@ -8,8 +8,10 @@ use std::time::Duration;
 use signpost_local::plan::{CommandOptions, ReplicaPlan, on_any_disk, options, replica_name};
 
 use super::security::SecurityFiles;
-use super::{BROKERS, REPLICAS};
 use crate::units::exact_duration;
+
+pub(crate) const REPLICAS: [u64; 3] = [1, 2, 3];
+pub(crate) const BROKERS: [&str; 2] = ["broker-a", "broker-b"];
 
 /// Ports of replica 1; those of the next one are 10 higher.
 const REMOTING_PORT: u16 = 9876;

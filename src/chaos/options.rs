@@ -1,13 +1,20 @@
-//! `signpost chaos`: faults, and proof.
+//! The options of `signpost chaos`, and the runs that they stand for.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use signpost_chaos::access::AccessChoice;
+use signpost_chaos::faults::kind::MessageRunKind;
+use signpost_chaos::scenario::{self, BUILT_IN, Scenario};
+use signpost_chaos::series::PlannedRun;
 use signpost_options::parse_duration;
 
-use super::cluster_access::ClusterAccess;
+use crate::cli::cluster_access::ClusterAccess;
+use crate::failure::Failure;
 
+/// The name that stands for every built-in scenario in turn.
+pub(super) const ALL: &str = "all";
 /// No series is longer.
 const SEEDS_MAX: u64 = 100_000;
 
@@ -93,6 +100,102 @@ pub(crate) struct ChaosArgs {
     /// Such a consumer stops when stdin ends
     #[arg(long, hide = true)]
     pub(crate) exit_on_stdin_close: bool,
+}
+
+pub(super) fn scenario(options: &ChaosArgs) -> Result<Scenario, Failure> {
+    let mut scenario = match &options.scenario {
+        None => Scenario::default(),
+        Some(name) => {
+            named(name).map_err(|why| Failure::usage(format!("scenario {name}: {why}")))?
+        }
+    };
+    if let Some(duration) = options.duration {
+        scenario.duration_s = duration.as_secs();
+    }
+    if !options.faults.is_empty() {
+        scenario.faults.clone_from(&options.faults);
+    }
+    if let (Some(kind), None) = (MessageRunKind::of(&scenario.faults), &options.scenario) {
+        // One producer learns of new routes at once, and the other one polls.
+        (scenario.name, scenario.producers) = (kind.name().to_owned(), 2);
+    }
+    scenario.access = match options.access.as_deref() {
+        Some("open") => AccessChoice::Open,
+        Some(_) => AccessChoice::Enforced,
+        None => scenario.access,
+    };
+    scenario.replicas = options.replicas.unwrap_or(scenario.replicas);
+    scenario.brokers = options.brokers.unwrap_or(scenario.brokers);
+    scenario.producers = match options.producers {
+        Some(producers) => producers,
+        // Without brokers there is nobody to send to.
+        None if scenario.brokers == 0 => 0,
+        None => scenario.producers,
+    };
+    scenario.check().map_err(Failure::usage)?;
+    Ok(scenario)
+}
+
+/// The scenario that comes with the program under this name, or else the one in this file.
+fn named(name: &str) -> Result<Scenario, String> {
+    if let Some(built_in) = Scenario::built_in(name) {
+        return built_in;
+    }
+    if !Path::new(name).is_file() {
+        let known: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
+        return Err(format!(
+            "there is no such file, and no scenario of this name: there are {}, and all, which is each but soak in turn",
+            known.join(", ")
+        ));
+    }
+    Scenario::read(&std::fs::read_to_string(name).map_err(|error| error.to_string())?)
+}
+
+/// How to run the same again.
+pub(super) fn command_of(options: &ChaosArgs, seed: u64, scenario: &Scenario) -> String {
+    let mut command = vec!["signpost chaos".to_owned(), format!("--seed {seed}")];
+    if !options.observe.is_empty() {
+        command.push(format!("--observe {}", options.observe.join(",")));
+        command.extend(options.observer.words());
+    }
+    if options.scenario.is_none() && options.duration.is_none() {
+        command.push(format!("--duration {}s", scenario.duration_s));
+    }
+    command.extend(words(options));
+    command.join(" ")
+}
+
+/// The options that say what a run consists of, as they were given.
+fn words(options: &ChaosArgs) -> Vec<String> {
+    let duration = options.duration.map(|duration| format!("{}s", duration.as_secs()));
+    let number = |given: Option<u64>| given.map(|number| number.to_string());
+    let given = [
+        ("--scenario", options.scenario.clone()),
+        ("--duration", duration),
+        ("--replicas", number(options.replicas)),
+        ("--brokers", number(options.brokers)),
+        ("--producers", number(options.producers)),
+        ("--access", options.access.clone()),
+        ("--faults", Some(options.faults.join(",")).filter(|faults| !faults.is_empty())),
+    ];
+    let given = given.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?]));
+    given.flatten().collect()
+}
+
+/// The runs of a series. Options that make no sense are refused here, before the first run.
+pub(super) fn planned_runs(options: &ChaosArgs) -> Result<Vec<PlannedRun>, Failure> {
+    let names: Vec<Option<String>> = match options.scenario.as_deref() {
+        Some(ALL) => scenario::short().map(|name| Some(name.to_owned())).collect(),
+        _ => vec![options.scenario.clone().filter(|name| !name.is_empty())],
+    };
+    let (first, last) = options.seeds.unwrap_or((1, names.len() as u64));
+    let planned = (first..=last).map(|seed| {
+        // Whichever seeds are asked for, one seed is always of one scenario.
+        let name = names[(seed % names.len() as u64) as usize].clone();
+        let one = ChaosArgs { scenario: name, ..options.clone() };
+        Ok(PlannedRun { name: scenario(&one)?.name, seed, words: words(&one) })
+    });
+    planned.collect()
 }
 
 /// `3..=7`, `3..8` or `3`.

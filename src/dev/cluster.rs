@@ -11,8 +11,7 @@ use signpost_local::plan::replica_name;
 use signpost_namesrv::http::{ADMIN_TOKEN_FILE, AdminToken, admin_token};
 use tokio::time::Instant;
 
-use super::REPLICAS;
-use super::plan::{BrokerPlan, Plan};
+use super::plan::{BrokerPlan, Plan, REPLICAS};
 use super::security::patiently;
 use crate::failure::Failure;
 use crate::{output, pid_file};

@@ -1,25 +1,24 @@
 //! What `signpost dev --secure` makes: certificates for everybody, credentials in the name cluster, and a file with which
 //! commands show who is calling. All of it is made as `signpost certs` and `signpost access` make it.
 
-use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Command, CommandFactory as _};
 use serde_json::Value;
 use signpost_client::types::{AccessMode, AccessRole, NewProof, PutAccessMode, PutCredential};
-use signpost_client::{CallResult, Client, Options as ClientOptions, TlsDialer};
+use signpost_client::{CallResult, Client, Options as ClientOptions};
 use signpost_local::cluster::BROKER_CLUSTER;
 use signpost_local::retry;
 use signpost_options::defaults;
-use signpost_tls::{ServerCheck, TlsClient, TlsFiles, TlsKeys};
+use signpost_tls::{TlsFiles, TlsKeys};
 
-use super::{BROKERS, REPLICAS};
+use super::plan::{BROKERS, REPLICAS};
 use crate::access::{PreparedProof, ProofOptions, SecretKind};
 use crate::certs::{CertsAction, Hosts, Issue, make_files, own_name};
 use crate::cli::Cli;
+use crate::cli::cluster_access::dialer;
 use crate::failure::Failure;
 
 /// Under these names every process is reached.
@@ -100,7 +99,7 @@ impl SecurityFiles {
     /// A client that shows the operator's certificate.
     pub(super) fn client(&self, replicas: &[String]) -> Result<Client, Failure> {
         let keys = TlsKeys::load(TlsFiles::in_dir(&self.of_operator())).map_err(Failure::failed)?;
-        let dialer = Arc::new(TlsDialer::new(TlsClient::new(keys, ServerCheck::Host)));
+        let dialer = dialer(Some(keys), replicas).map_err(Failure::failed)?;
         Client::with_dialer(replicas, ClientOptions::default(), dialer).map_err(Failure::failed)
     }
 
@@ -161,7 +160,7 @@ fn config_text(namesrv: &str, tls_dir: &Path) -> String {
          # Name this file in --config, or in the environment variable SIGNPOST_CONFIG.\n",
     );
     for command in tables_of(&Cli::command()) {
-        let _ = write!(text, "\n[{command}]\nnamesrv = {namesrv}\ntls-dir = {tls_dir}\n");
+        text += &format!("\n[{command}]\nnamesrv = {namesrv}\ntls-dir = {tls_dir}\n");
     }
     text
 }
