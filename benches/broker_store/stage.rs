@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Parser as _;
 use signpost_broker::store::flush::Flush;
-use signpost_broker::store::{Store, StoreOptions};
+use signpost_broker::store::{Store, StoreOptions, bare_message};
 use signpost_broker::{Broker, BrokerConfig, FlushMode};
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_remoting::pull::PullResponse;
@@ -47,33 +47,18 @@ pub(crate) async fn broker(directory: &Path, flush: FlushMode) -> Result<Broker>
 pub(crate) fn store(directory: &Path) -> Result<Store> {
     let flush = Flush::Async { interval: Duration::from_millis(500) };
     let options = StoreOptions { flush, max_pending_bytes: 256 << 20, ..StoreOptions::of(1) };
-    Ok(Store::open(directory, options, vec![], None)?.0)
+    Ok(Store::open(directory, options)?.0)
 }
 
 /// A message as a producer's looks when it comes to the store.
 pub(crate) fn message(number: u64, body: &Bytes) -> StoredMessage {
-    let host = ([127, 0, 0, 1], 10_911).into();
     let mut text = String::with_capacity(96);
     let id = format!("7F0000010B9C355FDD{number:014X}");
     properties::append(&mut text, properties::UNIQ_KEY, &id);
     properties::append(&mut text, properties::TAGS, "TagA");
     properties::append(&mut text, properties::CLUSTER, "DefaultCluster");
-    StoredMessage {
-        queue_id: (number % 4) as i32,
-        flag: 0,
-        queue_offset: 0,
-        physical_offset: 0,
-        sys_flag: 0,
-        born_timestamp_ms: 1_700_000_000_000,
-        born_host: host,
-        store_timestamp_ms: 0,
-        store_host: host,
-        reconsume_times: 0,
-        prepared_transaction_offset: 0,
-        body: body.clone(),
-        topic: TOPIC.to_owned(),
-        properties: text,
-    }
+    let queue_id = (number % 4) as i32;
+    StoredMessage { queue_id, properties: text, ..bare_message(TOPIC, body.clone()) }
 }
 
 /// A client on a connection of its own.

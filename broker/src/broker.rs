@@ -39,6 +39,7 @@ use crate::replication::{Member, Replication};
 use crate::running::{self, Exit, Listeners, RegistrationMode};
 use crate::schedule::Schedule;
 use crate::service::Service;
+use crate::store::disk::FileDisk;
 use crate::store::{Recovery, Store, StoreError};
 use crate::topics::TopicFile;
 
@@ -133,7 +134,7 @@ impl Broker {
             address: advertised.clone(),
             source,
         })?;
-        let (metrics_listener, metrics_addr) = match &config.metrics_listen {
+        let (metrics, metrics_addr) = match &config.metrics_listen {
             Some(address) => Some(listen("metrics-listen", address, None).await?).unzip(),
             None => (None, None),
         };
@@ -145,7 +146,7 @@ impl Broker {
             ..Registration::default()
         };
         let BrokerConfig { cluster, name, id, takeover, ha_advertise, .. } = config.clone();
-        let registration_mode = if let Some((ha_listener, ha_addr)) = ha_listener {
+        let mode = if let Some((ha_listener, ha_addr)) = ha_listener {
             registration.ha_address = ha_advertise.or(Some(format!("{host}:{}", ha_addr.port())));
             let log = service.store.stand_by().await?;
             let replication = Arc::new(Replication::new(&name, &security, log.epochs.last()));
@@ -174,11 +175,10 @@ impl Broker {
         );
         let (stop, kill) = (CancellationToken::new(), CancellationToken::new());
         let service = Arc::new(service);
-        let listeners = Listeners { clients: listener, metrics: metrics_listener, stock_slaves };
         let following = service.panics.watch(name_replicas);
         tokio::spawn(kill.clone().run_until_cancelled_owned(following));
-        let running =
-            running::run(listeners, service, registration_mode, topic_changes, stop.clone());
+        let listeners = Listeners { clients: listener, metrics, stock_slaves };
+        let running = running::run(listeners, service, mode, topic_changes, stop.clone());
         let run = kill.clone().run_until_cancelled_owned(running);
         let task =
             tokio::spawn(async { run.await.unwrap_or(Exit::Stopped { unregistered: false }) });
@@ -225,18 +225,18 @@ fn open(
     let offsets = Arc::new(Offsets::open(file("consumerOffset.json"))?);
     let clock = Arc::new(Clock::open(file("clock"))?);
     let levels_ms = config.delay_levels_ms();
-    let mut schedule = Schedule::open(file("delayOffset.json"), levels_ms, clock.clone(), now_ms)?;
+    let mut schedule = Schedule::open(file("delayOffset.json"), levels_ms, clock.clone())?;
     let name_replicas = name_replicas::remember(file("nameReplicas.json"), names.clone())?;
 
     let held_per_connection = config.in_flight_max - config.in_flight_max / 4;
     let held = Arc::new(HeldPulls::new(config.held_pulls_max, held_per_connection));
     let waking = held.clone();
     let wake = Box::new(move |message: &StoredMessage| waking.arrived(message));
-    let options = config.store_options(data_dir.log_id());
     // The store keeps the lock. So, however the broker ends, no other process opens the directory before the thread
     // that writes the log has ended.
-    let (store, recovery) = Store::open(&config.data_dir, options, vec![wake], Some(lock))?;
-    schedule.log_end = recovery.end_offset.cast_signed();
+    let disk = FileDisk::open(&config.data_dir, Some(lock))?;
+    let (store, recovery) = Store::open_on(disk, config.store_options(data_dir.log_id()), wake)?;
+    schedule.started.log_end = recovery.end_offset.cast_signed();
     let log_start = store.reader().stats().log_start;
     let deletions = Deletions::open(file("deletedTopics.json"), log_start, recovery.end_offset)?;
     let service = Service {

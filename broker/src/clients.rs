@@ -33,13 +33,8 @@ struct ConsumerGroup<C> {
     subscriptions: BTreeMap<String, Subscription>,
 }
 
-/// A group whose members, or subscriptions, are not what they were.
-#[derive(Debug)]
-pub(crate) struct Changed<C> {
-    pub(crate) group: String,
-    /// Members to be notified.
-    pub(crate) members: Vec<C>,
-}
+/// The groups whose members or subscriptions have changed, each with the members to be notified.
+pub(crate) type Changed<C> = Vec<(String, Vec<C>)>;
 
 /// All groups with members. `C` is a connection; each has a number of its own.
 #[derive(Debug)]
@@ -61,19 +56,23 @@ impl<C: Clone> Clients<C> {
         number: u64,
         member: &GroupClient<C>,
         beat: Heartbeat,
-    ) -> Vec<Changed<C>> {
+    ) -> Changed<C> {
         for data in beat.producer_data_set {
             self.producers.entry(data.group_name).or_default().insert(number, member.clone());
         }
         let mut changed = Vec::new();
         for data in beat.consumer_data_set {
             let name = data.group_name.clone();
-            let group = self.consumers.entry(name.clone()).or_insert_with(ConsumerGroup::new);
+            let group = self.consumers.entry(name.clone()).or_insert_with(|| ConsumerGroup {
+                members: BTreeMap::new(),
+                data: ConsumerData::default(),
+                subscriptions: BTreeMap::new(),
+            });
             let ids = group.ids();
             group.members.insert(number, member.clone());
             let subscribed = group.subscribe(data);
             if subscribed || ids != group.ids() {
-                changed.push(group.changed(name));
+                changed.push((name, group.connections()));
             }
         }
         changed
@@ -85,7 +84,7 @@ impl<C: Clone> Clients<C> {
         number: u64,
         producer_group: Option<&str>,
         consumer_group: Option<&str>,
-    ) -> Vec<Changed<C>> {
+    ) -> Changed<C> {
         self.take_out(|is_consumer, name, at, _| {
             let left = if is_consumer { consumer_group } else { producer_group };
             at == number && left == Some(name)
@@ -93,12 +92,12 @@ impl<C: Clone> Clients<C> {
     }
 
     /// A connection has ended.
-    pub(crate) fn closed(&mut self, number: u64) -> Vec<Changed<C>> {
+    pub(crate) fn closed(&mut self, number: u64) -> Changed<C> {
         self.take_out(|_, _, at, _| at == number)
     }
 
     /// Removes members that have been silent too long, and returns their connections too.
-    pub(crate) fn expire(&mut self, now_ms: i64) -> (Vec<Changed<C>>, Vec<C>) {
+    pub(crate) fn expire(&mut self, now_ms: i64) -> (Changed<C>, Vec<C>) {
         let mut silent = BTreeMap::new();
         let changed = self.take_out(|_, _, number, member| {
             let is_silent = now_ms - member.seen_ms > SILENCE_MS;
@@ -115,7 +114,7 @@ impl<C: Clone> Clients<C> {
     fn take_out(
         &mut self,
         mut leaves: impl FnMut(bool, &str, u64, &GroupClient<C>) -> bool,
-    ) -> Vec<Changed<C>> {
+    ) -> Changed<C> {
         self.producers.retain(|name, members| {
             members.retain(|number, member| !leaves(false, name, *number, member));
             !members.is_empty()
@@ -125,7 +124,7 @@ impl<C: Clone> Clients<C> {
             let ids = group.ids();
             group.members.retain(|number, member| !leaves(true, name, *number, member));
             if ids != group.ids() && !group.members.is_empty() {
-                changed.push(group.changed(name.clone()));
+                changed.push((name.clone(), group.connections()));
             }
             !group.members.is_empty()
         });
@@ -206,21 +205,12 @@ fn shown<C>(members: &Members<C>) -> Vec<ClientConnection> {
 }
 
 impl<C: Clone> ConsumerGroup<C> {
-    fn new() -> Self {
-        Self {
-            members: BTreeMap::new(),
-            data: ConsumerData::default(),
-            subscriptions: BTreeMap::new(),
-        }
-    }
-
     fn ids(&self) -> BTreeSet<String> {
         self.members.values().map(|member| member.shown.client_id.clone()).collect()
     }
 
-    fn changed(&self, group: String) -> Changed<C> {
-        let members = self.members.values().map(|member| member.connection.clone()).collect();
-        Changed { group, members }
+    fn connections(&self) -> Vec<C> {
+        self.members.values().map(|member| member.connection.clone()).collect()
     }
 
     /// The latest heartbeat says which topics there are; of one topic the newest version counts.
@@ -230,11 +220,8 @@ impl<C: Clone> ConsumerGroup<C> {
         self.data = data;
         let changed = !self.subscriptions.keys().eq(wanted.keys());
         for (topic, known) in std::mem::replace(&mut self.subscriptions, wanted) {
-            if self
-                .subscriptions
-                .get(&topic)
-                .is_some_and(|new| new.sub_version <= known.sub_version)
-            {
+            let new = self.subscriptions.get(&topic);
+            if new.is_some_and(|new| new.sub_version <= known.sub_version) {
                 self.subscriptions.insert(topic, known);
             }
         }

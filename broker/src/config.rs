@@ -315,16 +315,11 @@ pub(crate) mod tests {
     #[test]
     fn what_cannot_be_is_refused_with_the_option_s_name() {
         assert_eq!(config(&[]).check(), Ok(()));
-        let mixed = config(&["--replicate=sync", "--slave-reads", "--stock-slaves"]);
-        assert_eq!(mixed.check().unwrap_err().option, "slave-reads");
         for (wrong, named) in [
-            ("--leave-group", "leave-group"),
-            ("--ha-advertise=0.0.0.0:1", "ha-advertise"),
-            ("--slave-reads-behind=1GiB", "slave-reads-behind"),
-        ] {
-            assert_eq!(config(&["--replicate=sync", wrong]).check().unwrap_err().option, named);
-        }
-        for (wrong, named) in [
+            ("--replicate=sync;--slave-reads;--stock-slaves", "slave-reads"),
+            ("--replicate=sync;--leave-group", "leave-group"),
+            ("--replicate=sync;--ha-advertise=0.0.0.0:1", "ha-advertise"),
+            ("--replicate=sync;--slave-reads-behind=1GiB", "slave-reads-behind"),
             ("--id=1", "id"),
             ("--min-in-sync=2", "min-in-sync"),
             ("--ha-listen=h:1", "ha-listen"),
@@ -340,7 +335,8 @@ pub(crate) mod tests {
             ("--disk-clean-above=0.95", "disk-clean-above"),
             ("--disk-refuse-above=1.5", "disk-clean-above"),
         ] {
-            assert_eq!(config(&[wrong]).check().unwrap_err().option, named, "{wrong}");
+            let options: Vec<_> = wrong.split(';').collect();
+            assert_eq!(config(&options).check().unwrap_err().option, named, "{wrong}");
         }
     }
 }

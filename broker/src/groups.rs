@@ -19,28 +19,28 @@ const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
 /// The maximum number of retries, and queues of a retry topic, that a group may have.
 const SETTING_MAX: i32 = 1024;
 
+pub(crate) type GroupsByName = BTreeMap<String, SubscriptionGroup>;
+
 /// All groups, in the format of RocketMQ's `subscriptionGroup.json`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct GroupTable {
     pub(crate) data_version: TableVersion,
-    /// By name.
     #[serde(rename = "subscriptionGroupTable")]
-    pub(crate) groups: BTreeMap<String, SubscriptionGroup>,
+    pub(crate) groups: GroupsByName,
 }
 
 impl Table for GroupTable {
     type Version = TableVersion;
     type Entry = SubscriptionGroup;
 
-    fn parts(&mut self) -> (&mut TableVersion, &mut BTreeMap<String, SubscriptionGroup>) {
+    fn parts(&mut self) -> (&mut TableVersion, &mut GroupsByName) {
         (&mut self.data_version, &mut self.groups)
     }
 }
 
 pub(crate) struct Groups {
-    /// What is changed directly here is not checked: removals, and the copy of a master's table.
-    pub(crate) file: TableFile<GroupTable>,
+    file: TableFile<GroupTable>,
     limit: usize,
 }
 
@@ -54,10 +54,14 @@ impl Groups {
         self.file.get()
     }
 
+    pub(crate) fn get(&self, name: &str) -> Option<SubscriptionGroup> {
+        self.file.look().groups.get(name).cloned()
+    }
+
     /// A group's settings, created with RocketMQ's defaults if there are none.
     pub(crate) async fn ensure(&self, name: &str) -> Result<SubscriptionGroup, Refused> {
-        if let Some(known) = self.file.look().groups.get(name) {
-            return Ok(known.clone());
+        if let Some(known) = self.get(name) {
+            return Ok(known);
         }
         let made = SubscriptionGroup::named(name);
         if name == TOOLS_GROUP {
@@ -75,6 +79,20 @@ impl Groups {
             return Err(Refused::system("the group's retryQueueNums must be from 0 to 1024"));
         }
         self.put(group, true).await.map(drop)
+    }
+
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), Refused> {
+        self.file.set(name, None).await
+    }
+
+    /// Makes the groups those of a master, which has checked them.
+    pub(crate) async fn replace(&self, groups: GroupsByName) -> Result<(), Refused> {
+        self.file.replace(|table| table.groups = groups).await
+    }
+
+    /// Writes the table in one file; see [`TableFile::finish`].
+    pub(crate) fn finish(&self) {
+        self.file.finish();
     }
 
     async fn put(
@@ -115,7 +133,7 @@ mod tests {
         assert_eq!(refused.code, response::SUBSCRIPTION_GROUP_NOT_EXIST, "there are two");
         assert!(groups.ensure(TOOLS_GROUP).await.is_ok(), "a look needs no place");
         assert_eq!(*Groups::open(path.clone(), 2).unwrap().table(), *groups.table());
-        groups.file.set("h", None).await.unwrap();
+        groups.remove("h").await.unwrap();
         groups.ensure("i").await.unwrap();
         let names: Vec<_> = groups.table().groups.keys().cloned().collect();
         assert_eq!(names, ["g", "i"]);

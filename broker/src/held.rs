@@ -12,7 +12,7 @@ use signpost_remoting::message::StoredMessage;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::store::tags::SCHEDULE_TOPIC;
+use crate::names::SCHEDULE_TOPIC;
 
 #[derive(Debug, Default)]
 struct Waiters {

@@ -17,7 +17,7 @@ use prometheus_client::encoding::text;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
-use prometheus_client::registry::Registry;
+use prometheus_client::registry::{Metric, Registry};
 use signpost_remoting::body::stats::PassedSince;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -92,11 +92,11 @@ impl Metrics {
             topics_put: Statistics::default(),
             groups_got: Statistics::default(),
             groups_gave_back: Statistics::default(),
-            messages_in: counter(&mut registry, "messages_in", "Messages stored"),
-            bytes_in: counter(&mut registry, "throughput_in", "Bytes of their bodies"),
-            messages_out: counter(&mut registry, "messages_out", "Messages handed out"),
-            bytes_out: counter(&mut registry, "throughput_out", "Bytes of their records"),
-            dead_letters: counter(
+            messages_in: family(&mut registry, "messages_in", "Messages stored"),
+            bytes_in: family(&mut registry, "throughput_in", "Bytes of their bodies"),
+            messages_out: family(&mut registry, "messages_out", "Messages handed out"),
+            bytes_out: family(&mut registry, "throughput_out", "Bytes of their records"),
+            dead_letters: family(
                 &mut registry,
                 "send_to_dlq_messages",
                 "Messages that a group could not consume",
@@ -210,13 +210,9 @@ fn empty_registry(labels: &[(&'static str, String)]) -> Registry {
     Registry::with_prefix_and_labels("rocketmq", labels)
 }
 
-/// A counter that the registry has from now on.
-fn counter<const N: usize>(
-    registry: &mut Registry,
-    name: &str,
-    help: &str,
-) -> Family<Labels<N>, Counter> {
-    let family = Family::default();
+/// A family of metrics that the registry has from now on.
+fn family<F: Metric + Default + Clone>(registry: &mut Registry, name: &str, help: &str) -> F {
+    let family = F::default();
     registry.register(name, help, family.clone());
     family
 }

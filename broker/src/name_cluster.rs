@@ -41,10 +41,8 @@ const NEVER: u64 = u64::MAX;
 /// The changes of topics that this broker has to make. This value holds the catch-up lock, so no other task fetches the
 /// changes until it is dropped.
 pub(crate) struct PendingTopicChanges<'a> {
-    /// The id of the name cluster.
-    pub(crate) cluster: String,
-    /// This is `None` if the name cluster has not answered.
-    pub(crate) by_topic: Option<BTreeMap<String, TopicTodo>>,
+    /// The id of the name cluster, and the changes by topic. This is `None` if the name cluster has not answered.
+    pub(crate) listed: Option<(String, BTreeMap<String, TopicTodo>)>,
     /// When the request for them began.
     pub(crate) began: Instant,
     /// The registration epoch for which the broker counts as caught up once it has made these changes.
@@ -67,7 +65,7 @@ pub(crate) enum RouteAnswer {
 pub(crate) struct NameCluster {
     client: Client,
     broker_name: String,
-    lookups: Mutex<BTreeMap<String, Arc<AsyncMutex<Option<LastLookup>>>>>,
+    lookups: Mutex<BTreeMap<String, LastLookup>>,
     /// The state of this broker's registration.
     pub(crate) lease: watch::Receiver<LeaseStatus>,
     /// Topics that this broker has created and the name cluster has not confirmed yet. Topics that were on disk at the
@@ -86,12 +84,8 @@ pub(crate) struct NameCluster {
     caught_up_in: AtomicU64,
 }
 
-/// The most recent lookup of a topic: when it began, and its answer.
-#[derive(Debug)]
-struct LastLookup {
-    begun: Instant,
-    answer: RouteAnswer,
-}
+/// When the most recent lookup of a topic began, and its answer. It is locked during a lookup.
+type LastLookup = Arc<AsyncMutex<Option<(Instant, RouteAnswer)>>>;
 
 impl NameCluster {
     pub(crate) fn new(client: &Client, broker_name: &str) -> Self {
@@ -118,15 +112,15 @@ impl NameCluster {
             return RouteAnswer::Unknown;
         };
         let mut last = lookup.lock().await;
-        if let Some(last) = &*last {
-            if last.begun >= came {
-                return last.answer.clone();
+        if let Some((begun, answer)) = &*last {
+            if *begun >= came {
+                return answer.clone();
             }
-            sleep_until(last.begun + LOOKUP_INTERVAL).await;
+            sleep_until(*begun + LOOKUP_INTERVAL).await;
         }
         let begun = Instant::now();
         let answer = self.fetch_route(topic).await;
-        *last = Some(LastLookup { begun, answer: answer.clone() });
+        *last = Some((begun, answer.clone()));
         answer
     }
 
@@ -203,31 +197,22 @@ impl NameCluster {
         let began = *asked_at.insert(Instant::now());
         let epoch = self.epoch();
         let asked = self.client.kv_namespace(PENDING_TOPICS, ReadMode::Linearizable).await;
-        let Ok(answer) = asked else {
-            let epoch =
-                if self.holds_lease() { self.caught_up_in.load(Ordering::Acquire) } else { epoch };
-            return PendingTopicChanges {
-                cluster: String::new(),
-                by_topic: None,
-                began,
-                epoch,
-                _asked_at: asked_at,
-            };
-        };
-        let rows = answer.value.unwrap_or_default().values.into_iter();
         let todo = |(topic, text): (String, String)| {
             let mut todos: TopicTodos = serde_json::from_str(&text).ok()?;
             Some((topic, todos.remove(&self.broker_name)?))
         };
-        PendingTopicChanges {
-            cluster: answer.freshness.cluster.unwrap_or_default(),
-            by_topic: Some(rows.filter_map(todo).collect()),
-            began,
-            // This answer never makes an unregistered broker count as caught up, because its registration may be under way,
+        let epoch = match &asked {
+            // An answer never makes an unregistered broker count as caught up, because its registration may be under way,
             // and a topic may be deleted after this answer but before the registration arrives.
-            epoch: if epoch == NOT_REGISTERED { NEVER } else { epoch },
-            _asked_at: asked_at,
-        }
+            Ok(_) if epoch == NOT_REGISTERED => NEVER,
+            Err(_) if self.holds_lease() => self.caught_up_in.load(Ordering::Acquire),
+            _ => epoch,
+        };
+        let listed = asked.ok().map(|answer| {
+            let rows = answer.value.unwrap_or_default().values.into_iter();
+            (answer.freshness.cluster.unwrap_or_default(), rows.filter_map(todo).collect())
+        });
+        PendingTopicChanges { listed, began, epoch, _asked_at: asked_at }
     }
 
     /// Records that the broker has caught up. Changes that failed are retried later.
@@ -252,7 +237,7 @@ impl NameCluster {
     }
 
     /// Returns the lock that serializes a topic's lookups, or None if too many topics are being looked up.
-    fn lookup_lock(&self, topic: &str) -> Option<Arc<AsyncMutex<Option<LastLookup>>>> {
+    fn lookup_lock(&self, topic: &str) -> Option<LastLookup> {
         let mut lookups = self.lookups.lock();
         if let Some(lookup) = lookups.get(topic) {
             return Some(Arc::clone(lookup));

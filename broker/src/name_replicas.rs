@@ -23,19 +23,13 @@ struct ReplicaList {
     replicas: Vec<String>,
 }
 
-impl ReplicaList {
-    /// Whether a broker that is configured with these still belongs to the cluster. One that was given other
-    /// replicas is to join another cluster, and must not come back to this one when that cannot be reached.
-    fn is_of(&self, given: &[String]) -> bool {
-        given.iter().any(|replica| self.given.contains(replica) || self.replicas.contains(replica))
-    }
-}
-
 /// Tells the client of the replicas that were known before the restart. The future keeps the file up to date, for ever.
 pub(crate) fn remember(path: PathBuf, client: Client) -> io::Result<impl Future<Output = ()>> {
     let mut on_disk: ReplicaList = table_file::read(&path, "list of the name cluster's replicas")?;
     let given = client.replicas();
-    if on_disk.is_of(&given) {
+    // A broker that was given other replicas is to join another cluster, and must not come back to this one when that
+    // cannot be reached.
+    if given.iter().any(|one| on_disk.given.contains(one) || on_disk.replicas.contains(one)) {
         client.add_known_members(&on_disk.replicas);
     }
     Ok(async move {

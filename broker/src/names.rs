@@ -1,14 +1,15 @@
 //! Names of topics, groups and brokers: which ones are legal, and which topics belong to the broker itself.
 //! Source: RocketMQ `TopicValidator`.
 
-use signpost_remoting::message::MAX_TOPIC_BYTES;
+use signpost_remoting::message::{MAX_TOPIC_BYTES, has_legal_characters};
 
 use crate::refused::Refused;
-use crate::store::tags::SCHEDULE_TOPIC;
 use crate::store::{COMMIT_MARK_TOPIC, DELETION_TOPIC, QUEUE_ENDS_TOPIC};
 
 /// A new topic takes over the configuration of this one when its first message arrives.
 pub(crate) const DEFAULT_TOPIC: &str = "TBW102";
+/// The topic in which delayed messages wait. Its queue entries hold delivery times.
+pub(crate) const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 /// Clients send traces of their messages to this topic.
 pub(crate) const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
 /// A group's retry topic has this prefix: it holds messages that the group is to receive again.
@@ -37,8 +38,7 @@ pub(crate) fn check(name: &str) -> Result<(), String> {
     if name.len() > MAX_TOPIC_BYTES {
         return Err(format!("must have at most {MAX_TOPIC_BYTES} bytes, it has {}", name.len()));
     }
-    let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"%|-_".contains(&byte);
-    match name.bytes().all(legal) {
+    match has_legal_characters(name) {
         true => Ok(()),
         false => Err("may contain only letters, digits, %, |, - and _".to_owned()),
     }

@@ -39,19 +39,6 @@ const LIVE_CONFIGURATION: Missing = Missing {
     instead: "restart it with other options",
 };
 
-/// All of them.
-#[cfg(test)]
-const ALL: [&Missing; 8] = [
-    &TRANSACTIONS,
-    &REQUEST_REPLY,
-    &POP,
-    &SQL92,
-    &TIMERS,
-    &STATIC_TOPICS,
-    &ACCESS_CONTROL,
-    &LIVE_CONFIGURATION,
-];
-
 impl Missing {
     /// The refusal of what needs it.
     pub(crate) fn refused(&self, code: i32) -> Refused {
@@ -100,7 +87,9 @@ mod tests {
     fn users_can_look_it_up() {
         let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/BROKER.md");
         let page = std::fs::read_to_string(page).unwrap();
-        for Missing { name, instead } in ALL {
+        let for_clients = [TRANSACTIONS, REQUEST_REPLY, POP, SQL92, TIMERS];
+        let for_operators = [STATIC_TOPICS, ACCESS_CONTROL, LIVE_CONFIGURATION];
+        for Missing { name, instead } in for_clients.into_iter().chain(for_operators) {
             assert!(page.contains(name) && page.contains(instead), "{name}: {instead}");
         }
     }

@@ -18,8 +18,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::refused::Refused;
-use crate::table_file;
-use crate::table_file::TableVersion;
+use crate::table_file::{self, TableVersion};
 
 /// Offsets that nobody waits for are on disk after at most this. RocketMQ: 5 s.
 const FLUSH_EVERY: Duration = Duration::from_secs(5);
@@ -155,24 +154,16 @@ impl Offsets {
 
     fn set(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> Result<(), Refused> {
         let state = &mut *self.state.lock();
-        let queues = state.table.offset_table.entry(key(topic, group)).or_default();
-        match queues.get_mut(&queue_id) {
-            Some(known) => {
-                state.dirty |= *known != offset;
-                *known = offset;
-            }
-            None if state.count >= OFFSETS_MAX => {
-                if queues.is_empty() {
-                    state.table.offset_table.remove(&key(topic, group));
-                }
-                let text = format!("the offset is not taken: there are {OFFSETS_MAX}, the limit");
-                return Err(Refused::system(text));
-            }
-            None => {
-                queues.insert(queue_id, offset);
-                state.count += 1;
-                state.dirty = true;
-            }
+        let (table, key) = (&mut state.table.offset_table, key(topic, group));
+        if let Some(known) = table.get_mut(&key).and_then(|queues| queues.get_mut(&queue_id)) {
+            state.dirty |= std::mem::replace(known, offset) != offset;
+        } else if state.count < OFFSETS_MAX {
+            table.entry(key).or_default().insert(queue_id, offset);
+            state.count += 1;
+            state.dirty = true;
+        } else {
+            let text = format!("the offset is not taken: there are {OFFSETS_MAX}, the limit");
+            return Err(Refused::system(text));
         }
         Ok(())
     }

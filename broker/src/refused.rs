@@ -46,11 +46,6 @@ impl From<Refused> for RemotingCommand {
     }
 }
 
-/// The answer as a command.
-pub(crate) fn command(answer: Answer) -> RemotingCommand {
-    answer.unwrap_or_else(RemotingCommand::from)
-}
-
 /// The answer to a request that was carried out.
 pub(crate) fn done() -> RemotingCommand {
     RemotingCommand::response(response::SUCCESS)

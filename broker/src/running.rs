@@ -192,7 +192,7 @@ async fn close(service: Arc<Service>) {
     };
     let closing = move || {
         service.topics.finish();
-        service.groups.file.finish();
+        service.groups.finish();
         service.store.note_ages(service.clock.now_ms());
         if let Err(error) = service.clock.keep() {
             tracing::warn!(%error, "cannot write the clock file");

@@ -21,11 +21,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::{self, Clock};
+use crate::names::SCHEDULE_TOPIC;
 use crate::refused::Refused;
 use crate::replication::PendingConfirmation;
 use crate::service::Service;
 use crate::store::read::{Limits, Reader};
-use crate::store::tags::SCHEDULE_TOPIC;
 use crate::table_file;
 
 const WHAT: &str = "table of delay levels' progress";
@@ -56,31 +56,26 @@ pub(crate) struct Schedule {
     /// The delay of each level from 1 on.
     levels_ms: Vec<i64>,
     clock: Arc<Clock>,
-    /// Where the log ended when the broker started.
-    pub(crate) log_end: i64,
-    /// The wall clock at that time, in ms since 1970.
-    started_ms: i64,
+    /// When the broker started.
+    pub(crate) started: Beginning,
     /// In a group: when this broker became the master.
-    taken_over: Mutex<Option<TakenOver>>,
+    taken_over: Mutex<Option<Beginning>>,
 }
 
-/// The end of the log, the broker's clock and the wall clock when this broker became the master.
+/// The end of the log, the broker's clock and the wall clock when this broker began to deliver.
 #[derive(Debug, Clone, Copy)]
-struct TakenOver {
-    log_end: i64,
+pub(crate) struct Beginning {
+    pub(crate) log_end: i64,
     clock_ms: i64,
     wall_ms: i64,
 }
 
 impl Schedule {
-    pub(crate) fn open(
-        path: PathBuf,
-        levels_ms: Vec<i64>,
-        clock: Arc<Clock>,
-        started_ms: i64,
-    ) -> io::Result<Self> {
+    pub(crate) fn open(path: PathBuf, levels_ms: Vec<i64>, clock: Arc<Clock>) -> io::Result<Self> {
         table_file::read::<DeliveryProgress>(&path, WHAT)?;
-        Ok(Self { path, levels_ms, clock, log_end: 0, started_ms, taken_over: Mutex::default() })
+        let started =
+            Beginning { log_end: 0, clock_ms: clock.opened_ms, wall_ms: clock::wall_ms() };
+        Ok(Self { path, levels_ms, clock, started, taken_over: Mutex::default() })
     }
 
     /// How far each level has come, by the file.
@@ -91,7 +86,7 @@ impl Schedule {
     /// This broker has become the master. The messages before this log offset may carry the count of another clock.
     pub(crate) fn take_over(&self, log_end: u64) {
         let (clock_ms, wall_ms) = (self.clock.now_ms(), clock::wall_ms());
-        let now = TakenOver { log_end: log_end.cast_signed(), clock_ms, wall_ms };
+        let now = Beginning { log_end: log_end.cast_signed(), clock_ms, wall_ms };
         *self.taken_over.lock() = Some(now);
     }
 
@@ -125,21 +120,18 @@ impl Schedule {
     /// When a delayed message is due, by the broker's clock.
     fn due_ms(&self, level: usize, message: &StoredMessage) -> i64 {
         let delay_ms = self.levels_ms[level - 1];
-        let taken_over = *self.taken_over.lock();
-        if let Some(then) = taken_over.filter(|then| message.physical_offset < then.log_end) {
+        let by_wall_clock = |then: Beginning| {
             let waited_ms = then.wall_ms.saturating_sub(message.store_timestamp_ms);
-            return then.clock_ms + delay_ms - waited_ms.clamp(0, delay_ms);
-        }
-        let opened_ms = self.clock.opened_ms;
-        let since_ms = match message.prepared_transaction_offset {
+            then.clock_ms - waited_ms.clamp(0, delay_ms)
+        };
+        let is_before = |then: Beginning| message.physical_offset < then.log_end;
+        let since_ms = match (*self.taken_over.lock(), message.prepared_transaction_offset) {
+            (Some(then), _) if is_before(then) => by_wall_clock(then),
             // An earlier release stored it, and used the wall clock.
-            0 => {
-                let waited_ms = self.started_ms.saturating_sub(message.store_timestamp_ms);
-                opened_ms - waited_ms.clamp(0, delay_ms)
-            }
+            (_, 0) => by_wall_clock(self.started),
             // The clock may have lost the last minute before a reboot.
-            since_ms if message.physical_offset < self.log_end => since_ms.min(opened_ms),
-            since_ms => since_ms,
+            (_, since_ms) if is_before(self.started) => since_ms.min(self.started.clock_ms),
+            (_, since_ms) => since_ms,
         };
         since_ms.saturating_add(delay_ms)
     }
@@ -174,9 +166,10 @@ impl Service {
                 }
                 let next = progress.offset_table.entry(level).or_insert(0);
                 due[level - 1] = self.deliver(level, next).await.unwrap_or_else(|refused| {
+                    let reason = refused.remark;
                     tracing::warn!(
                         level,
-                        reason = refused.remark,
+                        reason,
                         "delayed messages are not delivered, trying again"
                     );
                     Some(now + AGAIN_MS)
@@ -291,7 +284,7 @@ mod tests {
 
     fn schedule(directory: &std::path::Path, levels_ms: Vec<i64>) -> Schedule {
         let clock = Arc::new(Clock::open(directory.join("clock")).unwrap());
-        Schedule::open(directory.join("delayOffset.json"), levels_ms, clock, 50_000).unwrap()
+        Schedule::open(directory.join("delayOffset.json"), levels_ms, clock).unwrap()
     }
 
     #[test]
@@ -322,7 +315,7 @@ mod tests {
     fn a_message_waits_for_its_delay_whatever_the_wall_clock_says() {
         let directory = tempfile::tempdir().unwrap();
         let mut schedule = schedule(directory.path(), vec![1000]);
-        schedule.log_end = 100;
+        (schedule.started.log_end, schedule.started.wall_ms) = (100, 50_000);
         let opened = schedule.clock.opened_ms;
         let due = |since: i64, stored_ms: i64, at: i64| {
             let mut waiting = message("");

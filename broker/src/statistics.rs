@@ -12,10 +12,10 @@ use signpost_remoting::body::stats::{Passed, PassedSince};
 
 /// Totals are noted this often, at most.
 const NOTE_EVERY_MS: u64 = 10_000;
-/// Between two notes of a window, and how far it reaches back.
-const MINUTE_MS: (u64, u64) = (NOTE_EVERY_MS, 60_000);
-const HOUR_MS: (u64, u64) = (10 * 60_000, 3_600_000);
-const DAY_MS: (u64, u64) = (3_600_000, 24 * 3_600_000);
+const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
+/// For the last minute, hour and day: the time between two notes, and how far the window reaches back.
+const WINDOWS: [(u64, u64); 3] = [(NOTE_EVERY_MS, 60_000), (600_000, HOUR_MS), (HOUR_MS, DAY_MS)];
 /// The maximum number of topics, and of groups in topics, that are counted apart.
 const KEYS_MAX: usize = 10_000;
 /// Ends of the steps, in ms, and their names; what takes longer than all has the last name.
@@ -45,42 +45,15 @@ pub(crate) struct Totals {
     pub(crate) times: u64,
 }
 
-/// The totals at a few moments of the past.
-#[derive(Debug)]
-struct Window {
-    every_ms: u64,
-    length_ms: u64,
-    /// The first is the last one that is at least as old as the window is long, or the oldest.
-    notes: VecDeque<Totals>,
-}
-
-impl Window {
-    fn new((every_ms, length_ms): (u64, u64), since_ms: u64) -> Self {
-        let first = Totals { at_ms: since_ms, ..Totals::default() };
-        Self { every_ms, length_ms, notes: VecDeque::from([first]) }
-    }
-
-    fn note(&mut self, now: Totals) {
-        if self.notes.back().is_none_or(|last| last.at_ms + self.every_ms <= now.at_ms) {
-            self.notes.push_back(now);
-        }
-        while self.notes.get(1).is_some_and(|next| next.at_ms + self.length_ms <= now.at_ms) {
-            self.notes.pop_front();
-        }
-    }
-
-    fn first(&self) -> Totals {
-        self.notes.front().copied().unwrap_or_default()
-    }
-}
-
 /// Of one topic, one group in a topic, or the broker.
 #[derive(Debug)]
 pub(crate) struct Counted {
     messages: AtomicU64,
     bytes: AtomicU64,
     times: AtomicU64,
-    windows: Mutex<[Window; 3]>,
+    /// For each of [`WINDOWS`], the totals at a few moments of the past. The first is the last one that is at least as
+    /// old as the window is long, or the oldest. There always is one.
+    notes: Mutex<[VecDeque<Totals>; 3]>,
 }
 
 /// Which of the numbers is asked for.
@@ -92,8 +65,8 @@ pub(crate) enum Unit {
 
 impl Counted {
     pub(crate) fn new(now_ms: u64) -> Self {
-        let windows = [MINUTE_MS, HOUR_MS, DAY_MS].map(|window| Window::new(window, now_ms));
-        Self { messages: 0.into(), bytes: 0.into(), times: 0.into(), windows: windows.into() }
+        let notes = WINDOWS.map(|_| [Totals { at_ms: now_ms, ..Totals::default() }].into());
+        Self { messages: 0.into(), bytes: 0.into(), times: 0.into(), notes: Mutex::new(notes) }
     }
 
     /// Messages of so many bytes have passed, in one go.
@@ -112,11 +85,17 @@ impl Counted {
     /// Notes the totals. Says whether anything has passed for a day.
     pub(crate) fn note(&self, now_ms: u64) -> bool {
         let now = Totals { at_ms: now_ms, ..self.totals() };
-        let mut windows = self.windows.lock();
-        windows.iter_mut().for_each(|window| window.note(now));
+        let mut windows = self.notes.lock();
+        for (notes, (every_ms, length_ms)) in windows.iter_mut().zip(WINDOWS) {
+            if notes.back().is_none_or(|last| last.at_ms + every_ms <= now_ms) {
+                notes.push_back(now);
+            }
+            while notes.get(1).is_some_and(|next| next.at_ms + length_ms <= now_ms) {
+                notes.pop_front();
+            }
+        }
         let [.., day] = &*windows;
-        let first = day.first();
-        first.times != now.times || first.at_ms + day.length_ms > now_ms
+        day[0].times != now.times || day[0].at_ms + DAY_MS > now_ms
     }
 
     /// What has passed in the last minute, hour and day.
@@ -126,8 +105,8 @@ impl Counted {
             Unit::Messages => totals.messages,
             Unit::Bytes => totals.bytes,
         };
-        let [minute, hour, day] = self.windows.lock().each_ref().map(|window| {
-            let first = window.first();
+        let [minute, hour, day] = self.notes.lock().each_ref().map(|notes| {
+            let first = notes[0];
             let sum = of(now).saturating_sub(of(first));
             // Of something that has just begun, a rate says nothing yet.
             let elapsed_ms = now_ms.saturating_sub(first.at_ms).max(NOTE_EVERY_MS);
@@ -146,14 +125,11 @@ pub(crate) struct Statistics(RwLock<HashMap<String, Counted>>);
 impl Statistics {
     /// Messages of so many bytes have passed under this name, in one go.
     pub(crate) fn add(&self, name: &str, messages: usize, bytes: usize, now_ms: impl Fn() -> u64) {
-        {
-            let table = self.0.read();
-            if let Some(counted) = table.get(name) {
-                return counted.add(messages, bytes);
-            }
-            if table.len() >= KEYS_MAX {
-                return;
-            }
+        let table = self.0.read();
+        match table.get(name) {
+            Some(counted) => return counted.add(messages, bytes),
+            None if table.len() >= KEYS_MAX => return,
+            None => drop(table),
         }
         let mut table = self.0.write();
         let counted = table.entry(name.to_owned()).or_insert_with(|| Counted::new(now_ms()));
@@ -235,9 +211,9 @@ mod tests {
         assert_eq!(sums(until(100_000)), [0, 4, 4]);
         statistics.add("T", 1, 1, || 0);
         assert_eq!(sums(until(120_000)), [1, 5, 5]);
-        assert_eq!(sums(until(2 * HOUR_MS.1)), [0, 0, 5]);
-        until(2 * DAY_MS.1);
-        assert_eq!(statistics.passed("T", Unit::Messages, 2 * DAY_MS.1), None, "idle for a day");
+        assert_eq!(sums(until(2 * HOUR_MS)), [0, 0, 5]);
+        until(2 * DAY_MS);
+        assert_eq!(statistics.passed("T", Unit::Messages, 2 * DAY_MS), None, "idle for a day");
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub(crate) async fn report_topics(
                 }
                 for topic in change.topics.keys() {
                     // Slaves also ask for the whole table, so they get it if this fails.
-                    let _ = service.share_topic(topic);
+                    drop(service.share_topic(topic));
                     reported.insert(topic.clone());
                 }
                 keeper.change_topics(change);

@@ -16,9 +16,8 @@ use tokio::sync::mpsc;
 
 use crate::attributes::Attributes;
 use crate::config::BrokerConfig;
-use crate::names::{self, DEFAULT_TOPIC, RETRY_PREFIX, TRACE_TOPIC};
+use crate::names::{self, DEFAULT_TOPIC, RETRY_PREFIX, SCHEDULE_TOPIC, TRACE_TOPIC};
 use crate::refused::Refused;
-use crate::store::tags::SCHEDULE_TOPIC;
 use crate::table_file::{Table, TableFile, TableVersion, Version as _};
 
 /// The maximum number of queues that a topic may have.

@@ -11,7 +11,7 @@ use signpost_broker::store::{Store, StoreOptions};
 fn the_used_share_is_what_df_shows() {
     let directory = tempfile::tempdir().unwrap();
     let options = StoreOptions { segment_bytes: 128 * 1024, ..StoreOptions::of(1) };
-    let (store, _) = Store::open(directory.path(), options, Vec::new(), None).unwrap();
+    let (store, _) = Store::open(directory.path(), options).unwrap();
     let df = Command::new("df").arg("--output=pcent").arg(directory.path()).output().unwrap();
     let shown = String::from_utf8(df.stdout).unwrap();
     let percent: f64 = shown.lines().last().unwrap().trim().trim_end_matches('%').parse().unwrap();

@@ -76,7 +76,7 @@ async fn sender(addr: String, name: String, count: Arc<AtomicU64>) -> Acknowledg
 fn judge(data: &Path, acknowledged: &Acknowledged) {
     let log_id = log_id(data).unwrap();
     let options = StoreOptions { segment_bytes: 128 * 1024, ..StoreOptions::of(log_id) };
-    let (store, recovery) = Store::open(data, options, Vec::new(), None).unwrap();
+    let (store, recovery) = Store::open(data, options).unwrap();
     assert!(!recovery.rebuilt, "the checkpoint does not fit");
     let found = store.reader().contents().unwrap();
     let bare = tempfile::tempdir().unwrap();
@@ -86,7 +86,7 @@ fn judge(data: &Path, acknowledged: &Acknowledged) {
         let entry = entry.unwrap();
         std::fs::copy(entry.path(), log.join(entry.file_name())).unwrap();
     }
-    let (rebuilt, how) = Store::open(bare.path(), options, Vec::new(), None).unwrap();
+    let (rebuilt, how) = Store::open(bare.path(), options).unwrap();
     assert!(how.rebuilt);
     assert!(rebuilt.reader().contents().unwrap() == found, "not what a rebuild gives");
     rebuilt.close();

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use signpost_broker::store::flush::Flush;
-use signpost_broker::store::{Store, StoreOptions, read_all};
+use signpost_broker::store::{Store, StoreOptions, bare_message, read_all};
 use signpost_remoting::message::StoredMessage;
 use signpost_testkit::needs::{self, Need};
 use signpost_testkit::power_cut::{Watched, failures};
@@ -33,22 +33,13 @@ fn options() -> StoreOptions {
 
 /// A message whose whole content follows from its number.
 fn message(number: u64) -> StoredMessage {
-    let host = ([127, 0, 0, 1], 10_911).into();
+    let body = vec![number as u8; (number as usize * 131) % 900];
     StoredMessage {
         queue_id: (number % 2) as i32,
         flag: number as i32,
-        queue_offset: 0,
-        physical_offset: 0,
-        sys_flag: 0,
         born_timestamp_ms: number as i64,
-        born_host: host,
-        store_timestamp_ms: 0,
-        store_host: host,
-        reconsume_times: 0,
-        prepared_transaction_offset: 0,
-        body: vec![number as u8; (number as usize * 131) % 900].into(),
-        topic: format!("Topic{}", number % 2),
         properties: format!("KEYS\u{1}k{number}\u{2}"),
+        ..bare_message(&format!("Topic{}", number % 2), body.into())
     }
 }
 
@@ -63,8 +54,7 @@ async fn child() {
     };
     let options = StoreOptions { flush, ..options() };
     for half in 0..2 {
-        let opened = Store::open(&watched.data_dir(), options, Vec::new(), None);
-        let (store, _) = opened.expect("it opens");
+        let (store, _) = Store::open(&watched.data_dir(), options).expect("it opens");
         for number in half * ACKNOWLEDGEMENTS / 2..(half + 1) * ACKNOWLEDGEMENTS / 2 {
             let first = number * MESSAGES_EACH;
             let messages = (first..first + MESSAGES_EACH).map(message).collect();
@@ -82,11 +72,11 @@ async fn child() {
 fn check(image: &Path, acknowledgements: u64) -> Result<(), String> {
     let has_checkpoint = fs::metadata(image.join("checkpoint")).is_ok_and(|file| file.len() > 0);
     let text = |error: signpost_broker::store::StoreError| error.to_string();
-    let (store, recovery) = Store::open(image, options(), Vec::new(), None).map_err(text)?;
+    let (store, recovery) = Store::open(image, options()).map_err(text)?;
     if has_checkpoint && recovery.rebuilt {
         return Err("queues and index are not what the checkpoint says".to_owned());
     }
-    let found = store.reader().contents().map_err(text)?;
+    let found = store.reader().contents().map_err(|error| error.to_string())?;
     store.close();
     let stored = read_all(image, options().log_id).map_err(text)?;
     for number in 0..acknowledgements * MESSAGES_EACH {
@@ -102,8 +92,8 @@ fn check(image: &Path, acknowledgements: u64) -> Result<(), String> {
         let _ = fs::remove_dir_all(image.join(name));
     }
     let _ = fs::remove_file(image.join("checkpoint"));
-    let (rebuilt, _) = Store::open(image, options(), Vec::new(), None).map_err(text)?;
-    let is_equal = rebuilt.reader().contents().map_err(text)? == found;
+    let (rebuilt, _) = Store::open(image, options()).map_err(text)?;
+    let is_equal = rebuilt.reader().contents().map_err(|error| error.to_string())? == found;
     rebuilt.close();
     is_equal.then_some(()).ok_or("queues and index are not what a rebuild gives".to_owned())
 }

@@ -22,25 +22,21 @@ fn beat(group: &str, topics: &[(&str, i64)]) -> Heartbeat {
     Heartbeat { consumer_data_set: vec![data], ..Heartbeat::default() }
 }
 
-fn told(changed: Vec<Changed<u64>>) -> Vec<(String, Vec<u64>)> {
-    changed.into_iter().map(|one| (one.group, one.members)).collect()
-}
-
 #[test]
 fn all_members_are_told_when_one_comes_or_goes_and_only_then() {
     let mut clients = Clients::default();
     let g = |members: &[u64]| vec![("g".to_owned(), members.to_vec())];
-    assert_eq!(told(clients.heartbeat(1, &member("a", 1, 0), beat("g", &[("T", 1)]))), g(&[1]));
-    assert_eq!(told(clients.heartbeat(1, &member("a", 1, 5), beat("g", &[("T", 1)]))), []);
-    assert_eq!(told(clients.heartbeat(2, &member("b", 2, 5), beat("g", &[("T", 1)]))), g(&[1, 2]));
+    assert_eq!(clients.heartbeat(1, &member("a", 1, 0), beat("g", &[("T", 1)])), g(&[1]));
+    assert_eq!(clients.heartbeat(1, &member("a", 1, 5), beat("g", &[("T", 1)])), []);
+    assert_eq!(clients.heartbeat(2, &member("b", 2, 5), beat("g", &[("T", 1)])), g(&[1, 2]));
     assert_eq!(clients.ids("g"), ["a", "b"]);
     // The same client on a new connection: its going is not noticed before its coming.
-    assert_eq!(told(clients.heartbeat(3, &member("b", 3, 6), beat("g", &[("T", 1)]))), []);
-    assert_eq!(told(clients.closed(2)), []);
+    assert_eq!(clients.heartbeat(3, &member("b", 3, 6), beat("g", &[("T", 1)])), []);
+    assert_eq!(clients.closed(2), []);
     assert_eq!(clients.ids("g"), ["a", "b"]);
-    assert_eq!(told(clients.unregister(3, None, Some("g"))), g(&[1]));
-    assert_eq!(told(clients.unregister(1, None, Some("other"))), []);
-    assert_eq!(told(clients.closed(1)), [], "nobody is left to be told");
+    assert_eq!(clients.unregister(3, None, Some("g")), g(&[1]));
+    assert_eq!(clients.unregister(1, None, Some("other")), []);
+    assert_eq!(clients.closed(1), [], "nobody is left to be told");
     assert_eq!(clients.subscribed("g", "T"), Err("the consumer's group info not exist"));
 }
 
@@ -73,7 +69,7 @@ fn the_silent_are_taken_out_after_two_minutes() {
     assert_eq!(clients.producers("p").unwrap()[0].client_id, "a");
     assert!(clients.expire(SILENCE_MS).1.is_empty());
     let (changed, silent) = clients.expire(SILENCE_MS + 1);
-    assert_eq!(told(changed), [("g".to_owned(), vec![2])]);
+    assert_eq!(changed, [("g".to_owned(), vec![2])]);
     assert_eq!(silent, [1]);
     assert_eq!(clients.producers("p"), None);
     assert_eq!(clients.counts().0, 0);

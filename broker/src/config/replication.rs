@@ -1,15 +1,18 @@
 //! How the options of replication fit together.
 
+use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{BrokerConfig, ConfigError};
-use crate::memory;
 
 /// The most members of a group.
 const MEMBERS_MAX: usize = 64;
 /// So much of the memory is taken to hold the end of the log. Source: RocketMQ `accessMessageInMemoryMaxRatio`.
 const IN_MEMORY_PERCENT: u64 = 40;
+/// The memory limit of a container, under the second and the first version of control groups.
+const LIMIT_FILES: [&str; 2] =
+    ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 
 impl BrokerConfig {
     /// Where it serves slaves. `None` means that there is no port after the one for clients.
@@ -26,7 +29,7 @@ impl BrokerConfig {
         if !self.slave_reads {
             return Ok(None);
         }
-        let usual = || Some(memory::total_bytes()? / 100 * IN_MEMORY_PERCENT);
+        let usual = || Some(memory_bytes()? / 100 * IN_MEMORY_PERCENT);
         self.slave_reads_behind.or_else(usual).map(Some).ok_or_else(|| ConfigError {
             option: "slave-reads-behind",
             problem: "must be given: this system does not tell the size of its memory".to_owned(),
@@ -76,4 +79,32 @@ impl BrokerConfig {
 
 fn names_no_host(address: &str) -> bool {
     address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
+}
+
+/// The memory of the machine, or of the container if that is less. `None` means that the system does not tell.
+fn memory_bytes() -> Option<u64> {
+    let limits = LIMIT_FILES.map(|path| fs::read_to_string(path).unwrap_or_default());
+    least_memory(&fs::read_to_string("/proc/meminfo").ok()?, &limits)
+}
+
+fn least_memory(meminfo: &str, limits: &[String]) -> Option<u64> {
+    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let kib: u64 = total.trim().strip_suffix("kB")?.trim().parse().ok()?;
+    // Without a limit the file holds the word `max`.
+    let limits = limits.iter().filter_map(|limit| limit.trim().parse().ok());
+    Some(limits.fold(kib.saturating_mul(1024), u64::min))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_container_s_limit_counts_if_it_is_less() {
+        let meminfo = "MemTotal:        8 kB\nMemFree:         1 kB\n";
+        for (limit, expected) in [("max\n", 8192), ("", 8192), ("4096\n", 4096), ("9999\n", 8192)] {
+            assert_eq!(least_memory(meminfo, &[limit.to_owned()]), Some(expected), "{limit}");
+        }
+        assert_eq!(least_memory("", &[]), None);
+    }
 }

@@ -26,27 +26,21 @@ const COMPARED_BYTES: u64 = 4096;
 /// So many bytes are read at once, if they have arrived. They share one sync.
 const READ_BYTES: usize = 1024 * 1024;
 
-/// What a slave does with its log before it copies.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Plan {
-    /// It keeps the log up to this offset.
-    KeepUpTo(u64),
-    /// It holds no messages.
-    StartOver,
-    /// It has messages that must not be cut. The text says which.
-    Refuse(&'static str),
-}
-
 const FOREIGN: &str = "this store holds messages that the master's log does not begin with";
 const CONFIRMED: &str = "this store holds confirmed messages that the master lacks";
 
-/// What follows from the epochs of a slave and of its master. Nothing before the offset `confirmed` is cut. This is pure.
-pub(super) fn plan(own: &LogState, confirmed: u64, master: &Epochs, master_end: u64) -> Plan {
+/// Up to which offset a slave keeps its log, by its epochs and its master's. `None` means that it holds no messages, and
+/// starts over. Nothing before the offset `confirmed` is cut. The error says which messages must not be cut. This is pure.
+fn kept_end(
+    own: &LogState,
+    confirmed: u64,
+    master: &Epochs,
+    master_end: u64,
+) -> Result<Option<u64>, &'static str> {
     match own.epochs.common_end(own.end, master, master_end).filter(|end| *end >= own.start) {
-        Some(end) if own.has_messages && end < confirmed => Plan::Refuse(CONFIRMED),
-        Some(end) => Plan::KeepUpTo(end),
-        None if own.has_messages => Plan::Refuse(FOREIGN),
-        None => Plan::StartOver,
+        Some(end) if own.has_messages && end < confirmed => Err(CONFIRMED),
+        None if own.has_messages => Err(FOREIGN),
+        end => Ok(end),
     }
 }
 
@@ -117,13 +111,9 @@ impl<'a> MasterLink<'a> {
         let is_lossless =
             config.replicate == Some(ReplicateMode::Sync) && config.flush == FlushMode::Sync;
         let confirmed = if is_lossless { self.service.reader.confirmed_end() } else { 0 };
-        let end = match plan(&own, confirmed, &self.epochs, self.master_end) {
-            Plan::Refuse(what) => return Err(foreign(what)),
-            Plan::KeepUpTo(end) => self.compare(&own, end).await?,
-            Plan::StartOver => {
-                self.report().await?;
-                None
-            }
+        let end = match kept_end(&own, confirmed, &self.epochs, self.master_end).map_err(foreign)? {
+            Some(end) => self.compare(&own, end).await?,
+            None => self.report().await.map(|()| None)?,
         };
         if end.is_none() && (own.start, own.end) != (self.offset, self.offset) {
             store.start_over(self.offset).await.map_err(io::Error::other)?;
@@ -270,18 +260,18 @@ mod tests {
         };
         let master = epochs(&[(1, 0), (3, 500)]);
         for (own, start, has_messages, expected) in [
-            (&[(1, 0)][..], 0, true, Plan::KeepUpTo(500)),
-            (&[(1, 0), (2, 400)], 0, true, Plan::KeepUpTo(400)),
-            (&[(1, 0), (3, 500)], 0, true, Plan::KeepUpTo(700)),
-            (&[(1, 0)], 600, true, Plan::Refuse(FOREIGN)),
-            (&[(1, 0)], 600, false, Plan::StartOver),
-            (&[(1, 0), (2, 399)], 0, true, Plan::Refuse(CONFIRMED)),
-            (&[], 0, false, Plan::StartOver),
-            (&[], 0, true, Plan::Refuse(FOREIGN)),
-            (&[(2, 0)], 0, true, Plan::Refuse(FOREIGN)),
+            (&[(1, 0)][..], 0, true, Ok(Some(500))),
+            (&[(1, 0), (2, 400)], 0, true, Ok(Some(400))),
+            (&[(1, 0), (3, 500)], 0, true, Ok(Some(700))),
+            (&[(1, 0)], 600, true, Err(FOREIGN)),
+            (&[(1, 0)], 600, false, Ok(None)),
+            (&[(1, 0), (2, 399)], 0, true, Err(CONFIRMED)),
+            (&[], 0, false, Ok(None)),
+            (&[], 0, true, Err(FOREIGN)),
+            (&[(2, 0)], 0, true, Err(FOREIGN)),
         ] {
             let own = LogState { epochs: epochs(own), start, end: 700, has_messages };
-            assert_eq!(plan(&own, 400, &master, 900), expected, "{own:?}");
+            assert_eq!(kept_end(&own, 400, &master, 900), expected, "{own:?}");
         }
     }
 }

@@ -31,13 +31,6 @@ pub(super) enum Wish {
     Election,
 }
 
-/// Why a request for another set has not succeeded.
-#[derive(Debug, Clone)]
-pub(super) struct NotAgreed {
-    pub(super) may_be_applied: bool,
-    pub(super) why: String,
-}
-
 /// What others may know of a slave that is connected.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SlaveState {
@@ -123,13 +116,13 @@ impl InSync {
     }
 
     /// The request of the last [`Self::wish`] has failed.
-    pub(super) fn not_agreed(&mut self, failure: NotAgreed, now: Duration) {
+    pub(super) fn not_agreed(&mut self, why: &str, may_be_applied: bool, now: Duration) {
         let asked = std::mem::take(&mut self.asked);
         if asked.is_empty() {
             return;
         }
-        self.trouble = Some(failure.why);
-        if failure.may_be_applied {
+        self.trouble = Some(why.to_owned());
+        if may_be_applied {
             return self.doubtful.extend(asked);
         }
         // They must not stand in the way of a request that removes another slave.

@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use signpost_client::types::{GroupRoles, PutInSync};
 use signpost_client::{BrokerIdentity, Client};
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::in_sync::{InSync, NotAgreed, Rules, SlaveState, Wish};
+use super::in_sync::{InSync, Rules, SlaveState, Wish};
 use super::reports::Traffic;
 use crate::store::epochs::Epochs;
 use crate::store::read::Reader;
@@ -93,42 +93,45 @@ impl Mastership {
         me: &BrokerIdentity,
         roles: watch::Receiver<GroupRoles>,
     ) {
-        let client = client.with_timeout(ASK_TIMEOUT);
-        let asking = async {
-            let mut has_warned = false;
+        // This learns of sets whose answer was lost, and lets time pass while a request is under way.
+        let following = async {
             loop {
-                match self.change(|in_sync, _, now| in_sync.wish(now)) {
-                    Some(Wish::Election) => return,
-                    Some(Wish::Set(in_sync_epoch, members)) => {
-                        let set = PutInSync { master_epoch: self.epoch, in_sync_epoch, members };
-                        let Err(failure) = self.ask(&client, me, set).await else {
-                            has_warned = false;
-                            continue;
-                        };
-                        if !std::mem::replace(&mut has_warned, true) {
-                            tracing::warn!(
-                                reason = failure.why,
-                                "the in-sync set is not changed; trying again"
-                            );
-                        }
-                        self.change(|in_sync, _, now| in_sync.not_agreed(failure, now));
-                        sleep(LOOK_EVERY).await;
-                    }
-                    None => drop(tokio::time::timeout(LOOK_EVERY, self.news.notified()).await),
-                }
+                let now = roles.borrow().clone();
+                self.learn(&now);
+                sleep(LOOK_EVERY).await;
             }
         };
         tokio::select! {
-            () = asking => {}
-            () = self.follow(roles) => {}
+            () = self.ask_for_sets(client.with_timeout(ASK_TIMEOUT), me) => {}
+            () = following => {}
         }
     }
 
-    /// Learns of sets whose answer was lost, and lets time pass while a request is under way.
-    async fn follow(&self, mut roles: watch::Receiver<GroupRoles>) {
+    async fn ask_for_sets(&self, client: Client, me: &BrokerIdentity) {
+        let mut has_warned = false;
         loop {
-            let now = roles.borrow_and_update().clone();
-            self.learn(&now);
+            let Some(wish) = self.change(|in_sync, _, now| in_sync.wish(now)) else {
+                let _ = timeout(LOOK_EVERY, self.news.notified()).await;
+                continue;
+            };
+            let Wish::Set(in_sync_epoch, members) = wish else { return };
+            let set = PutInSync { master_epoch: self.epoch, in_sync_epoch, members };
+            let answer = client.set_in_sync(me, &set).await;
+            let (reason, may_be_applied) = match answer.map(|answer| answer.value) {
+                Ok(roles) if roles.master_epoch == self.epoch => {
+                    let epoch = roles.in_sync_epoch;
+                    tracing::info!(members = ?roles.in_sync, epoch, "the in-sync set has changed");
+                    self.learn(&roles);
+                    has_warned = false;
+                    continue;
+                }
+                Ok(_) => ("another master was elected".to_owned(), true),
+                Err(error) => (error.to_string(), !error.is_definite()),
+            };
+            if !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(reason, "the in-sync set is not changed; trying again");
+            }
+            self.change(|in_sync, _, now| in_sync.not_agreed(&reason, may_be_applied, now));
             sleep(LOOK_EVERY).await;
         }
     }
@@ -137,22 +140,5 @@ impl Mastership {
         if roles.master_epoch == self.epoch {
             self.change(|in_sync, _, _| in_sync.learned(roles.in_sync_epoch, &roles.in_sync));
         }
-    }
-
-    async fn ask(
-        &self,
-        client: &Client,
-        me: &BrokerIdentity,
-        set: PutInSync,
-    ) -> Result<(), NotAgreed> {
-        let failed = |may_be_applied, why| NotAgreed { may_be_applied, why };
-        let answer = client.set_in_sync(me, &set).await;
-        let roles = answer.map_err(|error| failed(!error.is_definite(), error.to_string()))?.value;
-        if roles.master_epoch != self.epoch {
-            return Err(failed(true, "another master was elected".to_owned()));
-        }
-        tracing::info!(members = ?roles.in_sync, epoch = roles.in_sync_epoch, "the in-sync set has changed");
-        self.learn(&roles);
-        Ok(())
     }
 }

@@ -144,13 +144,13 @@ impl Member {
         roles: &GroupRoles,
         changes: &mut mpsc::UnboundedReceiver<TopicChange>,
     ) -> io::Result<()> {
-        let controller = self.controller.clone();
+        let (controller, epoch) = (self.controller.clone(), roles.master_epoch);
         let (me, replication, config) =
             (service.data_dir.broker(), &controller.replication, &service.config);
         let reconciled = service.reconcile_tables(replication).await;
         reconciled.map_err(|refused| io::Error::other(refused.remark))?;
         let (log, incarnation) =
-            tokio::join!(service.store.begin_epoch(roles.master_epoch), self.next_incarnation());
+            tokio::join!(service.store.begin_epoch(epoch), self.next_incarnation());
         let (log, incarnation) = (log.map_err(io::Error::other)?, incarnation?);
         replication.note_log_epoch(log.epochs.last());
         service.schedule.take_over(log.end);
@@ -159,12 +159,7 @@ impl Member {
         let mastership =
             Arc::new(Mastership::new(me.id, roles, rules, log.epochs, service.reader.clone()));
         *replication.mastership.write() = Some(mastership.clone());
-        tracing::info!(
-            member = me.id,
-            epoch = roles.master_epoch,
-            log_end = log.end,
-            "this broker is the master"
-        );
+        tracing::info!(member = me.id, epoch, log_end = log.end, "this broker is the master");
         let (panics, ended) = (&service.panics, &mastership.ended);
         self.duties.spawn(panics.watch(service.clone().deliver_delayed(ended.clone())));
         self.duties.spawn(panics.watch(service.clone().follow_topic_changes(ended.clone())));
@@ -172,8 +167,7 @@ impl Member {
         // The registration holds all changes so far.
         while changes.try_recv().is_ok() {}
         let table = service.topics.table();
-        let version =
-            DataVersion { state_version: roles.master_epoch.into(), ..table.data_version.into() };
+        let version = DataVersion { state_version: epoch.into(), ..table.data_version.into() };
         let registration = Registration {
             data_version: Some(version),
             topics: table.to_register(),
@@ -185,7 +179,7 @@ impl Member {
             () = mastership.keep_in_sync(&controller.client, &me, replication.roles.subscribe()) => {
                 tracing::warn!("a request to add a slave got no answer, and that slave is gone: asking for an election");
             }
-            () = report_topics(service, keeper, changes, Some((roles.master_epoch, &self.lease))) => {
+            () = report_topics(service, keeper, changes, Some((epoch, &self.lease))) => {
                 tracing::warn!("another process has registered as the master");
             }
         }
@@ -201,17 +195,12 @@ impl Member {
     ) -> io::Result<()> {
         let controller = self.controller.clone();
         let (member, replication) = (service.data_dir.broker().id, &*controller.replication);
-        tracing::info!(
-            member,
-            master = roles.master,
-            epoch = roles.master_epoch,
-            "this broker is a slave"
-        );
+        let GroupRoles { master, master_epoch: epoch, .. } = *roles;
+        tracing::info!(member, master, epoch, "this broker is a slave");
         let log = service.store.stand_by().await.map_err(io::Error::other)?;
         // Consumers must not read messages that are not the group's.
         if log.epochs.last().is_some() || !log.has_messages {
-            let version =
-                DataVersion { state_version: roles.master_epoch.into(), ..DataVersion::default() };
+            let version = DataVersion { state_version: epoch.into(), ..DataVersion::default() };
             let registration =
                 Registration { data_version: Some(version), ..self.registration.clone() };
             let incarnation = self.next_incarnation().await?;
@@ -222,9 +211,8 @@ impl Member {
                 (replication.roles.subscribe(), AGAIN.0, None::<Instant>);
             let mut is_compared = false;
             loop {
-                let is_known = |now: &GroupRoles| {
-                    now.master_epoch == roles.master_epoch && now.ha_address.is_some()
-                };
+                let is_known =
+                    |now: &GroupRoles| now.master_epoch == epoch && now.ha_address.is_some();
                 let now = news.wait_for(is_known).await.map_err(io::Error::other)?.clone();
                 let began = Instant::now();
                 let Err(error) =

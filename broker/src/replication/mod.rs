@@ -45,7 +45,7 @@ use tokio::time::timeout;
 use self::mastership::Mastership;
 pub(crate) use self::member::Member;
 use self::reports::Traffic;
-pub(crate) use self::storing::{PendingConfirmation, wait_for_slaves};
+pub(crate) use self::storing::PendingConfirmation;
 use crate::refused::Refused;
 use crate::store::epochs::Epoch;
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::refused::Refused;
 use crate::service::Service;
 use crate::store::{AppendFuture, Confirmed, MessageOffsets, Store, StoreError};
 
@@ -60,12 +59,4 @@ impl Service {
         }
         Ok(PendingConfirmation { appending: append(&self.store)?, replication })
     }
-}
-
-/// Waits until the slaves have a change of the tables.
-pub(crate) async fn wait_for_slaves(change: Option<PendingConfirmation>) -> Result<(), Refused> {
-    if let Some(change) = change {
-        change.wait().await?;
-    }
-    Ok(())
 }

@@ -18,16 +18,15 @@ use signpost_remoting::{RemotingCommand, request, response};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::{PendingConfirmation, Replication};
+use super::Replication;
 use crate::attributes::Attributes;
 use crate::config::ReplicateMode;
-use crate::names;
+use crate::names::{self, SCHEDULE_TOPIC};
 use crate::refused::Refused;
 use crate::schedule::DeliveryProgress;
 use crate::service::Service;
 use crate::store::Piece;
-use crate::store::tags::SCHEDULE_TOPIC;
-use crate::topics::{QUEUES_MAX, Topic, TopicListing, perm, topic_of};
+use crate::topics::{QUEUES_MAX, Topic, TopicListing};
 
 /// The pause between two copies of the offsets. Large tables are asked for less often.
 const COPY_EVERY: Duration = Duration::from_secs(1);
@@ -51,52 +50,49 @@ struct AllGroups {
 }
 
 impl Service {
-    /// Writes into the log what a topic is like now, if this broker is in a group.
-    pub(crate) fn share_topic(&self, name: &str) -> Result<Option<PendingConfirmation>, Refused> {
+    /// Writes into the log what a topic is like now, if this broker is in a group. That happens at once; the future only
+    /// waits until the slaves have it.
+    pub(crate) fn share_topic(&self, name: &str) -> impl Future<Output = Result<(), Refused>> {
         self.share(|| {
             TableChange::Topic(name.to_owned(), self.topics.get(name), self.attributes.of(name))
         })
     }
 
     /// The same for a consumer group.
-    pub(crate) fn share_group(&self, name: &str) -> Result<Option<PendingConfirmation>, Refused> {
-        self.share(|| {
-            TableChange::Group(name.to_owned(), self.groups.table().groups.get(name).cloned())
-        })
+    pub(crate) fn share_group(&self, name: &str) -> impl Future<Output = Result<(), Refused>> {
+        self.share(|| TableChange::Group(name.to_owned(), self.groups.get(name)))
     }
 
-    fn share(
-        &self,
-        look: impl FnOnce() -> TableChange,
-    ) -> Result<Option<PendingConfirmation>, Refused> {
-        let Some(replication) = &self.replication else { return Ok(None) };
-        // Of two records about one name the later one must have the later state.
-        let _in_order = replication.sharing.lock();
-        let change = json::standard(&look());
-        Ok(Some(self.storing(|store| store.append_table_change(change.into()))?))
+    fn share(&self, look: impl Fn() -> TableChange) -> impl Future<Output = Result<(), Refused>> {
+        let stored = self.replication.as_ref().map(|replication| {
+            // Of two records about one name the later one must have the later state.
+            let _in_order = replication.sharing.lock();
+            self.storing(|store| store.append_table_change(json::standard(&look()).into()))
+        });
+        async move {
+            let Some(stored) = stored else { return Ok(()) };
+            Ok(stored?.wait().await.map(drop)?)
+        }
     }
 
     /// Makes the tables fit the log, before this broker serves as the master.
     pub(super) async fn reconcile_tables(&self, replication: &Replication) -> Result<(), Refused> {
         // A stock master has not told of its last topics, and a registration without them would hide their messages.
         let as_of = replication.topics_as_of.load(Ordering::Relaxed);
-        for (name, last_queue) in self.reader.topics_since(as_of) {
-            if self.topics.get(&name).is_none()
-                && !names::is_forbidden(&name)
-                && names::check(&name).is_ok()
-            {
-                let is_of_group = name.starts_with(names::RETRY_PREFIX)
-                    || name.starts_with(names::DEAD_LETTER_PREFIX);
+        for (topic, last_queue) in self.reader.topics_since(as_of) {
+            let is_legal = !names::is_forbidden(&topic) && names::check(&topic).is_ok();
+            if is_legal && self.topics.get(&topic).is_none() {
+                let is_of_group = topic.starts_with(names::RETRY_PREFIX)
+                    || topic.starts_with(names::DEAD_LETTER_PREFIX);
                 let usual = if is_of_group { 1 } else { self.config.default_topic_queues };
                 let queues = last_queue.unsigned_abs().saturating_add(1).clamp(usual, QUEUES_MAX);
                 tracing::warn!(
-                    topic = name,
+                    topic,
                     queues,
                     "the log has messages of an unknown topic: creating it"
                 );
-                let made = topic_of(queues, perm::READ | perm::WRITE);
-                if let Err(refused) = self.topics.change(&name, |_| Ok(Some(made))).await {
-                    tracing::error!(topic = name, reason = refused.remark, "cannot create a topic");
+                if let Err(refused) = self.ensure_topic(&topic, queues).await {
+                    tracing::error!(topic, reason = refused.remark, "cannot create a topic");
                 }
             }
         }
@@ -140,9 +136,7 @@ impl<'a> MasterTables<'a> {
         };
         match copied.await {
             Ok(()) => *this.as_of.lock().await = master_end,
-            Err(refused) => {
-                tracing::warn!(address, reason = refused.remark, "cannot copy the master's tables")
-            }
+            Err(refused) => warn_not_copied(address, &refused),
         }
         this
     }
@@ -161,11 +155,7 @@ impl<'a> MasterTables<'a> {
             if let Err(refused) = copied
                 && !std::mem::replace(&mut has_warned, true)
             {
-                tracing::warn!(
-                    address = self.address,
-                    reason = refused.remark,
-                    "cannot copy the master's tables"
-                );
+                warn_not_copied(self.address, &refused);
             }
         }
     }
@@ -216,7 +206,7 @@ impl<'a> MasterTables<'a> {
         service.topics.replace(topics, &service.config).await?;
         self.replication.topics_as_of.store(log_end, Ordering::Relaxed);
         let groups: AllGroups = self.ask(request::GET_ALL_SUBSCRIPTIONGROUP_CONFIG).await?;
-        service.groups.file.replace(|table| table.groups = groups.subscription_group_table).await
+        service.groups.replace(groups.subscription_group_table).await
     }
 
     async fn copy_offsets(&self) -> Result<(), Refused> {
@@ -266,7 +256,11 @@ impl<'a> MasterTables<'a> {
                 service.topics.change(&name, |_| Ok(Some(topic))).await.map(drop)
             }
             TableChange::Group(_, Some(group)) => service.groups.set(group).await,
-            TableChange::Group(name, None) => service.groups.file.set(&name, None).await,
+            TableChange::Group(name, None) => service.groups.remove(&name).await,
         }
     }
+}
+
+fn warn_not_copied(address: &str, refused: &Refused) {
+    tracing::warn!(address, reason = refused.remark, "cannot copy the master's tables");
 }

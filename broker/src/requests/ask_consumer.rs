@@ -21,54 +21,34 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const EACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Service {
-    /// GET_CONSUMER_RUNNING_INFO (307).
-    pub(super) async fn running_info(self: Arc<Self>, request: RemotingCommand) -> Answer {
+    /// GET_CONSUMER_RUNNING_INFO (307), and CONSUME_MESSAGE_DIRECTLY (309), with which the message goes along.
+    pub(super) async fn ask_consumer(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = ConsumerClientHeader::from_ext(&request.ext)?;
-        self.ask_consumer(&header, RemotingCommand::request(request.code).with_ext(request.ext))
-            .await
-    }
-
-    /// CONSUME_MESSAGE_DIRECTLY (309): the message goes with it.
-    pub(super) async fn consume_directly(self: Arc<Self>, request: RemotingCommand) -> Answer {
-        let header = ConsumerClientHeader::from_ext(&request.ext)?;
-        let id = header.message_id.as_deref().unwrap_or_default();
-        let (_, offset) = parse_offset_id(id)
-            .ok_or_else(|| Refused::system(format!("msgId must be an offset id, got {id:.64}")))?;
-        let record = self.reading(move |reader| reader.message_at(offset)).await?;
-        let record = record.ok_or_else(|| {
-            Refused::new(response::QUERY_NOT_FOUND, format!("no message has the id {id}"))
-        })?;
-        let mut ext = request.ext;
-        ext.insert("brokerName", &self.config.name);
-        let request = RemotingCommand::request(request.code).with_ext(ext).with_body(record);
-        self.ask_consumer(&header, request).await
-    }
-
-    async fn ask_consumer(
-        &self,
-        header: &ConsumerClientHeader,
-        request: RemotingCommand,
-    ) -> Answer {
-        let ConsumerClientHeader { consumer_group: group, client_id, .. } = header;
+        let mut request = RemotingCommand::request(request.code).with_ext(request.ext);
+        if request.code == request::CONSUME_MESSAGE_DIRECTLY {
+            let id = header.message_id.as_deref().unwrap_or_default();
+            let malformed = || Refused::system(format!("msgId must be an offset id, got {id:.64}"));
+            let (_, offset) = parse_offset_id(id).ok_or_else(malformed)?;
+            let record = self.reading(move |reader| reader.message_at(offset)).await?;
+            request.body = record.ok_or_else(|| {
+                Refused::new(response::QUERY_NOT_FOUND, format!("no message has the id {id}"))
+            })?;
+            request.ext.insert("brokerName", &self.config.name);
+        }
+        let ConsumerClientHeader { consumer_group: group, client_id, .. } = &header;
         let connection = self.clients.lock().members(group, Some(client_id)).remove(client_id);
         let connection = connection.ok_or_else(|| {
             Refused::system(format!("The Consumer <{group}> <{client_id}> not online"))
         })?;
-        match connection.invoke(request, Instant::now() + ANSWER_TIMEOUT).await {
-            Ok(answer) => {
-                let mut passed_on = RemotingCommand::response(answer.code).with_ext(answer.ext);
-                passed_on.remark = answer.remark;
-                Ok(passed_on.with_body(answer.body))
-            }
-            Err(error) => {
-                let code = match error.cause() {
-                    Cause::TimedOut => response::CONSUME_MSG_TIMEOUT,
-                    _ => response::SYSTEM_ERROR,
-                };
-                let text = format!("consumer <{group}> <{client_id}> did not answer: {error}");
-                Err(Refused::new(code, text))
-            }
-        }
+        let answer = connection.invoke(request, Instant::now() + ANSWER_TIMEOUT).await;
+        let RemotingCommand { code, ext, remark, body, .. } = answer.map_err(|error| {
+            let code = match error.cause() {
+                Cause::TimedOut => response::CONSUME_MSG_TIMEOUT,
+                _ => response::SYSTEM_ERROR,
+            };
+            Refused::new(code, format!("consumer <{group}> <{client_id}> did not answer: {error}"))
+        })?;
+        Ok(RemotingCommand { ext, remark, body, ..RemotingCommand::response(code) })
     }
 
     /// INVOKE_BROKER_TO_GET_CONSUMER_STATUS (223): how far each member of a group is in a topic.

@@ -17,7 +17,6 @@ use signpost_remoting::broker::{
 use signpost_remoting::{RemotingCommand, response};
 
 use crate::refused::{Answer, Refused, done};
-use crate::replication::wait_for_slaves;
 use crate::service::Service;
 use crate::store::read::{Boundary, QueueBounds};
 use crate::topics::Topic;
@@ -29,7 +28,7 @@ impl Service {
         let group = SubscriptionGroup::from_json(&request.body)?;
         let name = group.group_name.clone();
         self.groups.set(group).await?;
-        wait_for_slaves(self.share_group(&name)?).await?;
+        self.share_group(&name).await?;
         Ok(done())
     }
 
@@ -42,8 +41,7 @@ impl Service {
     /// GET_SUBSCRIPTIONGROUP_CONFIG (352).
     pub(super) fn group_config(&self, request: &RemotingCommand) -> Answer {
         let name = GetGroupHeader::from_ext(&request.ext)?.group;
-        let table = self.groups.table();
-        let group = table.groups.get(&name).ok_or_else(|| {
+        let group = self.groups.get(&name).ok_or_else(|| {
             let text = format!("No group in this broker. group: {name}");
             Refused::new(response::SUBSCRIPTION_GROUP_NOT_EXIST, text)
         })?;
@@ -54,8 +52,8 @@ impl Service {
     pub(super) async fn delete_group(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = DeleteGroupHeader::from_ext(&request.ext)?;
         self.may_change()?;
-        self.groups.file.set(&header.group_name, None).await?;
-        wait_for_slaves(self.share_group(&header.group_name)?).await?;
+        self.groups.remove(&header.group_name).await?;
+        self.share_group(&header.group_name).await?;
         if header.clean_offset {
             self.offsets.forget(|_, group| group == header.group_name);
             self.offsets.flushed().await?;
@@ -162,7 +160,7 @@ impl Service {
         let (group, name) = (header.group.clone(), header.topic.clone());
         let only = header.queue_id.and_then(|queue_id| u32::try_from(queue_id).ok());
         let topic = self.readable(&name, only)?;
-        if !self.groups.table().groups.contains_key(&group) {
+        if self.groups.get(&group).is_none() {
             let text = format!("Group {group} does not exist");
             return Err(Refused::new(response::SUBSCRIPTION_GROUP_NOT_EXIST, text));
         }

@@ -151,8 +151,8 @@ pub(super) fn check_expression(subscription: &Subscription) -> Result<(), Refuse
 
 /// Notifies the members of changed groups (40), so that they distribute the queues anew at once. A member that cannot be
 /// notified finds out by itself within 20 s.
-pub(crate) fn notify(changed: Vec<Changed<Connection>>) {
-    for Changed { group, members } in changed {
+pub(crate) fn notify(changed: Changed<Connection>) {
+    for (group, members) in changed {
         let header = ConsumerGroupHeader { consumer_group: group, topic: None };
         let push = RemotingCommand::request(request::NOTIFY_CONSUMER_IDS_CHANGED)
             .with_ext(header.to_ext());

@@ -6,7 +6,7 @@
 //! | `send.rs`, `send_back.rs` | messages arrive: sends (10, 310, 320); messages that a consumer could not consume (36) |
 //! | `pull.rs`, `query.rs` | messages are read: pulls (11, 361); by key, id and time, and offsets (12, 14, 15, 29 to 33) |
 //! | `membership.rs` | clients of groups (34, 35, 38, 40, 46), their queues (41, 42, 400) |
-//! | `slaves.rs` | what slaves ask their master (43, 45, 402) |
+//! | this file | what slaves ask their master (43, 45, 402) |
 //! | `topics.rs`, `groups.rs`, `runtime.rs`, `ask_consumer.rs` | what operators ask and change |
 //! | `pending_changes.rs` | no request: the changes of topics that the broker fetches from the name cluster itself |
 //! | `../replication/reports.rs` | what operators ask about copies (907, 1007) |
@@ -20,19 +20,20 @@ mod query;
 mod runtime;
 mod send;
 mod send_back;
-mod slaves;
 mod topics;
 
 use std::sync::Arc;
 
+use signpost_remoting::body::json;
 use signpost_remoting::connection::CloseReason;
 use signpost_remoting::request::{self as code, *};
 use signpost_remoting::{Connection, Handler, RemotingCommand, Reply};
 
-pub(crate) use self::slaves::TopicsForSlaves;
 use crate::not_served;
-use crate::refused::{Answer, command};
+use crate::refused::{Answer, done};
 use crate::service::Service;
+
+const NO_GROUP_USES_POP: &str = r#"{"messageRequestModeMap":{}}"#;
 
 /// Answers the requests of clients.
 pub(crate) struct Requests(pub(crate) Arc<Service>);
@@ -57,8 +58,7 @@ impl Handler for Requests {
             QUERY_CONSUMER_OFFSET => later(service.query_consumer_offset(request)),
             UPDATE_CONSUMER_OFFSET => later(service.update_consumer_offset(request)),
             SEARCH_OFFSET_BY_TIMESTAMP => later(service.search_offset(request)),
-            GET_MAX_OFFSET => later(service.max_offset(request)),
-            GET_MIN_OFFSET => later(service.min_offset(request)),
+            GET_MAX_OFFSET | GET_MIN_OFFSET => later(service.queue_bound(request)),
             GET_EARLIEST_MSG_STORETIME => later(service.earliest_store_time(request)),
 
             HEART_BEAT => later(service.heartbeat(connection, request)),
@@ -89,8 +89,8 @@ impl Handler for Requests {
             INVOKE_BROKER_TO_RESET_OFFSET => later(service.reset_offsets(request)),
             CLONE_GROUP_OFFSET => later(service.clone_offsets(request)),
 
-            GET_CONSUMER_RUNNING_INFO => later(service.running_info(request)),
-            CONSUME_MESSAGE_DIRECTLY => later(service.consume_directly(request)),
+            GET_CONSUMER_RUNNING_INFO => later(service.ask_consumer(request)),
+            CONSUME_MESSAGE_DIRECTLY => later(service.ask_consumer(request)),
             INVOKE_BROKER_TO_GET_CONSUMER_STATUS => later(service.consumer_status(request)),
 
             GET_BROKER_RUNTIME_INFO => later(service.runtime_info()),
@@ -102,9 +102,13 @@ impl Handler for Requests {
                 later(service.remove_old())
             }
 
-            GET_ALL_CONSUMER_OFFSET => now(service.all_offsets()),
-            GET_ALL_DELAY_OFFSET => later(service.delay_offsets()),
-            GET_ALL_MESSAGE_REQUEST_MODE => now(slaves::request_modes()),
+            // Slaves ask for these, beside topics and groups. Source: RocketMQ `SlaveSynchronize`.
+            GET_ALL_CONSUMER_OFFSET => Reply::Now(done().with_body(service.offsets.to_json())),
+            GET_ALL_DELAY_OFFSET => later(async move {
+                let progress = service.blocking(|service| service.schedule.progress()).await?;
+                Ok(done().with_body(json::standard(&progress)))
+            }),
+            GET_ALL_MESSAGE_REQUEST_MODE => Reply::Now(done().with_body(NO_GROUP_USES_POP)),
             other => Reply::Now(not_served::answer(other)),
         }
     }
@@ -116,10 +120,22 @@ impl Handler for Requests {
     }
 }
 
+/// Serves the port two below the one for clients. Stock slaves ask only there for the topics.
+pub(crate) struct TopicsForSlaves(pub(crate) Arc<Service>);
+
+impl Handler for TopicsForSlaves {
+    fn request(&self, _: &Connection, request: RemotingCommand) -> Reply {
+        match request.code {
+            GET_ALL_TOPIC_CONFIG => now(self.0.all_topics()),
+            other => Reply::Now(RemotingCommand::not_supported(other)),
+        }
+    }
+}
+
 fn now(answer: Answer) -> Reply {
-    Reply::Now(command(answer))
+    Reply::Now(answer.unwrap_or_else(RemotingCommand::from))
 }
 
 fn later(answer: impl Future<Output = Answer> + Send + 'static) -> Reply {
-    Reply::later(async { command(answer.await) })
+    Reply::later(async { answer.await.unwrap_or_else(RemotingCommand::from) })
 }

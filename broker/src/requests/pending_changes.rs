@@ -74,8 +74,9 @@ impl Service {
 
     async fn make_all_changes(&self, mut pending: PendingTopicChanges<'_>) {
         self.abandon_unlisted_deletions(&pending).await;
-        for (topic, todo) in pending.by_topic.take().unwrap_or_default() {
-            if let Err(refused) = self.make_changes(&pending.cluster, &topic, todo).await {
+        let (cluster, listed) = pending.listed.take().unwrap_or_default();
+        for (topic, todo) in listed {
+            if let Err(refused) = self.make_changes(&cluster, &topic, todo).await {
                 let reason = refused.remark;
                 tracing::warn!(topic, reason, "cannot change a topic as the name cluster has it");
             }
@@ -86,14 +87,14 @@ impl Service {
     /// Lets a topic take messages again if its deletion failed here and is no longer pending. In a group, another member
     /// may have deleted the topic.
     async fn abandon_unlisted_deletions(&self, pending: &PendingTopicChanges<'_>) {
-        let Some(listed) = &pending.by_topic else { return };
+        let Some((cluster, listed)) = &pending.listed else { return };
         let is_listed = |topic: &str| listed.get(topic).is_some_and(|todo| todo.delete.is_some());
         // The lock may be held for long, while a change waits for the slaves.
         if self.name_cluster.being_deleted.all().iter().all(|topic| is_listed(topic)) {
             return;
         }
         let mut changes = self.topic_changes.lock().await;
-        for topic in changes.abandon_deletions(&pending.cluster, pending.began, is_listed) {
+        for topic in changes.abandon_deletions(cluster, pending.began, is_listed) {
             self.name_cluster.being_deleted.remove(&topic);
         }
     }

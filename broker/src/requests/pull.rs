@@ -78,16 +78,14 @@ impl Service {
 
     async fn check_pull(&self, header: &PullHeader) -> Result<Pull, Refused> {
         let group = self.groups.ensure(&header.consumer_group).await?;
-        let no_permission = |text: String| Err(Refused::new(response::NO_PERMISSION, text));
         if !group.consume_enable {
             let text = format!("subscription group no permission, {}", header.consumer_group);
-            return no_permission(text);
+            return Err(Refused::new(response::NO_PERMISSION, text));
         }
         let queue_id = u32::try_from(header.queue_id).unwrap_or(u32::MAX);
-        let topic = self.readable(&header.topic, Some(queue_id))?;
-        if topic.perm & perm::READ == 0 {
+        if self.readable(&header.topic, Some(queue_id))?.perm & perm::READ == 0 {
             let text = format!("the topic[{}] pulling message is forbidden", header.topic);
-            return no_permission(text);
+            return Err(Refused::new(response::NO_PERMISSION, text));
         }
         let subscription = match header.has(sys_flag::SUBSCRIPTION) {
             true => subscription_in(header)?,
@@ -240,10 +238,8 @@ fn answer(pull: &Pull, batch: Batch) -> RemotingCommand {
         min_offset: batch.min_offset,
         max_offset: batch.max_offset,
     };
-    let mut answer = RemotingCommand::response(code).with_ext(header.to_ext());
-    answer.remark = Some(remark.to_owned());
-    answer.body = joined(batch.records);
-    answer
+    let (ext, remark, body) = (header.to_ext(), Some(remark.to_owned()), joined(batch.records));
+    RemotingCommand { ext, remark, body, ..RemotingCommand::response(code) }
 }
 
 /// Records one after the other.

@@ -9,6 +9,7 @@ use signpost_remoting::broker::{
     UpdateConsumerOffsetHeader, ViewMessageHeader,
 };
 use signpost_remoting::message::StoredMessage;
+use signpost_remoting::request::GET_MAX_OFFSET;
 use signpost_remoting::{RemotingCommand, response};
 
 use super::pull::joined;
@@ -87,19 +88,12 @@ impl Service {
         Ok(offset_answer(offset.await?))
     }
 
-    /// GET_MAX_OFFSET (30): the next to be written. A topic that is not known has none.
-    pub(super) async fn max_offset(self: Arc<Self>, request: RemotingCommand) -> Answer {
-        Ok(offset_answer(self.bounds(&request).await?.max_offset))
-    }
-
-    /// GET_MIN_OFFSET (31).
-    pub(super) async fn min_offset(self: Arc<Self>, request: RemotingCommand) -> Answer {
-        Ok(offset_answer(self.bounds(&request).await?.min_offset))
-    }
-
-    async fn bounds(self: &Arc<Self>, request: &RemotingCommand) -> Result<QueueBounds, Refused> {
+    /// GET_MAX_OFFSET (30), which is the next to be written, and GET_MIN_OFFSET (31). Both are 0 in an unknown topic.
+    pub(super) async fn queue_bound(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let QueueHeader { topic, queue_id } = QueueHeader::from_ext(&request.ext)?;
-        self.reading(move |reader| Ok(reader.bounds(&topic, queue_id.cast_signed()))).await
+        let bounds = self.reading(move |reader| Ok(reader.bounds(&topic, queue_id.cast_signed())));
+        let QueueBounds { min_offset, max_offset } = bounds.await?;
+        Ok(offset_answer(if request.code == GET_MAX_OFFSET { max_offset } else { min_offset }))
     }
 
     /// GET_EARLIEST_MSG_STORETIME (32). RocketMQ answers -1 for a queue without messages.

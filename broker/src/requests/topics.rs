@@ -15,7 +15,6 @@ use tokio::time::Instant;
 use crate::attributes::{self, Attributes};
 use crate::names;
 use crate::refused::{Answer, Refused, done};
-use crate::replication::wait_for_slaves;
 use crate::service::Service;
 use crate::topic_changes::{LogPosition, TopicChanges};
 use crate::topics::{self, ListedTopic, QUEUES_MAX, Topic, TopicListing, TopicTable};
@@ -176,7 +175,7 @@ impl Service {
         }
         changed.inspect_err(|_| self.name_cluster.changed_here.remove(name))?;
         self.attributes.set(name, attributes).await?;
-        wait_for_slaves(self.share_topic(name)?).await?;
+        self.share_topic(name).await?;
         self.record_change(&mut changes, name, position);
         Ok(())
     }

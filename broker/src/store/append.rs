@@ -56,20 +56,10 @@ pub(super) struct PendingMessages {
     /// Size of their records.
     pub(super) bytes: usize,
     /// The bytes of all pending appends.
-    total: Arc<AtomicUsize>,
+    pub(super) total: Arc<AtomicUsize>,
 }
 
 impl PendingMessages {
-    /// Also returns the bytes of all pending appends, this one included.
-    pub(super) fn new(
-        messages: Vec<StoredMessage>,
-        bytes: usize,
-        total: &Arc<AtomicUsize>,
-    ) -> (Self, usize) {
-        let all = total.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        (Self { messages, bytes, total: total.clone() }, all)
-    }
-
     /// Where the messages are stored.
     fn offsets(&self) -> Vec<MessageOffsets> {
         let placed = self.messages.iter().map(|message| {

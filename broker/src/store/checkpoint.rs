@@ -36,9 +36,7 @@ pub(super) fn encode_queues(queues: &Queues, log_id: u64) -> Vec<u8> {
 
 /// Adds the header of the index, and a checksum of everything.
 pub(super) fn with_checksum(mut bytes: Vec<u8>, index: Header) -> Vec<u8> {
-    let mut header = [0; HEADER_BYTES];
-    index.put(&mut header);
-    bytes.put_slice(&header);
+    index.put(&mut bytes);
     let crc = crc32fast::hash(&bytes);
     bytes.put_u32(crc);
     bytes

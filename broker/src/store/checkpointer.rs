@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::derived::Derived;
 use super::files::Dirty;
-use super::flush::{FatalError, SyncProgress};
+use super::flush::SyncProgress;
 use super::{StoreError, io_error};
 
 /// After a failed task, for example on a full disk, the next checkpoint is tried within this time.
@@ -20,9 +20,7 @@ pub(super) enum Task {
     WriteOut,
     /// Write them, sync the files, and write a checkpoint. Then remove the files of deleted topics.
     Checkpoint,
-    /// Remove the log before this offset, and what belongs to it.
-    DropBefore(u64),
-    /// Do this, while the writer waits.
+    /// Do this between two other tasks.
     Run(CheckpointerWork),
 }
 
@@ -41,7 +39,6 @@ pub(super) fn ask(checkpointer: &Sender<TaskRequest>, task: Task) -> Result<(), 
 pub(super) struct Checkpointer {
     pub(super) derived: Arc<Derived>,
     pub(super) log: Arc<SyncProgress>,
-    pub(super) failure: FatalError,
     pub(super) dirty: Dirty,
     /// The log offset up to which the last checkpoint covers the log.
     pub(super) reached: u64,
@@ -60,10 +57,9 @@ impl Checkpointer {
                 Err(RecvTimeoutError::Disconnected) => return,
             };
             let is_checkpoint = matches!(task, Task::Checkpoint);
-            let outcome = self.failure.check().and_then(|()| match task {
+            let outcome = self.log.failure.check().and_then(|()| match task {
                 Task::WriteOut => self.write_out(),
                 Task::Checkpoint => self.checkpoint(),
-                Task::DropBefore(offset) => self.drop_before(offset),
                 Task::Run(work) => work(&mut self),
             });
             if is_checkpoint {
@@ -87,7 +83,7 @@ impl Checkpointer {
 
     /// See [`Task::Checkpoint`].
     pub(super) fn checkpoint(&mut self) -> Result<(), StoreError> {
-        self.failure.check()?;
+        self.log.failure.check()?;
         let is_news = {
             let queues = self.derived.queues();
             queues.log_end != self.reached || !queues.deleted.is_empty()
@@ -99,7 +95,8 @@ impl Checkpointer {
         Ok(())
     }
 
-    fn drop_before(&mut self, offset: u64) -> Result<(), StoreError> {
+    /// Removes the log before this offset, and what belongs to it.
+    pub(super) fn drop_before(&mut self, offset: u64) -> Result<(), StoreError> {
         if offset > self.log.synced() {
             // A slave has cut its log since this was asked for.
             return Ok(());
@@ -112,7 +109,7 @@ impl Checkpointer {
         // A failed sync of the log is an error of the store already.
         error.downcast().unwrap_or_else(|error| {
             let error = io_error("write queues and index", error);
-            self.failure.set_unless_full("update the queue files", error)
+            self.log.failure.set_unless_full("update the queue files", error)
         })
     }
 }

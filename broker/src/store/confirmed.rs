@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::derived::Derived;
 use super::queues::{Queue, QueueBounds};
 use super::read::{Confirmed, Reader};
-use super::{StoreError, io_error};
+use super::{IoContext, StoreError};
 
 impl Reader {
     /// Changes the confirm offset. Nobody reads it during `change`.
@@ -95,7 +95,7 @@ impl Reader {
             to.resize(before + (until.min(segment.end()) - from) as usize, 0);
             segment.file.read_exact_at(&mut to[before..], from - segment.start)
         };
-        read().map_err(|error| io_error("read the log", error))
+        read().context("read the log")
     }
 
     /// The topics that have a message at this log offset or after it, each with its highest queue.

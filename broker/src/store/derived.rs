@@ -299,11 +299,9 @@ pub(super) fn queue_directory(topic: &str, queue_id: i32) -> String {
 fn directory_name(topic: &str) -> String {
     let mut name = String::with_capacity(topic.len());
     for byte in topic.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'%' | b'|' | b'-' | b'_' => {
-                name.push(char::from(byte));
-            }
-            other => name.push_str(&format!("~{other:02x}")),
+        match byte.is_ascii_alphanumeric() || b"%|-_".contains(&byte) {
+            true => name.push(char::from(byte)),
+            false => name.push_str(&format!("~{byte:02x}")),
         }
     }
     name

@@ -12,11 +12,12 @@ use std::sync::Arc;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 use rustix::io::Errno;
 
+use super::{IoContext, StoreError};
 use crate::durable::{self, if_found};
 
 /// When a new file takes its room on the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Space {
+pub(crate) enum Space {
     /// At once, so that later writes cannot fail for want of room.
     Reserved,
     /// When it is written.
@@ -24,7 +25,7 @@ pub(super) enum Space {
 }
 
 /// The files of a store.
-pub(super) trait Disk: Send + Sync + 'static {
+pub(crate) trait Disk: Send + Sync + 'static {
     /// Start offset and length of each numbered file of a directory, in the order of their
     /// offsets; none if there is no such directory.
     fn list(&self, directory: &str) -> io::Result<Vec<(u64, u64)>>;
@@ -55,10 +56,10 @@ pub(super) trait Disk: Send + Sync + 'static {
 }
 
 /// An open file, which threads share.
-pub(super) type FileHandle = Arc<dyn DiskFile>;
+pub(crate) type FileHandle = Arc<dyn DiskFile>;
 
 /// One numbered file.
-pub(super) trait DiskFile: Send + Sync + 'static {
+pub(crate) trait DiskFile: Send + Sync + 'static {
     /// Reads up to the whole buffer; 0 at the end of the file.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
     fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()>;
@@ -100,7 +101,7 @@ pub(super) fn segment_name(start: u64) -> String {
 
 /// The real file system.
 #[derive(Debug)]
-pub(super) struct FileDisk {
+pub(crate) struct FileDisk {
     root: PathBuf,
     /// A lock that is held as long as anything may write here.
     _lock: Option<File>,
@@ -109,8 +110,8 @@ pub(super) struct FileDisk {
 impl FileDisk {
     /// The files under this directory, which is made if it is missing. A lock that is given is kept
     /// until the disk is dropped.
-    pub(super) fn open(root: &Path, lock: Option<File>) -> io::Result<Self> {
-        durable::create_directory(root)?;
+    pub(crate) fn open(root: &Path, lock: Option<File>) -> Result<Self, StoreError> {
+        durable::create_directory(root).context("open the directory")?;
         Ok(Self { root: root.to_owned(), _lock: lock })
     }
 

@@ -99,3 +99,14 @@ pub(super) fn io_error(what: &'static str, source: io::Error) -> StoreError {
         _ => StoreError::Io { what, source: Arc::new(source) },
     }
 }
+
+/// Says what was tried when the system has failed.
+pub(super) trait IoContext<T> {
+    fn context(self, what: &'static str) -> Result<T, StoreError>;
+}
+
+impl<T> IoContext<T> for io::Result<T> {
+    fn context(self, what: &'static str) -> Result<T, StoreError> {
+        self.map_err(|source| io_error(what, source))
+    }
+}

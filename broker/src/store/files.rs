@@ -22,7 +22,6 @@ pub(super) struct OpenFiles {
 struct Open {
     /// Each file and the number of its last use, by directory and start.
     files: HashMap<String, BTreeMap<u64, (FileHandle, u64)>>,
-    count: usize,
     /// How often a file has been asked for.
     uses: u64,
 }
@@ -72,30 +71,29 @@ impl OpenFiles {
 
     #[cfg(test)]
     pub(super) fn open_count(&self) -> usize {
-        self.open.lock().count
+        self.open.lock().all().count()
     }
 }
 
 impl Open {
-    fn put(&mut self, directory: &str, start: u64, file: FileHandle) {
-        if self.count >= OPEN_MAX {
-            self.close_oldest();
-        }
-        let files = self.files.entry(directory.to_owned()).or_default();
-        self.count += usize::from(files.insert(start, (file, self.uses)).is_none());
+    /// Last use, directory and start of each file.
+    fn all(&self) -> impl Iterator<Item = (u64, &String, u64)> {
+        self.files.iter().flat_map(|(directory, files)| {
+            files.iter().map(move |(start, (_, used))| (*used, directory, *start))
+        })
     }
 
-    fn close_oldest(&mut self) {
-        let all = self.files.iter().flat_map(|(directory, files)| {
-            files.iter().map(move |(start, (_, used))| (*used, directory, *start))
-        });
-        let Some((_, directory, start)) = all.min() else { return };
-        self.close(&directory.clone(), start);
+    fn put(&mut self, directory: &str, start: u64, file: FileHandle) {
+        if self.all().count() >= OPEN_MAX {
+            let (_, directory, start) = self.all().min().expect("some are open");
+            self.close(&directory.clone(), start);
+        }
+        self.files.entry(directory.to_owned()).or_default().insert(start, (file, self.uses));
     }
 
     fn close(&mut self, directory: &str, start: u64) {
         if let Some(files) = self.files.get_mut(directory) {
-            self.count -= usize::from(files.remove(&start).is_some());
+            files.remove(&start);
             if files.is_empty() {
                 self.files.remove(directory);
             }

@@ -8,7 +8,7 @@ use signpost_remoting::message::{StoredMessage, properties};
 use super::queues::Entry;
 use super::read::{Boundary, QueueBounds, Reader};
 use super::records::is_damage;
-use super::{StoreError, index, io_error};
+use super::{IoContext, StoreError, index};
 use crate::durable::if_found;
 
 /// Messages that one search by key looks at, at most.
@@ -18,7 +18,7 @@ impl Reader {
     /// The record at a physical offset; none where no message begins, or its topic was deleted.
     pub(crate) fn message_at(&self, physical_offset: i64) -> Result<Option<Bytes>, StoreError> {
         let Ok(offset) = u64::try_from(physical_offset) else { return Ok(None) };
-        let message = self.present(offset).map_err(|error| io_error("read a message", error))?;
+        let message = self.present(offset).context("read a message")?;
         Ok(message.as_ref().and_then(encoded))
     }
 
@@ -78,7 +78,7 @@ impl Reader {
             }
             Ok(found)
         };
-        found().map_err(|error| io_error("search by key", error))
+        found().context("search by key")
     }
 
     /// Where messages lie that may have a key, the last first.
@@ -109,25 +109,19 @@ impl Reader {
         boundary: Boundary,
     ) -> Result<i64, StoreError> {
         let QueueBounds { min_offset, max_offset } = self.bounds(topic, queue_id);
-        // The first that was stored at that time or later.
-        let first_from = |limit_ms: i64| {
-            let (mut low, mut high) = (min_offset, max_offset);
-            while low < high {
-                let middle = low + (high - low) / 2;
-                match self.store_time(topic, queue_id, middle)? {
-                    Some(stored_ms) if stored_ms >= limit_ms => high = middle,
-                    // Or it has been removed meanwhile, because it was older than those after it.
-                    _ => low = middle + 1,
-                }
-            }
-            Ok(low)
-        };
-        match boundary {
-            Boundary::Lower => first_from(timestamp_ms),
-            Boundary::Upper => {
-                first_from(timestamp_ms.saturating_add(1)).map(|next| (next - 1).max(min_offset))
+        // The upper boundary is the message before the first one that was stored later.
+        let is_upper = boundary == Boundary::Upper;
+        let limit_ms = timestamp_ms.saturating_add(is_upper.into());
+        let (mut low, mut high) = (min_offset, max_offset);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match self.store_time(topic, queue_id, middle)? {
+                Some(stored_ms) if stored_ms >= limit_ms => high = middle,
+                // Or it has been removed meanwhile, because it was older than those after it.
+                _ => low = middle + 1,
             }
         }
+        Ok(if is_upper { (low - 1).max(min_offset) } else { low })
     }
 
     /// When the message at a queue's offset was stored, in ms since 1970; none if it is not there.
@@ -141,13 +135,12 @@ impl Reader {
             Some(entry) => if_found(self.0.records.store_time(entry.physical_offset)),
             None => Ok(None),
         };
-        time().map_err(|error| io_error("read a message's time", error))
+        time().context("read a message's time")
     }
 
     /// When the first message of the log was stored, in ms since 1970.
     pub(crate) fn earliest_store_time(&self) -> Result<Option<i64>, StoreError> {
-        if_found(self.0.records.store_time(self.log_start()))
-            .map_err(|error| io_error("read a message's time", error))
+        if_found(self.0.records.store_time(self.log_start())).context("read a message's time")
     }
 }
 

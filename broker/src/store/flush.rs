@@ -55,7 +55,7 @@ impl FatalError {
 /// How far the log has been written, and how far it has been synced.
 pub(super) struct SyncProgress {
     state: Mutex<SyncProgressState>,
-    failure: FatalError,
+    pub(super) failure: FatalError,
 }
 
 struct SyncProgressState {

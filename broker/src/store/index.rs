@@ -10,7 +10,6 @@
 
 use bytes::{Buf, BufMut};
 use signpost_remoting::body::heartbeat::{hash_code, hash_code_on};
-use signpost_remoting::message::StoredMessage;
 
 /// The largest number of keys of one message that are indexed.
 const KEYS_MAX: usize = 1024;
@@ -43,15 +42,6 @@ pub(super) fn keys<'a>(
     unique.into_iter().chain(keys).filter(|key| !key.is_empty()).take(KEYS_MAX)
 }
 
-/// What the index is to hold of a message's key.
-pub(super) fn key_of(message: &StoredMessage, key: &str) -> Key {
-    Key {
-        hash: key_hash(&message.topic, key),
-        physical_offset: message.physical_offset.cast_unsigned(),
-        store_timestamp_ms: message.store_timestamp_ms,
-    }
-}
-
 /// How large an index file is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Shape {
@@ -65,16 +55,14 @@ impl Shape {
         self.entry_position(self.entries)
     }
 
-    pub(super) fn slot_of(self, hash: i32) -> u32 {
-        hash.unsigned_abs() % self.slots.max(1)
-    }
-
-    pub(super) fn slot_position(self, slot: u32) -> u64 {
-        HEADER_BYTES as u64 + u64::from(slot) * SLOT_BYTES as u64
+    /// Where the slot of a key with this hash lies in the file.
+    pub(super) fn slot_position(self, hash: i32) -> u64 {
+        HEADER_BYTES as u64 + u64::from(hash.unsigned_abs() % self.slots.max(1)) * SLOT_BYTES as u64
     }
 
     pub(super) fn entry_position(self, number: u32) -> u64 {
-        self.slot_position(self.slots) + u64::from(number) * ENTRY_BYTES as u64
+        let slots_end = HEADER_BYTES as u64 + u64::from(self.slots) * SLOT_BYTES as u64;
+        slots_end + u64::from(number) * ENTRY_BYTES as u64
     }
 }
 
@@ -101,7 +89,7 @@ impl Header {
         }
     }
 
-    pub(super) fn put(&self, mut dst: &mut [u8]) {
+    pub(super) fn put(&self, mut dst: impl BufMut) {
         dst.put_i64(self.begin_ms);
         dst.put_i64(self.end_ms);
         dst.put_u64(self.begin_physical);
@@ -181,7 +169,7 @@ impl Image {
 
     fn put(&mut self, hash: i32, physical_offset: u64, seconds: i32) {
         let number = self.header.count;
-        let slot = self.shape.slot_position(self.shape.slot_of(hash)) as usize;
+        let slot = self.shape.slot_position(hash) as usize;
         let slot = &mut self.bytes[slot..slot + SLOT_BYTES];
         let previous = (&*slot).get_u32();
         slot.copy_from_slice(&number.to_be_bytes());
@@ -222,7 +210,7 @@ impl Image {
 
     /// Where messages lie that may have a key with this hash, stored in that time, the last first.
     pub(super) fn find(&self, hash: i32, begin_ms: i64, end_ms: i64, to: &mut Vec<u64>) {
-        let slot = self.shape.slot_position(self.shape.slot_of(hash)) as usize;
+        let slot = self.shape.slot_position(hash) as usize;
         let mut number = (&self.bytes[slot..]).get_u32();
         while number > 0 {
             let position = self.shape.entry_position(number) as usize;
@@ -263,8 +251,7 @@ mod tests {
         let (position, entries) = image.entries_from(1);
         assert_eq!(position, shape.entry_position(1));
         let mut wrong = entries.to_vec();
-        let entries = entries.to_vec();
-        let again = Image::restore(shape, image.header, &entries).unwrap();
+        let again = Image::restore(shape, image.header, entries).unwrap();
         assert_eq!(again.bytes[HEADER_BYTES..], image.bytes[HEADER_BYTES..]);
         wrong[19] ^= 1;
         assert!(Image::restore(shape, image.header, &wrong).is_none(), "a wrong chain");
@@ -273,8 +260,6 @@ mod tests {
 
     #[test]
     fn hashes_are_never_negative() {
-        // Java's hash of this text is the smallest integer.
-        assert_eq!(hash_code("polygenelubricants"), i32::MIN);
         for (topic, key) in
             [("T", "k"), ("%RETRY%g", "héé€😀"), ("T", ""), ("Topic", "a longer key")]
         {

@@ -132,7 +132,7 @@ impl Index {
             }
             let file = files.get(INDEX_DIRECTORY, *start)?;
             let mut number = [0; 4];
-            file.read_exact_at(&mut number, shape.slot_position(shape.slot_of(hash)))?;
+            file.read_exact_at(&mut number, shape.slot_position(hash))?;
             let mut number = u32::from_be_bytes(number);
             for _ in 0..CHAIN_MAX {
                 if !(1..shape.entries).contains(&number) {
@@ -152,12 +152,11 @@ impl Index {
 
     /// Removes the files all of whose messages lie before a log offset.
     pub(super) fn drop_before(&mut self, files: &OpenFiles, log_offset: u64) -> io::Result<()> {
-        while let Some((start, header)) = self.full.first_key_value()
-            && header.end_physical < log_offset
+        while let Some(first) = self.full.first_entry()
+            && first.get().end_physical < log_offset
         {
-            let start = *start;
-            files.remove(INDEX_DIRECTORY, start)?;
-            self.full.remove(&start);
+            files.remove(INDEX_DIRECTORY, *first.key())?;
+            first.remove();
         }
         Ok(())
     }

@@ -15,7 +15,7 @@
 //! | `index.rs`, `index_files.rs` | one file of the index (pure); all of them |
 //! | `checkpoint.rs` | up to which log offset queues and index are durable (pure) |
 //! | [`retention`] | which segments are removed, and when; what is removed with them |
-//! | [`read`], `find.rs`, `records.rs`, [`tags`] | reads by queue, offset, key and time; filters by tag |
+//! | [`read`], `find.rs`, `records.rs` | reads by queue, offset, key and time; filters by tag |
 //! | `replica.rs`, `truncate.rs`, `replica_file.rs` | in a broker group: a master begins an epoch, a slave copies and cuts its log; what the disk keeps of that |
 //! | `epochs.rs`, `piece.rs`, `confirmed.rs` | where two logs diverge (pure); a master's bytes as records (pure); how far consumers may read |
 //! | `disk.rs`, `files.rs` | the interface to the file system; which files are open, and which are not synced yet |
@@ -35,7 +35,7 @@ mod checkpoint;
 mod checkpointer;
 mod confirmed;
 mod derived;
-mod disk;
+pub(crate) mod disk;
 pub(crate) mod epochs;
 mod error;
 mod files;
@@ -54,7 +54,6 @@ mod replica;
 mod replica_file;
 pub(crate) mod retention;
 mod segment;
-pub(crate) mod tags;
 mod truncate;
 mod writer;
 
@@ -72,7 +71,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use append::{AppendRequest, PendingMessages};
 use checkpointer::{Task, TaskRequest};
-use error::io_error;
+use error::{IoContext, io_error};
 use flush::FatalError;
 use read::Reader;
 use retention::Ages;
@@ -81,7 +80,8 @@ use writer::WriterCommand;
 pub use append::{AppendFuture, MessageOffsets};
 pub use error::StoreError;
 pub use open::{Recovery, StoreOptions, read_all};
-pub(crate) use own::{COMMIT_MARK_TOPIC, DELETION_TOPIC, QUEUE_ENDS_TOPIC, bare_message};
+pub use own::bare_message;
+pub(crate) use own::{COMMIT_MARK_TOPIC, DELETION_TOPIC, QUEUE_ENDS_TOPIC};
 pub(crate) use piece::Piece;
 pub(crate) use read::Confirmed;
 pub(crate) use replica::LogState;
@@ -93,7 +93,7 @@ const MAX_APPEND_BYTES: usize = 16 * 1024 * 1024;
 
 /// Is called with each message, in the order of the log. A start calls it for each message that it replays. After that
 /// it is called for each new message when it is in its queue, and before it is acknowledged.
-pub type OnMessage = Box<dyn FnMut(&StoredMessage) + Send>;
+pub(crate) type OnMessage = Box<dyn FnMut(&StoredMessage) + Send>;
 
 /// The open store. Appends go through one writer thread.
 pub struct Store {
@@ -123,12 +123,7 @@ impl Store {
         if bytes > limit {
             return Err(StoreError::TooLarge { bytes, limit });
         }
-        let (pending, total) = PendingMessages::new(messages, bytes, &self.pending_bytes);
-        let limit = self.options.max_pending_bytes;
-        if total > limit {
-            return Err(StoreError::Busy { pending: total, limit });
-        }
-        self.hand_over(pending)
+        self.hand_over(messages, bytes, self.options.max_pending_bytes)
     }
 
     /// Refuses messages while the disk is fuller than the retention allows.
@@ -144,10 +139,22 @@ impl Store {
     /// Appends an internal record. The limits on disk usage and on pending bytes do not apply to it.
     fn append_own(&self, record: StoredMessage) -> Result<AppendFuture, StoreError> {
         let bytes = record.encoded_bytes();
-        self.hand_over(PendingMessages::new(vec![record], bytes, &self.pending_bytes).0)
+        self.hand_over(vec![record], bytes, usize::MAX)
     }
 
-    fn hand_over(&self, pending: PendingMessages) -> Result<AppendFuture, StoreError> {
+    /// Hands messages of so many bytes to the writer, unless more than `limit` would then be pending.
+    fn hand_over(
+        &self,
+        messages: Vec<StoredMessage>,
+        bytes: usize,
+        limit: usize,
+    ) -> Result<AppendFuture, StoreError> {
+        let total = self.pending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        // This subtracts the bytes again when it is dropped.
+        let pending = PendingMessages { messages, bytes, total: self.pending_bytes.clone() };
+        if total > limit {
+            return Err(StoreError::Busy { pending: total, limit });
+        }
         let (reply, stored) = oneshot::channel();
         let append = WriterCommand::Append(AppendRequest { pending, reply });
         self.appends.send(append).map_err(|_| StoreError::Closed)?;

@@ -1,7 +1,6 @@
 //! What a start does: it takes queues and index as of the last checkpoint, replays the log from there, cuts off a batch
 //! that was never acknowledged, and starts the threads.
 
-use std::fs::File;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -23,12 +22,12 @@ use super::flush::{FatalError, Flush, SyncProgress};
 use super::own::{self, Kind};
 use super::queues::Queues;
 use super::read::Reader;
-use super::recovery::{Part, Refusal, first_offset, replay};
+use super::recovery::{Refusal, first_offset, replay};
 use super::replica_file::ReplicaFile;
 use super::retention::{AGES_FILE, Ages, Retention};
 use super::segment::{self, create, cut_log, prepare};
 use super::writer::{OpenBatch, Writer, WriterRole};
-use super::{LOG_DIRECTORY, OnMessage, Store, StoreError, io_error};
+use super::{IoContext, LOG_DIRECTORY, OnMessage, Store, StoreError, io_error};
 use crate::durable;
 
 /// How a store behaves. The values of a broker, and their defaults, are in `config.rs`.
@@ -73,26 +72,19 @@ pub struct Recovery {
 }
 
 impl Store {
-    /// Opens the store in a data directory, recovering it first; see `Store::open_on`. A lock that is
-    /// given is kept until nobody uses the store any more.
-    pub fn open(
-        directory: &Path,
-        options: StoreOptions,
-        on_message: Vec<OnMessage>,
-        lock: Option<File>,
-    ) -> Result<(Self, Recovery), StoreError> {
-        let disk =
-            FileDisk::open(directory, lock).map_err(|e| io_error("open the directory", e))?;
-        Self::open_on(Arc::new(disk), options, on_message)
+    /// Opens the store in a data directory, without a broker; see `Store::open_on`.
+    pub fn open(directory: &Path, options: StoreOptions) -> Result<(Self, Recovery), StoreError> {
+        Self::open_on(FileDisk::open(directory, None)?, options, Box::new(|_| ()))
     }
 
     /// Opens the store on a disk. It replays the log from the last checkpoint on, or the whole log if there is none,
     /// and cuts off a batch that was never acknowledged. It refuses to start if the log is damaged.
-    pub(super) fn open_on(
-        disk: Arc<dyn Disk>,
+    pub(crate) fn open_on(
+        disk: impl Disk,
         options: StoreOptions,
-        mut on_message: Vec<OnMessage>,
+        mut on_message: OnMessage,
     ) -> Result<(Self, Recovery), StoreError> {
+        let disk: Arc<dyn Disk> = Arc::new(disk);
         let replica = ReplicaFile::read(&*disk)?;
         if let Some(end) = replica.as_ref().and_then(|file| file.cut_at) {
             cut_log(&*disk, end, |start| disk.remove(LOG_DIRECTORY, start))?;
@@ -108,13 +100,10 @@ impl Store {
         let mut dirty = Dirty::default();
         let mut on_batch = |batch: &[StoredMessage], end: u64| {
             take_in(&derived, &mut dirty, &options, (batch, end), replica.is_some())?;
-            for message in batch {
-                on_message.iter_mut().for_each(|callback| callback(message));
-            }
+            batch.iter().for_each(&mut on_message);
             Ok(())
         };
-        let part = Part { log_min, from };
-        let replayed = replay(&*disk, options.log_id, part, &mut on_batch)?;
+        let replayed = replay(&*disk, options.log_id, log_min, from, &mut on_batch)?;
         let end = replayed.end;
         derived.queues_mut().log_end = end;
         let segment = match replayed.last {
@@ -136,13 +125,10 @@ impl Store {
         let mut reached = from;
         if rebuilt && end > log_min {
             // With this checkpoint the next start need not repeat a long rebuild.
-            match derived.checkpoint(&mut dirty, None) {
-                Ok(end) => reached = end,
-                Err(error) => {
-                    tracing::warn!(%error, "no checkpoint: the next start rebuilds again");
-                    reached = u64::MAX;
-                }
-            }
+            reached = derived.checkpoint(&mut dirty, None).unwrap_or_else(|error| {
+                tracing::warn!(%error, "no checkpoint: the next start rebuilds again");
+                u64::MAX
+            });
         }
         let ages = read_ages(&*disk)?;
         let failure = FatalError::default();
@@ -152,20 +138,13 @@ impl Store {
 
         let (checkpointer, tasks) = std_mpsc::channel();
         let (appends, inbox) = mpsc::unbounded_channel();
-        let flusher_log = log.clone();
-        let worker = Checkpointer {
-            derived: derived.clone(),
-            log: log.clone(),
-            failure: failure.clone(),
-            dirty,
-            reached,
-        };
+        let worker = Checkpointer { derived: derived.clone(), log: log.clone(), dirty, reached };
         let writer = Writer {
             disk,
             options,
             segment,
             end,
-            log,
+            log: log.clone(),
             derived,
             checkpointer: checkpointer.clone(),
             on_message,
@@ -182,7 +161,7 @@ impl Store {
             Flush::Sync => None,
             Flush::Async { interval } => {
                 let (end, ended) = std_mpsc::channel();
-                let flush = move || flusher_log.sync_every(interval, &ended);
+                let flush = move || log.sync_every(interval, &ended);
                 Some((end, spawn("log-flush", &failure, flush)?))
             }
         };
@@ -213,7 +192,7 @@ fn derived(disk: &Arc<dyn Disk>, options: &StoreOptions) -> Result<(Derived, boo
     if !disk.directories(QUEUES_DIRECTORY).map_err(failed)?.is_empty() {
         // A rebuild removes them first. If the log is damaged the start is refused, and they have to
         // stay: whoever has moved the checkpoint away can put it back then.
-        replay(&**disk, options.log_id, Part { log_min, from: log_min }, &mut |_, _| Ok(()))?;
+        replay(&**disk, options.log_id, log_min, log_min, &mut |_, _| Ok(()))?;
     }
     let derived = Derived::new(disk.clone(), options, Queues::default());
     derived.clear(log_min).map_err(failed)?;
@@ -260,13 +239,12 @@ fn read_last_segment_anew(disk: &dyn Disk) -> Result<(), StoreError> {
         file.sync()?;
         file.forget_cache()
     };
-    synced().map_err(|error| io_error("sync the last segment", error))
+    synced().context("sync the last segment")
 }
 
 /// When segments were full, as far as a former process has noted it.
 fn read_ages(disk: &dyn Disk) -> Result<Ages, StoreError> {
-    let bytes =
-        disk.read(AGES_FILE).map_err(|error| io_error("read the age of segments", error))?;
+    let bytes = disk.read(AGES_FILE).context("read the age of segments")?;
     let Some(bytes) = bytes else { return Ok(Ages::default()) };
     Ok(durable::read_line(&bytes).unwrap_or_else(|| {
         tracing::warn!("the file `ages` is damaged: the age of all segments counts from now on");
@@ -287,19 +265,18 @@ fn spawn(
         }
     };
     let thread = std::thread::Builder::new().name(name.to_owned());
-    thread.spawn(work).map_err(|error| io_error("start a thread", error))
+    thread.spawn(work).context("start a thread")
 }
 
 /// Reads the log of a data directory that nobody has open, without changing it: all messages that
 /// a start would keep.
 pub fn read_all(directory: &Path, log_id: u64) -> Result<Vec<StoredMessage>, StoreError> {
-    let disk = FileDisk::open(directory, None).map_err(|e| io_error("open the directory", e))?;
-    read_all_on(&disk, log_id)
+    read_all_on(&FileDisk::open(directory, None)?, log_id)
 }
 
 /// [`read_all`] of a disk.
 pub(super) fn read_all_on(disk: &dyn Disk, log_id: u64) -> Result<Vec<StoredMessage>, StoreError> {
-    let checkpoint = disk.read(CHECKPOINT_FILE).map_err(|e| io_error("read the checkpoint", e))?;
+    let checkpoint = disk.read(CHECKPOINT_FILE).context("read the checkpoint")?;
     let log_min = match checkpoint.and_then(|bytes| checkpoint::decode(&bytes, log_id)) {
         Some((queues, _)) => queues.log_min,
         None => first_offset(disk)?,
@@ -315,6 +292,6 @@ pub(super) fn read_all_on(disk: &dyn Disk, log_id: u64) -> Result<Vec<StoredMess
         }
         Ok(())
     };
-    replay(disk, log_id, Part { log_min, from: log_min }, &mut on_batch)?;
+    replay(disk, log_id, log_min, log_min, &mut on_batch)?;
     Ok(all)
 }

@@ -19,13 +19,8 @@ pub(super) const MARK_BYTES: usize = FIXED_BYTES + MARK_BODY_BYTES + COMMIT_MARK
 /// The size at which a record of ends is complete. It may exceed this by one entry.
 const ENDS_BYTES: usize = 64 * 1024;
 
-/// Next offset of a queue.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct QueueEnd {
-    pub(super) topic: String,
-    pub(super) queue_id: i32,
-    pub(super) next: i64,
-}
+/// Topic, id and next offset of a queue.
+pub(super) type QueueEnd = (String, i32, i64);
 
 /// What a message in the log means to the store.
 #[derive(Debug, PartialEq, Eq)]
@@ -60,7 +55,7 @@ pub(super) fn deletion(topic: &str) -> StoredMessage {
 /// the next messages would get offsets that consumers have seen before.
 pub(super) fn ends(ends: &[QueueEnd]) -> Vec<StoredMessage> {
     let (mut records, mut body) = (Vec::new(), BytesMut::new());
-    for QueueEnd { topic, queue_id, next } in ends {
+    for (topic, queue_id, next) in ends {
         body.put_u8(u8::try_from(topic.len()).unwrap_or(u8::MAX));
         body.put_slice(topic.as_bytes());
         body.put_i32(*queue_id);
@@ -82,13 +77,13 @@ fn read_ends(mut body: Bytes) -> Vec<QueueEnd> {
     {
         body.advance(1);
         let topic = String::from_utf8_lossy(&body.split_to(length)).into_owned();
-        ends.push(QueueEnd { topic, queue_id: body.get_i32(), next: body.get_i64() });
+        ends.push((topic, body.get_i32(), body.get_i64()));
     }
     ends
 }
 
 /// A message with nothing but a topic and a body.
-pub(crate) fn bare_message(topic: &str, body: Bytes) -> StoredMessage {
+pub fn bare_message(topic: &str, body: Bytes) -> StoredMessage {
     let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
     StoredMessage {
         queue_id: 0,
@@ -161,27 +156,17 @@ mod tests {
 
     #[test]
     fn ends_are_read_as_they_were_written() {
-        let all: Vec<_> = (0..5000)
-            .map(|n| QueueEnd {
-                topic: format!("%RETRY%g{n}"),
-                queue_id: n % 7,
-                next: 1 << 40 | i64::from(n),
-            })
-            .collect();
+        let end = |n: i32| (format!("%RETRY%g{n}"), n % 7, 1 << 40 | i64::from(n));
+        let all: Vec<QueueEnd> = (0..5000).map(end).collect();
         let records = ends(&all);
         assert!(records.len() > 1);
-        let read: Vec<_> = records
-            .iter()
-            .flat_map(|record| match kind(record) {
-                Kind::Ends(ends) => ends,
-                other => panic!("{other:?}"),
-            })
-            .collect();
-        assert_eq!(read, all);
+        let read = records.iter().flat_map(|record| match kind(record) {
+            Kind::Ends(ends) => ends,
+            other => panic!("{other:?}"),
+        });
+        assert_eq!(read.collect::<Vec<_>>(), all);
         assert_eq!(kind(&deletion("T")), Kind::Deletion("T"));
-        assert_eq!(
-            kind(&bare_message(QUEUE_ENDS_TOPIC, Bytes::from_static(b"\x05ab"))),
-            Kind::Ends(vec![])
-        );
+        let cut_short = bare_message(QUEUE_ENDS_TOPIC, Bytes::from_static(b"\x05ab"));
+        assert_eq!(kind(&cut_short), Kind::Ends(vec![]));
     }
 }

@@ -5,14 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::{Buf, BufMut};
+use signpost_remoting::body::heartbeat::hash_code;
 use signpost_remoting::message::{StoredMessage, properties};
 
 use super::index::{self, Key};
 use super::own::{self, Kind, QueueEnd};
-use super::tags;
+use crate::names::SCHEDULE_TOPIC;
 
 /// Size of an entry of a consume queue.
 pub(super) const ENTRY_BYTES: u64 = 20;
+/// Delays of the levels from 1 on, in ms. Source: RocketMQ `messageDelayLevel`.
+const DELAY_LEVELS_MS: [i64; 18] = [
+    1_000, 5_000, 10_000, 30_000, 60_000, 120_000, 180_000, 240_000, 300_000, 360_000, 420_000,
+    480_000, 540_000, 600_000, 1_200_000, 1_800_000, 3_600_000, 7_200_000,
+];
 
 /// First and next offset of a queue; both 0 for one that does not exist.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -30,7 +36,7 @@ pub(super) struct Entry {
     pub(super) physical_offset: u64,
     /// Size of the record.
     pub(super) bytes: u32,
-    /// What filters compare ([`tags::code`]).
+    /// What filters compare ([`filter_code`]).
     pub(super) code: i64,
 }
 
@@ -44,6 +50,20 @@ impl Entry {
     pub(super) fn get(mut src: &[u8]) -> Self {
         Self { physical_offset: src.get_u64(), bytes: src.get_u32(), code: src.get_i64() }
     }
+}
+
+/// The third field of a message's queue entry, by its properties `TAGS` and `DELAY`: the hash of its
+/// tag, 0 without one; of a delayed message the time at which it is due.
+/// Source: RocketMQ `CommitLog.checkMessageAndReturnSize`.
+fn filter_code(message: &StoredMessage, tag: Option<&str>, level: Option<&str>) -> i64 {
+    if message.topic == SCHEDULE_TOPIC
+        && let Some(Ok(level)) = level.map(str::parse::<usize>)
+        && level > 0
+    {
+        let level = level.min(DELAY_LEVELS_MS.len());
+        return message.store_timestamp_ms + DELAY_LEVELS_MS[level - 1];
+    }
+    hash_code(tag.unwrap_or_default()).into()
 }
 
 #[derive(Debug, Default)]
@@ -62,10 +82,6 @@ impl Queue {
     /// The offset that the next message gets.
     pub(super) fn next(&self) -> i64 {
         self.written + self.tail.len() as i64
-    }
-
-    pub(super) fn bounds(&self) -> QueueBounds {
-        QueueBounds { min_offset: self.min, max_offset: self.next() }
     }
 
     /// Makes an empty queue continue at this offset.
@@ -115,7 +131,9 @@ impl Queues {
 
     /// First and next offset of a queue; both 0 for one that does not exist.
     pub(super) fn bounds(&self, topic: &str, queue_id: i32) -> QueueBounds {
-        self.queue(topic, queue_id).map_or_else(QueueBounds::default, Queue::bounds)
+        let bounds =
+            |queue: &Queue| QueueBounds { min_offset: queue.min, max_offset: queue.next() };
+        self.queue(topic, queue_id).map(bounds).unwrap_or_default()
     }
 
     /// A queue, made if there is none.
@@ -145,7 +163,7 @@ impl Queues {
             Kind::TableChange => {}
             Kind::Deletion(topic) => self.delete(topic),
             Kind::Ends(ends) => {
-                for QueueEnd { topic, queue_id, next } in ends {
+                for (topic, queue_id, next) in ends {
                     let queue = self.ensure(&topic, queue_id);
                     // Only an empty queue is moved forward. Any other queue gets its end from its messages in the log.
                     if queue.next() < next && queue.min == queue.next() {
@@ -207,10 +225,14 @@ impl Queues {
         queue.tail.push(Entry {
             physical_offset: queue.last_physical,
             bytes: u32::try_from(message.encoded_bytes()).unwrap_or(u32::MAX),
-            code: tags::code(message, tag, level),
+            code: filter_code(message, tag, level),
         });
         let known = self.keys.len();
-        self.keys.extend(index::keys(unique, keys).map(|key| index::key_of(message, key)));
+        self.keys.extend(index::keys(unique, keys).map(|key| Key {
+            hash: index::key_hash(topic, key),
+            physical_offset: message.physical_offset.cast_unsigned(),
+            store_timestamp_ms: message.store_timestamp_ms,
+        }));
         self.unwritten += 1 + self.keys.len() - known;
         Ok(())
     }
@@ -224,14 +246,9 @@ impl Queues {
 
     /// Ends of the queues whose last message lies before a log offset.
     pub(super) fn ends_before(&self, log_offset: u64) -> Vec<QueueEnd> {
-        self.all()
-            .filter(|(_, _, queue)| queue.next() > 0 && queue.last_physical < log_offset)
-            .map(|(topic, queue_id, queue)| QueueEnd {
-                topic: topic.clone(),
-                queue_id,
-                next: queue.next(),
-            })
-            .collect()
+        let is_before = |queue: &Queue| queue.next() > 0 && queue.last_physical < log_offset;
+        let before = self.all().filter(|(.., queue)| is_before(queue));
+        before.map(|(topic, queue_id, queue)| (topic.clone(), queue_id, queue.next())).collect()
     }
 }
 
@@ -270,5 +287,14 @@ impl NextOffsets {
     /// A topic has been deleted. Its queues begin again at offset 0.
     pub(super) fn forget(&mut self, topic: &str) {
         self.next.remove(topic);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_hash_of_a_tag_keeps_its_sign() {
+        let code = |tag| super::filter_code(&crate::store::tests::message(0), tag, None);
+        assert_eq!([None, Some("polygenelubricants")].map(code), [0, i64::from(i32::MIN)]);
     }
 }

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use tokio::sync::watch;
 
 use super::derived::Derived;
 use super::flush::SyncProgress;
 pub use super::queues::QueueBounds;
-use super::records::{Records, Unreadable, Wanted};
+use super::records::{Records, Wanted};
 use super::{StoreError, io_error};
 
 /// The most queue entries that one [`Reader::read`] checks, so that a filter that matches nothing cannot keep a thread
@@ -121,7 +121,6 @@ pub struct Reader(pub(super) Arc<Shared>);
 pub(super) struct Shared {
     pub(super) derived: Arc<Derived>,
     pub(super) records: Records,
-    unreadable: Unreadable,
     log: Arc<SyncProgress>,
     pub(super) confirmed: watch::Sender<Confirmed>,
     /// How far the log is written, synced or not.
@@ -132,12 +131,12 @@ impl Reader {
     pub(super) fn new(derived: Arc<Derived>, log: Arc<SyncProgress>) -> Self {
         let records = Records::new(derived.clone());
         let confirmed = watch::Sender::new(Confirmed { epoch: 0, offset: u64::MAX });
-        let (written, unreadable) = (watch::Sender::new(log.synced()), Unreadable::default());
-        Self(Arc::new(Shared { derived, records, unreadable, log, confirmed, written }))
+        let written = watch::Sender::new(log.synced());
+        Self(Arc::new(Shared { derived, records, log, confirmed, written }))
     }
 
     /// Reads a queue from an offset on. The filter gets the third field of the queue entry: the hash of the message's
-    /// tag ([`super::tags::hash`]), or the delivery time in ms of a delayed message. A message that cannot be read is
+    /// tag, or the delivery time in ms of a delayed message. A message that cannot be read is
     /// skipped, if the rest of the disk can be read.
     pub fn read(
         &self,
@@ -159,7 +158,7 @@ impl Reader {
                 // Perhaps its topic was deleted and made anew meanwhile.
                 Ok((_, unreadable)) if !unreadable.is_empty() && left > 0 => left = 0,
                 Ok((batch, unreadable)) => {
-                    self.0.unreadable.add(topic, &unreadable);
+                    self.0.records.note_unreadable(topic, &unreadable);
                     return Ok(batch);
                 }
                 Err(error) => return Err(io_error("read messages", error)),
@@ -224,7 +223,7 @@ impl Reader {
 
     /// State of the store.
     pub fn stats(&self) -> StoreStats {
-        let Shared { derived, log, unreadable, .. } = &*self.0;
+        let Shared { derived, log, records, .. } = &*self.0;
         let disk_used_ratio = derived.files.disk.used_ratio().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot tell how full the disk is");
             1.0
@@ -236,22 +235,18 @@ impl Reader {
             log_end: queues.log_end,
             unsynced_bytes: queues.log_end.saturating_sub(synced),
             disk_used_ratio,
-            unreadable: unreadable.count(),
+            unreadable: records.unreadable.lock().len() as u64,
         }
     }
 
     /// Everything that is built from the log, for comparing it with a rebuild.
-    pub fn contents(&self) -> Result<Contents, StoreError> {
-        self.read_contents().map_err(|error| io_error("read queues and index", error))
-    }
-
-    fn read_contents(&self) -> io::Result<Contents> {
+    pub fn contents(&self) -> io::Result<Contents> {
         let derived = &self.0.derived;
         let all = derived.queues().names_where(|_| true);
         let mut contents = Contents::default();
         for (topic, queue_id) in all {
             let bounds = self.stored_bounds(&topic, queue_id);
-            let (mut bytes, mut next) = (BytesMut::new(), bounds.min_offset);
+            let (mut bytes, mut next) = (Vec::new(), bounds.min_offset);
             while next < bounds.max_offset {
                 let entries = derived.entries(&topic, queue_id, next, SCAN_PIECE)?;
                 if entries.is_empty() {
@@ -260,7 +255,7 @@ impl Reader {
                 entries.iter().for_each(|entry| entry.put(&mut bytes));
                 next += entries.len() as i64;
             }
-            contents.queues.insert((topic, queue_id), (bounds, bytes.to_vec()));
+            contents.queues.insert((topic, queue_id), (bounds, bytes));
         }
         let (log_min, unwritten) = (self.log_start(), derived.queues().keys.clone());
         contents.index = derived.index.lock().entries(&derived.files)?;

@@ -37,6 +37,8 @@ pub(super) struct Records {
     derived: Arc<Derived>,
     /// Sizes of the segments by where they begin.
     segments: Mutex<BTreeMap<u64, u64>>,
+    /// Log offset and queue offset of the messages that could not be read and were skipped.
+    pub(super) unreadable: Mutex<BTreeSet<(u64, i64)>>,
 }
 
 /// The message that an entry says lies there.
@@ -49,7 +51,7 @@ pub(super) struct Wanted {
 
 impl Records {
     pub(super) fn new(derived: Arc<Derived>) -> Self {
-        Self { derived, segments: Mutex::default() }
+        Self { derived, segments: Mutex::default(), unreadable: Mutex::default() }
     }
 
     /// The records of some messages, in their order, and separately the messages that cannot be read. Each record is
@@ -74,48 +76,58 @@ impl Records {
                 fits
             });
             let (span, behind) = rest.split_at(1 + more.count());
-            let mut take = |one: &Wanted, record: Option<Bytes>| match record {
-                Some(record) => records.push(record),
-                None => unreadable.push(*one),
-            };
-            match read_span(&segment, span) {
-                Ok(found) => span.iter().zip(found).for_each(|(one, record)| take(one, record)),
-                Err(error) if !is_damage(&error) || !is_readable_elsewhere(&segment) => {
-                    return Err(error);
-                }
+            let found = match read_span(&segment, span) {
                 // Some of them may be whole.
-                Err(_) => {
-                    for one in span {
-                        match read_span(&segment, std::slice::from_ref(one)) {
-                            Ok(found) => found.into_iter().for_each(|record| take(one, record)),
-                            Err(error) if is_damage(&error) => take(one, None),
-                            Err(error) => return Err(error),
-                        }
-                    }
+                Err(error) if is_damage(&error) && is_readable_elsewhere(&segment) => {
+                    let alone = span.chunks(1).map(|one| match read_span(&segment, one) {
+                        Err(error) if is_damage(&error) => Ok(None),
+                        found => Ok(found?.remove(0)),
+                    });
+                    alone.collect::<io::Result<_>>()?
                 }
+                found => found?,
+            };
+            for (one, record) in span.iter().zip(found) {
+                unreadable.extend(record.is_none().then_some(*one));
+                records.extend(record);
             }
             rest = behind;
         }
         Ok((records, unreadable))
     }
 
-    /// The message that claims to begin there; none where there is nothing like one.
+    /// Logs each of these messages once, however many groups skip it.
+    pub(super) fn note_unreadable(&self, topic: &str, unreadable: &[Wanted]) {
+        let mut known = self.unreadable.lock();
+        for Wanted { entry, queue_id, queue_offset } in unreadable {
+            if known.len() < UNREADABLE_MAX && known.insert((entry.physical_offset, *queue_offset))
+            {
+                tracing::error!(
+                    topic,
+                    queue_id,
+                    queue_offset,
+                    log_offset = entry.physical_offset,
+                    "a message cannot be read, and consumers pass over it: the log is damaged there, or \
+                     the consume queue. To build the queues anew from the log, stop the broker, rename \
+                     its file `checkpoint` and start it; if the start then refuses, rename it back"
+                );
+            }
+        }
+    }
+
+    /// The message that claims to begin there; none where there is nothing like one. It fails if the file ends first.
     pub(super) fn find(&self, physical_offset: u64) -> io::Result<Option<StoredMessage>> {
         let Some(Segment { start, file, .. }) = self.segment(physical_offset)? else {
             return Ok(None);
         };
         let mut size = [0; 4];
-        if file.read_up_to(&mut size, physical_offset - start)? < size.len() {
-            return Ok(None);
-        }
+        file.read_exact_at(&mut size, physical_offset - start)?;
         let bytes = u32::from_be_bytes(size) as usize;
         if !(FIXED_BYTES..=MAX_APPEND_BYTES).contains(&bytes) {
             return Ok(None);
         }
         let mut record = vec![0; bytes];
-        if file.read_up_to(&mut record, physical_offset - start)? < bytes {
-            return Ok(None);
-        }
+        file.read_exact_at(&mut record, physical_offset - start)?;
         let message = StoredMessage::decode(&mut Bytes::from(record)).ok();
         Ok(message.filter(|one| one.physical_offset == physical_offset.cast_signed()))
     }
@@ -225,35 +237,6 @@ fn has_right_end(rest: &[u8]) -> bool {
         rest.split_first().and_then(|(length, rest)| rest.get(usize::from(*length)..));
     let properties = behind_topic.and_then(|rest| rest.split_at_checked(2));
     properties.is_some_and(|(mut length, rest)| usize::from(length.get_u16()) == rest.len())
-}
-
-/// Messages that could not be read and were skipped.
-#[derive(Default)]
-pub(super) struct Unreadable(Mutex<BTreeSet<(u64, i64)>>);
-
-impl Unreadable {
-    /// Logs each of them once, however many groups skip it.
-    pub(super) fn add(&self, topic: &str, unreadable: &[Wanted]) {
-        let mut known = self.0.lock();
-        for Wanted { entry, queue_id, queue_offset } in unreadable {
-            if known.len() < UNREADABLE_MAX && known.insert((entry.physical_offset, *queue_offset))
-            {
-                tracing::error!(
-                    topic,
-                    queue_id,
-                    queue_offset,
-                    log_offset = entry.physical_offset,
-                    "a message cannot be read, and consumers pass over it: the log is damaged there, or \
-                     the consume queue. To build the queues anew from the log, stop the broker, rename \
-                     its file `checkpoint` and start it; if the start then refuses, rename it back"
-                );
-            }
-        }
-    }
-
-    pub(super) fn count(&self) -> u64 {
-        self.0.lock().len() as u64
-    }
 }
 
 #[cfg(test)]

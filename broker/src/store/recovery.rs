@@ -16,7 +16,7 @@ use super::disk::{Disk, segment_name};
 use super::own::{COMMIT_MARK_TOPIC, MARK_BYTES, Mark};
 use super::replica_file::{ReplicaFile, may_be_torn};
 use super::segment::{self, BLANK_BYTES, BLANK_MAGIC, MAX_BATCH_BYTES, Segment};
-use super::{LOG_DIRECTORY, StoreError, io_error};
+use super::{IoContext, LOG_DIRECTORY, StoreError};
 
 /// Bytes read from a segment at once.
 const READ_BYTES: usize = 1024 * 1024;
@@ -44,51 +44,42 @@ pub(super) struct Replayed {
     pub(super) torn: bool,
 }
 
-/// The part of the log that is replayed.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Part {
-    /// Segments before this offset were to be removed.
-    pub(super) log_min: u64,
-    /// The offset of the first batch to replay. Queues and index hold everything before it.
-    pub(super) from: u64,
-}
-
 /// First offset of the log that is there.
 pub(super) fn first_offset(disk: &dyn Disk) -> Result<u64, StoreError> {
     Ok(segment::list(disk)?.first().map_or(0, |(start, _)| *start))
 }
 
-/// Replays a part of the log, changing nothing.
+/// Replays the log from the batch at the offset `from` on, changing nothing. Segments before `log_min` were to be removed.
 pub(super) fn replay(
     disk: &dyn Disk,
     log_id: u64,
-    part: Part,
+    log_min: u64,
+    from: u64,
     on_batch: OnBatch<'_>,
 ) -> Result<Replayed, StoreError> {
     let trusted_to =
         ReplicaFile::read(disk)?.map(|file| file.trusted_to.min(file.cut_at.unwrap_or(u64::MAX)));
     let mut files = segment::list(disk)?;
-    files.retain(|(start, bytes)| start + bytes > part.log_min || *bytes == 0);
+    files.retain(|(start, bytes)| start + bytes > log_min || *bytes == 0);
     if let Some((start, _)) = files.first()
-        && *start > part.log_min
+        && *start > log_min
     {
         let reason = "the segments before it are missing".to_owned();
-        return Err(damaged(*start, part.log_min, reason));
+        return Err(damaged(*start, log_min, reason));
     }
-    let mut replayed = Replayed { end: part.log_min, cut_messages: 0, last: None, torn: false };
+    let mut replayed = Replayed { end: log_min, cut_messages: 0, last: None, torn: false };
     for (position, &(start, bytes)) in files.iter().enumerate() {
         let next = files.get(position + 1).map(|(start, _)| *start);
         if next.is_some_and(|next| next != start + bytes) {
             let reason = format!("it has {bytes} bytes, the next file does not begin behind it");
             return Err(damaged(start, start + bytes, reason));
         }
-        if start + bytes <= part.from && bytes > 0 && next.is_some() {
+        if start + bytes <= from && bytes > 0 && next.is_some() {
             continue;
         }
-        let file =
-            disk.open(LOG_DIRECTORY, start).map_err(|error| io_error("open a segment", error))?;
+        let file = disk.open(LOG_DIRECTORY, start).context("open a segment")?;
         let segment = Segment { start, bytes, file };
-        let from = part.from.clamp(start, segment.end());
+        let from = from.clamp(start, segment.end());
         let mut scan = Scan {
             window: SegmentWindow { segment: &segment, bytes: Bytes::new(), offset: 0 },
             log_id,
@@ -110,9 +101,9 @@ pub(super) fn replay(
         }
         replayed.last = Some(segment);
     }
-    let reached = part.from.max(trusted_to.unwrap_or(0));
+    let reached = from.max(trusted_to.unwrap_or(0));
     if replayed.end < reached {
-        let start = replayed.last.map_or(part.log_min, |segment| segment.start);
+        let start = replayed.last.map_or(log_min, |segment| segment.start);
         let reason = format!("the log ends here, but reached to {reached} at least");
         return Err(damaged(start, replayed.end, reason));
     }
@@ -210,6 +201,7 @@ impl Scan<'_> {
             self.offset += bytes as u64;
             return Ok(Found::Mark);
         }
+        let crc = || self.crc.clone().finalize();
         let found = match Mark::of(&message, self.offset, self.log_id) {
             None if message.topic == COMMIT_MARK_TOPIC => {
                 return Ok(Found::Nothing("a commit mark is not of this log".to_owned()));
@@ -219,13 +211,8 @@ impl Scan<'_> {
                 self.pending.push(message);
                 Found::Record
             }
-            Some(mark) => {
-                let crc = self.crc.clone().finalize();
-                if (mark.batch_start, mark.crc) != (self.batch_start, crc) {
-                    return Ok(Found::Nothing("the batch is not what its mark says".to_owned()));
-                }
-                Found::Mark
-            }
+            Some(mark) if (mark.batch_start, mark.crc) == (self.batch_start, crc()) => Found::Mark,
+            Some(_) => return Ok(Found::Nothing("the batch is not what its mark says".to_owned())),
         };
         self.offset += bytes as u64;
         Ok(found)
@@ -293,7 +280,7 @@ impl SegmentWindow<'_> {
         let rest = self.segment.end().saturating_sub(offset);
         let mut piece = BytesMut::zeroed(rest.min(bytes.max(READ_BYTES) as u64) as usize);
         let filled = self.segment.file.read_up_to(&mut piece, offset - self.segment.start);
-        piece.truncate(filled.map_err(|error| io_error("read a segment", error))?);
+        piece.truncate(filled.context("read a segment")?);
         (self.bytes, self.offset) = (piece.freeze(), offset);
         Ok(self.bytes.slice(..bytes.min(self.bytes.len())))
     }

@@ -15,7 +15,7 @@ use super::read::Confirmed;
 use super::replica_file::{ReplicaFile, may_be_torn};
 use super::segment::BLANK_BYTES;
 use super::writer::{OpenBatch, Writer, WriterCommand, WriterRole};
-use super::{Store, StoreError, io_error, own};
+use super::{IoContext, Store, StoreError, own};
 
 /// What a log holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -221,17 +221,13 @@ impl Writer {
                 queues = self.derived.queues_mut();
                 queues.begin_anew(message);
             }
-            let added = queues.add(message);
-            added.map_err(|why| {
-                io_error("add a message to its queue", std::io::Error::other(why))
-            })?;
+            let added = queues.add(message).map_err(std::io::Error::other);
+            added.context("add a message to its queue")?;
         }
         queues.log_end = self.end;
         let is_much = queues.unwritten >= self.options.write_out_at;
         drop(queues);
-        for message in &piece.messages {
-            self.on_message.iter_mut().for_each(|callback| callback(message));
-        }
+        piece.messages.iter().for_each(&mut self.on_message);
         if is_much {
             // If the checkpointer's thread has ended, the next copy fails.
             let _ = self.checkpointer.send((Task::WriteOut, None));

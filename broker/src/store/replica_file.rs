@@ -9,7 +9,7 @@ use signpost_remoting::message::StoredMessage;
 
 use super::disk::Disk;
 use super::epochs::Epochs;
-use super::{StoreError, io_error};
+use super::{IoContext, StoreError, io_error};
 use crate::durable;
 
 /// Name of the file in the data directory.
@@ -34,7 +34,7 @@ impl ReplicaFile {
     /// `None` means that the store has never been in a group.
     pub(super) fn read(disk: &dyn Disk) -> Result<Option<Self>, StoreError> {
         let what = "read the file `replica`";
-        let bytes = disk.read(REPLICA_FILE).map_err(|error| io_error(what, error))?;
+        let bytes = disk.read(REPLICA_FILE).context(what)?;
         let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok(None) };
         durable::read_line(&bytes).map(Some).ok_or_else(|| {
             let why = "it is damaged; move the data directory away, and the broker copies its master's log";
@@ -45,7 +45,7 @@ impl ReplicaFile {
     pub(super) fn write(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         let written =
             durable::checked_line(self).and_then(|line| disk.replace(REPLICA_FILE, &line));
-        written.map_err(|error| io_error("write the file `replica`", error))
+        written.context("write the file `replica`")
     }
 
     /// What is still true of a log that ends at this offset.

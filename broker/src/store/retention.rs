@@ -13,11 +13,10 @@ use serde::{Deserialize, Serialize};
 use super::append::writer_has_gone;
 use super::checkpointer::{self, Task};
 use super::derived::{Derived, queue_directory};
-use super::error::io_error;
 use super::files::Dirty;
 use super::flush::SyncProgress;
 use super::queues::ENTRY_BYTES;
-use super::{LOG_DIRECTORY, Store, StoreError, own};
+use super::{LOG_DIRECTORY, Store, StoreError, own, segment};
 use crate::durable;
 
 /// The most segments that are removed in one pass because the disk is full. Source: RocketMQ `deleteFilesBatchMax`.
@@ -143,8 +142,7 @@ impl Store {
 
     /// The log offsets at the ends of all segments that are no longer written.
     fn full_segments(&self) -> Result<Vec<u64>, StoreError> {
-        let segments = self.reader.0.derived.files.disk.list(LOG_DIRECTORY);
-        let segments = segments.map_err(|error| io_error("list segments", error))?;
+        let segments = segment::list(&*self.reader.0.derived.files.disk)?;
         let mut ends: Vec<u64> = segments.iter().map(|(start, bytes)| start + bytes).collect();
         ends.pop();
         Ok(ends)
@@ -162,7 +160,8 @@ impl Store {
                 Err(error) => return Err(error),
             }
         }
-        checkpointer::ask(&self.checkpointer, Task::DropBefore(log_offset))
+        let task = Task::Run(Box::new(move |checkpointer| checkpointer.drop_before(log_offset)));
+        checkpointer::ask(&self.checkpointer, task)
     }
 }
 

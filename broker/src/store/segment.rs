@@ -7,7 +7,7 @@ use bytes::{BufMut, BytesMut};
 
 use super::disk::{Disk, FileHandle, Space};
 use super::own::MARK_BYTES;
-use super::{LOG_DIRECTORY, MAX_APPEND_BYTES, StoreError, io_error};
+use super::{IoContext, LOG_DIRECTORY, MAX_APPEND_BYTES, StoreError};
 
 /// Magic number of the blank that fills a segment: its size, this, and whatever follows.
 pub(super) const BLANK_MAGIC: u32 = 0xCBD4_3194;
@@ -48,7 +48,7 @@ pub(super) fn largest_append_bytes(segment_bytes: u64) -> usize {
 
 /// Start offset and length of each segment, in their order.
 pub(super) fn list(disk: &dyn Disk) -> Result<Vec<(u64, u64)>, StoreError> {
-    disk.list(LOG_DIRECTORY).map_err(|error| io_error("list the segments", error))
+    disk.list(LOG_DIRECTORY).context("list the segments")
 }
 
 /// Appends the blank for the last `rest` bytes of a segment.
@@ -75,15 +75,14 @@ pub(super) fn prepare(
         // The process may have ended between the write and the sync of a batch.
         file.sync()
     };
-    prepared().map_err(|error| io_error("cut the torn tail", error))?;
+    prepared().context("cut the torn tail")?;
     Ok(Segment { bytes, ..segment })
 }
 
 /// Creates the segment that begins at the log offset `start`.
 pub(super) fn create(disk: &dyn Disk, start: u64, bytes: u64) -> Result<Segment, StoreError> {
-    let file = disk
-        .create(LOG_DIRECTORY, start, bytes, Space::Reserved)
-        .map_err(|error| io_error("create a segment", error))?;
+    let file =
+        disk.create(LOG_DIRECTORY, start, bytes, Space::Reserved).context("create a segment")?;
     Ok(Segment { start, bytes, file })
 }
 
@@ -106,5 +105,5 @@ pub(super) fn cut_log(
         }
         Ok(None)
     };
-    cut().map_err(|error| io_error("cut the log", error))
+    cut().context("cut the log")
 }

@@ -12,10 +12,10 @@ use super::derived::Derived;
 use super::epochs::Epochs;
 use super::open::take_in;
 use super::own::{self, Kind};
-use super::recovery::{Part, replay};
+use super::recovery::replay;
 use super::segment::{Segment, create, cut_log};
 use super::writer::{Writer, WriterRole};
-use super::{LOG_DIRECTORY, Store, StoreError, StoreOptions, io_error};
+use super::{IoContext, LOG_DIRECTORY, Store, StoreError, StoreOptions};
 
 impl Store {
     /// Makes the log end at this offset, where a record must begin. It has the master's epochs up to there afterwards.
@@ -48,8 +48,7 @@ impl Writer {
             has_deletion |= batch.iter().any(|one| matches!(own::kind(one), Kind::Deletion(_)));
             Ok(())
         };
-        let part = Part { log_min, from: end };
-        if replay(&*self.disk, self.options.log_id, part, &mut look)?.end != self.end {
+        if replay(&*self.disk, self.options.log_id, log_min, end, &mut look)?.end != self.end {
             return Err(StoreError::Diverged(format!("no record begins at {end}")));
         }
         // A full disk shows here, while nothing has been changed.
@@ -60,11 +59,11 @@ impl Writer {
     }
 
     fn cut(&mut self, end: u64, has_deletion: bool) -> Result<(), StoreError> {
-        let (options, failed) = (self.options, |error| io_error("cut the queues", error));
+        let options = self.options;
         self.in_checkpointer(move |checkpointer| match has_deletion {
             // The queues of that topic are gone, and only the log can bring them back.
             true => checkpointer.rebuild_up_to(end, &options),
-            false => checkpointer.derived.truncate(end).map_err(failed),
+            false => checkpointer.derived.truncate(end).context("cut the queues"),
         })?;
         self.change_replica(|file| file.cut_at = Some(end))?;
         let files = &self.derived.files;
@@ -86,7 +85,7 @@ impl Writer {
                 let mut last_first = derived.files.disk.list(LOG_DIRECTORY)?.into_iter().rev();
                 last_first.try_for_each(|(start, _)| derived.files.remove(LOG_DIRECTORY, start))
             };
-            emptied().map_err(|error| io_error("remove the log", error))
+            emptied().context("remove the log")
         });
         let begun = emptied.and_then(|()| {
             self.change_replica(|file| file.epochs = Epochs::default())?;
@@ -105,9 +104,8 @@ impl Writer {
             change(checkpointer)?;
             checkpointer.reached = u64::MAX;
             checkpointer.checkpoint()?;
-            let removed =
-                checkpointer.derived.index.lock().remove_later_files(&checkpointer.derived.files);
-            removed.map_err(|error| io_error("remove files of the index", error))
+            let Derived { index, files, .. } = &*checkpointer.derived;
+            index.lock().remove_later_files(files).context("remove files of the index")
         };
         checkpointer::ask(&self.checkpointer, Task::Run(Box::new(work)))
     }
@@ -131,7 +129,7 @@ impl Checkpointer {
         let log_min = derived.queues().log_min;
         // A slave cannot write into the log where the queues end whose messages it has removed.
         let ends = own::ends(&derived.queues().ends_before(log_min));
-        derived.clear(log_min).map_err(|error| io_error("remove queues and index", error))?;
+        derived.clear(log_min).context("remove queues and index")?;
         for record in &ends {
             let _ = derived.queues_mut().add(record);
         }
@@ -139,8 +137,7 @@ impl Checkpointer {
             true => take_in(derived, dirty, options, (batch, batch_end), true),
             false => Ok(()),
         };
-        let part = Part { log_min, from: log_min };
-        replay(&*derived.files.disk, options.log_id, part, &mut on_batch)?;
+        replay(&*derived.files.disk, options.log_id, log_min, log_min, &mut on_batch)?;
         derived.queues_mut().log_end = end;
         Ok(())
     }

@@ -18,7 +18,7 @@ use super::queues::NextOffsets;
 use super::read::Reader;
 use super::replica_file::{ReplicaFile, may_be_torn};
 use super::segment::{BATCH_BYTES, Segment, create, put_blank};
-use super::{OnMessage, StoreError, StoreOptions, io_error};
+use super::{IoContext, OnMessage, StoreError, StoreOptions, io_error};
 
 /// The memory of a buffer that has grown beyond this is freed after use.
 const KEPT_BYTES: usize = 1024 * 1024;
@@ -50,7 +50,7 @@ pub(super) struct Writer {
     pub(super) log: Arc<SyncProgress>,
     pub(super) derived: Arc<Derived>,
     pub(super) checkpointer: Sender<TaskRequest>,
-    pub(super) on_message: Vec<OnMessage>,
+    pub(super) on_message: OnMessage,
     pub(super) failure: FatalError,
     pub(super) batch: OpenBatch,
     pub(super) reader: Reader,
@@ -169,21 +169,11 @@ impl Writer {
         if self.batch.messages + messages <= self.batch.messages_max {
             return Ok(());
         }
-        let is_too_much = |writer: &mut Self| {
-            let queues = writer.derived.queues();
-            let (unwritten, has_deleted) = (queues.unwritten, !queues.deleted.is_empty());
-            // Only the writer increases `unwritten` or adds deleted topics, so the computed room cannot shrink
-            // unnoticed.
-            let room = writer.options.unwritten_max.saturating_sub(unwritten);
-            writer.batch.messages_max = if has_deleted { 0 } else { room };
-            (unwritten > 0 && writer.batch.messages + messages > room, has_deleted)
-        };
-        match is_too_much(self) {
-            (false, false) => return Ok(()),
-            (true, _) => self.flush_batch(),
-            (false, true) => {}
+        let (mut is_full, mut has_deleted) = self.look_for_room(messages);
+        if is_full {
+            self.flush_batch();
+            (is_full, has_deleted) = self.look_for_room(messages);
         }
-        let (is_full, has_deleted) = is_too_much(self);
         let task = match has_deleted {
             true => Task::Checkpoint,
             false if is_full => Task::WriteOut,
@@ -198,6 +188,16 @@ impl Writer {
         })
     }
 
+    /// Returns whether these messages are too many, and whether files of a deleted topic still exist.
+    fn look_for_room(&mut self, messages: usize) -> (bool, bool) {
+        let queues = self.derived.queues();
+        let (unwritten, has_deleted) = (queues.unwritten, !queues.deleted.is_empty());
+        // Only the writer increases `unwritten` or adds deleted topics, so the computed room cannot shrink unnoticed.
+        let room = self.options.unwritten_max.saturating_sub(unwritten);
+        self.batch.messages_max = if has_deleted { 0 } else { room };
+        (unwritten > 0 && self.batch.messages + messages > room, has_deleted)
+    }
+
     /// Fills the rest of this segment with a padding record (a "blank"), and begins the next segment.
     pub(super) fn rotate_segment(&mut self) -> Result<(), StoreError> {
         self.failure.check()?;
@@ -207,8 +207,7 @@ impl Writer {
             put_blank(&mut blank, next - self.end);
             let position = self.end - self.segment.start;
             let file = &self.segment.file;
-            file.write_all_at(&blank, position)
-                .map_err(|error| io_error("end a segment", error))?;
+            file.write_all_at(&blank, position).context("end a segment")?;
             // This segment is synced first, because recovery assumes that a segment is complete if the next one exists.
             file.sync().map_err(|error| self.failure.set("sync the log", &error))?;
             // From now on nothing may overwrite the padding, even if the next segment cannot be created yet.
@@ -303,7 +302,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes the messages of a batch readable, calls the `OnMessage` callbacks, and answers the senders.
+    /// Makes the messages of a batch readable, calls the `OnMessage` callback, and answers the senders.
     fn acknowledge(&mut self, appends: Vec<AppendRequest>) {
         let messages = || appends.iter().flat_map(|append| &append.pending.messages);
         let mut queues = self.derived.queues_mut();
@@ -318,9 +317,7 @@ impl Writer {
         queues.log_end = self.end;
         let is_much = queues.unwritten >= self.options.write_out_at;
         drop(queues);
-        for message in messages() {
-            self.on_message.iter_mut().for_each(|callback| callback(message));
-        }
+        messages().for_each(&mut self.on_message);
         if is_much && !self.batch.write_out_requested {
             // If the checkpointer's thread has ended, the next append fails.
             let _ = self.checkpointer.send((Task::WriteOut, None));

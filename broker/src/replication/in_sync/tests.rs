@@ -10,10 +10,6 @@ fn rules(min: usize) -> Rules {
     Rules { is_sync: true, min, lag_max: LAG_MAX }
 }
 
-fn failure(may_be_applied: bool) -> NotAgreed {
-    NotAgreed { may_be_applied, why: "no quorum".to_owned() }
-}
-
 #[derive(Debug, Clone)]
 enum Step {
     Append,
@@ -92,14 +88,14 @@ proptest! {
                 Step::Ask => {}
                 Step::Answer => match under_way.take() {
                     Some(request) if is_applied || apply(&mut set, &request) => master.learned(set.0, &set.1),
-                    Some(_) => master.not_agreed(failure(false), now),
+                    Some(_) => master.not_agreed("no quorum", false, now),
                     None => {}
                 },
                 Step::Refuse | Step::TimeOut => {
                     let is_lost = is_applied || matches!(step, Step::TimeOut);
                     if let Some(request) = under_way.take() {
                         late.extend(is_lost.then_some(request));
-                        master.not_agreed(failure(is_lost), now);
+                        master.not_agreed("no quorum", is_lost, now);
                     }
                 }
                 Step::Arrive(which) => {
@@ -139,7 +135,7 @@ fn a_slave_that_lags_counts_until_the_name_cluster_has_agreed() {
     assert_eq!(master.wish(LAG_MAX), None);
     assert_eq!(master.wish(late), Some(Wish::Set(2, [1].into())));
     assert_eq!((master.confirm_offset(20, late), master.refusal(late)), (Some(10), None));
-    master.not_agreed(failure(true), late);
+    master.not_agreed("no quorum", true, late);
     assert_eq!(master.confirm_offset(20, late), Some(10));
     assert!(master.refusal(late).unwrap().contains("member 2 of this group does not keep up"));
     master.learned(3, &[1].into());
@@ -166,7 +162,7 @@ fn a_lost_request_for_a_slave_that_is_gone_needs_an_election() {
     }
     master.confirm_offset(10, now);
     assert_eq!(master.wish(now), Some(Wish::Set(1, [1, 2].into())), "a learner stays outside");
-    master.not_agreed(failure(true), now);
+    master.not_agreed("no quorum", true, now);
     master.disconnected(2, 2);
     assert_eq!(
         (master.confirm_offset(20, now), master.wish(now)),

@@ -67,9 +67,7 @@ impl MasterLog {
             let (slave, mut reported) = (open(&disk, SLAVE).0, 0);
             disk.state().operations_left = Some(operations);
             let is_done = self.copy_to(&slave, &mut reported).await.is_ok();
-            disk.state().operations_left = Some(0);
-            slave.close();
-            disk.power_cut(coin(operations * 2654435761));
+            cut_power(slave, &disk, operations);
             let (slave, recovery) = open(&disk, SLAVE);
             assert!(
                 recovery.end_offset >= reported,
@@ -83,6 +81,12 @@ impl MasterLog {
             }
         }
     }
+}
+
+fn cut_power(store: Store, disk: &SimDisk, seed: u64) {
+    disk.state().operations_left = Some(0);
+    store.close();
+    disk.power_cut(coin(seed * 2_654_435_761));
 }
 
 async fn master_of(disk: &SimDisk, options: StoreOptions, epoch: i32) -> Store {
@@ -168,9 +172,7 @@ async fn what_both_have_survives_a_power_cut_of_both_between_append_copy_and_ans
             }
         }
         for (disk, store) in disks.iter().zip([master, slave]) {
-            disk.state().operations_left = Some(0);
-            store.close();
-            disk.power_cut(coin(seed * 2_654_435_761));
+            cut_power(store, disk, seed);
         }
         for (winner, loser) in [(0, 1), (1, 0)] {
             let (options, disk) = ([MASTER, SLAVE], disks[loser].copy());

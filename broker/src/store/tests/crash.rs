@@ -61,7 +61,7 @@ fn send(store: &Store, count: u32, together: u32, told: &mut Told) {
 /// from it, which must be what a rebuild gives.
 fn judge(disk: &SimDisk, options: StoreOptions, told: &Told) -> Result<Store, String> {
     let has_checkpoint = disk.read("checkpoint").unwrap().is_some_and(|bytes| !bytes.is_empty());
-    let opened = Store::open_on(Arc::new(disk.clone()), options, Vec::new());
+    let opened = try_open(disk, options);
     let (store, recovery) = opened.map_err(|error| format!("it does not open: {error}"))?;
     if has_checkpoint && recovery.rebuilt {
         return Err("queues and index are not what the checkpoint says".to_owned());
@@ -102,8 +102,8 @@ fn judge(disk: &SimDisk, options: StoreOptions, told: &Told) -> Result<Store, St
             bare.remove("commitlog", start).unwrap();
         }
     }
-    let (rebuilt, how) = Store::open_on(Arc::new(bare), options, Vec::new())
-        .map_err(|error| format!("no rebuild: {error}"))?;
+    let (rebuilt, how) =
+        try_open(&bare, options).map_err(|error| format!("no rebuild: {error}"))?;
     assert!(how.rebuilt);
     let expected = rebuilt.reader().contents().map_err(|error| error.to_string())?;
     let found = reader.contents().map_err(|error| error.to_string())?;

@@ -1,8 +1,6 @@
 //! Queues and index in files: bounded memory and open files, a start from the checkpoint, a rebuild
 //! where the files are not what it says.
 
-use std::sync::Mutex;
-
 use super::super::OnMessage;
 use super::super::files::OpenFiles;
 use super::*;
@@ -24,12 +22,11 @@ async fn a_start_replays_from_the_checkpoint_only() {
     let expected = store.reader().contents().unwrap();
     let disk = disk.copy(); // As a crash leaves it.
 
-    let replayed = Arc::new(Mutex::new(Vec::new()));
-    let seen = replayed.clone();
-    let callback: OnMessage = Box::new(move |message| seen.lock().unwrap().push(message.flag));
-    let (store, recovery) = Store::open_on(Arc::new(disk.clone()), SMALL, vec![callback]).unwrap();
+    let (seen, replayed) = std::sync::mpsc::channel();
+    let callback: OnMessage = Box::new(move |message| seen.send(message.flag).unwrap());
+    let (store, recovery) = Store::open_on(disk.clone(), SMALL, callback).unwrap();
     assert_eq!((recovery.rebuilt, recovery.replayed_from), (false, at));
-    assert_eq!(*replayed.lock().unwrap(), (100..107).collect::<Vec<_>>());
+    assert_eq!(replayed.try_iter().collect::<Vec<_>>(), (100..107).collect::<Vec<_>>());
     assert_eq!(store.reader().contents().unwrap(), expected);
     assert_eq!(rebuilt(&disk, SMALL), expected);
     assert_eq!(recovery.messages, 107);
@@ -69,8 +66,8 @@ async fn what_is_in_memory_only_is_bounded() {
     assert!(disk.files("index").len() > 3);
 }
 
-#[tokio::test]
-async fn open_files_are_bounded() {
+#[test]
+fn open_files_are_bounded() {
     let disk = SimDisk::default();
     for start in 0..1000 {
         disk.create("d", start, 1, Space::Sparse).unwrap();

@@ -72,8 +72,12 @@ fn read_queue(reader: &Reader, from: i64, limits: Limits) -> Batch {
     reader.read("Topic0", 0, from, limits, &|_| true).unwrap()
 }
 
+fn try_open(disk: &SimDisk, options: StoreOptions) -> Result<(Store, Recovery), StoreError> {
+    Store::open_on(disk.clone(), options, Box::new(|_| ()))
+}
+
 fn open(disk: &SimDisk, options: StoreOptions) -> (Store, Recovery) {
-    Store::open_on(Arc::new(disk.clone()), options, Vec::new()).unwrap()
+    try_open(disk, options).unwrap()
 }
 
 /// A store with this many messages, and its disk.
@@ -102,8 +106,7 @@ fn overwrite(disk: &SimDisk, start: u64, position: u64, bytes: &[u8]) {
 
 /// Asserts that a start refuses the log, and returns what it says.
 fn refused_as_damaged(disk: &SimDisk, options: StoreOptions) -> String {
-    let opened = Store::open_on(Arc::new(disk.clone()), options, Vec::new());
-    let error = opened.map(drop).unwrap_err();
+    let error = try_open(disk, options).map(drop).unwrap_err();
     assert!(matches!(error, StoreError::Damaged { .. }), "{error}");
     error.to_string()
 }

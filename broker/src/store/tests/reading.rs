@@ -7,7 +7,7 @@ use super::super::read::Boundary;
 use super::*;
 
 fn open(directory: &Path) -> Store {
-    Store::open(directory, OPTIONS, Vec::new(), None).unwrap().0
+    Store::open(directory, OPTIONS).unwrap().0
 }
 
 fn decoded(records: &[Bytes]) -> Vec<StoredMessage> {
@@ -53,8 +53,7 @@ async fn what_was_stored_is_read_across_segments_and_after_a_restart() {
 
 #[tokio::test]
 async fn a_read_keeps_to_its_limits_and_says_where_to_go_on() {
-    let directory = tempfile::tempdir().unwrap();
-    let store = open(directory.path());
+    let (_disk, store) = filled(OPTIONS, 0).await;
     let reader = store.reader();
     let nothing = read_queue(&reader, 0, ALL);
     assert_eq!((nothing.status, nothing.next_offset), (Status::NoneYet, 0));
