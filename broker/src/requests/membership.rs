@@ -35,10 +35,7 @@ impl Service {
             return Err(Refused::system(text));
         }
         let beat = Heartbeat::from_json(&request.body)?;
-        if beat.client_id.is_empty() || beat.client_id.len() > CLIENT_ID_BYTES_MAX {
-            let text = format!("clientID must have from 1 to {CLIENT_ID_BYTES_MAX} bytes");
-            return Err(Refused::system(text));
-        }
+        check_client_id(&beat.client_id)?;
         for data in &beat.producer_data_set {
             names::check_group(&data.group_name)?;
         }
@@ -84,14 +81,15 @@ impl Service {
         Ok(done().with_body(ConsumerIds { consumer_id_list: ids }.to_json()))
     }
 
-    /// LOCK_BATCH_MQ (41).
+    /// LOCK_BATCH_MQ (41). Unlike RocketMQ it locks only queues that exist here, so that invented ones cannot fill the table.
     pub(super) fn lock_queues(&self, request: &RemotingCommand) -> Answer {
         let mut batch = LockBatch::from_json(&request.body)?;
         names::check_group(&batch.consumer_group)?;
-        let topics = self.topics.table();
+        check_client_id(&batch.client_id)?;
         batch.mq_set.retain(|queue| {
-            let topic = topics.topics.get(&queue.topic);
-            topic.is_some_and(|topic| i64::from(queue.queue_id) < i64::from(topic.read_queue_nums))
+            let queues = self.topics.get(&queue.topic).map_or(0, |topic| topic.read_queue_nums);
+            queue.broker_name == self.config.name
+                && u32::try_from(queue.queue_id).is_ok_and(|id| id < queues)
         });
         let locked = self.locks.lock().acquire(batch, self.clock.now_ms());
         Ok(done().with_body(LockedQueues { locked }.to_json()))
@@ -131,6 +129,15 @@ impl Service {
         };
         Ok(done().with_body(pulled(&share)))
     }
+}
+
+/// Bounds an id, because the broker keeps a copy of it for each group and each lock.
+fn check_client_id(id: &str) -> Result<(), Refused> {
+    if id.is_empty() || id.len() > CLIENT_ID_BYTES_MAX {
+        let text = format!("clientID must have from 1 to {CLIENT_ID_BYTES_MAX} bytes");
+        return Err(Refused::system(text));
+    }
+    Ok(())
 }
 
 /// CHECK_CLIENT_CONFIG (46): clients ask whether the broker evaluates a filter other than tags.

@@ -96,6 +96,18 @@ async fn ordered_consumers_share_queues_by_locks() {
 }
 
 #[tokio::test]
+async fn invented_queues_and_long_ids_do_not_fill_the_table_of_locks() {
+    let stage = Stage::start(&[]).await;
+    let client = stage.client("c");
+    client.store("T", 0, &["x"]).await;
+    let none = r#"{"lockOKMQSet":[]}"#;
+    assert_eq!(text(&client.lock(41, "T", &[-1, i32::MIN]).await), none);
+    let elsewhere = r#"{"clientId":"c","consumerGroup":"g","mqSet":[{"brokerName":"other","queueId":0,"topic":"T"}]}"#;
+    assert_eq!(text(&client.post(41, elsewhere).await), none);
+    assert_eq!(stage.client(&"c".repeat(1025)).lock(41, "T", &[0]).await.code, 1);
+}
+
+#[tokio::test]
 async fn a_filter_that_nobody_evaluates_is_refused_when_it_is_asked_for() {
     let stage = Stage::start(&[]).await;
     let consumer = stage.client("c");
