@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use signpost_remoting::message::batch::{self, BatchMessage};
 use signpost_remoting::pull::{PullHeader, sys_flag};
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, response};
 use signpost_testkit::requests::send;
 use tokio::time::Instant;
 
-use crate::support::{Stage, command, header, topic_fields};
+use crate::support::{Stage, batch_of, command, header, topic_fields};
 
 /// The bit of a pull's sysFlag that is set by a consumer that assigns its queues itself.
 const LITE_PULL: i32 = 0x10;
@@ -173,12 +172,9 @@ async fn a_pull_may_carry_the_group_s_progress() {
 #[tokio::test]
 async fn messages_are_found_by_key_by_id_and_by_time() {
     let stage = Stage::start(&[]).await;
-    let inner = [0, 1, 2, 3, 4].map(|number| BatchMessage {
-        flag: 0,
-        body: Bytes::from(format!("body {number}")),
-        properties: format!("UNIQ_KEY\u{1}U{number}\u{2}KEYS\u{1}k{number} all\u{2}"),
-    });
-    let batch = command(320, &header("T", 0), batch::encode(&inner).unwrap());
+    let keys = |number| format!("UNIQ_KEY\u{1}U{number}\u{2}KEYS\u{1}k{number} all\u{2}");
+    let inner = [0, 1, 2, 3, 4].map(|number| (format!("body {number}"), keys(number)));
+    let batch = command(320, &header("T", 0), batch_of(&inner));
     assert_eq!(stage.producer().ask(batch).await.code, 0);
     let consumer = stage.consumer(&["T"]).await;
     let all = consumer.pull("T", 0, 0).await.messages;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use signpost_broker::Exit;
 use signpost_client::types::TopicConfig;
 use signpost_remoting::response;
+use signpost_testkit::wait::until_within;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::{Names, Peer, Stage, config, know, start};
@@ -96,13 +97,10 @@ async fn without_any_name_replica_it_serves_what_it_knows_and_registers_when_one
     let refused = producer.send("Fresh", 0, "x").await;
     assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
     let names = Names::start_on(&address).await;
-    let taken = async {
-        while producer.send("Fresh", 0, "x").await.code != 0 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), taken).await.unwrap();
-    names.until("registered", |asked| asked.registered.1.contains_key("Fresh")).await;
+    let is_taken =
+        || async { (producer.send("Fresh", 0, "x").await.code == 0).then_some(()).ok_or(()) };
+    until_within(Duration::from_secs(20), "a new topic is taken", is_taken).await;
+    names.until("registered", |asked| asked.registered.contains_key("Fresh")).await;
 }
 
 #[tokio::test]

@@ -2,27 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use signpost_broker::Broker;
-use signpost_remoting::message::batch::{self, BatchMessage};
 use signpost_remoting::message::properties;
 use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{HeaderKind, RemotingCommand, response};
 use signpost_testkit::requests::send;
 
-use crate::support::{Stage, command, header};
+use crate::support::{Stage, batch_of, command, header};
 
 #[tokio::test]
 async fn a_batch_may_come_with_the_code_of_a_single_message() {
     let stage = Stage::start(&[]).await;
-    let inner = ["one", "two"].map(|body| BatchMessage {
-        flag: 0,
-        body: Bytes::from(body),
-        properties: String::new(),
-    });
     let header = SendHeader { batch: true, ..header("T", 0) };
     for code in [10, 310] {
-        let request = command(code, &header, batch::encode(&inner).unwrap());
+        let request = command(code, &header, batch_of(&[("one", ""), ("two", "")]));
         assert_eq!(stage.producer().ask(request).await.code, 0);
     }
     let pulled = stage.consumer(&["T"]).await.pull("T", 0, 0).await;
@@ -41,12 +34,8 @@ async fn all_three_codes_are_stored_as_they_were_sent() {
         assert_eq!((answer.code, answer.header, &answer.remark), (0, kind, &None), "{answer:?}");
         answers.push(SendResponse::decode(&answer.ext).unwrap());
     }
-    let inner = [("one", "TAGS\u{1}A"), ("two", "")].map(|(body, properties)| BatchMessage {
-        flag: 1,
-        body: Bytes::from(body),
-        properties: properties.to_owned(),
-    });
-    let answer = producer.ask(command(320, &header("T", 2), batch::encode(&inner).unwrap())).await;
+    let batch = batch_of(&[("one", "TAGS\u{1}A"), ("two", "")]);
+    let answer = producer.ask(command(320, &header("T", 2), batch)).await;
     let batched = SendResponse::decode(&answer.ext).unwrap();
     assert_eq!((batched.queue_id, batched.queue_offset), (2, 3));
     let address = stage.broker.addr();
@@ -152,13 +141,11 @@ async fn a_delay_that_is_no_number_is_refused_on_all_ways_in() {
     let producer = stage.producer();
     for asked in ["4x-flags\u{1}0", "3 ", "3.0", "30s", " ", "x", "99999999999"] {
         let text = format!("DELAY\u{1}{asked}\u{2}");
-        let inner = BatchMessage { flag: 1, body: Bytes::from("x"), properties: text.clone() };
-        let batch = batch::encode(&[inner]).unwrap();
         for (code, topic, body) in [
             (10, "T", "x".into()),
             (310, "T", "x".into()),
             (310, "%RETRY%g", "x".into()),
-            (320, "T", batch),
+            (320, "T", batch_of(&[("x", &text)])),
         ] {
             let mut header = header(topic, 0);
             if code != 320 {

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, response};
 use signpost_testkit::requests::send;
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::until_seen;
 
 use crate::support::{Asked, Names, Stage, header, topic_fields};
 
@@ -42,7 +42,7 @@ async fn a_deleted_topic_stays_deleted_and_one_made_anew_begins_empty() {
 
     // A message makes it anew: the name cluster has it before the sender is answered.
     stage.producer().store("T", 0, &["new"]).await;
-    assert!(stage.names.asked().registered.1.contains_key("T"));
+    assert!(stage.names.asked().registered.contains_key("T"));
     assert_eq!(stage.consumer(&["T"]).await.pull("T", 0, 0).await.bodies(), ["new"]);
 }
 
@@ -120,7 +120,7 @@ async fn a_send_to_a_former_queue_does_not_undo_an_operator_s_change() {
     stage.producer().store("T", 7, &["x"]).await;
     let has_queues = |queues| {
         move |asked: &Asked| {
-            asked.registered.1.get("T").is_some_and(|topic| topic.write_queue_nums == queues)
+            asked.registered.get("T").is_some_and(|topic| topic.write_queue_nums == queues)
         }
     };
     stage.names.until("eight queues are registered", has_queues(8)).await;
@@ -177,7 +177,7 @@ async fn a_new_topic_that_the_name_cluster_has_missed_is_reported_again() {
     stage.names.asked().ignored_patches = 1;
     let operator = stage.client("c");
     assert_eq!(operator.call(17, &topic_fields("T", "4", "6")).await.code, 0);
-    stage.names.until("it has the topic", |asked| asked.registered.1.contains_key("T")).await;
+    stage.names.until("it has the topic", |asked| asked.registered.contains_key("T")).await;
 }
 
 /// Its registration brings the topic back into the routes, if replicas cannot call it.
@@ -189,7 +189,7 @@ async fn a_topic_that_was_deleted_while_the_broker_was_away_takes_no_message() {
     let producer = stage.producer();
     assert_eq!(producer.send("T", 0, "would be deleted").await.code, response::TOPIC_NOT_EXIST);
     producer.store("U", 0, &["stays"]).await;
-    let is_gone = |asked: &Asked| !asked.registered.1.contains_key("T");
+    let is_gone = |asked: &Asked| !asked.registered.contains_key("T");
     stage.names.until("the topic has left the routes", is_gone).await;
     assert_eq!(producer.send("T", 0, "by an old route").await.code, response::TOPIC_NOT_EXIST);
 }
@@ -218,7 +218,7 @@ async fn failing_to_delete() -> (Stage, PathBuf) {
     let obstacle = stage.config.data_dir.join("deletedTopics.json.new");
     std::fs::create_dir(&obstacle).unwrap();
     stage.names.set_route("SIGNPOST_PENDING_TOPICS", DELETE_T);
-    let is_gone = |asked: &Asked| !asked.registered.1.contains_key("T");
+    let is_gone = |asked: &Asked| !asked.registered.contains_key("T");
     stage.names.until("the deletion has begun", is_gone).await;
     let refused = stage.producer().send("T", 0, "would be deleted").await;
     assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
@@ -228,11 +228,8 @@ async fn failing_to_delete() -> (Stage, PathBuf) {
 /// Waits until `T` accepts a message, and checks that the topic holds no other.
 async fn until_created_anew(stage: &Stage) {
     let producer = stage.producer();
-    until("the topic is created anew", || async {
-        let answer = producer.send("T", 0, "new").await;
-        if answer.code == response::SUCCESS { Ok(()) } else { Err(format!("{answer:?}")) }
-    })
-    .await;
+    let send = || async { Ok::<_, ()>(producer.send("T", 0, "new").await) };
+    until_seen("the topic is created anew", send, |answer| answer.code == 0).await;
     assert_eq!(stage.consumer(&["T"]).await.pull("T", 0, 0).await.bodies(), ["new"]);
 }
 

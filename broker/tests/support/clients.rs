@@ -6,13 +6,13 @@ use std::time::Duration;
 use signpost_broker::Broker;
 use signpost_remoting::body::heartbeat::{ConsumerData, Heartbeat, Subscription};
 use signpost_remoting::body::{LockBatch, QueueRef};
-use signpost_remoting::message::{StoredMessage, properties};
+use signpost_remoting::message::{StoredMessage, batch, properties};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{
-    Client, ClientOptions, Connection, ExtFields, Handler, RemotingCommand, Reply, response,
+    Client, ClientOptions, Connection, Handler, RemotingCommand, Reply, response,
 };
-use signpost_testkit::requests::{send, send_header};
+use signpost_testkit::requests::{self, send, send_header};
 
 use super::soon;
 
@@ -47,6 +47,16 @@ pub fn topic_fields<'a>(name: &'a str, queues: &'a str, perm: &'a str) -> [(&'a 
 /// A send with this request code. [`send`] has the usual one.
 pub fn command(code: i32, header: &SendHeader, body: impl Into<bytes::Bytes>) -> RemotingCommand {
     RemotingCommand::request(code).with_ext(header.encode(code)).with_body(body)
+}
+
+/// The body of a batch of messages, each with its body and its properties.
+pub fn batch_of(messages: &[(impl AsRef<str>, impl AsRef<str>)]) -> bytes::Bytes {
+    let inner = messages.iter().map(|(body, properties)| batch::BatchMessage {
+        flag: 1,
+        body: body.as_ref().to_owned().into(),
+        properties: properties.as_ref().to_owned(),
+    });
+    batch::encode(&inner.collect::<Vec<_>>()).unwrap()
 }
 
 /// The pushes that a consumer was sent: the groups that have changed. What tools ask it through the
@@ -119,8 +129,7 @@ impl Peer {
 
     /// Asks with these fields, named as on the wire.
     pub async fn call(&self, code: i32, fields: &[(&str, &str)]) -> RemotingCommand {
-        let ext: ExtFields = fields.iter().copied().collect();
-        self.ask(RemotingCommand::request(code).with_ext(ext)).await
+        self.ask(requests::command(code, fields)).await
     }
 
     /// Asks with these fields, and returns the body of the answer, which must say success.

@@ -13,7 +13,7 @@ use signpost_remoting::message::StoredMessage;
 use signpost_testkit::wait::until_within;
 use tempfile::TempDir;
 
-pub use clients::{Peer, command, header, text, topic_fields};
+pub use clients::{Peer, batch_of, command, header, text, topic_fields};
 pub use names::{Asked, Names};
 
 pub const SOON: Duration = Duration::from_secs(10);

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use axum::body::Bytes;
-use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::extract::State;
+use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use signpost_client::types::headers::encode_name;
 use signpost_client::types::{Patch, Registration, TopicConfig};
@@ -38,8 +38,8 @@ pub struct Asked {
     pub highest_incarnation: u64,
     /// Route bodies by topic. They stand above what brokers have registered.
     pub routes: BTreeMap<String, String>,
-    /// The broker's name and its topics, as it has registered and patched them.
-    pub registered: (String, BTreeMap<String, TopicConfig>),
+    /// The broker's topics, as it has registered and patched them.
+    pub registered: BTreeMap<String, TopicConfig>,
 }
 
 impl Asked {
@@ -48,11 +48,11 @@ impl Asked {
         if let Some(route) = self.routes.get(segment) {
             return Some(route.clone());
         }
-        let (broker, topics) = &self.registered;
-        let (_, queues) = topics.iter().find(|(topic, _)| encode_name(topic) == segment)?;
+        let (_, queues) =
+            self.registered.iter().find(|(topic, _)| encode_name(topic) == segment)?;
         let TopicConfig { read_queue_nums: read, write_queue_nums: write, perm, .. } = queues;
         Some(format!(
-            r#"{{"queueDatas":[{{"brokerName":"{broker}","perm":{perm},"readQueueNums":{read},"writeQueueNums":{write}}}]}}"#
+            r#"{{"queueDatas":[{{"brokerName":"broker-a","perm":{perm},"readQueueNums":{read},"writeQueueNums":{write}}}]}}"#
         ))
     }
 }
@@ -97,19 +97,17 @@ impl Names {
     }
 }
 
-async fn answer(State(asked): State<Arc<Mutex<Asked>>>, request: Request) -> Response {
-    let (head, body) = request.into_parts();
-    let body: Bytes = axum::body::to_bytes(body, 1 << 20).await.unwrap();
+async fn answer(asked: State<Arc<Mutex<Asked>>>, verb: Method, uri: Uri, body: Bytes) -> Response {
     let mut asked = asked.lock().unwrap();
     let epoch = 7 + asked.registrations.len();
     let ttl = asked.lease_ttl_ms.unwrap_or(400);
-    asked.key_reads += usize::from(head.uri.path().starts_with("/v1/kv/"));
+    asked.key_reads += usize::from(uri.path().starts_with("/v1/kv/"));
     let problem = |status: u16, reason| {
         (status, format!(r#"{{"title":"no","status":{status},"reason":"{reason}"}}"#))
     };
-    let (status, text) = match (head.method.as_str(), head.uri.path()) {
+    let (status, text) = match (verb.as_str(), uri.path()) {
         ("PUT" | "PATCH", _) if asked.is_read_only => problem(504, "unavailable"),
-        ("PUT", path) => {
+        ("PUT", _) => {
             let registration: Registration = serde_json::from_slice(&body).unwrap();
             let highest = asked.highest_incarnation;
             if registration.incarnation.unwrap_or(0) < highest {
@@ -118,8 +116,7 @@ async fn answer(State(asked): State<Arc<Mutex<Asked>>>, request: Request) -> Res
                 );
                 (409, text)
             } else {
-                let name = path.split('/').nth(4).unwrap().to_owned();
-                asked.registered = (name, registration.topics.clone());
+                asked.registered = registration.topics.clone();
                 asked.registrations.push(registration);
                 (200, format!(r#"{{"epoch":{epoch},"index":{epoch},"leaseTtlMs":{ttl}}}"#))
             }
@@ -140,15 +137,15 @@ async fn answer(State(asked): State<Arc<Mutex<Asked>>>, request: Request) -> Res
             let topics = if is_ignored { BTreeMap::new() } else { patch.topics.clone() };
             for (topic, queues) in topics {
                 match queues {
-                    Some(queues) => asked.registered.1.insert(topic, queues),
-                    None => asked.registered.1.remove(&topic),
+                    Some(queues) => asked.registered.insert(topic, queues),
+                    None => asked.registered.remove(&topic),
                 };
             }
             asked.patches.push(patch);
             (200, format!(r#"{{"epoch":{},"index":20}}"#, epoch - 1))
         }
         ("DELETE", _) => {
-            asked.unregisters.push(head.uri.to_string());
+            asked.unregisters.push(uri.to_string());
             (200, r#"{"index":30}"#.to_owned())
         }
         (_, path) if asked.fails_key_reads && path.starts_with("/v1/kv/") => {
