@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rustix::fs::{FallocateFlags, fallocate};
+use signpost_broker::FlushMode;
 
 use crate::Result;
 
@@ -13,61 +14,37 @@ use crate::Result;
 /// again what is in the page cache already is cheaper than to append.
 const FILE_BYTES: u64 = 1 << 30;
 
-/// Files that are written to their ends one after the other, and go with this.
-struct Appended {
-    directory: PathBuf,
-    files: Vec<File>,
-    /// Where the next write goes in the last one.
-    position: u64,
+/// A file with its room taken, as a segment has it.
+fn segment(directory: &Path) -> Result<File> {
+    let file = tempfile::tempfile_in(directory)?;
+    fallocate(&file, FallocateFlags::empty(), 0, FILE_BYTES)?;
+    file.sync_all()?;
+    Ok(file)
 }
 
-impl Appended {
-    fn new(directory: &Path) -> Result<Self> {
-        let mut new = Self { directory: directory.to_owned(), files: Vec::new(), position: 0 };
-        new.begin_file()?;
-        Ok(new)
-    }
-
-    /// Begins a file with its room taken, as a segment has it.
-    fn begin_file(&mut self) -> Result<()> {
-        let file = tempfile::tempfile_in(&self.directory)?;
-        fallocate(&file, FallocateFlags::empty(), 0, FILE_BYTES)?;
-        file.sync_all()?;
-        self.files.push(file);
-        self.position = 0;
-        Ok(())
-    }
-
-    /// Writes a record behind the last one; answers the file that it is in.
-    fn write(&mut self, record: &[u8]) -> Result<&File> {
-        if self.position + record.len() as u64 > FILE_BYTES {
-            self.begin_file()?;
-        }
-        let file = self.files.last().ok_or("there is always a file")?;
-        file.write_all_at(record, self.position)?;
-        self.position += record.len() as u64;
-        Ok(file)
-    }
-}
-
-/// Writes of so many bytes, each followed by fdatasync, a second.
-pub(crate) fn synced_writes(directory: &Path, bytes: usize, span: Duration) -> Result<f64> {
-    let (mut appended, record) = (Appended::new(directory)?, vec![7; bytes]);
-    let (start, mut writes) = (Instant::now(), 0_u64);
-    while start.elapsed() < span {
-        appended.write(&record)?.sync_data()?;
-        writes += 1;
-    }
-    Ok(writes as f64 / start.elapsed().as_secs_f64())
-}
-
-/// Writes of so many bytes, one behind the other and none synced, a second; and the CPU time of
-/// each, in µs.
-pub(crate) fn writes(directory: &Path, bytes: usize, span: Duration) -> Result<(f64, f64)> {
-    let (mut appended, record) = (Appended::new(directory)?, vec![7; bytes]);
+/// Writes of so many bytes, one behind the other, a second; and the CPU time of each, in µs. With synchronous flush
+/// fdatasync follows each.
+pub(crate) fn writes(
+    directory: &Path,
+    bytes: usize,
+    flush: FlushMode,
+    span: Duration,
+) -> Result<(f64, f64)> {
+    // Full files stay open, so that their removal is not measured.
+    let (mut file, mut full, mut position) = (segment(directory)?, Vec::new(), 0);
+    let (record, is_sync) = (vec![7; bytes], flush == FlushMode::Sync);
+    let ask_clock_every = if is_sync { 1 } else { 64 };
     let (start, cpu, mut writes) = (Instant::now(), cpu_time()?, 0_u64);
-    while !writes.is_multiple_of(64) || start.elapsed() < span {
-        appended.write(&record)?;
+    while !writes.is_multiple_of(ask_clock_every) || start.elapsed() < span {
+        if position + bytes as u64 > FILE_BYTES {
+            full.push(std::mem::replace(&mut file, segment(directory)?));
+            position = 0;
+        }
+        file.write_all_at(&record, position)?;
+        if is_sync {
+            file.sync_data()?;
+        }
+        position += bytes as u64;
         writes += 1;
     }
     let rate = writes as f64 / start.elapsed().as_secs_f64();

@@ -40,7 +40,8 @@ pub(crate) async fn with_sync(options: &Options) -> Result<()> {
         let mut rounds = report::Rounds::new(&["sends/s", "fdatasync/s"]);
         for _ in 0..options.rounds {
             let sends = sends(&peers, &body, options.lane()).await?;
-            let syncs = raw::synced_writes(directory.path(), record, options.lane())?;
+            let (syncs, _) =
+                raw::writes(directory.path(), record, FlushMode::Sync, options.lane())?;
             rounds.add(vec![sends, syncs]);
         }
         rounds.show_medians();
@@ -83,7 +84,8 @@ pub(crate) async fn without_sync(options: &Options) -> Result<()> {
     let mut rounds = report::Rounds::new(&lanes);
     for _ in 0..options.rounds {
         let (appends, cpu) = appends(&store, &body, options.lane()).await?;
-        let (writes, raw_cpu) = raw::writes(directory.path(), record, options.lane())?;
+        let (writes, raw_cpu) =
+            raw::writes(directory.path(), record, FlushMode::Async, options.lane())?;
         rounds.add(vec![appends, writes, cpu, raw_cpu]);
     }
     rounds.show_medians();
@@ -101,7 +103,7 @@ pub(crate) async fn without_sync(options: &Options) -> Result<()> {
     let mut rounds = report::Rounds::new(&["sends/s", "raw writes/s"]);
     for _ in 0..options.rounds {
         let sends = sends(&peers, &body, options.lane()).await?;
-        let (writes, _) = raw::writes(directory.path(), record, options.lane())?;
+        let (writes, _) = raw::writes(directory.path(), record, FlushMode::Async, options.lane())?;
         rounds.add(vec![sends, writes]);
     }
     rounds.show_medians();
