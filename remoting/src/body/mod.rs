@@ -36,6 +36,10 @@ pub mod route;
 pub mod stats;
 pub mod table;
 pub mod topic;
+/// A released path of [`DataVersion`].
+pub mod version {
+    pub use super::DataVersion;
+}
 
 pub use consumers::{ConsumerConnections, LockBatch, QueueRef};
 pub use group::SubscriptionGroup;
