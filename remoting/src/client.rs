@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::dial_tls::DialTls;
-use crate::connection::{self, Connection, ConnectionLimits, Handler, Opening, ServeNothing, Stop};
+use crate::connection::{self, Connection, ConnectionLimits, Handler, Opening, Reply, Stop};
 pub use crate::connection::{Cause, InvokeError};
 use crate::{RemotingCommand, SigningKey};
 
@@ -50,12 +50,11 @@ pub struct ClientOptions {
 impl Default for ClientOptions {
     fn default() -> Self {
         Self {
-            connection: ConnectionLimits {
-                idle: Duration::from_secs(100),
-                ..ConnectionLimits::default()
-            },
+            connection: ConnectionLimits { idle: Duration::from_secs(100), ..Default::default() },
             connect_timeout: Duration::from_secs(3),
-            handler: Arc::new(ServeNothing),
+            handler: Arc::new(|_: &Connection, request: RemotingCommand| {
+                Reply::Now(RemotingCommand::not_supported(request.code))
+            }),
             dial: Arc::new(|address| Box::pin(dial_tcp(address))),
         }
     }
@@ -242,9 +241,5 @@ impl Client {
 
 /// Whether a connection is open or being opened.
 fn is_usable(connecting: &Connecting) -> bool {
-    match connecting.peek() {
-        None => true,
-        Some(Ok(connection)) => !connection.is_closed(),
-        Some(Err(_)) => false,
-    }
+    connecting.peek().is_none_or(|opened| opened.as_ref().is_ok_and(|open| !open.is_closed()))
 }

@@ -204,15 +204,9 @@ mod tests {
     };
     use crate::namesrv::{BrokerHeartbeatHeader, RegisterBrokerHeader};
 
+    /// The mandatory fields of a registration.
     fn broker() -> ExtFields {
-        RegisterBrokerHeader {
-            broker_name: "broker-a".to_owned(),
-            broker_addr: "10.0.0.1:10911".to_owned(),
-            cluster_name: "DefaultCluster".to_owned(),
-            ha_server_addr: "10.0.0.1:10912".to_owned(),
-            ..RegisterBrokerHeader::default()
-        }
-        .to_ext()
+        RegisterBrokerHeader::default().to_ext()
     }
 
     proptest! {
@@ -295,19 +289,10 @@ mod tests {
 
     #[test]
     fn the_header_of_a_stock_consumer_is_read() {
-        let fields = [
-            ("maxReconsumeTimes", "16"),
-            ("offset", "410"),
-            ("delayLevel", "0"),
-            ("originTopic", "TopicTest"),
-            ("originMsgId", "7F"),
-            ("unitMode", "false"),
-            ("group", "CG_demo"),
-        ];
-        let header = SendBackHeader::from_ext(&fields.into_iter().collect()).unwrap();
-        assert_eq!(
-            (header.offset, header.delay_level, header.max_reconsume_times),
-            (410, 0, Some(16))
-        );
+        let fields = "maxReconsumeTimes=16 offset=410 delayLevel=0 originTopic=TopicTest \
+            originMsgId=7F unitMode=false group=CG_demo";
+        let ext = fields.split(' ').filter_map(|field| field.split_once('=')).collect();
+        let read = SendBackHeader::from_ext(&ext).unwrap();
+        assert_eq!((read.offset, read.delay_level, read.max_reconsume_times), (410, 0, Some(16)));
     }
 }

@@ -36,8 +36,6 @@ pub mod ext;
 mod fields;
 pub mod frame;
 mod header;
-#[cfg(test)]
-mod hex;
 pub mod language;
 pub mod message;
 pub mod namesrv;

@@ -5,6 +5,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use bytes::Buf as _;
+
 /// The beginning of a header of version 1. As the length of a frame it would exceed every limit.
 const V1_START: &[u8] = b"PROXY ";
 /// The longest header of version 1 with its line end.
@@ -120,18 +122,13 @@ fn read_binary(bytes: &[u8]) -> Result<Start, ProxyError> {
     if usize::from(length) < addresses_bytes {
         return Err(ProxyError::Short(length));
     }
-    let Some(addresses) = rest.get(..addresses_bytes) else { return Ok(Start::Unclear) };
+    let Some(mut addresses) = rest.get(..addresses_bytes) else { return Ok(Start::Unclear) };
+    let port = (&addresses[2 * ip_bytes..]).get_u16();
     let ip = match ip_bytes {
-        4 => IpAddr::from(first::<4>(addresses)),
-        _ => IpAddr::from(first::<16>(addresses)),
+        4 => IpAddr::V4(addresses.get_u32().into()),
+        _ => IpAddr::V6(addresses.get_u128().into()),
     };
-    let port = u16::from_be_bytes(first(&addresses[2 * ip_bytes..]));
     Ok(Start::Header(Header { source: Some((ip, port).into()), bytes }))
-}
-
-/// The first bytes of a slice that has them.
-fn first<const N: usize>(bytes: &[u8]) -> [u8; N] {
-    *bytes.first_chunk().expect("its length was looked at")
 }
 
 #[cfg(test)]
@@ -141,13 +138,6 @@ mod tests {
     fn binary(command: u8, family: u8, rest: &[u8]) -> Vec<u8> {
         let length = u16::try_from(rest.len()).unwrap().to_be_bytes();
         [V2_START, &[command, family], &length, rest].concat()
-    }
-
-    fn header(bytes: &[u8]) -> Header {
-        match read(bytes) {
-            Ok(Start::Header(header)) => header,
-            other => panic!("{other:?} from {bytes:?}"),
-        }
     }
 
     #[test]
@@ -169,21 +159,13 @@ mod tests {
             (binary(0x21, 0x31, &[b'u'; 216]), None),
         ] {
             let source = source.map(|source| source.parse().unwrap());
-            let expected = Header { source, bytes: bytes.len() };
-            assert_eq!(header(&bytes), expected);
-            assert_eq!(
-                header(&[&bytes[..], &[0, 0, 0, 9]].concat()),
-                expected,
-                "with a frame behind it"
-            );
-            // However it is cut, it is waited for.
-            for end in 0..bytes.len() {
-                match read(&bytes[..end]) {
-                    Ok(Start::Unclear) => {}
-                    // The rest of a binary header need not be there.
-                    Ok(Start::Header(header)) => assert_eq!((header, bytes[0]), (expected, b'\r')),
-                    other => panic!("{other:?} from {:?}", &bytes[..end]),
-                }
+            let expected = Ok(Start::Header(Header { source, bytes: bytes.len() }));
+            assert_eq!(read(&bytes), expected);
+            assert_eq!(read(&[&bytes[..], &[0, 0, 0, 9]].concat()), expected, "a frame follows");
+            // However it is cut, it is waited for. Only the rest of a binary header need not be there.
+            for cut in (0..bytes.len()).map(|end| &bytes[..end]) {
+                let is_enough = cut.starts_with(V2_START) && read(cut) == expected;
+                assert!(is_enough || read(cut) == Ok(Start::Unclear), "{cut:?}");
             }
         }
     }

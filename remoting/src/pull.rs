@@ -77,20 +77,10 @@ mod tests {
 
     /// A request as a stock Java consumer (4.9.8) sent it.
     fn stock() -> ExtFields {
-        let fields = [
-            ("queueId", "3"),
-            ("maxMsgNums", "32"),
-            ("sysFlag", "2"),
-            ("suspendTimeoutMillis", "15000"),
-            ("commitOffset", "0"),
-            ("bname", "broker-a"),
-            ("topic", "TopicTest"),
-            ("queueOffset", "0"),
-            ("expressionType", "TAG"),
-            ("subVersion", "1795359882666"),
-            ("consumerGroup", "CG_demo"),
-        ];
-        fields.into_iter().collect()
+        let fields = "queueId=3 maxMsgNums=32 sysFlag=2 suspendTimeoutMillis=15000 commitOffset=0 \
+            bname=broker-a topic=TopicTest queueOffset=0 expressionType=TAG \
+            subVersion=1795359882666 consumerGroup=CG_demo";
+        fields.split(' ').filter_map(|field| field.split_once('=')).collect()
     }
 
     #[test]

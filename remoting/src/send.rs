@@ -9,7 +9,7 @@ use crate::{ExtFields, request};
 macro_rules! send_header {
     ($($(#[$doc:meta])* $field:ident: $kind:ty = $long:literal | $short:literal, $read:ident;)+) => {
         /// The header of a send, whose fields have long or one-letter names.
-        #[derive(Debug, Clone, PartialEq, Eq)]
+        #[derive(Debug, Clone, Default, PartialEq, Eq)]
         pub struct SendHeader {
             $($(#[$doc])* pub $field: $kind,)+
         }

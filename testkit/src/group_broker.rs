@@ -6,19 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use signpost_remoting::body::{DataVersion, RegisterBody, TopicConfig};
+use signpost_remoting::body::{DataVersion, RegisterBody};
 use signpost_remoting::controller::{InSyncSet, MasterHeader};
 use signpost_remoting::namesrv::RegisterBrokerHeader;
-use signpost_remoting::{
-    Client, ClientOptions, Connection, Handler, RemotingCommand, Reply, ServerLimits, request,
-    response, serve,
-};
-use tokio::net::TcpListener;
+use signpost_remoting::{Client, ClientOptions, RemotingCommand, Reply, request, response};
 use tokio::task::JoinSet;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::DropGuard;
 
 use crate::lock;
-use crate::requests::command;
+use crate::requests::{answer_with, command};
 use crate::wait::{PATIENCE, until};
 
 /// The RocketMQ cluster of these brokers.
@@ -52,8 +48,8 @@ struct Notices {
     are_refused: AtomicBool,
 }
 
-impl Handler for Notices {
-    fn request(&self, _: &Connection, notice: RemotingCommand) -> Reply {
+impl Notices {
+    fn answer(&self, notice: &RemotingCommand) -> Reply {
         assert_eq!(notice.code, request::NOTIFY_BROKER_ROLE_CHANGED);
         if self.are_refused.load(Ordering::Relaxed) {
             return Reply::later(async { RemotingCommand::response(response::NO_PERMISSION) });
@@ -72,10 +68,9 @@ impl Handler for Notices {
 impl GroupBroker {
     /// One that listens on a port of this machine, and has told nobody yet.
     pub async fn new(name: &str, id: u64, controllers: &[SocketAddr]) -> Self {
-        let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = port.local_addr().expect("it is bound").to_string();
-        let (notices, stop) = (Arc::<Notices>::default(), CancellationToken::new());
-        tokio::spawn(serve(port, notices.clone(), ServerLimits::default(), stop.clone()));
+        let notices = Arc::<Notices>::default();
+        let told = Arc::clone(&notices);
+        let (address, _port) = answer_with(move |_, notice| told.answer(&notice)).await;
         Self {
             id,
             address,
@@ -86,7 +81,7 @@ impl GroupBroker {
             notices,
             heartbeat: None,
             heartbeats: JoinSet::new(),
-            _port: stop.drop_guard(),
+            _port,
         }
     }
 
@@ -136,10 +131,8 @@ impl GroupBroker {
 
     pub fn claim(&self) -> RemotingCommand {
         let (id, code) = (self.id.to_string(), format!("{};1", self.address));
-        self.request(
-            request::CONTROLLER_APPLY_BROKER_ID,
-            &[("appliedBrokerId", &id), ("registerCheckCode", &code)],
-        )
+        let fields = [("appliedBrokerId", &*id), ("registerCheckCode", &*code)];
+        self.request(request::CONTROLLER_APPLY_BROKER_ID, &fields)
     }
 
     pub fn alter(&self, master_epoch: i32, epoch: i32, members: &[u64]) -> RemotingCommand {
@@ -154,10 +147,8 @@ impl GroupBroker {
     pub async fn group(&self) -> (MasterHeader, InSyncSet) {
         let answer = self.call(request::CONTROLLER_GET_REPLICA_INFO).await;
         assert_eq!(answer.code, response::SUCCESS, "{answer:?}");
-        (
-            MasterHeader::from_ext(&answer.ext).expect("a header"),
-            serde_json::from_slice(&answer.body).expect("a set"),
-        )
+        let master = MasterHeader::from_ext(&answer.ext).expect("a header");
+        (master, serde_json::from_slice(&answer.body).expect("a set"))
     }
 
     /// As the master, makes these members the in-sync set.
@@ -218,9 +209,7 @@ impl GroupBroker {
             broker_id: id,
             ..RegisterBrokerHeader::default()
         };
-        let topics = [self.name.clone(), "shared".to_owned()]
-            .map(|topic| (topic, TopicConfig::default()))
-            .into();
+        let topics = [&*self.name, "shared"].map(|name| (name.into(), Default::default())).into();
         let data_version =
             DataVersion { state_version: master_epoch.into(), counter: 1, timestamp_ms: 1 };
         let body =

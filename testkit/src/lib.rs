@@ -14,7 +14,7 @@
 //! | [`power_cut`] | what a disk holds after a power cut, replayed from a record of the system calls |
 //! | [`random`] | random numbers that are the same for the same seed |
 //! | [`report`] | what benchmarks print: rounds, medians, ratios, goals |
-//! | [`requests`] | requests of RocketMQ's protocol, as clients make them |
+//! | [`requests`] | requests of RocketMQ's protocol, as clients make them, and a server that answers them by a function |
 //! | [`small_disk`] | a full disk for one program |
 //! | [`wait`] | conditions with deadlines |
 
@@ -42,4 +42,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// Locks `mutex`, also when a test that held it has panicked.
 pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The bytes with these hexadecimal digits. White space between the digits is ignored.
+pub fn hex(text: &str) -> bytes::BytesMut {
+    let digits: Vec<char> = text.chars().filter(|digit| !digit.is_whitespace()).collect();
+    let byte = |pair: &[char]| u8::from_str_radix(&String::from_iter(pair), 16).expect("digits");
+    digits.chunks(2).map(byte).collect()
 }

@@ -1,9 +1,23 @@
-//! Requests of RocketMQ's protocol, as clients make them.
+//! Requests of RocketMQ's protocol, as clients make them, and a server that answers them by a function.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use signpost_remoting::pull::{PullHeader, sys_flag};
 use signpost_remoting::send::SendHeader;
-use signpost_remoting::{RemotingCommand, request};
+use signpost_remoting::{Connection, RemotingCommand, Reply, ServerLimits, request, serve};
+use tokio::net::TcpListener;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// Answers requests on a port of this machine. Returns its address, and a guard that closes the port when it is dropped.
+pub async fn answer_with(
+    answer: impl Fn(&Connection, RemotingCommand) -> Reply + Send + Sync + 'static,
+) -> (String, DropGuard) {
+    let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let (address, stop) = (port.local_addr().expect("it is bound"), CancellationToken::new());
+    tokio::spawn(serve(port, Arc::new(answer), ServerLimits::default(), stop.clone()));
+    (address.to_string(), stop.drop_guard())
+}
 
 /// A request with these fields.
 pub fn command(code: i32, fields: &[(&str, &str)]) -> RemotingCommand {
@@ -23,15 +37,8 @@ pub fn send_header(topic: &str, queue_id: i32) -> SendHeader {
         default_topic: "TBW102".to_owned(),
         default_topic_queue_nums: 4,
         queue_id,
-        sys_flag: 0,
         born_timestamp_ms: 1_700_000_000_000,
-        flag: 0,
-        properties: String::new(),
-        reconsume_times: 0,
-        unit_mode: false,
-        max_reconsume_times: None,
-        batch: false,
-        broker_name: None,
+        ..SendHeader::default()
     }
 }
 

@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::QueueRef;
 use super::declare::to_json;
-use super::{QueueRef, json};
+use super::json::{self, object_of, of_members};
 
 /// A queue, as `mqadmin topicStatus` shows it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -80,7 +81,7 @@ impl GroupProgress {
     #[must_use]
     pub fn to_json(&self) -> Vec<u8> {
         let tps = json::standard(&self.consume_tps);
-        object([("consumeTps", tps), ("offsetTable", by_queue(&self.queues))])
+        object_of([("consumeTps", tps), ("offsetTable", by_queue(&self.queues))])
     }
 
     /// The number of messages that the group has not consumed yet, and how many of them it has pulled.
@@ -95,7 +96,7 @@ impl GroupProgress {
 /// The answer to 202: the queues of a topic, and how many messages a second have arrived lately.
 #[must_use]
 pub fn topic_stats_and_rate(queues: &BTreeMap<QueueRef, QueueOffsets>, put_tps: f64) -> Vec<u8> {
-    object([("offsetTable", by_queue(queues)), ("topicPutTps", json::standard(&put_tps))])
+    object_of([("offsetTable", by_queue(queues)), ("topicPutTps", json::standard(&put_tps))])
 }
 
 /// The answer to 317: the progress of each group in each of its topics.
@@ -108,9 +109,9 @@ pub fn broker_consume_stats(
     let (total, pulled) = behind.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
     let list = |entries: Vec<Vec<u8>>| [b"[", &*entries.join(&b','), b"]"].concat();
     let groups = groups.iter().map(|(group, topics)| {
-        object([(&**group, list(topics.iter().map(GroupProgress::to_json).collect()))])
+        object_of([(&**group, list(topics.iter().map(GroupProgress::to_json).collect()))])
     });
-    object([
+    object_of([
         ("brokerAddr", json::standard(broker_addr)),
         ("consumeStatsList", list(groups.collect())),
         ("totalDiff", json::standard(&total)),
@@ -121,14 +122,14 @@ pub fn broker_consume_stats(
 /// The answer to 222: the offsets from which a group continues.
 #[must_use]
 pub fn reset_offsets(queues: &BTreeMap<QueueRef, i64>) -> Vec<u8> {
-    object([("offsetTable", by_queue(queues))])
+    object_of([("offsetTable", by_queue(queues))])
 }
 
 /// The answer to 223: what each member of a group, by its client id, answered to 221.
 #[must_use]
 pub fn members_offsets(members: &BTreeMap<String, Vec<u8>>) -> Vec<u8> {
     let tables = members.iter().filter_map(|(id, body)| Some((&**id, queue_table(body)?)));
-    object([("consumerTable", object(tables)), ("messageQueueTable", b"{}".to_vec())])
+    object_of([("consumerTable", object_of(tables)), ("messageQueueTable", b"{}".to_vec())])
 }
 
 /// Finds the object under `messageQueueTable`, as the client has written it.
@@ -156,19 +157,7 @@ fn queue_table(body: &[u8]) -> Option<&[u8]> {
 }
 
 fn by_queue<V: Serialize>(queues: &BTreeMap<QueueRef, V>) -> Vec<u8> {
-    members(queues.iter().map(|(queue, value)| (json::standard(queue), json::standard(value))))
-}
-
-/// Writes an object with these names, whose values are JSON already.
-fn object<'a>(fields: impl IntoIterator<Item = (&'a str, impl AsRef<[u8]>)>) -> Vec<u8> {
-    members(fields.into_iter().map(|(name, value)| (json::standard(name), value)))
-}
-
-/// Writes an object whose keys and values are JSON already.
-fn members(members: impl Iterator<Item = (Vec<u8>, impl AsRef<[u8]>)>) -> Vec<u8> {
-    let members: Vec<_> =
-        members.map(|(key, value)| [&*key, b":", value.as_ref()].concat()).collect();
-    [b"{", &*members.join(&b','), b"}"].concat()
+    of_members(queues.iter().map(|(queue, value)| (json::standard(queue), json::standard(value))))
 }
 
 #[cfg(test)]

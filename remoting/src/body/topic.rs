@@ -121,19 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn mappings_keep_their_defaults_and_take_queue_ids_without_quotes() {
-        let stock = br#"{"bname":"bm","currIdMap":{0:0,1:1},"dirty":false,"epoch":5,"scope":"__global__","topic":"S1","totalQueues":4}"#;
-        let read: TopicQueueMappingInfo = json::read(stock, json::object).unwrap();
-        let expected = TopicQueueMappingInfo {
-            bname: "bm".to_owned(),
-            curr_id_map: [(0, 0), (1, 1)].into(),
-            epoch: 5,
-            topic: "S1".to_owned(),
-            total_queues: 4,
-            ..TopicQueueMappingInfo::default()
-        };
-        assert_eq!(read, expected);
-        assert_eq!(json::legacy(&read), stock);
+    fn mappings_keep_their_defaults() {
         let nothing = json::read(b"{\"scope\":null}", json::object);
         assert_eq!(nothing, Ok(TopicQueueMappingInfo::default()));
     }

@@ -9,11 +9,11 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use futures_util::FutureExt as _;
+use futures_util::future::{self, BoxFuture, FutureExt as _, Join};
 use futures_util::stream::{FuturesUnordered, Stream};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot};
@@ -65,8 +65,8 @@ pub(crate) async fn run<Io: AsyncRead + AsyncWrite + Unpin>(
     let mut end = EndNotice { connection: connection.clone(), handler: handler.clone(), ended };
     opened(&connection);
     let closed = connection.0.closed.clone();
-    let close: SignalFuture = Box::pin(closed.cancelled_owned().map(|()| Signal::Close));
-    let drain: SignalFuture = Box::pin(stop.drain.cancelled_owned().map(|()| Signal::Drain));
+    let close = closed.cancelled_owned().map(|()| Signal::Close).boxed();
+    let drain = stop.drain.cancelled_owned().map(|()| Signal::Drain).boxed();
     let mut engine = Engine {
         io,
         outbox: Outbox::default(),
@@ -149,7 +149,7 @@ struct Engine<Io> {
     wake_flag: WakeFlag,
     /// Whether the queue of outgoing requests may have something.
     poll_queue: bool,
-    signals: FuturesUnordered<SignalFuture>,
+    signals: FuturesUnordered<BoxFuture<'static, Signal>>,
     connection: Connection,
     handler: Arc<dyn Handler>,
     limits: ConnectionLimits,
@@ -286,7 +286,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
         }
         match self.handler.request(&self.connection, received.take()) {
             Reply::Now(answer) => self.answer(request, answer),
-            Reply::Later(future) => self.answers.push(PendingAnswer { request, future }),
+            Reply::Later(answer) => self.answers.push(future::join(future::ready(request), answer)),
             Reply::Nothing => {}
         }
     }
@@ -382,8 +382,6 @@ enum Signal {
     Drain,
 }
 
-type SignalFuture = Pin<Box<dyn Future<Output = Signal> + Send>>;
-
 /// What an answer must repeat of its request.
 #[derive(Clone, Copy)]
 struct RequestId {
@@ -393,16 +391,4 @@ struct RequestId {
 }
 
 /// A request that the handler has not answered yet.
-struct PendingAnswer {
-    request: RequestId,
-    future: Pin<Box<dyn Future<Output = Option<RemotingCommand>> + Send>>,
-}
-
-impl Future for PendingAnswer {
-    type Output = (RequestId, Option<RemotingCommand>);
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let answer = ready!(self.future.as_mut().poll(cx));
-        Poll::Ready((self.request, answer))
-    }
-}
+type PendingAnswer = Join<future::Ready<RequestId>, BoxFuture<'static, Option<RemotingCommand>>>;

@@ -79,6 +79,13 @@ pub trait Handler: Send + Sync + 'static {
     }
 }
 
+/// A function that answers requests is a handler.
+impl<F: Fn(&Connection, RemotingCommand) -> Reply + Send + Sync + 'static> Handler for F {
+    fn request(&self, connection: &Connection, request: RemotingCommand) -> Reply {
+        self(connection, request)
+    }
+}
+
 /// An answer whose header was written before.
 pub struct Ready<'h> {
     /// The header.
@@ -102,15 +109,6 @@ impl Reply {
     /// The answer is the output of a future.
     pub fn later(answer: impl Future<Output = RemotingCommand> + Send + 'static) -> Self {
         Self::Later(Box::pin(async move { Some(answer.await) }))
-    }
-}
-
-/// Answers every request with "not supported" (3).
-pub(crate) struct ServeNothing;
-
-impl Handler for ServeNothing {
-    fn request(&self, _connection: &Connection, request: RemotingCommand) -> Reply {
-        Reply::Now(RemotingCommand::not_supported(request.code))
     }
 }
 

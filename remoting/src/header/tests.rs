@@ -2,10 +2,10 @@
 
 use bytes::BytesMut;
 use proptest::prelude::*;
+use signpost_testkit::hex;
 use tokio_util::codec::Decoder as _;
 
 use super::{binary, json};
-use crate::hex::hex;
 use crate::{FrameCodec, FrameError, HeaderKind, Language, RemotingCommand};
 
 fn decode(mut bytes: BytesMut) -> RemotingCommand {
@@ -32,23 +32,17 @@ fn look_up(header: HeaderKind) -> RemotingCommand {
 }
 
 #[test]
-fn the_json_look_up_of_stock_java_byte_for_byte() {
-    let bytes = hex("00000087 00000083
+fn the_look_ups_of_stock_java_byte_for_byte() {
+    let json = hex("00000087 00000083
         7b22636f6465223a3130352c226578744669656c6473223a7b22746f706963223a22546f70696354657374227d2c22666c6167223a302c
         226c616e6775616765223a224a415641222c226f7061717565223a312c2273657269616c697a655479706543757272656e74525043223a
         224a534f4e222c2276657273696f6e223a3430397d");
-    assert_eq!(bytes.len(), 139);
-    assert_eq!(decode(bytes.clone()), look_up(HeaderKind::Json));
-    assert_eq!(encode(&look_up(HeaderKind::Json)), bytes);
-}
-
-#[test]
-fn the_binary_look_up_of_stock_java_byte_for_byte() {
-    let bytes = hex("0000002d010000290069000199000000010000000000000000000000140005746f7069630000\
+    let binary = hex("0000002d010000290069000199000000010000000000000000000000140005746f7069630000
         0009546f70696354657374");
-    assert_eq!(bytes.len(), 49);
-    assert_eq!(decode(bytes.clone()), look_up(HeaderKind::Binary));
-    assert_eq!(encode(&look_up(HeaderKind::Binary)), bytes);
+    for (kind, bytes) in [(HeaderKind::Json, json), (HeaderKind::Binary, binary)] {
+        assert_eq!(encode(&look_up(kind)), bytes);
+        assert_eq!(decode(bytes), look_up(kind));
+    }
 }
 
 #[test]

@@ -108,8 +108,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn offset_ids_round_trip(v6: bool, ip: u128, port: u16, offset: i64) {
-            let ip = if v6 { IpAddr::from(ip.to_be_bytes()) } else { IpAddr::from((ip as u32).to_be_bytes()) };
+        fn offset_ids_round_trip(ip: IpAddr, port: u16, offset: i64) {
             let host = SocketAddr::new(ip, port);
             prop_assert_eq!(parse_offset_id(&offset_id(host, offset)), Some((host, offset)));
         }

@@ -68,6 +68,29 @@ pub struct StoredMessage {
     pub properties: String,
 }
 
+impl Default for StoredMessage {
+    /// An empty message, in which all numbers and addresses are 0.
+    fn default() -> Self {
+        let nowhere = SocketAddr::from(([0; 4], 0));
+        Self {
+            queue_id: 0,
+            flag: 0,
+            queue_offset: 0,
+            physical_offset: 0,
+            sys_flag: 0,
+            born_timestamp_ms: 0,
+            born_host: nowhere,
+            store_timestamp_ms: 0,
+            store_host: nowhere,
+            reconsume_times: 0,
+            prepared_transaction_offset: 0,
+            body: Bytes::new(),
+            topic: String::new(),
+            properties: String::new(),
+        }
+    }
+}
+
 /// Why bytes are not a record, or a message cannot be written as one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -227,62 +250,47 @@ impl<'a> Fields<'a> {
     fn message(&mut self, whole: &Bytes) -> Result<StoredMessage, MessageError> {
         // Every record with at least FIXED_BYTES has the fields before the first host.
         let src = &mut self.0;
-        let _size = src.get_u32();
-        let magic = src.get_u32();
-        let stored = src.get_u32();
-        let queue_id = src.get_i32();
-        let flag = src.get_i32();
-        let queue_offset = src.get_i64();
-        let physical_offset = src.get_i64();
+        let (_size, magic, stored) = (src.get_u32(), src.get_u32(), src.get_u32());
+        let (queue_id, flag) = (src.get_i32(), src.get_i32());
+        let (queue_offset, physical_offset) = (src.get_i64(), src.get_i64());
         let sys_flag = src.get_i32();
-        let born_timestamp_ms = src.get_i64();
-        let born_host = self.host(sys_flag & sys_flag::BORN_HOST_V6 != 0, "born host")?;
-        let store_timestamp_ms = self.take(8, "store timestamp")?.get_i64();
-        let store_host = self.host(sys_flag & sys_flag::STORE_HOST_V6 != 0, "store host")?;
-        let reconsume_times = self.take(4, "reconsume times")?.get_i32();
-        let prepared_transaction_offset = self.take(8, "transaction offset")?.get_i64();
-        let body_bytes = self.take(4, "body length")?.get_u32() as usize;
-        let body = self.take(body_bytes, "body")?;
-        let topic_bytes = match magic {
-            MAGIC_V1 => usize::from(self.take(1, "topic length")?.get_u8()),
-            _ => usize::from(self.take(2, "topic length")?.get_u16()),
-        };
-        let topic = self.text(topic_bytes, "topic")?;
-        let properties_bytes = usize::from(self.take(2, "properties length")?.get_u16());
-        let properties = self.text(properties_bytes, "properties")?;
-        if !self.0.is_empty() {
-            return Err(MessageError::Field("size"));
-        }
-        let computed = body_crc(body);
-        if computed != stored {
-            return Err(MessageError::Crc { computed, stored });
-        }
-        Ok(StoredMessage {
+        // The fields are read in the order in which they stand here.
+        let message = StoredMessage {
             queue_id,
             flag,
             queue_offset,
             physical_offset,
             sys_flag,
-            born_timestamp_ms,
-            born_host,
-            store_timestamp_ms,
-            store_host,
-            reconsume_times,
-            prepared_transaction_offset,
-            body: whole.slice_ref(body),
-            topic,
-            properties,
-        })
+            born_timestamp_ms: src.get_i64(),
+            born_host: self.host(sys_flag & sys_flag::BORN_HOST_V6 != 0, "born host")?,
+            store_timestamp_ms: self.take(8, "store timestamp")?.get_i64(),
+            store_host: self.host(sys_flag & sys_flag::STORE_HOST_V6 != 0, "store host")?,
+            reconsume_times: self.take(4, "reconsume times")?.get_i32(),
+            prepared_transaction_offset: self.take(8, "transaction offset")?.get_i64(),
+            body: whole.slice_ref(self.counted(4, ["body length", "body"])?),
+            topic: self.text(if magic == MAGIC_V1 { 1 } else { 2 }, ["topic length", "topic"])?,
+            properties: self.text(2, ["properties length", "properties"])?,
+        };
+        if !self.0.is_empty() {
+            return Err(MessageError::Field("size"));
+        }
+        let computed = body_crc(&message.body);
+        if computed == stored { Ok(message) } else { Err(MessageError::Crc { computed, stored }) }
     }
 
     fn take(&mut self, bytes: usize, what: &'static str) -> Result<&'a [u8], MessageError> {
         self.0.split_off(..bytes).ok_or(MessageError::Field(what))
     }
 
-    fn text(&mut self, bytes: usize, what: &'static str) -> Result<String, MessageError> {
-        let text = self.take(bytes, what)?;
-        let text = std::str::from_utf8(text).map_err(|_| MessageError::NotUtf8(what))?;
-        Ok(text.to_owned())
+    /// Takes a length of `bytes` bytes, and then the part that is so long. `what` names both in errors.
+    fn counted(&mut self, bytes: usize, what: [&'static str; 2]) -> Result<&'a [u8], MessageError> {
+        let length = self.take(bytes, what[0])?.get_uint(bytes);
+        self.take(length as usize, what[1])
+    }
+
+    fn text(&mut self, bytes: usize, what: [&'static str; 2]) -> Result<String, MessageError> {
+        let text = std::str::from_utf8(self.counted(bytes, what)?);
+        text.map(str::to_owned).map_err(|_| MessageError::NotUtf8(what[1]))
     }
 
     fn host(&mut self, v6: bool, what: &'static str) -> Result<SocketAddr, MessageError> {

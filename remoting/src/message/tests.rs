@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use signpost_testkit::hex;
 
 use super::batch::{self, BatchMessage};
 use super::*;
-use crate::hex::hex;
 
 /// A record written by a stock 4.9.8 broker.
 const STOCK: &str = "000000c6 daa320a7 69c865ed 00000003 00000000 0000000000000000 0000000000000000
@@ -38,20 +38,16 @@ fn a_stock_record_is_read_and_written_byte_for_byte() {
 #[test]
 fn an_ipv6_record_is_written_byte_for_byte() {
     let message = StoredMessage {
-        queue_id: 0,
-        flag: 0,
         queue_offset: 7,
         physical_offset: 4096,
-        sys_flag: 0,
         born_timestamp_ms: 1_700_000_000_000,
         born_host: "[::1]:5000".parse().unwrap(),
         store_timestamp_ms: 1_700_000_000_001,
         store_host: "[::1]:10911".parse().unwrap(),
-        reconsume_times: 0,
-        prepared_transaction_offset: 0,
         body: Bytes::from_static(b"hi"),
         topic: "T".to_owned(),
         properties: "TAGS\u{1}A".to_owned(),
+        ..StoredMessage::default()
     };
     let mut written = BytesMut::new();
     message.encode_into(&mut written).unwrap();
@@ -101,12 +97,8 @@ fn the_documented_batch_is_read_and_written_byte_for_byte() {
         000000000000000000000000000000036232320000")
     .freeze();
     let messages = batch::decode(bytes.clone(), 2).unwrap();
-    assert_eq!(messages.len(), 2);
-    assert_eq!(
-        (&messages[0].body[..], properties::get(&messages[0].properties, "TAGS")),
-        (&b"b1"[..], Some("A"))
-    );
-    assert_eq!((&messages[1].body[..], messages[1].properties.as_str()), (&b"b22"[..], ""));
+    let read: Vec<_> = messages.iter().map(|one| (&*one.body, &*one.properties)).collect();
+    assert_eq!(read, [(&b"b1"[..], "TAGS\u{1}A\u{2}"), (b"b22", "")]);
     assert_eq!(batch::encode(&messages).unwrap(), bytes);
     assert!(matches!(batch::decode(bytes, 1), Err(MessageError::TooLong { .. })));
 }
@@ -127,10 +119,7 @@ fn properties_follow_java_s_parser() {
 }
 
 fn host() -> impl Strategy<Value = SocketAddr> {
-    (any::<bool>(), any::<u128>(), any::<u16>()).prop_map(|(v6, ip, port)| match v6 {
-        true => SocketAddr::new(IpAddr::from(ip.to_be_bytes()), port),
-        false => SocketAddr::new(IpAddr::from((ip as u32).to_be_bytes()), port),
-    })
+    any::<(IpAddr, u16)>().prop_map(SocketAddr::from)
 }
 
 prop_compose! {

@@ -42,12 +42,8 @@ async fn a_closed_connection_is_made_anew_by_the_next_call() {
 
 #[tokio::test]
 async fn nobody_listening_is_definite() {
-    let port = {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.local_addr().unwrap().port()
-    };
-    let client = Client::new(ClientOptions::default());
-    let address = format!("127.0.0.1:{port}");
+    let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (client, address) = (Client::new(ClientOptions::default()), address.to_string());
     let error = client.invoke(&address, request(10, 0), 10 * SECOND).await.unwrap_err();
     assert!(error.is_definite() && matches!(error.cause(), Cause::Connect(_)), "{error}");
 }
@@ -72,13 +68,9 @@ async fn a_connection_that_cannot_be_made_in_time_is_definite() {
 async fn what_was_sent_and_not_answered_is_unknown() {
     let (net, mut arrivals) = Net::new();
     let client = net.client();
-    let call = async { client.invoke(BROKER, request(10, 0), SECOND).await.unwrap_err() };
-    let peer = async {
-        let mut raw = arrivals.next().await;
-        raw.receive().await.unwrap();
-        drop(raw);
-    };
-    let (error, ()) = tokio::join!(call, peer);
+    let peer = async { arrivals.next().await.receive().await.unwrap() };
+    let (answer, _request) = tokio::join!(client.invoke(BROKER, request(10, 0), SECOND), peer);
+    let error = answer.unwrap_err();
     assert!(matches!(error, InvokeError::Unknown(Cause::Closed)), "{error}");
 }
 
@@ -165,8 +157,7 @@ async fn one_way_requests_arrive_and_wait_for_nothing() {
 async fn requests_of_the_server_are_answered_by_the_handler_or_with_3() {
     let (net, mut arrivals) = Net::new();
     let plain = net.client();
-    let serving =
-        Client::new(ClientOptions { handler: Arc::new(answering(echo)), ..net.client_options() });
+    let serving = Client::new(ClientOptions { handler: Arc::new(echo), ..net.client_options() });
     for (client, code) in [(plain, response::REQUEST_CODE_NOT_SUPPORTED), (serving, 0)] {
         let call = client.invoke(BROKER, request(34, 0), SECOND);
         let server = async {

@@ -1,6 +1,6 @@
 //! What a handler learns of a connection's end: who ended it, and what was owed then.
 
-use signpost_remoting::connection::CloseReason;
+use signpost_remoting::connection::{CloseReason, Ended};
 use signpost_remoting::{Connection, RemotingCommand, Reply, ServerLimits};
 use signpost_tls::PortSecurity;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -22,34 +22,30 @@ fn by_code(connection: &Connection, request: RemotingCommand) -> Reply {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_that_waits_for_no_answer_closes_cleanly() {
+async fn a_peer_closes_cleanly_unless_it_waits_for_an_answer_or_has_just_got_an_error() {
     let server = answering(by_code).start();
-    drop(server.at.connect());
-    assert!(server.next_end().await.is_clean_close_by_peer(), "it never asked for anything");
-    let mut raw = server.connect();
-    raw.ask(&request(0, 1)).await;
-    drop(raw);
-    let ended = server.next_end().await;
-    assert_eq!((&ended.reason, ended.last_answer_code), (&CloseReason::ByPeer, Some(0)));
-    assert!(ended.is_clean_close_by_peer());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_peer_that_waits_for_an_answer_does_not() {
-    let server = answering(by_code).start();
-    let mut raw = server.connect();
-    raw.send(&request(2, 1)).await;
-    raw.ask(&request(0, 2)).await;
-    drop(raw);
-    let ended = server.next_end().await;
-    assert_eq!((ended.unanswered, ended.is_clean_close_by_peer()), (1, false));
-
-    // A request that nobody waits for is not owed an answer.
-    let mut raw = server.connect();
-    raw.send(&oneway(2, 1)).await;
-    raw.ask(&request(0, 2)).await;
-    drop(raw);
-    assert!(server.next_end().await.is_clean_close_by_peer());
+    // `held` is never answered. The requests with the codes of `asked` are.
+    for (held, asked, unanswered, is_clean) in [
+        (None, &[][..], 0, true),
+        (None, &[0], 0, true),
+        (Some(request(2, 1)), &[0], 1, false),
+        (Some(oneway(2, 1)), &[0], 0, true),
+        (None, &[1], 0, false),
+        (None, &[1, 0], 0, true),
+    ] {
+        let mut raw = server.connect();
+        if let Some(held) = &held {
+            raw.send(held).await;
+        }
+        for code in asked {
+            raw.ask(&request(*code, 2)).await;
+        }
+        drop(raw);
+        let ended = server.next_end().await;
+        let (reason, last_answer_code) = (CloseReason::ByPeer, asked.last().copied());
+        assert_eq!(ended, Ended { reason, unanswered, last_answer_code, draining: false });
+        assert_eq!(ended.is_clean_close_by_peer(), is_clean, "{ended:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -65,22 +61,6 @@ async fn requests_that_were_not_begun_count_too() {
     server.shut_down().await;
     let ended = server.next_end().await;
     assert!(!ended.is_clean_close_by_peer(), "{ended:?}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_peer_that_leaves_after_an_error_does_not() {
-    let server = answering(by_code).start();
-    let mut raw = server.connect();
-    raw.ask(&request(1, 1)).await;
-    drop(raw);
-    assert!(!server.next_end().await.is_clean_close_by_peer());
-    // Answered well after that, it does.
-    let mut raw = server.connect();
-    for code in [1, 0] {
-        raw.ask(&request(code, 1)).await;
-    }
-    drop(raw);
-    assert!(server.next_end().await.is_clean_close_by_peer());
 }
 
 #[tokio::test(start_paused = true)]

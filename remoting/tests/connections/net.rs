@@ -83,12 +83,9 @@ impl Net {
     }
 }
 
-/// How a server answers.
-type Answer = dyn Fn(&Connection, RemotingCommand) -> Reply + Send + Sync;
-
 /// Answers by a function, and remembers how connections have ended.
 pub(crate) struct Recording {
-    answer: Box<Answer>,
+    answer: Box<dyn Handler>,
     /// The load balancer that is believed.
     pub(crate) proxy: Option<IpAddr>,
     ended: Mutex<Vec<Ended>>,
@@ -100,7 +97,7 @@ impl Handler for Recording {
     }
 
     fn request(&self, connection: &Connection, request: RemotingCommand) -> Reply {
-        (self.answer)(connection, request)
+        self.answer.request(connection, request)
     }
 
     fn ended(&self, _connection: &Connection, ended: &Ended) {
@@ -224,9 +221,7 @@ impl Raw {
 
     /// The next command, which must not come within this time.
     pub(crate) async fn receives_nothing_for(&mut self, time: Duration) {
-        if let Ok(command) = tokio::time::timeout(time, self.receive()).await {
-            panic!("received {command:?}");
-        }
+        tokio::time::timeout(time, self.receive()).await.expect_err("nothing is to come");
     }
 }
 

@@ -92,13 +92,8 @@ async fn a_peer_that_does_not_read_is_not_read_from_and_then_cut_off() {
     .start_within(limits);
     let mut raw = server.connect();
     let began = Instant::now();
-    let flood = async {
-        for opaque in 0.. {
-            if raw.stream.write_all(&frames(&[request(11, opaque)])).await.is_err() {
-                break;
-            }
-        }
-    };
+    let frame = frames(&[request(11, 1)]);
+    let flood = async { while raw.stream.write_all(&frame).await.is_ok() {} };
     timeout(60 * SECOND, flood).await.expect("the connection was cut");
     assert_eq!(server.take_reasons(), [CloseReason::SlowReader(stall)]);
     let took = began.elapsed();

@@ -18,12 +18,7 @@ fn registration(file: &str) -> Result<RegisterBody, BodyError> {
 }
 
 fn topic(queues: i32, perm: i32) -> TopicConfig {
-    TopicConfig {
-        read_queue_nums: queues,
-        write_queue_nums: queues,
-        perm,
-        ..TopicConfig::default()
-    }
+    TopicConfig { read_queue_nums: queues, write_queue_nums: queues, perm, ..Default::default() }
 }
 
 fn static_topic() -> Table<String, TopicQueueMappingInfo> {

@@ -4,6 +4,7 @@ use std::fs;
 
 use bytes::BytesMut;
 use signpost_remoting::{FrameCodec, RemotingCommand};
+use signpost_testkit::hex;
 use tokio_util::codec::Decoder as _;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden");
@@ -21,10 +22,6 @@ impl Capture {
     pub(crate) fn all() -> Vec<Self> {
         let files = fs::read_dir(FOLDER).unwrap().map(|entry| entry.unwrap().file_name());
         files.filter_map(|file| file.to_str()?.strip_suffix(".txt").map(Self::load)).collect()
-    }
-
-    pub(crate) fn commands(&self) -> impl Iterator<Item = &RemotingCommand> {
-        std::iter::once(&self.request).chain(&self.answer)
     }
 
     /// The answer's body.
@@ -53,18 +50,11 @@ impl Capture {
     }
 }
 
-fn command(name: &str, bytes: &[u8]) -> RemotingCommand {
+/// The command in these bytes, which must be exactly one frame.
+pub(crate) fn command(name: &str, bytes: &[u8]) -> RemotingCommand {
     let mut inbox = BytesMut::from(bytes);
     let command = FrameCodec::default().decode(&mut inbox);
     let command = command.unwrap_or_else(|error| panic!("{name}: {error}"));
     assert!(inbox.is_empty(), "{name}: {} bytes are left", inbox.len());
     command.unwrap_or_else(|| panic!("{name}: not a whole frame"))
-}
-
-fn hex(text: &str) -> Vec<u8> {
-    let digits: Vec<char> = text.chars().filter(|digit| !digit.is_whitespace()).collect();
-    let byte = |pair: &[char]| {
-        u8::from_str_radix(&pair.iter().collect::<String>(), 16).expect("hexadecimal")
-    };
-    digits.chunks(2).map(byte).collect()
 }

@@ -33,23 +33,13 @@ fn text(text: &str) -> String {
 
 #[test]
 fn kv() {
-    request!(
-        "100-put-kv",
-        PutKvConfigHeader {
-            namespace: text("ORDER_TOPIC_CONFIG"),
-            key: text("Fifo"),
-            value: Some(text("broker-a:4")),
-        }
-    );
-    let answer =
-        |file| GetKvConfigResponseHeader::from_ext(&Capture::load(file).answer.unwrap().ext);
-    let value = |value| Ok(GetKvConfigResponseHeader { value });
-    assert_eq!(answer("101-get-kv"), value(Some(text("broker-a:4"))));
-    assert_eq!(answer("101-get-kv-absent"), value(None));
-    request!(
-        "102-delete-kv",
-        DeleteKvConfigHeader { namespace: text("ORDER_TOPIC_CONFIG"), key: text("Fifo") }
-    );
+    let (namespace, key) = (|| text("ORDER_TOPIC_CONFIG"), || text("Fifo"));
+    let value = Some(text("broker-a:4"));
+    answer!("101-get-kv", GetKvConfigResponseHeader { value: value.clone() });
+    request!("100-put-kv", PutKvConfigHeader { namespace: namespace(), key: key(), value });
+    request!("102-delete-kv", DeleteKvConfigHeader { namespace: namespace(), key: key() });
+    let absent = Capture::load("101-get-kv-absent").answer.unwrap().ext;
+    assert_eq!(GetKvConfigResponseHeader::from_ext(&absent).unwrap().value, None);
 }
 
 #[test]
@@ -63,11 +53,9 @@ fn registrations() {
     };
     let read = |file| RegisterBrokerHeader::from_ext(&Capture::load(file).request.ext);
     // The checksum follows the body, and the body the clock.
-    let crc = read("103-broker-4.9.7").unwrap().body_crc32;
-    assert_eq!(
-        read("103-broker-4.9.7"),
-        Ok(RegisterBrokerHeader { body_crc32: crc, ..four.clone() })
-    );
+    let mut of_four = read("103-broker-4.9.7").unwrap();
+    of_four.body_crc32 = 0;
+    assert_eq!(of_four, four);
     let five = RegisterBrokerHeader {
         ha_server_addr: text("127.0.0.1:29915"),
         enable_acting_master: Some(false),
@@ -93,17 +81,11 @@ fn registrations() {
             zone_name: Some(text("z1")),
         }
     );
-    answer!(
-        "103-register-slave",
-        RegisterBrokerResponseHeader {
-            ha_server_addr: Some(text("127.0.0.1:10912")),
-            master_addr: Some(text("127.0.0.1:10911"))
-        }
-    );
-    answer!(
-        "103-register",
-        RegisterBrokerResponseHeader { ha_server_addr: None, master_addr: None }
-    );
+    let of_master = [Some(text("127.0.0.1:10912")), Some(text("127.0.0.1:10911"))];
+    let answers = [("103-register-slave", of_master), ("103-register", [None, None])];
+    for (file, [ha_server_addr, master_addr]) in answers {
+        answer!(file, RegisterBrokerResponseHeader { ha_server_addr, master_addr });
+    }
     assert!(read("103-register-compressed").unwrap().compressed);
 }
 

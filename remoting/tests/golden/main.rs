@@ -12,9 +12,8 @@ use std::collections::BTreeSet;
 
 use bytes::BytesMut;
 use signpost_remoting::{FrameCodec, HeaderKind, RemotingCommand};
-use tokio_util::codec::{Decoder as _, Encoder as _};
 
-use capture::Capture;
+use capture::{Capture, command};
 
 /// Every code that a name server serves, the one that it sends (905), and one that is nobody's.
 const CODES: [i32; 25] = [
@@ -24,7 +23,7 @@ const CODES: [i32; 25] = [
 
 fn encode(command: &RemotingCommand) -> BytesMut {
     let mut bytes = BytesMut::new();
-    FrameCodec::default().encode(command.clone(), &mut bytes).expect("it came from a frame");
+    FrameCodec::default().encode_into(command, &mut bytes).expect("it came from a frame");
     bytes
 }
 
@@ -37,42 +36,22 @@ fn there_is_a_frame_for_every_code() {
 }
 
 #[test]
-fn every_frame_reads_the_same_after_it_was_written() {
-    for capture in Capture::all() {
-        for command in capture.commands() {
-            let mut bytes = encode(command);
-            let read = FrameCodec::default().decode(&mut bytes).expect("ours").expect("whole");
-            assert_eq!(&read, command, "{}", capture.name);
-            assert!(bytes.is_empty());
-        }
-    }
-}
-
-/// Stock programs write the fields in the order of a hash table, which means nothing; the derived
-/// frames have them sorted, as ours are.
-#[test]
-fn derived_requests_are_written_byte_for_byte() {
+fn frames_are_written_as_they_were_read_and_answers_belong_to_their_requests() {
     let mut compared = 0;
-    for capture in Capture::all() {
-        if capture.name.contains("broker") || capture.name == "905-least-id" {
-            continue;
+    for Capture { name, request_bytes, request, answer } in Capture::all() {
+        assert!(!request.is_response(), "{name}");
+        assert!(request.is_oneway() || ![904, 905].contains(&request.code), "{name}");
+        assert_eq!(command(&name, &encode(&request)), request);
+        // Stock programs write the fields in the order of a hash table, which means nothing. The derived frames have them
+        // sorted, as ours are.
+        if !name.contains("broker") && name != "905-least-id" {
+            assert_eq!(encode(&request), request_bytes, "{name}");
+            compared += 1;
         }
-        assert_eq!(encode(&capture.request), &capture.request_bytes[..], "{}", capture.name);
-        compared += 1;
+        if let Some(answer) = answer {
+            assert!(answer.is_response() && answer.opaque == request.opaque, "{name}");
+            assert_eq!(command(&name, &encode(&answer)), answer);
+        }
     }
     assert!(compared > 30, "{compared} files");
-}
-
-#[test]
-fn answers_belong_to_their_requests() {
-    for capture in Capture::all() {
-        assert!(!capture.request.is_response(), "{}", capture.name);
-        if let Some(answer) = &capture.answer {
-            assert!(answer.is_response(), "{}", capture.name);
-            assert_eq!(answer.opaque, capture.request.opaque, "{}", capture.name);
-        }
-    }
-    for oneway in ["904-heartbeat", "905-least-id"] {
-        assert!(Capture::load(oneway).request.is_oneway());
-    }
 }

@@ -113,19 +113,16 @@ fn messages() -> [Decoder; 4] {
     let host = std::net::SocketAddr::from(([127, 0, 0, 1], 9));
     let message = StoredMessage {
         queue_id: 1,
-        flag: 0,
         queue_offset: 5,
         physical_offset: 6,
-        sys_flag: 0,
         born_timestamp_ms: 7,
         born_host: host,
         store_timestamp_ms: 8,
         store_host: host,
-        reconsume_times: 0,
-        prepared_transaction_offset: 0,
         body: Bytes::from_static(b"body"),
         topic: "T".into(),
         properties: "TAGS\u{1}A\u{2}".into(),
+        ..StoredMessage::default()
     };
     let mut records = BytesMut::new();
     for _ in 0..3 {

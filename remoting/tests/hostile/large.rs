@@ -18,8 +18,6 @@ pub(crate) struct Large {
     pub(crate) name: String,
     pub(crate) decode: Decode,
     pub(crate) body: Vec<u8>,
-    /// Of a compressed one.
-    pub(crate) inflated_bytes: usize,
 }
 
 /// How things are named.
@@ -61,8 +59,8 @@ pub(crate) fn all() -> Vec<Large> {
     all
 }
 
-fn plain(name: &str, decode: Decode, body: Vec<u8>) -> Large {
-    Large { name: name.to_owned(), decode, body, inflated_bytes: 0 }
+fn large(name: &str, decode: Decode, body: Vec<u8>) -> Large {
+    Large { name: name.to_owned(), decode, body }
 }
 
 fn registrations(name: Naming) -> Vec<Large> {
@@ -97,19 +95,16 @@ fn registrations(name: Naming) -> Vec<Large> {
     for (what, body) in &bodies {
         for (version, decode) in VERSIONS {
             let what = format!("registration of {what} by {version}");
-            all.push(plain(&what, decode, body.encode_json(version)));
+            all.push(large(&what, decode, body.encode_json(version)));
             if version > 36 {
-                let zlib = body.encode_compressed(version);
-                let inflated_bytes = crate::inflated_bytes(&zlib, INFLATED_BYTES_MAX);
-                let what = format!("{what}, zlib");
-                all.push(Large { inflated_bytes, ..plain(&what, decode, zlib) });
+                all.push(large(&format!("{what}, zlib"), decode, body.encode_compressed(version)));
             }
         }
     }
     all
 }
 
-const INFLATED_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const INFLATED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Before 3.0.11, 4.9.8 and 5.5.0.
 const VERSIONS: [(i32, Decode); 3] = [
@@ -168,15 +163,15 @@ fn answers(name: Naming) -> Vec<Large> {
     let is_clusters: Decode = |body| ClusterInfo::from_json(body).is_ok();
     let is_group: Decode = |body| MemberGroupAnswer::from_json(body).is_ok();
     vec![
-        plain("route", is_route, route.to_json()),
-        plain("route, legacy", is_route, json::legacy(&route)),
-        plain("route with filter servers", is_route, json::legacy(&filtered)),
-        plain("clusters", is_clusters, clusters.to_json()),
-        plain("clusters, legacy", is_clusters, json::legacy(&clusters)),
-        plain("members", is_group, members.to_json()),
-        plain("members, legacy", is_group, json::legacy(&members)),
-        plain("topics", |body| TopicList::from_json(body).is_ok(), topics.to_json()),
-        plain("order", |body| KvTable::from_json(body).is_ok(), kv.to_json()),
+        large("route", is_route, route.to_json()),
+        large("route, legacy", is_route, json::legacy(&route)),
+        large("route with filter servers", is_route, json::legacy(&filtered)),
+        large("clusters", is_clusters, clusters.to_json()),
+        large("clusters, legacy", is_clusters, json::legacy(&clusters)),
+        large("members", is_group, members.to_json()),
+        large("members, legacy", is_group, json::legacy(&members)),
+        large("topics", |body| TopicList::from_json(body).is_ok(), topics.to_json()),
+        large("order", |body| KvTable::from_json(body).is_ok(), kv.to_json()),
     ]
 }
 
@@ -198,11 +193,8 @@ fn clients(name: Naming) -> Vec<Large> {
             .map(|at| ProducerData { group_name: name("group", at) })
             .collect(),
     };
-    let queue = |at: usize| QueueRef {
-        broker_name: name("broker", at),
-        queue_id: 0,
-        topic: name("topic", at),
-    };
+    let queue =
+        |at| QueueRef { broker_name: name("broker", at), queue_id: 0, topic: name("topic", at) };
     let locks = LockBatch {
         client_id: "10.0.0.1@7#8".to_owned(),
         consumer_group: name("group", 0),
@@ -212,8 +204,8 @@ fn clients(name: Naming) -> Vec<Large> {
         consumer_id_list: (0..65_536).map(|at| format!("10.0.0.1@{at}#1")).collect(),
     };
     vec![
-        plain("heartbeat", |body| Heartbeat::from_json(body).is_ok(), beat.to_json()),
-        plain("locks", |body| LockBatch::from_json(body).is_ok(), locks.to_json()),
-        plain("consumer ids", |body| ConsumerIds::from_json(body).is_ok(), ids.to_json()),
+        large("heartbeat", |body| Heartbeat::from_json(body).is_ok(), beat.to_json()),
+        large("locks", |body| LockBatch::from_json(body).is_ok(), locks.to_json()),
+        large("consumer ids", |body| ConsumerIds::from_json(body).is_ok(), ids.to_json()),
     ]
 }

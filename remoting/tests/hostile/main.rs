@@ -76,7 +76,7 @@ fn what_stock_peers_send_is_taken() {
     let _alone = lock(&ONE_AT_A_TIME);
     for large in large::all() {
         let (taken, took) = measured(&MEMORY, || (large.decode)(&large.body));
-        let received = large.body.len().max(large.inflated_bytes);
+        let received = large.body.len().max(inflated_bytes(&large.body, large::INFLATED_BYTES_MAX));
         println!("{}: {took} bytes for {received}", large.name);
         assert!(taken, "{} is taken", large.name);
         assert!(took <= FACTOR * received + BESIDES_BYTES, "{} swells", large.name);

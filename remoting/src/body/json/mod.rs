@@ -84,7 +84,21 @@ pub fn standard<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
 /// Writes the legacy form, in which integer keys have no quotes.
 #[must_use]
 pub fn legacy<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
-    write(value, UnquotedIntegerKeys::default())
+    write(value, UnquotedIntegerKeys::Written)
+}
+
+/// Writes an object with these names, whose values are JSON already.
+pub(super) fn object_of<'a>(
+    fields: impl IntoIterator<Item = (&'a str, impl AsRef<[u8]>)>,
+) -> Vec<u8> {
+    of_members(fields.into_iter().map(|(name, value)| (standard(name), value)))
+}
+
+/// Writes an object whose keys and values are JSON already.
+pub(super) fn of_members(members: impl Iterator<Item = (Vec<u8>, impl AsRef<[u8]>)>) -> Vec<u8> {
+    let members: Vec<_> =
+        members.map(|(key, value)| [&*key, b":", value.as_ref()].concat()).collect();
+    [b"{", &*members.join(&b','), b"}"].concat()
 }
 
 fn write<T: Serialize + ?Sized>(value: &T, formatter: impl Formatter) -> Vec<u8> {
@@ -99,15 +113,9 @@ fn write<T: Serialize + ?Sized>(value: &T, formatter: impl Formatter) -> Vec<u8>
 ///
 /// For an integer key serde_json begins a string, writes the integer, and ends the string. So the
 /// first quote is held back until it is known what follows.
-#[derive(Default)]
-struct UnquotedIntegerKeys {
-    quote: Quote,
-}
-
-#[derive(Default, PartialEq, Eq, Clone, Copy)]
-enum Quote {
+#[derive(PartialEq)]
+enum UnquotedIntegerKeys {
     /// No string has begun, or its first quote has been written.
-    #[default]
     Written,
     /// A string has begun, and its first quote has not been written yet.
     HeldBack,
@@ -117,28 +125,28 @@ enum Quote {
 
 impl UnquotedIntegerKeys {
     fn write_quote<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        if std::mem::take(&mut self.quote) == Quote::HeldBack {
+        if std::mem::replace(self, Self::Written) == Self::HeldBack {
             writer.write_all(b"\"")?;
         }
         Ok(())
     }
 
     fn leave_out_quote(&mut self) {
-        if self.quote == Quote::HeldBack {
-            self.quote = Quote::LeftOut;
+        if *self == Self::HeldBack {
+            *self = Self::LeftOut;
         }
     }
 }
 
 impl Formatter for UnquotedIntegerKeys {
     fn begin_string<W: ?Sized + Write>(&mut self, _writer: &mut W) -> io::Result<()> {
-        self.quote = Quote::HeldBack;
+        *self = Self::HeldBack;
         Ok(())
     }
 
     fn end_string<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        if self.quote == Quote::LeftOut {
-            self.quote = Quote::Written;
+        if *self == Self::LeftOut {
+            *self = Self::Written;
             return Ok(());
         }
         self.write_quote(writer)?;

@@ -102,16 +102,8 @@ mod tests {
         for wrong in ["2147483648", "1.5", "1e300", "\"x\"", "[]", "{}"] {
             assert_eq!(read::<i32>(wrong), None, "{wrong}");
         }
-        for (json, set) in [
-            ("true", true),
-            ("\"TRUE\"", true),
-            ("1", true),
-            ("0", false),
-            ("-1", false),
-            ("\"0\"", false),
-        ] {
-            assert_eq!(read(json), Some(Some(set)), "{json}");
-        }
+        assert_eq!(["true", "\"TRUE\"", "1"].map(read::<bool>), [Some(Some(true)); 3]);
+        assert_eq!(["0", "-1", "\"0\""].map(read::<bool>), [Some(Some(false)); 3]);
         assert_eq!(read::<bool>("\"yes\""), None);
         for (json, text) in [("\"a\\n\"", "a\n"), ("7", "7"), ("-1.5", "-1.5"), ("false", "false")]
         {

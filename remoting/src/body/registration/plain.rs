@@ -1,19 +1,15 @@
 //! Registrations in JSON: RocketMQ's `RegisterBrokerBody`, and the table of topics alone, which
 //! brokers before 3.0.11 sent.
 
-use std::collections::BTreeMap;
-
-use serde::Serialize;
+use serde_json::json;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 
 use super::RegisterBody;
 use crate::body::json::{
     self, Allowance, Object as _, Scalar as _, exactly, list, object, table, table_by,
 };
 use crate::body::{
-    BodyError, DataVersion, FILTER_SERVERS_MAX, MAPPING_VERSION, REGISTER_BODY_VERSION, TOPICS_MAX,
-    Table, TopicConfig, TopicQueueMappingInfo,
+    BodyError, FILTER_SERVERS_MAX, MAPPING_VERSION, REGISTER_BODY_VERSION, TOPICS_MAX, TopicConfig,
 };
 use crate::raw_json::{for_each_field, for_each_member, text_of};
 
@@ -95,55 +91,27 @@ fn topic(
 
 /// Writes what a broker of this version sends. Integer keys have no quotes, as fastjson writes them.
 pub(super) fn encode(body: &RegisterBody, version: i32) -> Vec<u8> {
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Whole<'a> {
-        filter_server_list: Option<&'a [String]>,
-        topic_config_serialize_wrapper: Tables<'a>,
-    }
-    let tables = Tables::of(body, version);
-    if version < REGISTER_BODY_VERSION {
-        return json::legacy(&tables);
-    }
-    json::legacy(&Whole {
-        filter_server_list: body.filter_servers.as_deref(),
-        topic_config_serialize_wrapper: tables,
-    })
-}
-
-/// What [`read_tables`] reads.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Tables<'a> {
-    data_version: Box<RawValue>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    mapping_data_version: Option<DataVersion>,
-    topic_config_table: BTreeMap<&'a str, Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    topic_queue_mapping_detail_map: Option<Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    topic_queue_mapping_info_map: Option<&'a Table<String, TopicQueueMappingInfo>>,
-}
-
-impl<'a> Tables<'a> {
-    fn of(body: &'a RegisterBody, version: i32) -> Self {
-        let is_5 = version >= MAPPING_VERSION;
-        let topic = |(name, config): (&'a String, &TopicConfig)| {
-            let mut topic = json!(config);
-            topic["topicFilterType"] = "SINGLE_TAG".into();
-            topic["topicName"] = name.as_str().into();
-            if is_5 {
-                topic["attributes"] = json!({});
-            }
-            (name.as_str(), topic)
-        };
-        let data_version = String::from_utf8(body.data_version.to_json(version)).expect("JSON");
-        Self {
-            data_version: RawValue::from_string(data_version).expect("JSON"),
-            mapping_data_version: is_5.then_some(body.data_version),
-            topic_config_table: body.topics.iter().map(topic).collect(),
-            topic_queue_mapping_detail_map: is_5.then(|| json!({})),
-            topic_queue_mapping_info_map: is_5.then_some(&body.mapping_infos),
+    let is_5 = version >= MAPPING_VERSION;
+    let topics = body.topics.iter().map(|(name, config)| {
+        let mut topic = json!(config);
+        topic["topicFilterType"] = "SINGLE_TAG".into();
+        topic["topicName"] = name.as_str().into();
+        if is_5 {
+            topic["attributes"] = json!({});
         }
+        (name.as_str(), json::standard(&topic))
+    });
+    let tables = [
+        Some(("dataVersion", body.data_version.to_json(version))),
+        is_5.then(|| ("mappingDataVersion", body.data_version.to_json(version))),
+        Some(("topicConfigTable", json::object_of(topics))),
+        is_5.then(|| ("topicQueueMappingDetailMap", b"{}".to_vec())),
+        is_5.then(|| ("topicQueueMappingInfoMap", json::legacy(&body.mapping_infos))),
+    ];
+    let tables = json::object_of(tables.into_iter().flatten());
+    if version < REGISTER_BODY_VERSION {
+        return tables;
     }
+    let servers = json::standard(&body.filter_servers);
+    json::object_of([("filterServerList", servers), ("topicConfigSerializeWrapper", tables)])
 }

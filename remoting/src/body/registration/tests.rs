@@ -184,17 +184,12 @@ fn what_fastjson_takes_is_taken() {
 
 #[test]
 fn a_refusal_says_what_was_wrong() {
+    let topics = |all| format!(r#"{{"topicConfigSerializeWrapper":{{"topicConfigTable":{all}}}}}"#);
     for (json, said) in [
         ("[]", "an object is expected"),
-        (
-            r#"{"topicConfigSerializeWrapper":{"topicConfigTable":{"T":{"perm":"six"}}}}"#,
-            "\"six\" is not an integer",
-        ),
-        (
-            r#"{"topicConfigSerializeWrapper":{"topicConfigTable":{"T":{"perm":4294967296}}}}"#,
-            "4294967296 is out of range",
-        ),
-        (r#"{"topicConfigSerializeWrapper":{"topicConfigTable":["T"]}}"#, "expected an object"),
+        (&topics(r#"{"T":{"perm":"six"}}"#), "\"six\" is not an integer"),
+        (&topics(r#"{"T":{"perm":4294967296}}"#), "4294967296 is out of range"),
+        (&topics(r#"["T"]"#), "expected an object"),
         (r#"{"filterServerList":[1]}"#, "expected a string"),
     ] {
         assert_refused(513, json.as_bytes(), said);
