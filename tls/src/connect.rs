@@ -1,7 +1,6 @@
 //! Outgoing connections, and whose certificate they accept.
 
 use std::io;
-use std::net::IpAddr;
 
 use rustls::AlertDescription;
 use rustls::pki_types::ServerName;
@@ -64,10 +63,7 @@ impl TlsClient {
         let config = self.keys.loaded().client(self.check).map_err(io::Error::other)?;
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        let name = match host.parse::<IpAddr>() {
-            Ok(ip) => ServerName::from(ip),
-            Err(_) => ServerName::try_from(host.to_owned()).map_err(io::Error::other)?,
-        };
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         TlsConnector::from(config).connect(name, io).await
     }
 }

@@ -94,8 +94,9 @@ impl Authority {
         self.issue_for(names, validity(lifetime))
     }
 
-    /// The same with any time in which the certificate is valid.
-    pub(crate) fn issue_for(
+    /// The same with any time in which the certificate is valid. It is public only for tests.
+    #[doc(hidden)]
+    pub fn issue_for(
         &self,
         names: Vec<String>,
         valid: Range<SystemTime>,

@@ -159,10 +159,8 @@ impl Loaded {
             validities.extend(chain.iter().filter_map(validity_of));
             own = Some(Arc::new(certified_key(path, chain, key_path, key)?.into()));
         }
-        let server = match &own {
-            None => None,
-            Some(own) => Some(Arc::new(server_config(own, clients.as_ref())?)),
-        };
+        let server = own.as_ref().map(|own| server_config(own, clients.as_ref()));
+        let server = server.transpose()?.map(Arc::new);
         let outgoing = Default::default();
         let begins = validities.iter().map(|valid| valid.start).max();
         let ends = validities.iter().map(|valid| valid.end).min();

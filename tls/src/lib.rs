@@ -21,8 +21,6 @@ pub mod issue;
 pub mod keys;
 mod names;
 mod reread;
-#[cfg(test)]
-mod tests;
 mod verify;
 
 pub use accept::{AcceptedStream, PortSecurity, TlsPeer};

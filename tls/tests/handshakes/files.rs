@@ -2,14 +2,15 @@
 
 use std::fs;
 
-use super::{ADDRESS, TestAuthority, answer, around_now, connection, meet, say_hello};
-use crate::{AcceptedStream, ServerCheck, TlsClient, TlsError, TlsFiles, TlsKeys};
+use signpost_tls::{AcceptedStream, ServerCheck, TlsClient, TlsError, TlsFiles, TlsKeys};
+
+use crate::{ADDRESS, TestAuthority, answer, connection, meet, say_hello};
 
 #[test]
 fn errors_name_the_file_and_what_is_wrong_with_it() {
     let (authority, other) = (TestAuthority::new(), TestAuthority::new());
-    authority.write("server.example", around_now());
-    other.write("server.example", around_now());
+    authority.keys(&["server.example"]);
+    other.keys(&["server.example"]);
     let dir = authority.dir.path();
     fs::write(dir.join("empty"), "").expect("written");
     fs::write(dir.join("large"), vec![b'\n'; 2 << 20]).expect("written");
@@ -39,7 +40,7 @@ fn errors_name_the_file_and_what_is_wrong_with_it() {
 #[tokio::test]
 async fn a_renewed_certificate_is_for_new_connections_and_a_broken_one_for_none() {
     let authority = TestAuthority::new();
-    let server = authority.keys("server.example");
+    let server = authority.keys(&["server.example"]);
     let client = authority.trust();
     let former = meet(&server, client.clone(), ServerCheck::Host).await.0.expect("served");
 
@@ -53,7 +54,7 @@ async fn a_renewed_certificate_is_for_new_connections_and_a_broken_one_for_none(
     let (open, ()) = tokio::try_join!(opening, answer(&mut accepted)).expect("greeted");
 
     assert!(!server.reload().expect("readable"), "nothing has changed");
-    authority.write("server.example", around_now());
+    authority.keys(&["server.example"]);
     assert!(server.reload().expect("readable"));
     let renewed = meet(&server, client.clone(), ServerCheck::Host).await.0.expect("served");
     assert_ne!(renewed, former);

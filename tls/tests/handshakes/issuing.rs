@@ -1,15 +1,16 @@
 //! Authorities that are opened again.
 
-use super::{DAY, TestAuthority, meet};
-use crate::issue::{Authority, IssueError};
-use crate::{ServerCheck, TlsFiles, TlsKeys};
+use signpost_tls::issue::{Authority, IssueError};
+use signpost_tls::{ServerCheck, TlsFiles, TlsKeys};
+
+use crate::{DAY, TestAuthority, meet};
 
 #[tokio::test]
 async fn an_authority_that_is_opened_again_is_the_same() {
     for name in ["names", "Names of \"prod\", eu+us = \\o/ Köln"] {
         let (_, issued) = Authority::create(name, DAY).expect("an authority");
         let again = Authority::open(&issued.certificate, &issued.key).expect("its own");
-        let keys = TestAuthority::of(again, &issued.certificate).keys("server.example");
+        let keys = TestAuthority::of(again, &issued.certificate).keys(&["server.example"]);
         let (greeted, names) = meet(&keys, keys.clone(), ServerCheck::Host).await;
         greeted.expect("both trust the first certificate");
         assert_eq!(names, ["server.example"]);
@@ -49,7 +50,7 @@ fn foreign_authority() -> (String, String) {
 #[test]
 fn the_end_of_the_first_certificate_is_known() {
     let authority = TestAuthority::new();
-    let ends = authority.keys("server.example").ends().expect("there are two");
+    let ends = authority.keys(&["server.example"]).ends().expect("there are two");
     let left = ends.duration_since(std::time::SystemTime::now()).expect("it is in the future");
     assert!(left <= DAY && left > DAY / 2, "{left:?}");
     assert_eq!(TlsKeys::load(TlsFiles::default()).expect("nothing to read").ends(), None);

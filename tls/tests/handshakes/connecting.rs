@@ -2,10 +2,10 @@
 
 use std::time::SystemTime;
 
+use signpost_tls::{AcceptedStream, ServerCheck, TlsClient, replica_name};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::{ADDRESS, DAY, TestAuthority, answer, connection, meet};
-use crate::{AcceptedStream, ServerCheck, TlsClient, replica_name};
+use crate::{ADDRESS, DAY, TestAuthority, answer, connection, meet};
 
 #[tokio::test]
 async fn each_check_accepts_its_own_servers() {
@@ -13,13 +13,13 @@ async fn each_check_accepts_its_own_servers() {
     let now = SystemTime::now();
     let replica = replica_name(3);
     for (server, by_host, by_name) in [
-        (authority.keys("server.example"), true, false),
-        (authority.keys(&replica), false, true),
-        (authority.keys("other.example"), false, false),
-        (foreign.keys("server.example"), false, false),
-        (foreign.keys(&replica), false, false),
-        (authority.keys_for("server.example", now - 2 * DAY..now - DAY), false, false),
-        (authority.keys_for(&replica, now + DAY..now + 2 * DAY), false, false),
+        (authority.keys(&["server.example"]), true, false),
+        (authority.keys(&[&replica]), false, true),
+        (authority.keys(&["other.example"]), false, false),
+        (foreign.keys(&["server.example"]), false, false),
+        (foreign.keys(&[&replica]), false, false),
+        (authority.keys_for(&["server.example"], now - 2 * DAY..now - DAY), false, false),
+        (authority.keys_for(&[&replica], now + DAY..now + 2 * DAY), false, false),
     ] {
         for (check, accepts) in [
             (ServerCheck::Host, by_host),
@@ -41,7 +41,7 @@ async fn a_certificate_outside_its_dates_is_refused_with_that_reason() {
     for (valid, reason) in
         [(now - 2 * DAY..now - DAY, "expired"), (now + DAY..now + 2 * DAY, "not valid yet")]
     {
-        let server = authority.keys_for("server.example", valid.clone());
+        let server = authority.keys_for(&["server.example"], valid.clone());
         assert_eq!(server.begins().expect("a certificate") > now, valid.start > now);
         let (greeted, _) = meet(&server, authority.trust(), ServerCheck::Host).await;
         let error = greeted.expect_err(reason).to_string();
@@ -64,7 +64,7 @@ async fn a_server_of_plain_text_is_told_from_one_that_is_not_trusted() {
         assert!(matches!(connected, Ok(None)), "{}: {connected:?}", refusal.escape_ascii());
     }
     let (near, far) = connection();
-    let accepted = AcceptedStream::new(far, Some(foreign.keys("server.example")));
+    let accepted = AcceptedStream::new(far, Some(foreign.keys(&["server.example"])));
     let (_, connected) = tokio::join!(answer(accepted), client.connect_if_served(near, ADDRESS));
     connected.expect_err("it speaks TLS, and must not be spoken to in plain text");
 }

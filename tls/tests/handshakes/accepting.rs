@@ -3,11 +3,11 @@
 use std::io::ErrorKind;
 use std::time::{Duration, SystemTime};
 
+use signpost_tls::{AcceptedStream, ServerCheck, TlsClient, replica_name};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy, split};
 use tokio::time::Instant;
 
-use super::{DAY, TestAuthority, answer, connection, greet, meet, say_hello};
-use crate::{AcceptedStream, ServerCheck, TlsClient, replica_name};
+use crate::{DAY, TestAuthority, answer, connection, greet, meet, say_hello};
 
 /// Greets a server over TLS or in plain text, and checks its answer.
 async fn greet_as(authority: &TestAuthority, speaks_tls: bool, io: DuplexStream) {
@@ -21,7 +21,7 @@ async fn greet_as(authority: &TestAuthority, speaks_tls: bool, io: DuplexStream)
 #[tokio::test]
 async fn one_port_serves_plain_text_and_tls() {
     let authority = TestAuthority::new();
-    let keys = authority.keys("server.example");
+    let keys = authority.keys(&["server.example"]);
     for (keys, speaks_tls) in [(Some(keys.clone()), true), (Some(keys), false), (None, false)] {
         let (near, far) = connection();
         let accepted = AcceptedStream::new(far, keys);
@@ -37,14 +37,14 @@ async fn one_port_serves_plain_text_and_tls() {
 #[tokio::test]
 async fn a_client_has_the_names_that_the_authority_has_certified() {
     let (authority, foreign) = (TestAuthority::new(), TestAuthority::new());
-    let server = authority.keys("server.example");
+    let server = authority.keys(&["server.example"]);
     let now = SystemTime::now();
     for (client, names) in [
-        (authority.keys("Broker-A.example"), &["broker-a.example"][..]),
+        (authority.keys(&["Broker-A.example"]), &["broker-a.example"][..]),
         (authority.trust(), &[]),
-        (foreign.keys("broker-a.example"), &[]),
-        (authority.keys_for("broker-a.example", now - 2 * DAY..now - DAY), &[]),
-        (authority.keys_for("broker-a.example", now + DAY..now + 2 * DAY), &[]),
+        (foreign.keys(&["broker-a.example"]), &[]),
+        (authority.keys_for(&["broker-a.example"], now - 2 * DAY..now - DAY), &[]),
+        (authority.keys_for(&["broker-a.example"], now + DAY..now + 2 * DAY), &[]),
     ] {
         let (greeted, known) = meet(&server, client.clone(), ServerCheck::Nothing).await;
         greeted.expect("whoever has no name is anonymous, not refused");
@@ -55,11 +55,11 @@ async fn a_client_has_the_names_that_the_authority_has_certified() {
 #[tokio::test]
 async fn a_port_for_replicas_refuses_everybody_else() {
     let (authority, foreign) = (TestAuthority::new(), TestAuthority::new());
-    let server = authority.keys(&replica_name(1));
+    let server = authority.keys(&[&replica_name(1)]);
     for (client, refusal) in [
-        (authority.keys(&replica_name(2)), None),
-        (authority.keys("broker-a.example"), Some("not that of a replica")),
-        (foreign.keys(&replica_name(2)), Some("not trusted")),
+        (authority.keys(&[&replica_name(2)]), None),
+        (authority.keys(&["broker-a.example"]), Some("not that of a replica")),
+        (foreign.keys(&[&replica_name(2)]), Some("not trusted")),
         (authority.trust(), Some("no certificate")),
     ] {
         let (near, far) = connection();
@@ -91,7 +91,7 @@ async fn a_port_for_replicas_refuses_everybody_else() {
 async fn a_load_balancer_may_write_a_header_before_the_handshake() {
     const HEADER: &[u8] = b"PROXY UNKNOWN\r\n";
     let authority = TestAuthority::new();
-    let keys = authority.keys("server.example");
+    let keys = authority.keys(&["server.example"]);
     for speaks_tls in [false, true] {
         let (mut near, far) = connection();
         let mut accepted = AcceptedStream::new(far, Some(keys.clone()));
@@ -117,7 +117,7 @@ async fn half_a_handshake_is_not_waited_for() {
     let (mut near, far) = connection();
     near.write_all(&[0x16, 0x03, 0x01, 0x00, 0xFF, 0x01]).await.expect("written");
     let begun = Instant::now();
-    let accepted = AcceptedStream::new(far, Some(authority.keys("server.example")));
+    let accepted = AcceptedStream::new(far, Some(authority.keys(&["server.example"])));
     let error = answer(accepted).await.expect_err("half a handshake");
     assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
     assert_eq!(begun.elapsed(), Duration::from_secs(10));
@@ -126,8 +126,8 @@ async fn half_a_handshake_is_not_waited_for() {
 #[tokio::test]
 async fn a_handshake_that_is_cut_at_any_byte_is_an_error() {
     let authority = TestAuthority::new();
-    let server = authority.keys("server.example");
-    let client = TlsClient::new(authority.keys("client.example"), ServerCheck::Host);
+    let server = authority.keys(&["server.example"]);
+    let client = TlsClient::new(authority.keys(&["client.example"]), ServerCheck::Host);
     let mut passed = 0;
     loop {
         let (near, from_client) = connection();
