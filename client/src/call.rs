@@ -224,13 +224,13 @@ impl Shared {
         verdict
     }
 
-    /// The same for a call that is not repeated.
+    /// The same for a call that is not repeated. It may take the attempt timeout, beyond the time that it asks to wait.
     pub(crate) async fn attempt_once(
         &self,
         request: &Request,
         endpoint: Arc<Endpoint>,
-        deadline: Instant,
     ) -> Result<RawAnswer, Cause> {
+        let deadline = Instant::now() + request.wait + self.options.attempt_timeout;
         match self.attempt(request, endpoint, deadline).await {
             Verdict::Done(raw) => Ok(raw),
             Verdict::Retry { cause, .. } => Err(cause),
@@ -247,10 +247,8 @@ impl Shared {
         deadline: Instant,
     ) -> Result<HttpRequest<Full<Bytes>>, hyper::http::Error> {
         let mut target = request.path.clone();
-        let min_index = match request.floor {
-            Floor::Sent(_) if floor > 0 => Some(format!("min_index={floor}")),
-            _ => None,
-        };
+        let is_sent = matches!(request.floor, Floor::Sent(_)) && floor > 0;
+        let min_index = is_sent.then(|| format!("min_index={floor}"));
         for (n, pair) in request.query.iter().chain(min_index.as_ref()).enumerate() {
             target.push(if n == 0 { '?' } else { '&' });
             target.push_str(pair);
@@ -290,11 +288,7 @@ impl Shared {
             tracing::warn!(cluster = ?history.cluster, replica = %freshness.replica,
                 "the name cluster is another than before: indices, epochs and caches are dropped");
         }
-        self.history.send_if_modified(|told| {
-            let news = *told != history;
-            *told = history;
-            news
-        });
+        self.history.send_if_modified(|told| std::mem::replace(told, history) != *told);
         seen
     }
 

@@ -18,7 +18,6 @@ use crate::transport::{Dial, TcpDialer};
 mod access;
 pub(crate) mod backup;
 mod brokers;
-mod groups;
 mod history;
 mod members;
 mod operation;

@@ -20,6 +20,9 @@ use crate::outcome::{Answer, Cause, Freshness};
 use crate::transport::Dial;
 use crate::types::headers::BACKUP;
 
+/// The end of a connection that takes requests.
+type Sender = SendRequest<Full<Bytes>>;
+
 /// One replica's address and its idle connections.
 #[derive(Debug)]
 pub(crate) struct Endpoint {
@@ -27,13 +30,8 @@ pub(crate) struct Endpoint {
     pub(crate) number: usize,
     /// `host:port`, as dialled and as sent in `Host`.
     pub(crate) authority: String,
-    idle: Mutex<Vec<Idle>>,
-}
-
-#[derive(Debug)]
-struct Idle {
-    sender: SendRequest<Full<Bytes>>,
-    since: Instant,
+    /// Each with the time since which it is idle.
+    idle: Mutex<Vec<(Sender, Instant)>>,
 }
 
 /// An answer, whatever its status.
@@ -131,11 +129,7 @@ impl Endpoint {
         }
     }
 
-    async fn connect(
-        &self,
-        dialer: &dyn Dial,
-        options: &Options,
-    ) -> Result<SendRequest<Full<Bytes>>, Cause> {
+    async fn connect(&self, dialer: &dyn Dial, options: &Options) -> Result<Sender, Cause> {
         let replica = &self.authority;
         let not_sent = |why: String| Cause::Unreachable(format!("{replica}: {why}"));
         let stream = timeout(options.connect_timeout, dialer.dial(replica))
@@ -156,11 +150,11 @@ impl Endpoint {
     }
 
     /// The most recently used idle connection that is still good.
-    async fn take_idle(&self, options: &Options) -> Option<SendRequest<Full<Bytes>>> {
+    async fn take_idle(&self, options: &Options) -> Option<Sender> {
         loop {
             let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop()?;
-            let mut sender = idle.sender;
-            if idle.since.elapsed() <= options.max_idle
+            let (mut sender, since) = idle;
+            if since.elapsed() <= options.max_idle
                 && !sender.is_closed()
                 && sender.ready().await.is_ok()
             {
@@ -169,10 +163,10 @@ impl Endpoint {
         }
     }
 
-    fn put_idle(&self, sender: SendRequest<Full<Bytes>>, options: &Options) {
+    fn put_idle(&self, sender: Sender, options: &Options) {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         if !sender.is_closed() && idle.len() < options.max_idle_connections {
-            idle.push(Idle { sender, since: Instant::now() });
+            idle.push((sender, Instant::now()));
         }
     }
 }

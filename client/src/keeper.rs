@@ -107,7 +107,7 @@ impl LeaseKeeper {
         client.follow_members();
         let (commands, inbox) = mpsc::unbounded_channel();
         let status_sender = Arc::new(watch::Sender::new(LeaseStatus::default()));
-        let lease = Lease::new(registration, options.incarnation, options.takeover, options.seed);
+        let lease = Lease::new(registration, &options);
         let origin = Instant::now();
         let presence =
             Presence { client: client.clone(), broker: broker.clone(), commands: commands.clone() };

@@ -20,7 +20,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::call::{Floor, Request};
 use crate::client::routes::waiting_request;
 use crate::client::{Client, ReadMode};
-use crate::connection::Endpoint;
+use crate::connection::{Endpoint, RawAnswer};
 use crate::outcome::{Answer, CallError, Cause};
 use crate::session::History;
 use crate::types::{Route, Routes, headers};
@@ -245,14 +245,16 @@ impl WatchTask {
             let Some(endpoint) = chosen else { return };
             // This is a clone, so `run` still sees a change on its own receiver.
             let mut wanted = self.wanted.clone();
+            let names = topics.iter().map(String::as_str);
+            let request = waiting_request(names, table.index, self.options.wait, ReadMode::Local);
             let answered = tokio::select! {
                 biased;
-                answered = self.wait(topics, table.index, &endpoint) => answered,
+                answered = self.client.shared.attempt_once(&request, Arc::clone(&endpoint)) => answered,
                 cause = self.probe(&endpoint) => Err(cause),
                 _ = wanted.changed() => return,
                 () = sleep_until(poll_at) => return,
             };
-            match answered {
+            match answered.and_then(RawAnswer::parse) {
                 Ok(answer) => self.publish(topics, generation, answer),
                 Err(cause) => {
                     let replica = &endpoint.authority;
@@ -264,28 +266,12 @@ impl WatchTask {
         }
     }
 
-    /// Sends one waiting read to a replica.
-    async fn wait(
-        &self,
-        topics: &BTreeSet<String>,
-        index: u64,
-        endpoint: &Arc<Endpoint>,
-    ) -> Result<Answer<Routes>, Cause> {
-        let shared = &self.client.shared;
-        let names = topics.iter().map(String::as_str);
-        let request = waiting_request(names, index, self.options.wait, ReadMode::Local);
-        let deadline = Instant::now() + self.options.wait + shared.options.attempt_timeout;
-        shared.attempt_once(&request, Arc::clone(endpoint), deadline).await?.parse()
-    }
-
     /// Probes the replica until it fails or has lost its quorum.
     async fn probe(&self, endpoint: &Arc<Endpoint>) -> Cause {
-        let shared = &self.client.shared;
         let request = Request::read("/livez", Floor::NotIndexed);
         loop {
             sleep(self.options.probe).await;
-            let deadline = Instant::now() + shared.options.attempt_timeout;
-            match shared.attempt_once(&request, Arc::clone(endpoint), deadline).await {
+            match self.client.shared.attempt_once(&request, Arc::clone(endpoint)).await {
                 Ok(raw) => {
                     self.client.look_for_members(&raw);
                     let age = raw.freshness.quorum_age_ms.map(Duration::from_millis);

@@ -1,5 +1,5 @@
-//! Members, leadership, snapshots, alarms and probes. Calls that change something need
-//! [`Options::admin_token`](crate::Options::admin_token).
+//! Members, leadership, snapshots, alarms, broker groups and probes. Calls that change something need
+//! [`Options::admin_token`](crate::Options::admin_token); those of broker groups only while access control is enforced.
 
 use hyper::{Method, StatusCode};
 use tokio::time::Instant;
@@ -7,7 +7,11 @@ use tokio::time::Instant;
 use super::{CallResult, Client};
 use crate::call::{Floor, Request};
 use crate::outcome::{CallError, Cause};
-use crate::types::{AddMember, Alarms, ClusterStatus, Probe, TransferLeader, Written};
+use crate::types::headers::encode_name;
+use crate::types::{
+    AddMember, Alarms, ClusterStatus, ElectMaster, GroupEntry, GroupList, PreferMaster, Probe,
+    TransferLeader, Written,
+};
 
 impl Client {
     /// `GET /v1/cluster`: the view of whichever replica answers. To ask a certain one, make a
@@ -50,8 +54,38 @@ impl Client {
 
     /// `POST /v1/alarms/{kind}/release`: an operator confirms, e.g. that brokers may be removed.
     pub async fn release_alarm(&self, kind: &str) -> CallResult<serde_json::Value> {
-        let kind = crate::types::headers::encode_name(kind);
-        self.json(&admin(Method::POST, format!("/v1/alarms/{kind}/release"))).await
+        self.json(&admin(Method::POST, format!("/v1/alarms/{}/release", encode_name(kind)))).await
+    }
+
+    /// `GET /v1/groups`: all groups, as the leader sees them.
+    pub async fn groups(&self) -> CallResult<GroupList> {
+        self.json(&Request::read("/v1/groups", Floor::NotIndexed)).await
+    }
+
+    /// `POST /v1/groups/{name}/election`: makes another member the master.
+    ///
+    /// # Errors
+    /// 404: there is no such group. 409: the member is unknown, dead or not in sync.
+    pub async fn elect_master(&self, group: &str, elect: &ElectMaster) -> CallResult<GroupEntry> {
+        self.json(&Request::admin_change(Method::POST, group_path(group, "/election")).body(elect)?)
+            .await
+    }
+
+    /// `PUT /v1/groups/{name}/preferred`: this member is made the master whenever it is in sync.
+    pub async fn prefer_master(&self, group: &str, member: Option<u64>) -> CallResult<GroupEntry> {
+        let request = Request::admin_change(Method::PUT, group_path(group, "/preferred"));
+        self.json(&request.body(&PreferMaster { member })?).await
+    }
+
+    /// `DELETE /v1/groups/{name}`: forgets one member, or the whole group. `force`: even if they are alive.
+    pub async fn clean_group(
+        &self,
+        group: &str,
+        member: Option<u64>,
+        force: bool,
+    ) -> CallResult<Written> {
+        let request = Request::admin_change(Method::DELETE, group_path(group, ""));
+        self.json(&request.query("force", force).optional("member", member)).await
     }
 
     /// `GET /readyz`, with `quorum` `GET /readyz?quorum`, of one replica (the preferred one): not
@@ -65,12 +99,10 @@ impl Client {
         if quorum {
             request.query.push("quorum".to_owned());
         }
-        let now = Instant::now();
-        let Some(endpoint) = self.shared.replicas().next(now, &[]) else {
+        let Some(endpoint) = self.shared.replicas().next(Instant::now(), &[]) else {
             return Err(CallError::Failed(Cause::Unreachable("no replica is known".to_owned())));
         };
-        let deadline = now + self.shared.options.attempt_timeout;
-        let answer = self.shared.attempt_once(&request, endpoint, deadline).await;
+        let answer = self.shared.attempt_once(&request, endpoint).await;
         answer.and_then(|raw| raw.parse()).map_err(CallError::Failed)
     }
 }
@@ -78,4 +110,8 @@ impl Client {
 /// An administrator's write whose refusal may pass, unlike that of a [`Request::admin_change`].
 fn admin(method: Method, path: impl Into<String>) -> Request {
     Request::write(method, path).by_admin()
+}
+
+fn group_path(group: &str, rest: &str) -> String {
+    format!("/v1/groups/{}{rest}", encode_name(group))
 }

@@ -114,7 +114,7 @@ impl Driver {
         let client = self.client.clone();
         let broker = self.broker.clone();
         let former = self.disk.former();
-        let ttl = self.lease.ttl();
+        let ttl = self.lease.ttl;
         let mut call = std::pin::pin!(perform(&client, &broker, &former, &outgoing, ttl));
         let outcome = loop {
             tokio::select! {
@@ -160,9 +160,9 @@ impl Driver {
     }
 
     fn publish(&self, error: Option<CallError>) {
-        let held_until = self.lease.held_until().map(|at| self.origin + at);
+        let held_until = self.lease.held_until.map(|at| self.origin + at);
         self.status_sender.send_modify(|status| {
-            status.epoch = self.lease.epoch();
+            status.epoch = self.lease.epoch;
             status.held_until = held_until;
             status.settled = self.lease.is_up_to_date() && self.inbox.is_empty();
             status.last_error = error;

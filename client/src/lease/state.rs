@@ -11,6 +11,7 @@ use super::{
 };
 use crate::client::Claim;
 use crate::jitter::Jitter;
+use crate::keeper::LeaseOptions;
 use crate::types::{Heartbeat, Patch, Registration};
 
 /// The state machine. Its driver asks for a [`Lease::step`], carries it out, passes the reply to [`Lease::replied`], and
@@ -24,7 +25,7 @@ pub(crate) struct Lease {
     claim: Claim,
     phase: Phase,
     /// Epoch of the present registration, as far as known.
-    epoch: Option<u64>,
+    pub(crate) epoch: Option<u64>,
     /// A registration has been acknowledged at some time.
     was_registered: bool,
     /// The outcome of a registration is unknown.
@@ -39,9 +40,9 @@ pub(crate) struct Lease {
     pending: TopicChange,
     /// The request that has no reply yet, and when it was sent.
     in_flight: Option<(SentRequest, Duration)>,
-    ttl: Duration,
+    pub(crate) ttl: Duration,
     /// Until then the lease lasts, by the last acknowledged renewal.
-    held_until: Option<Duration>,
+    pub(crate) held_until: Option<Duration>,
     renew: Timer,
     write: Timer,
     jitter: Jitter,
@@ -71,12 +72,8 @@ enum SentRequest {
 
 impl Lease {
     /// The first step registers the broker.
-    pub(crate) fn new(
-        content: Registration,
-        incarnation: u64,
-        takeover: bool,
-        seed: Option<u64>,
-    ) -> Self {
+    pub(crate) fn new(content: Registration, options: &LeaseOptions) -> Self {
+        let LeaseOptions { incarnation, takeover, seed } = *options;
         Self {
             ttl: content.lease_ttl_ms.map_or(ASSUMED_TTL, Duration::from_millis),
             content,
@@ -96,21 +93,6 @@ impl Lease {
             write: Timer::default(),
             jitter: Jitter::new(seed),
         }
-    }
-
-    /// The epoch, while registered.
-    pub(crate) fn epoch(&self) -> Option<u64> {
-        self.epoch
-    }
-
-    /// Until then the lease lasts, by the last acknowledged renewal.
-    pub(crate) fn held_until(&self) -> Option<Duration> {
-        self.held_until
-    }
-
-    /// The present ttl.
-    pub(crate) fn ttl(&self) -> Duration {
-        self.ttl
     }
 
     /// Whether the registration and all changes have been acknowledged.
@@ -303,24 +285,27 @@ impl Lease {
                 self.need_registration();
                 self.back_off_write(now, None);
             }
-            Refusal::NotDone(pause) => match kind {
-                SentRequest::Heartbeat => self.back_off_renewal(now, pause),
-                SentRequest::Patch(mut change) => {
-                    change.extend(std::mem::take(&mut self.pending));
-                    self.pending = change;
-                    self.back_off_write(now, pause);
-                }
-                SentRequest::Register | SentRequest::Unregister => self.back_off_write(now, pause),
-            },
-            Refusal::Unknown => {
-                match kind {
-                    SentRequest::Heartbeat => return self.back_off_renewal(now, None),
-                    SentRequest::Patch(_) => self.need_registration(),
-                    SentRequest::Register => self.may_be_registered = true,
-                    SentRequest::Unregister => {}
-                }
+            Refusal::NotDone(pause) => self.retry_later(now, kind, pause),
+            Refusal::Unknown if matches!(kind, SentRequest::Patch(_)) => {
+                self.need_registration();
                 self.back_off_write(now, None);
             }
+            Refusal::Unknown => {
+                self.may_be_registered |= matches!(kind, SentRequest::Register);
+                self.retry_later(now, kind, None);
+            }
+        }
+    }
+
+    fn retry_later(&mut self, now: Duration, kind: SentRequest, asked: Option<Duration>) {
+        match kind {
+            SentRequest::Heartbeat => self.renew = self.backed_off(self.renew, now, asked),
+            SentRequest::Patch(mut change) => {
+                change.extend(std::mem::take(&mut self.pending));
+                self.pending = change;
+                self.back_off_write(now, asked);
+            }
+            SentRequest::Register | SentRequest::Unregister => self.back_off_write(now, asked),
         }
     }
 
@@ -366,10 +351,6 @@ impl Lease {
         self.held_until = Some(sent_at + self.ttl);
         let pause = self.jitter.between(self.ttl / 4, self.ttl / 3);
         self.renew = Timer { at: sent_at + pause, failures: 0 };
-    }
-
-    fn back_off_renewal(&mut self, now: Duration, asked: Option<Duration>) {
-        self.renew = self.backed_off(self.renew, now, asked);
     }
 
     fn back_off_write(&mut self, now: Duration, asked: Option<Duration>) {

@@ -15,16 +15,11 @@ fn change(topic: &str, config: Option<TopicConfig>) -> TopicChange {
 fn lease() -> Lease {
     let topics = [("a".to_owned(), TopicConfig::default())].into();
     let content = Registration { address: "h:1".into(), topics, ..Registration::default() };
-    Lease::new(content, 7, false, Some(1))
+    Lease::new(content, &crate::LeaseOptions { incarnation: 7, takeover: false, seed: Some(1) })
 }
 
 fn registered(epoch: u64) -> Reply {
-    Reply::Registered(Registered {
-        epoch,
-        index: epoch,
-        lease_ttl_ms: 120_000,
-        ..Default::default()
-    })
+    Reply::Registered(Registered { epoch, lease_ttl_ms: 120_000, ..Default::default() })
 }
 
 fn renewed(epoch: u64) -> Reply {
@@ -58,20 +53,14 @@ fn refuse(lease: &mut Lease, now: Duration, refusal: Refusal) -> (Duration, Outg
     exchange(lease, now, Reply::Refused(refusal))
 }
 
-fn registration(outgoing: Outgoing) -> (u64, Registration) {
-    match outgoing {
-        Outgoing::Register { registration, .. } => {
-            (registration.seq.expect("a claim"), registration)
-        }
-        other => panic!("expected a registration, got {other:?}"),
-    }
+fn registration(sent: Outgoing) -> (u64, Registration) {
+    let Outgoing::Register { registration, .. } = sent else { panic!("{sent:?}") };
+    (registration.seq.expect("a claim"), registration)
 }
 
-fn patch(outgoing: Outgoing) -> Patch {
-    match outgoing {
-        Outgoing::Patch(patch) => patch,
-        other => panic!("expected a patch, got {other:?}"),
-    }
+fn patch(sent: Outgoing) -> Patch {
+    let Outgoing::Patch(patch) = sent else { panic!("{sent:?}") };
+    patch
 }
 
 /// Registered at time 0 under epoch 17 with seq 1.
@@ -80,7 +69,7 @@ fn live() -> Lease {
     let (at, outgoing) = next_sent(&mut lease, Duration::ZERO);
     assert_eq!((at, registration(outgoing).0), (Duration::ZERO, 1));
     lease.replied(ms(5), registered(17));
-    assert_eq!(lease.epoch(), Some(17));
+    assert_eq!(lease.epoch, Some(17));
     lease
 }
 
@@ -95,7 +84,7 @@ fn renews_between_a_quarter_and_a_third_of_the_ttl_after_the_last_renewal_was_se
         sent = at;
         // However late the answer: the lease counts from the sending.
         lease.replied(sent + ms(900), renewed(17));
-        assert_eq!(lease.held_until(), Some(sent + TTL));
+        assert_eq!(lease.held_until, Some(sent + TTL));
     }
 }
 
@@ -110,9 +99,9 @@ fn a_heartbeat_that_fails_is_repeated_soon_and_for_ever() {
             assert!(round == 0 || at - last <= MAX_PAUSE, "round {round}: {:?}", at - last);
             last = at;
         }
-        assert_eq!(lease.held_until(), Some(TTL), "not held longer by what failed");
+        assert_eq!(lease.held_until, Some(TTL), "not held longer by what failed");
         let (at, _) = exchange(&mut lease, last, renewed(17));
-        assert_eq!(lease.held_until(), Some(at + TTL));
+        assert_eq!(lease.held_until, Some(at + TTL));
     }
 }
 
@@ -188,7 +177,7 @@ fn a_write_that_is_always_refused_does_not_stop_the_renewals() {
             }
             _ => lease.replied(at, Reply::Refused(Refusal::NotDone(None))),
         }
-        assert!(lease.held_until().is_some_and(|until| until > now), "held at {now:?}");
+        assert!(lease.held_until.is_some_and(|until| until > now), "held at {now:?}");
     }
     assert!(beats >= 9, "{beats}");
 }

@@ -12,7 +12,7 @@ use signpost_client::{
     TopicChange,
 };
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::broker;
 
@@ -60,7 +60,7 @@ async fn registers_once_and_then_only_renews() {
     let beats = fake.count(&Method::POST, "/heartbeat");
     assert!((90..=120).contains(&beats), "a quarter to a third of the ttl: {beats}");
     let status = until(&keeper, |_| true).await;
-    assert!(status.held_until.unwrap() > tokio::time::Instant::now() + TTL / 2);
+    assert!(status.held_until.unwrap() > Instant::now() + TTL / 2);
     assert_eq!((status.registrations, status.settled), (1, true));
 }
 
@@ -85,7 +85,7 @@ async fn a_refused_presence_makes_it_register_again_before_the_next_heartbeat_is
     assert_eq!(fake.count(&Method::POST, "/presence"), 0, "it was not asked for");
     fake.state().tables.expire();
     fake.script(0, [Scripted::problem(410, r#","reason":"expired""#)]);
-    let (keeper, begun) = (keeper.with_presence(), tokio::time::Instant::now());
+    let (keeper, begun) = (keeper.with_presence(), Instant::now());
     until(&keeper, |status| status.registrations == 2).await;
     assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
 }
@@ -183,7 +183,7 @@ async fn a_patch_of_unknown_outcome_ends_in_the_right_topics() {
 #[tokio::test(start_paused = true)]
 async fn a_change_waits_no_longer_than_for_the_request_in_flight() {
     let (fake, keeper) = registered(1).await;
-    let started = tokio::time::Instant::now();
+    let started = Instant::now();
     for n in 0..50 {
         keeper.change_topics(change(&format!("t{n}"), Some(TopicConfig::default())));
     }
@@ -217,7 +217,7 @@ async fn unregisters_when_it_is_stopped_and_gives_up_in_time() {
 
     let (fake, cut_off) = registered(1).await;
     fake.set_mode(0, Mode::Hung);
-    let started = tokio::time::Instant::now();
+    let started = Instant::now();
     let cause = cut_off.stop(Duration::from_secs(2)).await;
     assert_eq!(cause, StopCause::Asked { unregistered: false });
     assert!(started.elapsed() <= Duration::from_millis(2100));
@@ -245,7 +245,7 @@ async fn a_broker_that_has_moved_replaces_the_registration_of_its_own_disk_alone
         let (fake, killed) = registered(1).await;
         drop(killed);
         let moved = keeper_after(former.clone(), &fake, 11, "h:2");
-        let begun = tokio::time::Instant::now();
+        let begun = Instant::now();
         let status =
             until(&moved, |status| status.epoch.is_some() || status.last_error.is_some()).await;
         assert_eq!(status.epoch.is_some(), is_replaced, "{former:?}: {status:?}");
@@ -288,14 +288,11 @@ async fn a_new_disk_whose_clock_is_behind_gets_the_identity_once_nobody_alive_ho
     };
     until(&behind, is_elsewhere).await;
     sleep(TTL * 3).await;
-    assert_eq!(
-        fake.state().tables.live.as_ref().unwrap().0.address,
-        "h:1",
-        "it lives and keeps it"
-    );
+    let live = || fake.state().tables.live.clone().expect("a registration").0;
+    assert_eq!(live().address, "h:1", "it lives and keeps it");
     assert_eq!(ahead.stop(TTL).await, StopCause::Asked { unregistered: true });
     let status = until(&behind, |status| status.epoch.is_some()).await;
     assert_eq!(status.stopped, None);
-    assert_eq!(fake.state().tables.live.as_ref().unwrap().0.incarnation, Some(1_001));
+    assert_eq!(live().incarnation, Some(1_001));
     assert_eq!(*disk.0.lock().unwrap(), [1_001]);
 }

@@ -78,10 +78,7 @@ async fn a_topic_can_be_added_and_is_answered_at_once() {
     for bad in ["", "a b", "a,b", &"x".repeat(256)] {
         assert_eq!(watch.add(bad), Err(WatchError::BadTopic(bad.chars().take(255).collect())));
     }
-    let many: Vec<_> = (0..1001).map(|n| format!("t{n}")).collect();
-    assert!(
-        (many.iter().map(|topic| watch.add(topic))).any(|added| added == Err(WatchError::TooMany))
-    );
+    assert!((0..1001).any(|n| watch.add(&format!("t{n}")) == Err(WatchError::TooMany)));
     let long = (0..400).map(|n| format!("{}{n}", "x".repeat(250)));
     let client = fake.client(Options::default());
     let refused = client.watch(long, WatchOptions::default()).err();
