@@ -7,26 +7,12 @@ use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::time::Instant;
 
-use crate::brokers::RequestError;
 use crate::config::NO_BUYER_ID;
 use crate::hooks::{CommunicationMode, SendContext};
 use crate::outcome::{Cause, SendStatus, Sent};
 use crate::outgoing::Outgoing;
 use crate::producer::ProducerState;
 use crate::queues::{Destination, MessageQueue};
-
-/// Why an attempt has failed.
-pub(crate) struct AttemptFailure {
-    pub(crate) cause: Cause,
-    /// The broker may have stored the message.
-    pub(crate) maybe_stored: bool,
-}
-
-impl AttemptFailure {
-    fn not_stored(cause: Cause) -> Self {
-        Self { cause, maybe_stored: false }
-    }
-}
 
 impl ProducerState {
     /// Sends once to this queue, and calls the hooks before and after.
@@ -36,7 +22,7 @@ impl ProducerState {
         to: &Destination,
         number: u32,
         until: Instant,
-    ) -> Result<Vec<Sent>, AttemptFailure> {
+    ) -> Result<Vec<Sent>, Cause> {
         let hooks = &self.config.hooks;
         let mut context = SendContext {
             group: &self.config.group,
@@ -50,10 +36,10 @@ impl ProducerState {
             notes: BTreeMap::new(),
             properties: outgoing.properties.clone(),
         };
-        hooks.before(&mut context).map_err(AttemptFailure::not_stored)?;
+        hooks.before(&mut context)?;
         let request = self.request(outgoing, &to.queue, context.properties.clone());
         let ended = self.exchange(outgoing, to, request, number, until).await;
-        hooks.after(&context, ended.as_deref().map_err(|failure| &failure.cause));
+        hooks.after(&context, ended.as_deref());
         ended
     }
 
@@ -65,25 +51,14 @@ impl ProducerState {
         request: RemotingCommand,
         number: u32,
         until: Instant,
-    ) -> Result<Vec<Sent>, AttemptFailure> {
+    ) -> Result<Vec<Sent>, Cause> {
         let timeout = until.saturating_duration_since(Instant::now());
-        let answered = match outgoing.mode {
-            CommunicationMode::OneWay => {
-                self.brokers.notify(&to.address, request, timeout).await.map(|()| None)
-            }
-            _ => self.brokers.invoke(&to.address, request, timeout).await.map(Some),
-        };
-        let broker = || to.queue.broker_name.clone();
-        let answer = answered.map_err(|error| match error {
-            RequestError::Hook { hook, reason } => {
-                AttemptFailure::not_stored(Cause::Hook { hook, reason })
-            }
-            RequestError::Invoke(error) => {
-                let maybe_stored = !error.is_definite();
-                AttemptFailure { cause: Cause::Transport { broker: broker(), error }, maybe_stored }
-            }
-        })?;
-        let Some(answer) = answer else { return Ok(Vec::new()) };
+        let broker = &to.queue.broker_name;
+        if outgoing.mode == CommunicationMode::OneWay {
+            self.brokers.notify(broker, &to.address, request, timeout).await?;
+            return Ok(Vec::new());
+        }
+        let answer = self.brokers.invoke(broker, &to.address, request, timeout).await?;
         let status = match answer.code {
             response::SUCCESS => SendStatus::Ok,
             response::FLUSH_DISK_TIMEOUT => SendStatus::FlushDiskTimeout,
@@ -91,16 +66,11 @@ impl ProducerState {
             response::SLAVE_NOT_AVAILABLE => SendStatus::SlaveNotAvailable,
             code => {
                 let remark = answer.remark.unwrap_or_default();
-                let cause = Cause::Broker { broker: broker(), code, remark };
-                return Err(AttemptFailure { cause, maybe_stored: !is_before_storing(code) });
+                return Err(Cause::Broker { broker: broker.clone(), code, remark });
             }
         };
-        let response = SendResponse::decode(&answer.ext).map_err(|error| {
-            let cause = Cause::Answer { broker: broker(), problem: error.to_string() };
-            // The response code says that the message is stored. So the send is not retried, because a retry would
-            // store the message twice.
-            AttemptFailure { cause, maybe_stored: true }
-        })?;
+        let response = SendResponse::decode(&answer.ext)
+            .map_err(|why| Cause::Answer { broker: broker.clone(), problem: why.to_string() })?;
         // The broker may have chosen another queue than the one that was asked for.
         let queue_id = u32::try_from(response.queue_id).unwrap_or(to.queue.queue_id);
         let mut offset_ids = response.message_id.split(',');
@@ -133,11 +103,9 @@ impl ProducerState {
             born_timestamp_ms: outgoing.born_timestamp_ms,
             flag: outgoing.flag,
             properties,
-            reconsume_times: 0,
-            unit_mode: false,
-            max_reconsume_times: None,
             batch: outgoing.is_batch,
             broker_name: Some(queue.broker_name.clone()),
+            ..SendHeader::default()
         };
         let code = match outgoing.is_batch {
             true => request::SEND_BATCH_MESSAGE,
@@ -146,6 +114,17 @@ impl ProducerState {
         RemotingCommand::request(code)
             .with_ext(header.encode(code))
             .with_body(outgoing.body.clone())
+    }
+}
+
+/// Whether the broker may have stored the message, although the attempt has failed with this cause.
+pub(crate) fn may_have_stored(cause: &Cause) -> bool {
+    match cause {
+        Cause::Transport { error, .. } => !error.is_definite(),
+        Cause::Broker { code, .. } => !is_before_storing(*code),
+        // The response code says that the message is stored. A retry would store it twice, so there is none.
+        Cause::Answer { .. } => true,
+        _ => false,
     }
 }
 

@@ -27,7 +27,7 @@ const CONCURRENCY: usize = 64;
 /// The brokers of all topics in use.
 #[derive(Clone)]
 pub(crate) struct BrokersInUse {
-    pub(crate) brokers: Arc<Brokers>,
+    pub(crate) brokers: Brokers,
     pub(crate) routes: watch::Receiver<Arc<RouteTable>>,
 }
 
@@ -77,7 +77,8 @@ impl BrokersInUse {
 
     async fn send_to(&self, to: &BTreeSet<Arc<str>>, request: &RemotingCommand, timeout: Duration) {
         let all = stream::iter(to).for_each_concurrent(CONCURRENCY, |address| async move {
-            if let Err(error) = self.brokers.invoke(address, request.clone(), timeout).await {
+            let answered = self.brokers.invoke(address, address, request.clone(), timeout).await;
+            if let Err(error) = answered {
                 tracing::debug!(%address, ?error, "a broker did not take a heartbeat");
             }
         });
@@ -100,7 +101,7 @@ impl BrokersInUse {
                 let first = QueueHeader { topic: topic.to_owned(), queue_id: 0 };
                 let probe =
                     RemotingCommand::request(request::GET_MAX_OFFSET).with_ext(first.to_ext());
-                let answered = self.brokers.invoke(address, probe, detector.timeout).await;
+                let answered = self.brokers.invoke(&broker, address, probe, detector.timeout).await;
                 if answered.is_ok_and(|answer| answer.code == response::SUCCESS) {
                     lock().reached(&broker);
                 }

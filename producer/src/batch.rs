@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use signpost_remoting::message::batch::{BatchMessage, FIXED_BYTES, encode};
 
-use crate::message::{InvalidMessage, Message};
+use crate::message::{InvalidMessage, Message, wrong};
 
 /// What the producer itself adds to a message's properties at most: id (56 digits with IPv6),
 /// `WAIT`, and the names and separators of tag, keys and order key.
@@ -20,9 +20,8 @@ pub(crate) fn check<'a>(
     ids: &[String],
     max_bytes: usize,
 ) -> Result<(&'a Message, Bytes), InvalidMessage> {
-    let wrong = |field, problem: String| Err(InvalidMessage { field, problem });
     let Some(first) = messages.first() else {
-        return wrong("batch", "is empty; expected at least one message".to_owned());
+        return wrong("batch", "is empty; expected at least one message");
     };
     let mut entries = Vec::with_capacity(messages.len());
     for (message, id) in messages.iter().zip(ids) {
@@ -31,13 +30,13 @@ pub(crate) fn check<'a>(
             return wrong("topic", format!("differs within one batch: {one} and {other}"));
         }
         if message.topic.starts_with("%RETRY%") {
-            return wrong("topic", "of a retry takes no batches".to_owned());
+            return wrong("topic", "of a retry takes no batches");
         }
         if message.delay_level.is_some() {
-            return wrong("delay_level", "cannot be had in a batch".to_owned());
+            return wrong("delay_level", "cannot be had in a batch");
         }
         if message.order_key != first.order_key {
-            return wrong("order_key", "differs within one batch, which has one queue".to_owned());
+            return wrong("order_key", "differs within one batch, which has one queue");
         }
         let properties = message.check(max_bytes, id)?;
         let body = message.body.clone();
@@ -48,10 +47,7 @@ pub(crate) fn check<'a>(
     if bytes > max_bytes {
         return wrong("batch", format!("has {bytes} bytes, more than {max_bytes}; split it"));
     }
-    let body = encode(&entries);
-    let body =
-        body.map_err(|error| InvalidMessage { field: "batch", problem: error.to_string() })?;
-    Ok((first, body))
+    Ok((first, encode(&entries).or_else(|error| wrong("batch", error))?))
 }
 
 /// Splits messages, in order, into batches of at most `max_bytes` each. A message that is too large gets a batch of its

@@ -3,71 +3,53 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_remoting::client::ClientOptions;
-use signpost_remoting::{Client, InvokeError, RemotingCommand};
+use signpost_remoting::{Client, RemotingCommand};
 
 use crate::hooks::RpcHook;
+use crate::outcome::Cause;
 
-/// The connections to brokers.
+/// The connections to brokers. Clones share them.
+#[derive(Clone)]
 pub(crate) struct Brokers {
-    client: Client,
-    hooks: Vec<Arc<dyn RpcHook>>,
-}
-
-/// Why a request has no response.
-#[derive(Debug)]
-pub(crate) enum RequestError {
-    /// A hook has failed. Nothing was sent.
-    Hook { hook: String, reason: String },
-    /// The connection has failed, or the answer did not come in time.
-    Invoke(InvokeError),
+    pub(crate) client: Client,
+    pub(crate) hooks: Vec<Arc<dyn RpcHook>>,
 }
 
 impl Brokers {
-    pub(crate) fn new(options: ClientOptions, hooks: Vec<Arc<dyn RpcHook>>) -> Self {
-        Self { client: Client::new(options), hooks }
-    }
-
-    /// Sends a request and waits for its response.
+    /// Sends a request and waits for its response. `broker` is the name that errors show.
     pub(crate) async fn invoke(
         &self,
+        broker: &str,
         address: &str,
         mut request: RemotingCommand,
         timeout: Duration,
-    ) -> Result<RemotingCommand, RequestError> {
+    ) -> Result<RemotingCommand, Cause> {
         self.before(address, &mut request)?;
         let seen = (!self.hooks.is_empty()).then(|| request.clone());
-        let response =
-            self.client.invoke(address, request, timeout).await.map_err(RequestError::Invoke)?;
-        if let Some(request) = seen {
-            self.hooks.iter().for_each(|hook| hook.after(address, &request, &response));
+        let answered = self.client.invoke(address, request, timeout).await;
+        if let (Some(request), Ok(response)) = (&seen, &answered) {
+            self.hooks.iter().for_each(|hook| hook.after(address, request, response));
         }
-        Ok(response)
+        answered.map_err(|error| Cause::Transport { broker: broker.to_owned(), error })
     }
 
     /// Sends a request that has no response.
     pub(crate) async fn notify(
         &self,
+        broker: &str,
         address: &str,
         mut request: RemotingCommand,
         timeout: Duration,
-    ) -> Result<(), RequestError> {
+    ) -> Result<(), Cause> {
         self.before(address, &mut request)?;
-        self.client.notify(address, request, timeout).await.map_err(RequestError::Invoke)
+        let queued = self.client.notify(address, request, timeout).await;
+        queued.map_err(|error| Cause::Transport { broker: broker.to_owned(), error })
     }
 
-    /// Closes all connections.
-    pub(crate) fn close(&self) {
-        self.client.close();
-    }
-
-    fn before(&self, address: &str, request: &mut RemotingCommand) -> Result<(), RequestError> {
-        for hook in &self.hooks {
-            hook.before(address, request).map_err(|reason| RequestError::Hook {
-                hook: hook.name().to_owned(),
-                reason: reason.to_string(),
-            })?;
-        }
-        Ok(())
+    fn before(&self, address: &str, request: &mut RemotingCommand) -> Result<(), Cause> {
+        self.hooks.iter().try_for_each(|hook| {
+            let called = hook.before(address, request);
+            called.map_err(|why| Cause::Hook { hook: hook.name().into(), reason: why.to_string() })
+        })
     }
 }

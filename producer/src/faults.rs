@@ -74,22 +74,10 @@ impl FaultAvoidance {
     }
 }
 
-/// How an attempt ended, as far as the broker is concerned.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// It answered.
-    Answered,
-    /// It answered with an error, or not at all.
-    Failed {
-        /// Whether it counts as unreachable until a probe or an answer shows otherwise.
-        unreachable: bool,
-    },
-}
-
 /// The brokers that were slow or failed lately. Brokers without a fault are not in it.
 #[derive(Debug)]
 pub(crate) struct FaultTable {
-    rules: FaultAvoidance,
+    pub(crate) rules: FaultAvoidance,
     brokers: BTreeMap<String, Fault>,
 }
 
@@ -105,23 +93,9 @@ impl FaultTable {
         Self { rules, brokers: BTreeMap::new() }
     }
 
-    pub(crate) fn detector(&self) -> Option<Detector> {
-        self.rules.detector
-    }
-
-    /// Records how an attempt at a broker ended.
-    pub(crate) fn record(
-        &mut self,
-        broker: &str,
-        latency: Duration,
-        verdict: Verdict,
-        now: Instant,
-    ) {
-        let (latency, reachable) = match verdict {
-            Verdict::Answered => (latency, true),
-            Verdict::Failed { unreachable } => (self.rules.failure_latency, !unreachable),
-        };
-        let available_at = now + self.rules.duration(latency);
+    /// Records how an attempt ended. A broker that is not `reachable` stays so until a probe or an answer shows otherwise.
+    pub(crate) fn record(&mut self, broker: &str, took: Duration, reachable: bool, now: Instant) {
+        let available_at = now + self.rules.duration(took);
         let fault = self.brokers.entry(broker.to_owned());
         let fault = fault.or_insert(Fault { available_at, reachable });
         fault.available_at = fault.available_at.max(available_at);
@@ -167,7 +141,8 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    const UNREACHABLE: Verdict = Verdict::Failed { unreachable: true };
+    const REACHABLE: bool = true;
+    const UNREACHABLE: bool = false;
 
     fn table(rules: FaultAvoidance) -> (FaultTable, &'static str, Instant) {
         (FaultTable::new(rules), "broker-a", Instant::now())
@@ -208,7 +183,7 @@ mod tests {
             assert_eq!(FaultAvoidance::default().duration(ms(latency)), ms(out), "{latency}");
         }
         let (mut faults, broker, now) = table(FaultAvoidance::default());
-        faults.record(broker, ms(1), UNREACHABLE, now);
+        faults.record(broker, faults.rules.failure_latency, UNREACHABLE, now);
         assert!(!faults.is_available(broker, now + ms(9_999)), "a failure counts as ten seconds");
         assert!(faults.is_available(broker, now + ms(10_000)));
     }
@@ -216,13 +191,13 @@ mod tests {
     #[test]
     fn a_later_verdict_lengthens_the_time_and_never_shortens_it() {
         let (mut faults, broker, now) = table(FaultAvoidance::default());
-        faults.record(broker, ms(1_800), Verdict::Answered, now);
-        faults.record(broker, ms(1), Verdict::Answered, now + ms(100));
+        faults.record(broker, ms(1_800), REACHABLE, now);
+        faults.record(broker, ms(1), REACHABLE, now + ms(100));
         assert!(!faults.is_available(broker, now + ms(4_999)));
-        faults.record(broker, ms(550), Verdict::Answered, now + ms(4_000));
+        faults.record(broker, ms(550), REACHABLE, now + ms(4_000));
         assert!(!faults.is_available(broker, now + ms(5_999)));
         assert!(faults.is_available(broker, now + ms(6_000)));
-        faults.record(broker, ms(1), Verdict::Answered, now + ms(6_000));
+        faults.record(broker, ms(1), REACHABLE, now + ms(6_000));
         assert!(faults.brokers.is_empty(), "nothing is held against it any more");
     }
 
@@ -231,17 +206,17 @@ mod tests {
         let rules = FaultAvoidance { detector: Some(Detector::default()), ..Default::default() };
         let (mut faults, broker, now) = table(rules);
         assert!(faults.faulty_brokers().is_empty());
-        faults.record(broker, ms(1), UNREACHABLE, now);
+        faults.record(broker, faults.rules.failure_latency, UNREACHABLE, now);
         assert!(!faults.is_reachable(broker));
         assert_eq!(faults.faulty_brokers(), [broker]);
         faults.reached(broker);
         assert!(faults.is_reachable(broker) && !faults.is_available(broker, now));
-        faults.record(broker, ms(1), UNREACHABLE, now);
-        faults.record(broker, ms(1), Verdict::Answered, now);
+        faults.record(broker, faults.rules.failure_latency, UNREACHABLE, now);
+        faults.record(broker, ms(1), REACHABLE, now);
         assert!(faults.is_reachable(broker));
         faults.forget(broker);
         assert!(faults.is_available(broker, now));
-        faults.record(broker, ms(1), Verdict::Failed { unreachable: false }, now);
+        faults.record(broker, faults.rules.failure_latency, REACHABLE, now);
         assert!(faults.is_reachable(broker) && !faults.is_available(broker, now));
     }
 

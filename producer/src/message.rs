@@ -67,6 +67,11 @@ pub struct InvalidMessage {
     pub problem: String,
 }
 
+/// Refuses a message because of this part of it.
+pub(crate) fn wrong<T>(field: &'static str, why: impl ToString) -> Result<T, InvalidMessage> {
+    Err(InvalidMessage { field, problem: why.to_string() })
+}
+
 impl Message {
     /// A message with only a topic and a body.
     #[must_use]
@@ -110,31 +115,26 @@ impl Message {
     }
 
     /// Checks it, and returns its properties as they go over the wire.
-    pub(crate) fn check(
-        &self,
-        max_body_bytes: usize,
-        message_id: &str,
-    ) -> Result<String, InvalidMessage> {
-        let wrong = |field, problem: String| Err(InvalidMessage { field, problem });
+    pub(crate) fn check(&self, max_bytes: usize, id: &str) -> Result<String, InvalidMessage> {
         check_topic(&self.topic)?;
         if FORBIDDEN_TOPICS.contains(&self.topic.as_str()) {
             return wrong("topic", format!("{} is written by brokers only", self.topic));
         }
         if self.body.is_empty() {
-            return wrong("body", "is empty; expected at least one byte".to_owned());
+            return wrong("body", "is empty; expected at least one byte");
         }
-        if self.body.len() > max_body_bytes {
+        if self.body.len() > max_bytes {
             let bytes = self.body.len();
-            return wrong("body", format!("has {bytes} bytes, more than {max_body_bytes}"));
+            return wrong("body", format!("has {bytes} bytes, more than {max_bytes}"));
         }
         let mut text = String::new();
         if !self.keys.is_empty() {
             if self.keys.iter().any(|key| key.contains(' ')) {
-                return wrong("keys", "contain a space, which stands between keys".to_owned());
+                return wrong("keys", "contain a space, which stands between keys");
             }
             append(&mut text, "keys", properties::KEYS, &self.keys.join(" "))?;
         }
-        append(&mut text, "id", properties::UNIQ_KEY, message_id)?;
+        append(&mut text, "id", properties::UNIQ_KEY, id)?;
         // The broker answers when the message is on disk.
         append(&mut text, "id", properties::WAIT, "true")?;
         if let Some(tag) = &self.tag {
@@ -159,8 +159,7 @@ impl Message {
 /// Appends a property of the application's.
 pub(crate) fn append_own(text: &mut String, name: &str, value: &str) -> Result<(), InvalidMessage> {
     if RESERVED.contains(&name) {
-        let problem = format!("{name} is RocketMQ's own");
-        return Err(InvalidMessage { field: "properties", problem });
+        return wrong("properties", format!("{name} is RocketMQ's own"));
     }
     append(text, "properties", name, value)
 }
@@ -173,13 +172,13 @@ fn append(
 ) -> Result<(), InvalidMessage> {
     if !properties::is_legal(name) || !properties::is_legal(value) {
         let problem = format!("{name:?} or its value is empty or contains a separator (1 or 2)");
-        return Err(InvalidMessage { field, problem });
+        return wrong(field, problem);
     }
     let bytes = text.len() + name.len() + value.len() + 2;
     if bytes > MAX_PROPERTIES_BYTES {
         let problem =
             format!("makes properties of {bytes} bytes, more than {MAX_PROPERTIES_BYTES}");
-        return Err(InvalidMessage { field, problem });
+        return wrong(field, problem);
     }
     properties::append(text, name, value);
     Ok(())
@@ -187,13 +186,12 @@ fn append(
 
 /// RocketMQ's rule for topics (`TopicValidator`).
 pub(crate) fn check_topic(topic: &str) -> Result<(), InvalidMessage> {
-    let wrong = |problem| Err(InvalidMessage { field: "topic", problem });
     if topic.is_empty() || topic.len() > MAX_TOPIC_BYTES {
         let bytes = topic.len();
-        return wrong(format!("has {bytes} bytes; expected 1 to {MAX_TOPIC_BYTES}"));
+        return wrong("topic", format!("has {bytes} bytes; expected 1 to {MAX_TOPIC_BYTES}"));
     }
     if !has_legal_characters(topic) {
-        return wrong("expected letters, digits, and any of % | - _".to_owned());
+        return wrong("topic", "expected letters, digits, and any of % | - _");
     }
     Ok(())
 }

@@ -31,7 +31,7 @@ pub struct Producer(Arc<ProducerState>);
 pub(crate) struct ProducerState {
     pub(crate) config: ProducerConfig,
     pub(crate) routes: Routes,
-    pub(crate) brokers: Arc<Brokers>,
+    pub(crate) brokers: Brokers,
     /// Each send that is under way holds one of these permits.
     pub(crate) sends: Arc<Semaphore>,
     /// Each send that is under way holds one of these permits for each byte of its body.
@@ -77,9 +77,10 @@ impl Producer {
         let routes = Routes::new(watch, &config, (seed >> 48) as usize);
         let pid = std::process::id();
         let process = Process { ip: config.client_ip, pid: pid as u16, nonce: seed as u32 };
-        let brokers = Arc::new(Brokers::new(config.brokers.clone(), config.hooks.rpc.clone()));
+        let client = signpost_remoting::Client::new(config.brokers.clone());
+        let brokers = Brokers { client, hooks: config.hooks.rpc.clone() };
         let client_id = format!("{}@{pid}#{seed}", config.client_ip);
-        let in_use = BrokersInUse { brokers: Arc::clone(&brokers), routes: routes.changes() };
+        let in_use = BrokersInUse { brokers: brokers.clone(), routes: routes.watch.changes() };
         let (background, stop) = (TaskTracker::new(), CancellationToken::new());
         let (group, interval) = (config.group.clone(), config.heartbeat_interval);
         background.spawn(in_use.clone().keep_registered(group, client_id, interval, stop.clone()));
@@ -224,7 +225,7 @@ impl Producer {
     /// The routes of all topics used so far, and each change of them.
     #[must_use]
     pub fn routes(&self) -> watch::Receiver<Arc<RouteTable>> {
-        self.0.routes.changes()
+        self.0.routes.watch.changes()
     }
 
     /// Waits until all sends under way have ended, and refuses new ones. Then it unregisters the producer at the
@@ -235,7 +236,7 @@ impl Producer {
         self.0.sends.close();
         self.0.stop_background.token().cancel();
         self.0.background.wait().await;
-        self.0.brokers.close();
+        self.0.brokers.client.close();
     }
 }
 

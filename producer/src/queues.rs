@@ -207,7 +207,6 @@ pub(crate) fn master<'r>(route: &'r Route, name: &str) -> Option<&'r str> {
 mod tests {
     use super::*;
     use signpost_client::types::BrokerData;
-    use std::collections::BTreeMap;
 
     /// Brokers as (name, ids with addresses, perm, read, write).
     type Row<'a> = (&'a str, &'a [(u64, &'a str)], u32, u32, u32);
@@ -228,8 +227,7 @@ mod tests {
         Route {
             broker_datas: rows.iter().map(broker).collect(),
             queue_datas: rows.iter().map(queues).collect(),
-            filter_server_table: BTreeMap::new(),
-            order_topic_conf: None,
+            ..Route::default()
         }
     }
 
@@ -315,10 +313,7 @@ mod tests {
     fn every_queue_gets_its_share() {
         let row = |name, queues| (name, &[(0, "x:1")][..], 6, queues, queues);
         let queues = TopicQueues::of(&route(&[row("a", 3), row("b", 1), row("c", 4)]));
-        let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-        for pick in picks(&queues, 800, &[]) {
-            *counts.entry(pick).or_default() += 1;
-        }
-        assert!(counts.len() == 8 && counts.values().all(|count| *count == 100), "{counts:?}");
+        let round = ["a0", "a1", "a2", "b0", "c0", "c1", "c2", "c3"];
+        assert_eq!(picks(&queues, 800, &[]), round.repeat(100));
     }
 }

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use signpost_client::{RouteTable, RouteWatch, WatchError};
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use crate::config::ProducerConfig;
@@ -16,7 +15,7 @@ use crate::queues::TopicQueues;
 
 /// The route cache.
 pub(crate) struct Routes {
-    watch: RouteWatch,
+    pub(crate) watch: RouteWatch,
     default_topic: String,
     default_topic_queue_nums: u32,
     topics: Mutex<WatchedTopics>,
@@ -54,11 +53,6 @@ impl Routes {
         let default_topic_queue_nums = config.default_topic_queue_nums;
         let topics = Mutex::default();
         Self { watch, default_topic, default_topic_queue_nums, topics, first_position }
-    }
-
-    /// Receives the new table after each change of a route.
-    pub(crate) fn changes(&self) -> watch::Receiver<Arc<RouteTable>> {
-        self.watch.changes()
     }
 
     /// A topic. Its route is watched from now on.
@@ -105,18 +99,16 @@ impl Routes {
         topic: &TopicState,
         deadline: Instant,
     ) -> Result<Arc<TopicQueues>, Cause> {
-        let table = self.watch.routes();
-        let table = if self.has_answer(topic, &table) {
-            table
-        } else {
+        let mut table = self.watch.routes();
+        if !self.has_answer(topic, &table) {
             let mut changes = self.watch.changes();
             let answered = changes.wait_for(|table| self.has_answer(topic, table));
-            match timeout_at(deadline, answered).await {
+            table = match timeout_at(deadline, answered).await {
                 Ok(Ok(table)) => Arc::clone(&table),
                 Ok(Err(_ended)) => return Err(Cause::Closed),
                 Err(_elapsed) => return Err(Cause::RouteUnknown { topic: topic.name.clone() }),
-            }
-        };
+            };
+        }
         let queues = self.compute(topic, table);
         if queues.is_empty() {
             return Err(Cause::NoRoute { topic: topic.name.clone() });

@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::attempt::AttemptFailure;
-use crate::faults::Verdict;
+use crate::attempt::may_have_stored;
+use crate::faults::FaultAvoidance;
 use crate::hooks::CommunicationMode;
 use crate::outcome::{Attempt, Cause, SendError, SendStatus, Sent};
 use crate::outgoing::Outgoing;
@@ -71,7 +71,7 @@ impl ProducerState {
             let ended = self.attempt(outgoing, &to, number, until).await;
             let broker = to.queue.broker_name.clone();
             self.record(&broker, begun.elapsed(), &ended);
-            let failure = match ended {
+            last = match ended {
                 Ok(sent) => {
                     let is_confirmed = sent.iter().all(|sent| sent.status == SendStatus::Ok);
                     // At a fixed queue, another attempt would only store the message there once more.
@@ -83,12 +83,11 @@ impl ProducerState {
                     avoid.push(broker);
                     continue;
                 }
-                Err(failure) => failure,
+                Err(cause) => cause,
             };
-            last = failure.cause;
             tracing::debug!(message_id = ?outgoing.message_ids.first(), cause = %last, broker,
                 attempt = number, "attempt to send failed");
-            maybe_stored |= failure.maybe_stored;
+            maybe_stored |= may_have_stored(&last);
             let (queue, address) = (to.queue, to.address.to_string());
             failed.push(Attempt { queue, address, cause: last.clone() });
             let margin = RETRY_TIME_MIN.min(self.config.send_timeout / 10);
@@ -150,18 +149,17 @@ impl ProducerState {
     }
 
     /// Tells the fault table, if there is one, how an attempt ended.
-    fn record(&self, broker: &str, latency: Duration, ended: &Result<Vec<Sent>, AttemptFailure>) {
+    fn record(&self, broker: &str, latency: Duration, ended: &Result<Vec<Sent>, Cause>) {
         let Some(mut faults) = self.faults() else { return };
-        let verdict = match ended.as_ref().map_err(|failure| &failure.cause) {
-            Ok(_) | Err(Cause::Forbidden { .. }) => Verdict::Answered,
+        let FaultAvoidance { failure_latency, detector, .. } = faults.rules;
+        let (latency, reachable) = match ended {
+            Ok(_) | Err(Cause::Forbidden { .. }) => (latency, true),
             Err(Cause::Hook { .. }) => return,
-            // A transport error marks the broker `unreachable` only if a detector can probe it and
+            // A transport error marks the broker as unreachable only if a detector can probe it and
             // clear the mark. A broker's error answer always marks it, as in RocketMQ 5.x.
-            Err(Cause::Transport { .. }) => {
-                Verdict::Failed { unreachable: faults.detector().is_some() }
-            }
-            Err(_) => Verdict::Failed { unreachable: true },
+            Err(Cause::Transport { .. }) => (failure_latency, detector.is_none()),
+            Err(_) => (failure_latency, false),
         };
-        faults.record(broker, latency, verdict, Instant::now());
+        faults.record(broker, latency, reachable, Instant::now());
     }
 }

@@ -1,6 +1,5 @@
 //! The libraries in a project that is not ours.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
@@ -29,8 +28,9 @@ fn example_of(page: &str) -> String {
     let manual = fs::read_to_string(workspace().join(page)).expect("read");
     let margin = if page.ends_with(".rs") { "//! ".len() } else { 0 };
     let lines = manual.lines().map(|line| line.get(margin..).unwrap_or_default());
-    let lines = lines.skip_while(|line| *line != "```rust,no_run").skip(1);
-    lines.take_while(|line| *line != "```").map(|line| line.to_owned() + "\n").collect()
+    let lines = lines.skip_while(|line| !matches!(*line, "```rust,no_run" | "```no_run")).skip(1);
+    let lines = lines.take_while(|line| *line != "```");
+    lines.map(|line| line.strip_prefix("# ").unwrap_or(line).to_owned() + "\n").collect()
 }
 
 #[test]
@@ -45,24 +45,16 @@ fn the_example_of_the_manual_is_the_one_that_the_cluster_suite_runs() {
 fn they_leave_the_choice_of_versions_to_the_project() {
     let output = cargo(workspace(), &["metadata", "--no-deps", "--format-version", "1"]);
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("metadata");
-    let mut seen = BTreeSet::new();
-    for package in metadata["packages"].as_array().expect("packages") {
-        let name = package["name"].as_str().expect("a name");
-        if !LIBRARIES.contains(&name) {
-            continue;
-        }
-        seen.insert(name);
-        for dependency in package["dependencies"].as_array().expect("dependencies") {
-            // Those of tests are not resolved elsewhere.
-            if dependency["kind"] == "dev" {
-                continue;
-            }
-            let (of, requirement) = (&dependency["name"], dependency["req"].as_str());
-            let requirement = requirement.expect("a requirement");
-            assert!(requirement.starts_with('^'), "{name} asks for {of} {requirement}");
+    let packages = metadata["packages"].as_array().expect("packages");
+    for name in LIBRARIES {
+        let package = packages.iter().find(|package| package["name"] == name).expect(name);
+        let dependencies = package["dependencies"].as_array().expect("dependencies");
+        // Those of tests are not resolved elsewhere.
+        for dependency in dependencies.iter().filter(|dependency| dependency["kind"] != "dev") {
+            let requirement = dependency["req"].as_str().expect("a requirement");
+            assert!(requirement.starts_with('^'), "{name} asks for {dependency}");
         }
     }
-    assert_eq!(seen, BTreeSet::from(LIBRARIES));
 }
 
 #[test]
@@ -71,7 +63,7 @@ fn a_project_of_its_own_compiles_with_them() {
         return;
     }
     let project = tempfile::tempdir().expect("a directory outside the workspace");
-    fs::create_dir(project.path().join("src")).expect("a directory");
+    fs::create_dir_all(project.path().join("src/bin")).expect("a directory");
     let manifest = format!(
         "[package]\nname = \"elsewhere\"\nversion = \"1.0.0\"\nedition = \"2024\"\n\
          [dependencies]\n\
@@ -82,20 +74,11 @@ fn a_project_of_its_own_compiles_with_them() {
          signpost-producer = {{ path = \"{0}/producer\" }}\n",
         workspace().display()
     );
-    fs::write(project.path().join("Cargo.toml"), manifest).expect("written");
-    // The example that the producer's documentation begins with.
-    let library = fs::read_to_string(workspace().join("producer/src/lib.rs")).expect("read");
-    let lines = library.lines().skip_while(|line| *line != "//! ```no_run").skip(1);
-    let example = lines.take_while(|line| *line != "//! ```").map(|line| {
-        let line = line.trim_start_matches("//!").trim_start();
-        line.strip_prefix("# ").unwrap_or(line).to_owned() + "\n"
-    });
+    let write = |file, text: String| fs::write(project.path().join(file), text).expect("written");
+    write("Cargo.toml", manifest);
     let main = "\n#[tokio::main]\nasync fn main() { example().await.expect(\"sent\") }\n";
-    fs::write(project.path().join("src/main.rs"), example.collect::<String>() + main)
-        .expect("written");
-    fs::create_dir(project.path().join("src/bin")).expect("a directory");
-    fs::write(project.path().join("src/bin/manual.rs"), example_of("docs/CONSUMER.md"))
-        .expect("written");
+    write("src/main.rs", example_of("producer/src/lib.rs") + main);
+    write("src/bin/manual.rs", example_of("docs/CONSUMER.md"));
     let target = workspace().join("target/elsewhere");
     let target = target.to_str().expect("a path");
     let output = cargo(project.path(), &["check", "--target-dir", target]);

@@ -34,10 +34,6 @@ fn lz4(plain: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-fn zstd(plain: &[u8]) -> Vec<u8> {
-    zstd::stream::encode_all(plain, 5).unwrap()
-}
-
 /// Cut, with bytes changed, with a piece repeated, with its beginning alone.
 fn malformed(good: &[u8], random: &mut Random) -> Vec<Vec<u8>> {
     let mut all: Vec<Vec<u8>> = (0..good.len()).map(|end| good[..end].to_vec()).collect();
@@ -65,6 +61,7 @@ fn hostile_bodies_cost_no_more_than_the_limit() {
     let text: Vec<u8> = (0..3_000_u32).map(|n| (n * n % 251) as u8).collect();
     let bomb = vec![0; 64 << 20];
     type Compress = fn(&[u8]) -> Vec<u8>;
+    let zstd: Compress = |plain| zstd::stream::encode_all(plain, 5).unwrap();
     let ways: [(&str, i32, Compress); 3] =
         [("zlib", 0x301, zlib), ("LZ4", 0x101, lz4), ("zstd", 0x201, zstd)];
     for (name, flag, compress) in ways {

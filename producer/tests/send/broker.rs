@@ -4,11 +4,11 @@ use std::sync::{Arc, Mutex};
 
 use signpost_remoting::message::batch;
 use signpost_remoting::send::{SendHeader, SendResponse};
-use signpost_remoting::{
-    Connection, Handler, RemotingCommand, Reply, ServerLimits, request, serve,
-};
-use tokio::net::TcpListener;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use signpost_remoting::{Connection, RemotingCommand, Reply, request};
+use signpost_testkit::requests::answer_with;
+use tokio_util::sync::DropGuard;
+
+const SENDS: [i32; 2] = [request::SEND_MESSAGE_V2, request::SEND_BATCH_MESSAGE];
 
 /// What the broker does with sends.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -38,9 +38,7 @@ pub(crate) struct Broker {
 #[derive(Default)]
 struct State {
     stored: Mutex<Vec<Stored>>,
-    seen: Mutex<usize>,
-    /// Of the other requests: code, body and fields.
-    others: Mutex<Vec<RemotingCommand>>,
+    requests: Mutex<Vec<RemotingCommand>>,
     changed: tokio::sync::watch::Sender<Mode>,
 }
 
@@ -54,13 +52,10 @@ pub(crate) struct Stored {
 
 impl Broker {
     pub(crate) async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
         let state = Arc::new(State::default());
-        let shutdown = CancellationToken::new();
-        let limits = ServerLimits { drain: std::time::Duration::ZERO, ..ServerLimits::default() };
-        tokio::spawn(serve(listener, Arc::clone(&state) as _, limits, shutdown.clone()));
-        Self { address, state, shutdown: Some(shutdown.drop_guard()) }
+        let shared = Arc::clone(&state);
+        let (address, port) = answer_with(move |from, request| shared.answer(from, &request)).await;
+        Self { address, state, shutdown: Some(port) }
     }
 
     pub(crate) fn set(&self, mode: Mode) {
@@ -73,13 +68,13 @@ impl Broker {
 
     /// Send requests seen, stored or not.
     pub(crate) fn seen(&self) -> usize {
-        *self.state.seen.lock().unwrap()
+        SENDS.into_iter().map(|code| self.requests(code).len()).sum()
     }
 
-    /// Requests of this code that are no sends.
-    pub(crate) fn others(&self, code: i32) -> Vec<RemotingCommand> {
-        let others = self.state.others.lock().unwrap();
-        others.iter().filter(|request| request.code == code).cloned().collect()
+    /// Requests of this code.
+    pub(crate) fn requests(&self, code: i32) -> Vec<RemotingCommand> {
+        let requests = self.state.requests.lock().unwrap();
+        requests.iter().filter(|request| request.code == code).cloned().collect()
     }
 
     /// Closes the port and all connections.
@@ -108,29 +103,26 @@ impl State {
         let message_id = ids.join(",");
         SendResponse { message_id, queue_id, queue_offset, transaction_id: None }
     }
-}
 
-impl Handler for State {
-    fn request(&self, connection: &Connection, request: RemotingCommand) -> Reply {
-        if ![request::SEND_MESSAGE_V2, request::SEND_BATCH_MESSAGE].contains(&request.code) {
-            self.others.lock().unwrap().push(request.clone());
+    fn answer(&self, connection: &Connection, request: &RemotingCommand) -> Reply {
+        self.requests.lock().unwrap().push(request.clone());
+        let mode = *self.changed.borrow();
+        if !SENDS.contains(&request.code) {
             let answers = request.code == request::GET_MAX_OFFSET;
-            return match *self.changed.borrow() {
+            return match mode {
                 Mode::Hung => Reply::Nothing,
                 _ if answers => Reply::Now(RemotingCommand::response(0)),
                 // As a broker that knows producers by their sends only.
                 _ => Reply::Now(RemotingCommand::not_supported(request.code)),
             };
         }
-        *self.seen.lock().unwrap() += 1;
-        let mode = *self.changed.borrow();
         let code = match mode {
             Mode::Answers(code) => return Reply::Now(RemotingCommand::error(code, "as told")),
             Mode::Hung => return Reply::Nothing,
             Mode::StoresAndAnswers(code) => code,
             Mode::Up | Mode::Slow | Mode::Mute | Mode::Bare => 0,
         };
-        let answer = RemotingCommand::response(code).with_ext(self.store(&request).encode());
+        let answer = RemotingCommand::response(code).with_ext(self.store(request).encode());
         match mode {
             Mode::Slow => {
                 let mut changed = self.changed.subscribe();

@@ -8,13 +8,11 @@ mod retries;
 mod routes;
 mod way;
 
-use std::future::ready;
 use std::time::Duration;
 
 use broker::{Broker, Mode};
 use signpost_producer::{Message, Producer, ProducerConfig, SendError, Sent};
 use signpost_testkit::name_cluster::FakeCluster;
-use signpost_testkit::wait;
 
 struct Stage {
     names: FakeCluster,
@@ -62,9 +60,4 @@ async fn stage(brokers: usize, config: ProducerConfig) -> Stage {
 
 fn message(body: &str) -> Message {
     Message::new("t", body.to_owned())
-}
-
-/// Looks until there is an answer.
-async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    wait::until(what, || ready(look().ok_or("not yet"))).await
 }

@@ -9,10 +9,11 @@ use signpost_producer::{
     TopicQueues, decompress,
 };
 use signpost_remoting::message::{batch, properties};
+use signpost_testkit::wait::until_true;
 use tokio::time::timeout;
 
 use crate::broker::Mode;
-use crate::{config, message, stage, until};
+use crate::{config, message, stage};
 
 #[tokio::test]
 async fn an_async_send_goes_on_whether_or_not_it_is_awaited() {
@@ -20,7 +21,7 @@ async fn an_async_send_goes_on_whether_or_not_it_is_awaited() {
     let pending = stage.producer.send_async(&message("awaited")).await.unwrap();
     assert_eq!(pending.await.unwrap().queue_offset, 0);
     drop(stage.producer.send_async(&message("dropped")).await.unwrap());
-    until("both are stored", || (stage.brokers[0].stored().len() == 2).then_some(())).await;
+    until_true("both are stored", || stage.brokers[0].stored().len() == 2).await;
     let error = stage.producer.send_async(&Message::new("bad topic", "x")).await.unwrap_err();
     assert!(matches!(error.cause(), Cause::Invalid(_)), "told before it begins: {error}");
 }
@@ -69,7 +70,7 @@ async fn closing_waits_for_what_is_under_way_and_refuses_the_rest() {
     stage.producer.queues("t").await.unwrap();
     stage.brokers[0].set(Mode::Slow);
     let pending = stage.producer.send_async(&message("x")).await.unwrap();
-    until("it is under way", || (stage.brokers[0].seen() == 1).then_some(())).await;
+    until_true("it is under way", || stage.brokers[0].seen() == 1).await;
     let (sent, (), ()) = tokio::join!(pending, stage.producer.close(), async {
         stage.brokers[0].set(Mode::Up);
     });

@@ -1,41 +1,43 @@
 //! Retries by mode, statuses, and brokers that are left alone for a while.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{SinkExt as _, StreamExt as _};
-use signpost_producer::{Detector, FaultAvoidance, ProducerConfig, SendStatus};
+use signpost_producer::{Cause, Detector, FaultAvoidance, ProducerConfig, SendStatus};
 use signpost_remoting::{FrameCodec, RemotingCommand, request};
+use signpost_testkit::wait::until_true;
 use tokio::time::{Instant, sleep};
 use tokio_util::codec::Framed;
 
 use crate::broker::Mode;
-use crate::{Stage, config, message, stage, until};
+use crate::{Stage, config, message, stage};
 
 #[tokio::test]
 async fn an_async_send_is_retried_after_no_answer_and_not_after_an_error() {
-    let stage = stage(4, config()).await;
-    stage.set_all(Mode::Answers(14));
-    let error = stage.producer.send_async(&message("x")).await.unwrap().await.unwrap_err();
-    assert_eq!(error.attempts().len(), 1, "an answer is an answer: {error:?}");
-    stage.set_all(Mode::Mute);
-    let error = stage.producer.send_async(&message("x")).await.unwrap().await.unwrap_err();
-    assert_eq!(error.attempts().len(), 3, "two retries: {error:?}");
-    let once = ProducerConfig { async_retries: 0, ..config() };
-    let stage = crate::stage(2, once).await;
-    stage.set_all(Mode::Mute);
-    let error = stage.producer.send_async(&message("x")).await.unwrap().await.unwrap_err();
-    assert_eq!(error.attempts().len(), 1, "{error:?}");
+    let cases = [(2, Mode::Answers(14), 1), (2, Mode::Mute, 3), (0, Mode::Mute, 1)];
+    for (async_retries, mode, attempts) in cases {
+        let stage = stage(4, ProducerConfig { async_retries, ..config() }).await;
+        stage.set_all(mode);
+        let error = stage.producer.send_async(&message("x")).await.unwrap().await.unwrap_err();
+        assert_eq!(error.attempts().len(), attempts, "{mode:?}: {error:?}");
+    }
 }
 
 #[tokio::test]
-async fn which_answers_are_tried_elsewhere_can_be_chosen() {
-    let chosen = ProducerConfig { retry_codes: [13].into(), ..config() };
-    let stage = stage(2, chosen).await;
-    for (code, attempts) in [(13, 3), (14, 1)] {
+async fn the_code_of_a_refusal_decides_whether_two_other_brokers_are_tried() {
+    let chosen = || ProducerConfig { retry_codes: [13].into(), ..config() };
+    let by_default = [(config(), 3, 1), (config(), 13, 1), (config(), 29, 1), (config(), 14, 3)];
+    let by_choice = [(chosen(), 13, 3), (chosen(), 14, 1)];
+    for (config, code, attempts) in by_default.into_iter().chain(by_choice) {
+        let stage = stage(4, config).await;
         stage.set_all(Mode::Answers(code));
         let error = stage.send("x").await.unwrap_err();
-        assert_eq!(error.attempts().len(), attempts, "{code}: {error:?}");
+        assert!(error.is_definite(), "{error}");
+        assert!(matches!(error.cause(), Cause::Broker { code: answered, .. } if *answered == code));
+        let tried: BTreeSet<_> = error.attempts().iter().map(|a| &a.queue.broker_name).collect();
+        assert_eq!((error.attempts().len(), tried.len()), (attempts, attempts), "{error:?}");
     }
 }
 
@@ -117,14 +119,14 @@ async fn avoiding(detector: Option<Detector>) -> Stage {
     stage
 }
 
-/// Sends until broker 0 has been tried; answers when that send began and ended.
-async fn until_touched(stage: &Stage) -> (Instant, Instant) {
+/// Sends until broker 0 has been tried; returns when that send began.
+async fn until_touched(stage: &Stage) -> Instant {
     let before = stage.brokers[0].seen();
     loop {
         let begun = Instant::now();
         stage.send("x").await.unwrap();
         if stage.brokers[0].seen() > before {
-            return (begun, Instant::now());
+            return begun;
         }
     }
 }
@@ -142,12 +144,8 @@ async fn left_alone_until(stage: &Stage, end: Instant) -> usize {
         assert!(was_left_alone || Instant::now() >= end, "it was used after {sends} sends");
         sleep(Duration::from_millis(2)).await;
     }
-    let (_, used_at) = until_touched(stage).await;
-    assert!(
-        used_at - end < Duration::from_secs(5),
-        "it is used again only {:?} later",
-        used_at - end
-    );
+    until_touched(stage).await;
+    assert!(end.elapsed() < Duration::from_secs(5), "used again only {:?} later", end.elapsed());
     sends
 }
 
@@ -156,7 +154,7 @@ async fn a_broker_that_failed_is_left_alone_for_a_while_and_used_again_after() {
     for mode in [Mode::Hung, Mode::Mute, Mode::Answers(14)] {
         let stage = avoiding(None).await;
         stage.brokers[0].set(mode);
-        let (begun, _) = until_touched(&stage).await;
+        let begun = until_touched(&stage).await;
         stage.brokers[0].set(Mode::Up);
         // It failed no earlier than that: a hung one when the attempt's time was up.
         let failed = if mode == Mode::Hung { begun + config().attempt_timeout } else { begun };
@@ -182,8 +180,8 @@ async fn a_detector_probes_brokers_that_failed() {
     let stage = avoiding(Some(detector)).await;
     stage.brokers[0].set(Mode::Answers(14));
     until_touched(&stage).await;
-    let probes = || stage.brokers[0].others(30);
-    let probe = until("a probe", || probes().into_iter().next()).await;
+    until_true("a probe", || !stage.brokers[0].requests(30).is_empty()).await;
+    let probe = &stage.brokers[0].requests(30)[0];
     assert_eq!((probe.ext.get("topic"), probe.ext.get("queueId")), (Some("t"), Some("0")));
-    assert!(stage.brokers[1].others(30).is_empty(), "nothing is held against it");
+    assert!(stage.brokers[1].requests(30).is_empty(), "nothing is held against it");
 }

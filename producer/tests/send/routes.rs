@@ -5,11 +5,16 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use signpost_producer::{Cause, FaultAvoidance, Message, ProducerConfig};
 use signpost_testkit::name_cluster;
-use signpost_testkit::wait::PATIENCE;
-use tokio::time::timeout;
+use signpost_testkit::wait::until_true;
 
 use crate::broker::{Broker, Mode};
-use crate::{config, message, producer_of, stage, until};
+use crate::{config, message, producer_of, stage};
+
+/// Whether the route that the producer knows of this topic names this broker.
+fn has_queues_at(stage: &crate::Stage, topic: &str, broker: &str) -> bool {
+    let route = stage.producer.routes().borrow().routes.get(topic).cloned().flatten();
+    route.is_some_and(|route| route.broker_datas.iter().any(|data| data.broker_name == broker))
+}
 
 #[tokio::test]
 async fn works_on_from_the_last_routes_when_no_name_replica_answers() {
@@ -42,9 +47,7 @@ async fn a_topic_that_does_not_exist_takes_the_default_topics_route() {
     (queues.perm, queues.read_queue_nums, queues.write_queue_nums) = (7, 8, 8);
     stage.names.state().tables.put_route("TBW102", Some(route));
     stage.names.put_route("wakes-nobody", &[]);
-    let mut routes = stage.producer.routes();
-    let told = routes.wait_for(|table| matches!(table.routes.get("TBW102"), Some(Some(_))));
-    timeout(PATIENCE, told).await.unwrap().unwrap();
+    until_true("the default route is known", || has_queues_at(&stage, "TBW102", "b0")).await;
     let queues = stage.producer.queues("new").await.unwrap();
     assert_eq!(queues.len(), 4, "as many as the broker will create, not the default topic's 8");
     let sent = stage.producer.send(&new).await.unwrap();
@@ -90,16 +93,11 @@ async fn a_route_change_is_learnt_while_all_sends_and_heartbeats_hang() {
             tokio::spawn(async move { producer.send(&message(&n.to_string())).await })
         })
         .collect();
-    until("they hang", || (stage.brokers[0].seen() > 50).then_some(())).await;
+    until_true("they hang", || stage.brokers[0].seen() > 50).await;
     let well = Broker::start().await;
     let changed_at = Instant::now();
     stage.names.put_route("t", &[("b1", &well.address)]);
-    let mut routes = stage.producer.routes();
-    let told = routes.wait_for(|table| {
-        let route = table.routes.get("t").and_then(Option::as_ref);
-        route.is_some_and(|route| route.broker_datas.iter().any(|data| data.broker_name == "b1"))
-    });
-    timeout(PATIENCE, told).await.expect("in time").expect("the watch lives");
+    until_true("the new route is known", || has_queues_at(&stage, "t", "b1")).await;
     let sent = stage.send("y").await.unwrap();
     assert_eq!((sent.queue.broker_name.as_str(), sent.attempts), ("b1", 1));
     assert!(changed_at.elapsed() < Duration::from_secs(2), "{:?}", changed_at.elapsed());

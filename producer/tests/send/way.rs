@@ -7,9 +7,10 @@ use futures_util::future::join_all;
 use signpost_producer::{Cause, Message, Producer, ProducerConfig, SendError, SendStatus};
 use signpost_remoting::message::properties;
 use signpost_testkit::name_cluster::FakeCluster;
+use signpost_testkit::wait::until_true;
 
 use crate::broker::Mode;
-use crate::{config, message, producer_of, stage, until};
+use crate::{config, message, producer_of, stage};
 
 #[tokio::test]
 async fn a_message_arrives_as_it_was_sent() {
@@ -46,13 +47,8 @@ async fn sends_go_round_over_all_queues_and_ids_are_unique() {
         ids.insert(sent.message_id);
     }
     assert_eq!((queues.len(), ids.len()), (12, 12));
-    let all = (0..200).map(|n| {
-        let producer = stage.producer.clone();
-        tokio::spawn(async move { producer.send(&message(&n.to_string())).await })
-    });
-    for sent in all.collect::<Vec<_>>() {
-        ids.insert(sent.await.unwrap().unwrap().message_id);
-    }
+    let at_once = join_all((0..200).map(|n| stage.send(n))).await;
+    ids.extend(at_once.into_iter().map(|sent| sent.unwrap().message_id));
     assert_eq!(ids.len(), 212);
 }
 
@@ -70,27 +66,6 @@ async fn another_broker_is_tried_after_each_failure_that_calls_for_it() {
         }
         assert!(stage.brokers[0].seen() > 0, "{mode:?}");
     }
-}
-
-#[tokio::test]
-async fn what_would_fail_everywhere_is_not_tried_elsewhere() {
-    for code in [3, 13, 29] {
-        let stage = stage(3, config()).await;
-        stage.set_all(Mode::Answers(code));
-        let error = stage.send("x").await.unwrap_err();
-        assert!(error.is_definite() && error.attempts().len() == 1, "{code}: {error}");
-        assert!(matches!(error.cause(), Cause::Broker { code: answered, .. } if *answered == code));
-    }
-}
-
-#[tokio::test]
-async fn three_attempts_in_all_at_three_brokers() {
-    let stage = stage(4, config()).await;
-    stage.set_all(Mode::Answers(14));
-    let error = stage.send("x").await.unwrap_err();
-    assert!(error.is_definite());
-    let tried: BTreeSet<_> = error.attempts().iter().map(|a| &a.queue.broker_name).collect();
-    assert_eq!((error.attempts().len(), tried.len()), (3, 3), "{error:?}");
 }
 
 #[tokio::test]
@@ -178,8 +153,8 @@ async fn a_hung_broker_cannot_eat_the_budget() {
 async fn oneway_asks_for_no_answer() {
     let stage = stage(1, config()).await;
     stage.producer.send_oneway(&message("x")).await.unwrap();
-    let arrived = until("it arrives", || stage.brokers[0].stored().pop()).await;
-    assert!(arrived.oneway);
+    until_true("it arrives", || stage.brokers[0].seen() > 0).await;
+    assert!(stage.brokers[0].stored()[0].oneway);
 }
 
 #[tokio::test]
