@@ -21,20 +21,24 @@ const LOGBACK: &str = r#"<configuration>
 "#;
 
 /// Starts small and quickly rather than fast in the long run: many of these share two cores.
-const MODEST: [&str; 5] = [
+const MODEST: [&str; 7] = [
     "-Xms32m",
     "-Xss512k",
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
+    // Verifying the stock classes takes a seventh of a broker's start.
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",
     // No files in /tmp for tools that nobody uses here.
     "-XX:-UsePerfData",
 ];
 
-/// Gives a JVM further options, for example system properties.
-pub(crate) fn add_options(command: &mut Command, options: &[String]) {
-    if !options.is_empty() {
-        command.env("JDK_JAVA_OPTIONS", options.join(" "));
-    }
+/// Gives a JVM further options, for example system properties. A server's own ports speak TLS only if one of the options
+/// is about TLS, because making RSA keys for them takes most of its start.
+pub(super) fn add_options(command: &mut Command, options: &[String]) {
+    let options = options.join(" ");
+    let plain = if options.contains("-Dtls.") { "" } else { "-Dtls.server.mode=disabled" };
+    command.env("JDK_JAVA_OPTIONS", format!("{options} {plain}").trim());
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -69,6 +73,7 @@ pub(crate) async fn java(version: Version, home: &Path, memory: Memory, main: &s
         .env("ROCKETMQ_HOME", home)
         .env_remove("NAMESRV_ADDR")
         .env_remove("ACCESS_KEY");
+    add_options(&mut command, &[]);
     // When the shell that started the tests ends, the kernel sends SIGHUP and SIGCONT to its process group if a member is
     // stopped. A broker that a test has frozen would wake up and shut down. Each of these programs ends with its stdin.
     command.process_group(0);
