@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use signpost_client::types::ClusterStatus;
 use signpost_client::{Client, ReadMode};
+use signpost_local::plan::Membership;
 use signpost_testkit::wait::{until, until_seen};
 
 use crate::support::brokers::{keep, register, renewed};
@@ -65,7 +66,7 @@ async fn one_command_tells_where_a_replica_is_that_does_not_know_it_itself() {
     cluster.kill(4);
     cluster.relocate(4);
     // Started with the configuration of the first replicas, as the shipped unit does it.
-    cluster.start_unlisted(4);
+    cluster.replan(4, |plan| plan.membership = Membership::Joined);
     cluster.launch(4);
     until("it serves", || cluster.status(4)).await;
     let address = cluster.peer(4);
@@ -141,17 +142,12 @@ async fn know_each_other(cluster: &Cluster) {
     let here = Vec::from_iter(cluster.up().into_iter().map(|id| of(id).map(|it| it.to_string())));
     let name_servers: Vec<&str> = here.iter().map(|[_, _, remoting]| &**remoting).collect();
     for id in cluster.up() {
-        until("it has the addresses of today", || async {
-            let status = cluster.status(id).await?;
-            let members = status.members.into_iter();
-            let known: Vec<[String; 3]> =
-                members.map(|member| [member.peer, member.http, member.remoting]).collect();
-            let served = http::get(cluster.http(id), "/rocketmq/nsaddr").await?.text();
-            if known == here && served == name_servers.join(";") && status.leader.is_some() {
-                return Ok(());
-            }
-            Err(format!("replica {id}: {known:?}, {served}, leader {:?}", status.leader))
-        })
-        .await;
+        let knows = |status: &ClusterStatus| {
+            let known = status.members.iter().map(|one| [&one.peer, &one.http, &one.remoting]);
+            status.leader.is_some() && known.eq(here.iter().map(<[_; 3]>::each_ref))
+        };
+        until_seen("it has the addresses of today", || cluster.status(id), knows).await;
+        let served = || http::get(cluster.http(id), "/rocketmq/nsaddr");
+        until_seen("it serves them", served, |seen| seen.text() == name_servers.join(";")).await;
     }
 }

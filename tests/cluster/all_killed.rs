@@ -1,5 +1,6 @@
 //! All replicas killed at once and started again serve the same route bytes and
-//! `Signpost-Modified` before any broker has registered or renewed (promise 4).
+//! `Signpost-Modified` before any broker has registered or renewed (promise 4). One that starts with no peer up
+//! serves local reads, and refuses linearizable ones.
 
 use std::collections::BTreeMap;
 
@@ -52,5 +53,31 @@ async fn routes_outlive_kill_9_of_all_replicas() {
             assert_eq!(seen.content(), *expected, "{path}");
         }
         assert_eq!(listed(&client).await.len(), 5);
+    }
+}
+
+#[tokio::test]
+async fn a_lone_replica_serves_local_reads_and_is_ready_after_a_while() {
+    let cluster = Cluster::start(Settings::default()).await;
+    register(&cluster.client(), "broker-a", &["topic"], (1, 1)).await.expect("registered");
+    let local = "/v1/routes/topic?consistency=local";
+    cluster.note_committed().await;
+    let before = cluster.same_everywhere(local, |_| true).await.ok();
+    let follower = cluster.follower().await;
+    for id in cluster.ids() {
+        cluster.kill_all();
+        cluster.launch(id);
+        let alone = cluster.same_everywhere(local, |seen| seen.status != 503).await;
+        assert_eq!(alone.content(), before.content(), "replica {id}, alone");
+        let ahead = format!("{local}&min_index={}", before.index().expect("an index") + 1000);
+        let (refused, ahead) =
+            tokio::join!(cluster.get(id, "/v1/routes/topic"), cluster.get(id, &ahead));
+        assert_eq!(refused.status, 503, "{}", refused.text());
+        assert_eq!(ahead.status, 503, "it has not got that far: {}", ahead.text());
+        // It remembers another one as its leader, which is the worse case.
+        if id == follower {
+            cluster.ready(id).await;
+            assert_eq!(cluster.get(id, "/readyz?quorum").await.status, 503);
+        }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::until_seen;
 
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
@@ -46,11 +46,8 @@ async fn a_drained_broker_gets_no_messages_whoever_restarts_and_then_gets_them_a
     cluster.signpost("explain orders").await.says(&["send to broker-b;", "broker-a is drained"]);
 
     cluster.signpost("drain broker-a --for 1s --reason nearly-done").await.ok();
-    until("the drain has ended", || async {
-        let said = cluster.signpost("history --broker broker-a").await.ok();
-        if said.contains("drain-ended: its time is over") { Ok(()) } else { Err(said) }
-    })
-    .await;
+    let history = async || cluster.signpost("history --broker broker-a").await.result();
+    until_seen("it ends", history, |said| said.contains("drain-ended: its time is over")).await;
     cluster.produce_once("orders --count 8 --concurrency 1").await;
     assert_eq!(stored(&cluster, "broker-a").await, 8);
 }

@@ -34,10 +34,9 @@ async fn a_heartbeat_that_races_its_own_expiry_is_never_acknowledged_and_then_lo
 async fn race(client: Client, name: String) -> u64 {
     let (mut renewed, mut refused) = (0, 0);
     let (mut early, mut late) = (TTL, TTL + 6 * SCAN);
-    for seq in 1.. {
-        if renewed + refused == ROUNDS {
-            break;
-        }
+    let mut seq = 0;
+    while renewed + refused < ROUNDS {
+        seq += 1;
         let epoch = match register(&client, &name, &[&name], (1, seq)).await {
             Ok(registered) => registered.epoch,
             // It came while the former lease was ending: again, as a later write.

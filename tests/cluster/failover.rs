@@ -72,39 +72,29 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
     let lost: Vec<&String> = acknowledged.iter().filter(is_lost).collect();
     assert!(lost.is_empty(), "acknowledged and lost: {lost:?}");
 
-    let measured = Percentiles::of(times);
+    let measured = percentiles(times);
     // The goals are for a machine that does nothing else.
-    let own = Percentiles::of(own_times);
+    let own @ [p50, p90, max] = percentiles(own_times);
     eprintln!(
-        "{ROUNDS} failovers, kill -9 to the next acknowledged write: {measured:?}; without the \
+        "{ROUNDS} failovers, kill -9 to the next acknowledged write (p50, p90, max): {measured:?}; without the \
          machine's own stalls {own:?}; {} acknowledged writes, none lost; {local_reads} local \
          reads, none failed",
         acknowledged.len()
     );
     // Who waits for an election timeout waits for this at least.
     let timeout_min = ELECTION_MAX + ELECTION_MIN;
-    assert!(own.p50 < timeout_min, "{own:?}, {measured:?}: most waited for an election timeout");
+    assert!(p50 < timeout_min, "{own:?}, {measured:?}: most waited for an election timeout");
     // Some may have waited for it. Of 30, the worst may have met a split vote too, which costs one
     // more election.
-    assert!(own.p90 <= USUAL_MAX, "{own:?}, {measured:?}: not within {USUAL_MAX:?}");
+    assert!(p90 <= USUAL_MAX, "{own:?}, {measured:?}: not within {USUAL_MAX:?}");
     let max_max = USUAL_MAX + 2 * ELECTION_MAX;
-    assert!(own.max <= max_max, "{own:?}, {measured:?}: not within {max_max:?}");
+    assert!(max <= max_max, "{own:?}, {measured:?}: not within {max_max:?}");
 }
 
-/// Of all rounds.
-#[derive(Debug)]
-struct Percentiles {
-    p50: Duration,
-    p90: Duration,
-    max: Duration,
-}
-
-impl Percentiles {
-    fn of(mut times: Vec<Duration>) -> Self {
-        times.sort_unstable();
-        let at = |tenths: usize| times[(times.len() * tenths / 10).min(times.len() - 1)];
-        Self { p50: at(5), p90: at(9), max: at(10) }
-    }
+/// The median, the 90th percentile and the maximum.
+fn percentiles(mut times: Vec<Duration>) -> [Duration; 3] {
+    times.sort_unstable();
+    [ROUNDS / 2, ROUNDS * 9 / 10, ROUNDS - 1].map(|at| times[at])
 }
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);

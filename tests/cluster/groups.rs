@@ -43,11 +43,22 @@ async fn started(id: u64, controllers: &[SocketAddr]) -> GroupBroker {
     broker
 }
 
-/// Member 1 is the master, and both are in sync.
-async fn pair(controllers: &[SocketAddr]) -> [GroupBroker; 2] {
-    let pair = [started(1, controllers).await, started(2, controllers).await];
+/// A cluster with a group whose master is member 1. Both members are in sync.
+async fn pair() -> (Cluster, [GroupBroker; 2]) {
+    let cluster = upgraded().await;
+    let servers = cluster.name_servers();
+    let pair = [started(1, &servers).await, started(2, &servers).await];
     pair[0].set_in_sync(&[1, 2]).await;
-    pair
+    (cluster, pair)
+}
+
+/// Has this member elected. Returns how long it took until it was told.
+async fn designate(member: &GroupBroker) -> Duration {
+    let began = Instant::now();
+    let elect = member.request(request::CONTROLLER_ELECT_MASTER, &[("designateElect", "true")]);
+    assert_eq!(member.ask(elect).await.code, response::SUCCESS);
+    member.told_of(member.id).await;
+    began.elapsed()
 }
 
 async fn group(cluster: &Cluster, what: &str, wanted: impl Fn(&GroupEntry) -> bool) -> GroupEntry {
@@ -69,9 +80,8 @@ async fn routed_master(cluster: &Cluster) -> Option<String> {
 
 #[tokio::test]
 async fn the_slave_with_the_longest_log_replaces_a_master_that_dies_with_the_leader() {
-    let cluster = upgraded().await;
+    let (cluster, [first, mut second]) = pair().await;
     let servers = cluster.name_servers();
-    let [first, mut second] = pair(&servers).await;
     let (mut third, mut behind) = (started(3, &servers).await, started(4, &servers).await);
     first.set_in_sync(&[1, 2, 3]).await;
     // More than 2 GiB apart. The longest log of all is not in sync.
@@ -104,8 +114,7 @@ async fn the_slave_with_the_longest_log_replaces_a_master_that_dies_with_the_lea
 
 #[tokio::test]
 async fn a_silent_master_is_replaced_and_does_not_come_back_into_the_routes() {
-    let cluster = upgraded().await;
-    let [mut first, second] = pair(&cluster.name_servers()).await;
+    let (cluster, [mut first, second]) = pair().await;
     first.beat(101, SHORT);
     first.until_heard().await;
     group(&cluster, "its time-out is known", |group| group.members[0].max_offset == Some(101))
@@ -123,8 +132,7 @@ async fn a_silent_master_is_replaced_and_does_not_come_back_into_the_routes() {
 #[tokio::test]
 async fn a_master_that_stops_is_told_of_its_successor_before_its_unregistration_is_answered() {
     for _ in 0..TRIES {
-        let cluster = upgraded().await;
-        let [first, second] = pair(&cluster.name_servers()).await;
+        let (cluster, [first, second]) = pair().await;
         // The replica that is asked must know that the slave is in sync.
         cluster.converged().await;
         let began = Instant::now();
@@ -144,13 +152,8 @@ async fn a_master_that_stops_is_told_of_its_successor_before_its_unregistration_
 
 #[tokio::test]
 async fn a_successor_is_told_when_the_former_master_has_given_up_its_role() {
-    let cluster = upgraded().await;
-    let [first, second] = pair(&cluster.name_servers()).await;
-    let began = Instant::now();
-    let elect = second.request(request::CONTROLLER_ELECT_MASTER, &[("designateElect", "true")]);
-    assert_eq!(second.ask(elect).await.code, response::SUCCESS);
-    second.told_of(2).await;
-    assert!(began.elapsed() >= ROLE_TAKES, "the former master has not answered yet");
+    let (_cluster, [first, second]) = pair().await;
+    assert!(designate(&second).await >= ROLE_TAKES, "the former master has not answered yet");
     first.told_of(2).await;
 }
 
@@ -158,19 +161,11 @@ async fn a_successor_is_told_when_the_former_master_has_given_up_its_role() {
 async fn a_former_master_that_refuses_its_notice_is_logged_and_does_not_keep_the_successor_waiting()
 {
     for _ in 0..TRIES {
-        let cluster = upgraded().await;
-        let [first, second] = pair(&cluster.name_servers()).await;
+        let (cluster, [first, second]) = pair().await;
         first.refuse_notices();
-        let began = Instant::now();
-        let elect = second.request(request::CONTROLLER_ELECT_MASTER, &[("designateElect", "true")]);
-        assert_eq!(second.ask(elect).await.code, response::SUCCESS);
-        second.told_of(2).await;
-        let took = began.elapsed();
-        let says_what_to_do = |line: &str| {
-            [REFUSED_NOTICE, &first.address, "access broker-key"]
-                .iter()
-                .all(|part| line.contains(part))
-        };
+        let took = designate(&second).await;
+        let parts = [REFUSED_NOTICE, &first.address, "access broker-key"];
+        let says_what_to_do = |line: &str| parts.iter().all(|part| line.contains(part));
         let logged =
             || async { (1..=3).find(|id| cluster.log(*id).lines().any(says_what_to_do)).ok_or(()) };
         if retry(SHORT, Duration::from_millis(10), logged).await.is_ok() {
@@ -242,8 +237,7 @@ async fn a_slave_that_is_not_in_sync_is_elected_only_by_force() {
 
 #[tokio::test]
 async fn a_master_that_has_restarted_never_goes_on_in_its_old_epoch() {
-    let cluster = upgraded().await;
-    let [first, second] = pair(&cluster.name_servers()).await;
+    let (cluster, [first, second]) = pair().await;
     let restart = async |broker: &GroupBroker| {
         let answer = broker.call(request::CONTROLLER_REGISTER_BROKER).await;
         let master = MasterHeader::from_ext(&answer.ext).expect("a header");

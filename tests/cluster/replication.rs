@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use crate::support::calls::{ask, client, done, messages, refusal, update_topic};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::{Member, NAME, TOPIC, equal_logs, insist, led_by, send};
-use crate::support::patient::{STEP_WITHIN, until};
+use crate::support::patient::{STEP_WITHIN, until, until_seen};
 use crate::support::security::Certificates;
 
 /// A cluster with a master and a slave that is in sync, both with these options.
@@ -67,11 +67,8 @@ async fn serves(client: &Client, broker: SocketAddr, topic: &str, expected: &[&s
 
 /// Waits until a send is refused with these words, and returns the code.
 async fn refuses(client: &Client, broker: SocketAddr, words: &str) -> i32 {
-    until(&format!("a send is refused with {words:?}"), || async {
-        let answer = ask(client, broker, send(TOPIC, "", "maybe")).await?;
-        if refusal(&answer).contains(words) { Ok(answer.code) } else { Err(refusal(&answer)) }
-    })
-    .await
+    let sent = || ask(client, broker, send(TOPIC, "", "maybe"));
+    until_seen(words, sent, |answer| refusal(answer).contains(words)).await.code
 }
 
 #[tokio::test]
@@ -151,12 +148,8 @@ async fn topics_groups_offsets_and_delayed_messages_go_along() {
     let offset =
         [("consumerGroup", "g"), ("topic", TOPIC), ("queueId", "0"), ("commitOffset", "1")];
     insist(&client, master.address, command(request::UPDATE_CONSUMER_OFFSET, &offset)).await;
-    until("the slave has the offset", || async {
-        let answer =
-            done(&client, slave.address, command(request::QUERY_CONSUMER_OFFSET, &offset)).await?;
-        if answer.ext.get("offset") == Some("1") { Ok(()) } else { Err(format!("{answer:?}")) }
-    })
-    .await;
+    let query = || done(&client, slave.address, command(request::QUERY_CONSUMER_OFFSET, &offset));
+    until_seen("the slave has the offset", query, |seen| seen.ext.get("offset") == Some("1")).await;
     let strict = r#"{"groupName":"strict","retryMaxTimes":2}"#;
     for change in [
         send(TOPIC, "DELAY\u{1}1\u{2}", "delayed"),
@@ -170,11 +163,9 @@ async fn topics_groups_offsets_and_delayed_messages_go_along() {
     led_by(&cluster, slave.address, 1).await;
     serves(&client, slave.address, TOPIC, &["first", "delayed"]).await;
     let names = cluster.client();
-    let route = until("a route", || async {
-        let answer = names.route("empty", ReadMode::Linearizable).await;
-        answer.ok().and_then(|answer| answer.value).ok_or("none")
-    });
-    assert_eq!(route.await.queue_datas[0].write_queue_nums, 7);
+    let read = || names.route("empty", ReadMode::Linearizable);
+    let route = until_seen("a route", read, |read| read.value.is_some()).await.value.unwrap();
+    assert_eq!(route.queue_datas[0].write_queue_nums, 7);
     cluster.until_routed("deleted", false).await;
     let asked = command(request::GET_SUBSCRIPTIONGROUP_CONFIG, &[("group", "strict")]);
     let group = insist(&client, slave.address, asked);
@@ -246,15 +237,13 @@ async fn a_pair_works_with_tls_alone_and_enforced_access_control() {
         cluster.access(words).await.ok();
     }
     let options = format!("--listen-tls tls --tls-dir {}", dir.display());
-    let [mut master, mut slave] = [(); 2].map(|()| {
-        let mut member = Member::prepare(&mut cluster);
+    let [mut master, mut slave] = [(); 2].map(|()| Member::prepare(&mut cluster));
+    let address = master.address;
+    for (in_sync, member) in [(1, &mut master), (2, &mut slave)] {
         member.namesrv = member.namesrv.replace("http:", "https:");
-        member
-    });
-    master.start(&options);
-    led_by(&cluster, master.address, 1).await;
-    slave.start(&options);
-    led_by(&cluster, master.address, 2).await;
+        member.start(&options);
+        led_by(&cluster, address, in_sync).await;
+    }
     let client =
         Client::new(ClientOptions::default().with_tls(certificates.anonymous(), DialTls::Always));
     insist(&client, master.address, send(TOPIC, "", "secret")).await;

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use signpost_client::ReadMode;
-use signpost_client::types::{Registration, TopicSettings};
-use signpost_testkit::wait::until;
+use signpost_client::types::{PENDING_TOPICS, Registration, TopicSettings};
 
 use crate::support::brokers::{claimed, identity, path, register};
 use crate::support::cluster::{Cluster, Settings};
@@ -46,14 +45,7 @@ async fn a_broker_that_is_down_is_named_and_deletes_the_topic_when_it_is_back() 
     let missing: Vec<&str> = deleted.missing_brokers.iter().map(|of| &*of.broker).collect();
     assert_eq!(missing, ["broker-b"], "{deleted:?}");
     let _b = cluster.registered_broker("broker-b").await;
-    until("it has caught up", || async {
-        let client = cluster.client();
-        let pending = client.kv_namespace("SIGNPOST_PENDING_TOPICS", ReadMode::Linearizable);
-        let pending = pending.await.map_err(|error| error.to_string())?.value;
-        let is_empty = pending.is_none_or(|pending| pending.values.is_empty());
-        if is_empty { Ok(()) } else { Err("it has not".to_owned()) }
-    })
-    .await;
+    cluster.answers(1, &format!("/v1/kv/{PENDING_TOPICS}/orders"), 404).await;
     let route = cluster.client().route("orders", ReadMode::Linearizable).await.expect("read").value;
     assert_eq!(route, None);
 }

@@ -32,9 +32,9 @@ async fn row_by_row(one_dies: bool) {
     let cluster = Cluster::start(Settings::default().scan_every(TTL)).await;
     let name_servers = cluster.name_servers();
     let proxy = Proxy::start(&name_servers).await;
-    let direct = Rows::start("direct", &name_servers).await;
-    let proxied = Rows::start("one-address", &[proxy.address]).await;
-    let names: Vec<&str> = direct.names.iter().chain(&proxied.names).map(String::as_str).collect();
+    let direct = start("direct", &name_servers).await;
+    let proxied = start("one-address", &[proxy.address]).await;
+    let names: Vec<&str> = direct.iter().chain(&proxied).map(|broker| &*broker.name).collect();
     for name in &names {
         cluster.until_routed(name, true).await;
     }
@@ -42,65 +42,49 @@ async fn row_by_row(one_dies: bool) {
     if one_dies {
         cluster.kill(cluster.follower().await);
     }
-    tokio::join!(direct.leave(&cluster), proxied.leave(&cluster));
+    tokio::join!(leave(&cluster, direct), leave(&cluster, proxied));
 }
 
 /// Brokers that know the same addresses, one for each row.
-struct Rows {
-    names: [String; 4],
-    killed: ScriptedBroker,
-    leaving: ScriptedBroker,
-    frozen: ScriptedBroker,
-    living: ScriptedBroker,
+async fn start(group: &str, servers: &[std::net::SocketAddr]) -> [ScriptedBroker; 4] {
+    let start = async |row: &str, lease| {
+        let mut broker = ScriptedBroker::start(&format!("{row}-{group}"), servers).await;
+        broker.lease = lease;
+        broker.register(0).await;
+        broker
+    };
+    let (killed, leaving) = (start("killed", None).await, start("leaving", None).await);
+    [killed, leaving, start("frozen", Some(TTL)).await, start("living", Some(TTL)).await]
 }
 
-impl Rows {
-    async fn start(group: &str, servers: &[std::net::SocketAddr]) -> Self {
-        let names = ["killed", "leaving", "frozen", "living"].map(|row| format!("{row}-{group}"));
-        let [killed, leaving, frozen, living] = &names;
-        let rows = Self {
-            killed: ScriptedBroker::start(killed, servers).await,
-            leaving: ScriptedBroker::start(leaving, servers).await,
-            frozen: ScriptedBroker::start(frozen, servers).await.with_lease(TTL),
-            living: ScriptedBroker::start(living, servers).await.with_lease(TTL),
-            names,
-        };
-        for broker in [&rows.killed, &rows.leaving, &rows.frozen, &rows.living] {
-            broker.register(0).await;
+async fn leave(cluster: &Cluster, [killed, leaving, frozen, living]: [ScriptedBroker; 4]) {
+    let rows = async {
+        // The last that is heard of it, though it keeps its connections and its port.
+        frozen.register(0).await;
+        let froze = Instant::now();
+
+        killed.kill_until_gone(cluster).await;
+
+        // It is the master again after a while as a slave. It keeps its connections and its port.
+        leaving.register(1).await;
+        leaving.register(0).await;
+        let at = Instant::now();
+        leaving.unregister(0).await;
+        cluster.until_gone(&leaving.name, at, GONE_WITHIN).await;
+
+        cluster.until_gone(&frozen.name, froze, TTL + GONE_WITHIN).await;
+    };
+    let renewals = async {
+        let mut turns = interval(TTL / 5);
+        loop {
+            turns.tick().await;
+            living.register(0).await;
         }
-        rows
-    }
-
-    async fn leave(self, cluster: &Cluster) {
-        let Self { names, killed, leaving, frozen, living } = self;
-        let rows = async {
-            // The last that is heard of it, though it keeps its connections and its port.
-            frozen.register(0).await;
-            let froze = Instant::now();
-
-            killed.kill_until_gone(cluster).await;
-
-            // It is the master again after a while as a slave. It keeps its connections and its port.
-            leaving.register(1).await;
-            leaving.register(0).await;
-            let at = Instant::now();
-            leaving.unregister(0).await;
-            cluster.until_gone(&names[1], at, GONE_WITHIN).await;
-
-            cluster.until_gone(&names[2], froze, TTL + GONE_WITHIN).await;
-        };
-        let renewals = async {
-            let mut turns = interval(TTL / 5);
-            loop {
-                turns.tick().await;
-                living.register(0).await;
-            }
-        };
-        let living_topic = [&*names[3]];
-        tokio::select! {
-            () = rows => {}
-            () = renewals => {}
-            () = cluster.stay_routed(LONG, &living_topic) => {}
-        }
+    };
+    let living_topic = [&*living.name];
+    tokio::select! {
+        () = rows => {}
+        () = renewals => {}
+        () = cluster.stay_routed(LONG, &living_topic) => {}
     }
 }

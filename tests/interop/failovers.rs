@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 use signpost_remoting::{Client, request};
-use signpost_testkit::wait::{PATIENCE, until, until_seen};
+use signpost_testkit::wait::{PATIENCE, until_seen, until_true};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::deaths::restart;
-use crate::routes::{Watch, WatchedRoutes, of, shown};
-use crate::support::calls::{client, done, fetch, update_topic};
+use crate::routes::{Watch, of, shown};
+use crate::support::calls::{client, fetch};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::broker::Broker;
 use crate::support::stock::clients::{Clients, PairOptions};
@@ -25,11 +25,6 @@ const QUORUM_LOST: Duration = Duration::from_secs(8);
 /// Messages a second, of each producer.
 const RATE: usize = 100;
 const SENDERS: &str = "4";
-
-/// Two minutes of dying leaders when asked for, three deaths otherwise.
-fn kills() -> u32 {
-    if std::env::var_os("SIGNPOST_INTEROP_LONG").is_some() { 12 } else { 3 }
-}
 
 #[tokio::test]
 async fn no_send_fails_and_no_live_broker_leaves() {
@@ -46,7 +41,7 @@ async fn no_send_fails_and_no_live_broker_leaves() {
 
     let client = client();
     for broker in [&five, &four] {
-        done(&client, broker.address, update_topic(TOPIC, 4, 4, 6)).await.expect("created");
+        broker.create_topic(TOPIC, 4).await;
     }
     topic_changes_reach(&cluster, &client, [&five, &four]).await;
     let start = async |version, servers: &str, name| {
@@ -68,11 +63,7 @@ async fn no_send_fails_and_no_live_broker_leaves() {
     }
     // A client that has no route yet tries one name server only: its own rule, which would let its
     // first send fail with any name server that dies at that moment.
-    until("messages are sent", || async {
-        let sent = [&new, &old].map(|clients| clients.heard().sent.len());
-        if sent.iter().all(|count| *count >= RATE) { Ok(()) } else { Err(sent) }
-    })
-    .await;
+    until_true("both send", || [&new, &old].iter().all(|of| of.heard().sent.len() >= RATE)).await;
     leaders_die(&cluster).await;
     for id in cluster.ids() {
         restart(&cluster, id).await;
@@ -82,8 +73,7 @@ async fn no_send_fails_and_no_live_broker_leaves() {
     cluster.converged().await;
     tokio::join!(new.order(&["halt"]), old.order(&["halt"]));
 
-    let WatchedRoutes { good, without, .. } = watch.stop().await;
-    eprintln!("routes that showed all live brokers: {good:?}; no answer: {without:?}");
+    watch.stop().await;
     for (version, clients) in [("5.5.0", &new), ("4.9.7", &old)] {
         let heard = clients.heard();
         eprintln!("{version}: {} sent", heard.sent.len());
@@ -118,7 +108,8 @@ async fn topic_changes_reach(cluster: &Cluster, client: &Client, brokers: [&Brok
 async fn leaders_die(cluster: &Cluster) {
     let mut ticks = interval(KILL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    for _ in 0..kills() {
+    let kills = if std::env::var_os("SIGNPOST_INTEROP_LONG").is_some() { 12 } else { 3 };
+    for _ in 0..kills {
         ticks.tick().await;
         let leader = cluster.kill_leader().await;
         // Two go on for a while before the third returns.
@@ -135,7 +126,7 @@ async fn quorum_is_lost(cluster: &Cluster, watch: &Watch) {
     for id in [leader, other] {
         cluster.kill(id);
     }
-    let answered = || watch.seen().good.get(&cluster.remoting(left)).copied().unwrap_or_default();
+    let answered = || watch.answers_of(cluster.remoting(left));
     let before = answered();
     sleep(QUORUM_LOST).await;
     let more = answered() - before;

@@ -6,7 +6,7 @@
 //! SIGNPOST_INTEROP_LONG=1 cargo long-tests failovers    leaders killed for two minutes
 //! ```
 //!
-//! Needs a JDK (17 or newer) and Maven, and about five minutes; the jars are fetched once. The tests run one after the
+//! Needs a JDK (17 or newer) and Maven, and a quarter of an hour; the jars are fetched once. The tests run one after the
 //! other, each while it has the machine to itself. As in the cluster suite, each also fails on an
 //! unexpected warning of a replica, on one that ends by itself, and on journals that disagree.
 //!

@@ -23,7 +23,7 @@ use crate::support::stock::broker::Broker;
 use crate::support::stock::clients::{
     Clients, Heard, PairOptions, RECEIVED_WITHIN, Received, heard,
 };
-use crate::support::stock::mqadmin::Mqadmin;
+use crate::support::stock::mqadmin::{Mqadmin, Printed};
 use crate::support::stock::servers::name_server;
 use crate::support::stock::{Version, list, start_cluster};
 
@@ -144,17 +144,12 @@ async fn point(mqadmin: &mut Mqadmin, broker: &Broker, name_servers: &str) {
     set(mqadmin, &words).await;
 }
 
-/// Repeats a call that sets something until it succeeds: `mqadmin` gives up after 3 s, and JVMs start beside it.
+/// Repeats a call that sets something until it succeeds.
 async fn set(mqadmin: &mut Mqadmin, words: &[&str]) {
-    let deadline = Instant::now() + STEP_WITHIN;
-    loop {
-        let said = mqadmin.try_call(words).await;
-        let is_done = said.out.contains("success") || said.out.contains(" OK");
-        if is_done && !said.err.contains("Exception") {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{words:?}: {said:?}");
-    }
+    let is_done = |Printed { out, err }: &Printed| {
+        (out.contains("success") || out.contains(" OK")) && !err.contains("Exception")
+    };
+    mqadmin.until(words, is_done).await;
 }
 
 async fn migrate(cluster: &Cluster, words: &str) -> Ended {
@@ -263,10 +258,7 @@ impl Applications {
                 let now = clients.heard();
                 let received = former.iter().chain([&now]).flat_map(|heard| &heard.received);
                 let received: BTreeSet<&str> = received.map(Received::body).collect();
-                match sent.difference(&received).count() {
-                    0 => Ok(()),
-                    missing => Err(missing),
-                }
+                if sent.is_subset(&received) { Ok(()) } else { Err((&sent - &received).len()) }
             })
             .await;
         }

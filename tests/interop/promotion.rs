@@ -24,10 +24,8 @@ async fn a_promoted_slave_takes_the_masters_place_at_one_index() {
     let Some(mut cluster) = start_cluster(Settings::default()).await else { return };
     let mut master = Broker::prepare(&mut cluster, Version::Five, NAME, 0);
     let mut slave = Broker::prepare(&mut cluster, Version::Five, NAME, 1);
-    master.run().await;
-    slave.run().await;
-    let pair = of([&master, &slave]).remove(NAME).expect("both");
-    shown(&cluster, &pair).await;
+    tokio::join!(master.run(), slave.run());
+    shown(&cluster, &[&master, &slave]).await;
 
     let states = Arc::<Mutex<States>>::default();
     let readers = cluster.http_servers().into_iter().map(|at| read(at, Arc::clone(&states)));
@@ -36,37 +34,31 @@ async fn a_promoted_slave_takes_the_masters_place_at_one_index() {
     slave.stop().await;
     slave.id = 0;
     slave.run().await;
-    let promoted = of([&slave]).remove(NAME).expect("it is there");
-    shown(&cluster, &promoted).await;
+    shown(&cluster, &[&slave]).await;
 
     // The end of the old one is the end of no registration that counts.
     let watch = Watch::start(&cluster.name_servers(), NAME, &of([&slave]));
     master.kill();
-    let seen = || watch.seen().good.values().copied().min().unwrap_or_default();
-    let before = seen();
     // Each look takes 20 ms at least: this is well beyond the grace for closed connections.
-    until_true("routes are looked at for a while", || seen() >= before + 150).await;
+    let is_enough = || cluster.name_servers().iter().all(|at| watch.answers_of(*at) >= 150);
+    until_true("routes are looked at for a while", is_enough).await;
     watch.stop().await;
-    shown(&cluster, &promoted).await;
+    shown(&cluster, &[&slave]).await;
 
     assert!(readers.try_join_next().is_none(), "a reader has failed");
     readers.shutdown().await;
     let states = lock(&states);
     eprintln!("what the replicas showed, by index: {states:?}");
-    let masters: Vec<&String> = states
-        .values()
-        .map(|ids| ids.get(&0).unwrap_or_else(|| panic!("a master at every index: {states:#?}")))
-        .collect();
-    let (old, new) = (master.address.to_string(), slave.address.to_string());
-    let changes = masters.windows(2).filter(|pair| pair[0] != pair[1]).count();
-    assert_eq!((masters.first(), masters.last()), (Some(&&old), Some(&&new)), "{states:#?}");
-    assert_eq!(changes, 1, "one change of master: {states:#?}");
+    let mut masters = Vec::from_iter(states.values().map(|ids| ids.get(&0).cloned()));
+    masters.dedup();
+    assert_eq!(masters, [&master, &slave].map(|one| Some(one.address.to_string())));
 }
 
-/// Waits until every replica shows exactly these addresses.
-async fn shown(cluster: &Cluster, ids: &BTreeMap<i64, String>) {
+/// Waits until every replica shows exactly these brokers.
+async fn shown(cluster: &Cluster, brokers: &[&Broker]) {
+    let ids = BTreeMap::from_iter(brokers.iter().map(|one| (one.id, one.address.to_string())));
     let path = format!("/v1/routes/{NAME}?consistency=local");
-    cluster.same_everywhere(&path, |seen| addresses(&seen.json()) == *ids).await;
+    cluster.same_everywhere(&path, |seen| addresses(&seen.json()) == ids).await;
 }
 
 fn addresses(route: &Value) -> BTreeMap<i64, String> {

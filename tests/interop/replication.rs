@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
 use futures_util::future::join_all;
-use signpost_remoting::{Client, ExtFields, RemotingCommand, request};
+use signpost_remoting::message::batch::{self, BatchMessage};
+use signpost_remoting::{Client, request};
+use signpost_testkit::requests::command;
 use tokio::time::{Instant, sleep};
 
 use crate::support::calls::{client, done, fetch, messages, update_topic};
@@ -24,17 +25,9 @@ const BATCH: usize = 100;
 const SENDERS: usize = 4;
 
 async fn load(client: &Client, master: SocketAddr) {
-    let mut batch = BytesMut::new();
-    for number in 0..BATCH {
-        // Size, magic, checksum, flag, body, properties. Source: RocketMQ `MessageDecoder.encodeMessage`.
-        let body = format!("{number:100}");
-        batch.put_u32(22 + body.len() as u32);
-        batch.put_bytes(0, 12);
-        batch.put_u32(body.len() as u32);
-        batch.put_slice(body.as_bytes());
-        batch.put_u16(0);
-    }
-    let mut asked = send(TOPIC, "", batch.freeze());
+    let bodies = (0..BATCH).map(|number| format!("{number:100}").into());
+    let all = bodies.map(|body| BatchMessage { flag: 0, body, properties: String::new() });
+    let mut asked = send(TOPIC, "", batch::encode(&Vec::from_iter(all)).expect("a batch"));
     asked.code = request::SEND_BATCH_MESSAGE;
     asked.ext = asked.ext.with("m", true);
     let sender = async || {
@@ -55,9 +48,8 @@ async fn holds(store: &Path, words: &str) {
 /// Gives the master a topic and a group of this name, an offset, and the `nth` delayed message. Waits until the slave knows.
 async fn has_tables(client: &Client, master: SocketAddr, slave: SocketAddr, name: &str, nth: i64) {
     let fields =
-        ExtFields::new().with("consumerGroup", name).with("topic", name).with("queueId", 0);
-    let call =
-        |code| RemotingCommand::request(code).with_ext(fields.clone().with("commitOffset", 1));
+        [("consumerGroup", name), ("topic", name), ("queueId", "0"), ("commitOffset", "1")];
+    let call = |code| command(code, &fields);
     let group = format!(r#"{{"groupName":"{name}","retryMaxTimes":2}}"#);
     for asked in [
         update_topic(name, 3, 3, 6),

@@ -18,17 +18,12 @@ use crate::support::stock::broker::Broker;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Broker name → id → address.
-pub(crate) type Brokers = BTreeMap<String, BTreeMap<i64, String>>;
+/// The name, id and address of each broker.
+pub(crate) type Brokers = BTreeSet<(String, i64, String)>;
 
 /// These brokers as routes show them.
 pub(crate) fn of<'a>(brokers: impl IntoIterator<Item = &'a Broker>) -> Brokers {
-    let mut expected = Brokers::new();
-    for broker in brokers {
-        let of_name = expected.entry(broker.name.clone()).or_default();
-        of_name.insert(broker.id, broker.address.to_string());
-    }
-    expected
+    brokers.into_iter().map(|one| (one.name.clone(), one.id, one.address.to_string())).collect()
 }
 
 /// The brokers that a name server shows for a topic, and the answer's body; no brokers if it knows no such
@@ -45,10 +40,10 @@ async fn route(
         _ => return Err(refusal(&answer)),
     }
     let route = TopicRouteData::from_json(&answer.body).map_err(|error| error.to_string())?;
-    let brokers = route
-        .broker_datas
-        .into_iter()
-        .map(|one| (one.broker_name, one.broker_addrs.into_iter().collect()));
+    assert!(route.broker_datas.iter().all(|one| !one.broker_addrs.is_empty()), "{route:?}");
+    let brokers = route.broker_datas.iter().flat_map(|one| {
+        one.broker_addrs.iter().map(|(id, at)| (one.broker_name.clone(), *id, at.clone()))
+    });
     Ok((brokers.collect(), answer.body.to_vec()))
 }
 
@@ -72,70 +67,39 @@ pub(crate) async fn shown(
 /// Asks each of some name servers for a topic, all the time: every answer must show all of some
 /// brokers. No answer is no fault; stock clients ask another one then.
 pub(crate) struct Watch {
-    load: Load<()>,
-    seen: Arc<Mutex<WatchedRoutes>>,
-    servers: usize,
-}
-
-/// What a [`Watch`] saw.
-#[derive(Debug, Default, Clone)]
-pub(crate) struct WatchedRoutes {
-    /// Answers that showed all brokers, by name server.
-    pub(crate) good: BTreeMap<SocketAddr, u64>,
-    /// Answers that did not.
-    bad: BTreeSet<String>,
-    /// Calls without an answer, or refused.
-    pub(crate) without: BTreeMap<String, u64>,
+    /// Yields the reason of each call that had no answer, or was refused.
+    load: Load<Option<String>>,
+    answers: Arc<Mutex<BTreeMap<SocketAddr, u64>>>,
 }
 
 impl Watch {
-    pub(crate) fn start(servers: &[SocketAddr], topic: &str, expected: &Brokers) -> Self {
-        let seen = Arc::new(Mutex::new(WatchedRoutes::default()));
-        let watched = (servers.to_vec(), topic.to_owned(), expected.clone(), Arc::clone(&seen));
-        let client = client();
-        let load = Load::start(servers.len() as u64, move |number, _| {
-            let ((servers, topic, expected, seen), client) = (watched.clone(), client.clone());
-            async move {
-                let server = servers[number as usize];
-                let answer = route(&client, server, &topic).await;
-                lock(&seen).add(server, answer.map(|(brokers, _)| brokers), &expected);
-                sleep(LOOK_INTERVAL).await;
+    pub(crate) fn start(servers: &[SocketAddr], topic: &'static str, expected: &Brokers) -> Self {
+        let answers = Arc::new(Mutex::new(BTreeMap::from_iter(servers.iter().map(|at| (*at, 0)))));
+        let tools = (client(), servers.to_vec(), expected.clone(), Arc::clone(&answers));
+        let load = Load::with(tools, servers.len() as u64, move |tools, number, _| async move {
+            let (client, servers, expected, answers) = tools;
+            let server = servers[number as usize];
+            let answer = route(&client, server, topic).await;
+            if let Ok((shown, _)) = &answer {
+                assert!(shown.is_superset(&expected), "{server} lacks a live broker: {shown:?}");
+                *lock(&answers).entry(server).or_default() += 1;
             }
+            sleep(LOOK_INTERVAL).await;
+            answer.err()
         });
-        Self { load, seen, servers: servers.len() }
+        Self { load, answers }
     }
 
-    pub(crate) fn seen(&self) -> WatchedRoutes {
-        lock(&self.seen).clone()
+    /// How often this name server has answered so far.
+    pub(crate) fn answers_of(&self, server: SocketAddr) -> u64 {
+        lock(&self.answers)[&server]
     }
 
-    /// Ends, and answers what it saw, which had no fault.
-    ///
-    /// # Panics
-    /// When an answer lacked a broker, or a name server never answered.
-    pub(crate) async fn stop(self) -> WatchedRoutes {
-        self.load.stop().await;
-        let seen = lock(&self.seen).clone();
-        assert!(seen.bad.is_empty(), "live brokers were not in a route: {seen:#?}");
-        assert_eq!(seen.good.len(), self.servers, "each has answered: {seen:#?}");
-        seen
-    }
-}
-
-impl WatchedRoutes {
-    fn add(&mut self, server: SocketAddr, answer: Result<Brokers, String>, expected: &Brokers) {
-        let shown = match answer {
-            Ok(shown) => shown,
-            Err(why) => return *self.without.entry(why).or_default() += 1,
-        };
-        let is_shown = |(name, ids): (&String, &BTreeMap<i64, String>)| {
-            let of_name = shown.get(name);
-            ids.iter().all(|(id, address)| of_name.and_then(|ids| ids.get(id)) == Some(address))
-        };
-        if expected.iter().all(is_shown) {
-            *self.good.entry(server).or_default() += 1;
-        } else {
-            self.bad.insert(format!("{server}: {shown:?}"));
-        }
+    /// Ends it. It panics if an answer has lacked a broker, or a name server has never answered.
+    pub(crate) async fn stop(self) {
+        let failed: Vec<String> = self.load.stop().await.into_iter().flatten().collect();
+        let (answers, reasons) = (lock(&self.answers), BTreeSet::from_iter(&failed));
+        eprintln!("whole routes: {answers:?}; {} calls had no answer: {reasons:?}", failed.len());
+        assert!(answers.values().all(|count| *count > 0), "a name server has never answered");
     }
 }

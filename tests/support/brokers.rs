@@ -1,6 +1,5 @@
 //! Registrations as tests make them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use signpost_client::types::{BrokerEntry, Heartbeat, Registered, Registration, TopicConfig};
@@ -26,8 +25,7 @@ pub(crate) fn path(name: &str) -> String {
 /// A registration with these topics; the address follows from the name.
 pub(crate) fn registration(name: &str, topics: &[&str]) -> Registration {
     let config = TopicConfig { read_queue_nums: 4, write_queue_nums: 4, ..TopicConfig::default() };
-    let topics: BTreeMap<String, TopicConfig> =
-        topics.iter().map(|topic| ((*topic).to_owned(), config.clone())).collect();
+    let topics = topics.iter().map(|topic| ((*topic).to_owned(), config.clone())).collect();
     Registration { address: format!("{name}.test:10911"), topics, ..Registration::default() }
 }
 
@@ -130,13 +128,8 @@ pub(crate) async fn listed_until(
             return;
         }
         let mine = listed.iter().find(|entry| entry.name == name);
-        let held = mine.map(|entry| entry.epoch);
-        let early = until - asked;
-        assert_eq!(
-            held,
-            Some(epoch),
-            "{name}: lost after {after}, {early:?} before its lease ends"
-        );
+        let (held, early) = (mine.map(|entry| entry.epoch), until - asked);
+        assert_eq!(held, Some(epoch), "{name}: lost after {after}, {early:?} too early");
         sleep_until(asked + interval).await;
     }
 }

@@ -7,6 +7,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use signpost_chaos::checks::agreement::union;
 use signpost_client::types::ClusterStatus;
 use signpost_client::{Client, Options, ReadMode, Secret};
 use signpost_local::cluster::LocalCluster;
@@ -14,6 +15,7 @@ use signpost_local::log::tail;
 use signpost_local::plan::{CommandOptions, Membership, ReplicaPlan};
 use signpost_local::ports::Ports;
 use signpost_local::process::PLANTED;
+use signpost_raft::store::journal::read_journal;
 use tempfile::TempDir;
 use tokio::sync::RwLock;
 
@@ -21,7 +23,7 @@ use super::http::Answered;
 use super::process::Process;
 use super::program::{Ended, signpost};
 pub(crate) use super::settings::Settings;
-use super::{http, journal, logs};
+use super::{http, logs};
 
 /// Tests that measure times run alone; all others share the machine.
 static MACHINE: RwLock<()> = RwLock::const_new(());
@@ -327,8 +329,10 @@ impl Cluster {
             let lines = logs::unexpected(&self.log(id), &allowed);
             wrong.extend(lines.into_iter().map(|line| format!("replica {id} said: {line}")));
         }
-        let journals: Vec<PathBuf> = self.ids().into_iter().map(|id| self.journal(id)).collect();
-        wrong.extend(journal::disagreement(&journals));
+        // Claim 9: wherever two journals overlap, they have the same commands, outcomes and digests.
+        let written = self.ids().into_iter().filter(|id| self.journal(*id).exists());
+        let journals = written.map(|id| (id, read_journal(&self.journal(id)).expect("a journal")));
+        wrong.extend(union(&journals.collect()).err().map(|why| why.to_string()));
         wrong
     }
 }

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use signpost_broker::log_id;
+use signpost_broker::store::read_all;
 use signpost_client::types::GroupEntry;
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{Client, RemotingCommand};
@@ -59,6 +61,12 @@ impl Member {
 
     pub(crate) fn process(&mut self) -> &mut Process {
         self.process.as_mut().expect("it runs")
+    }
+
+    /// The bodies of all messages in its store.
+    pub(crate) fn stored(&self) -> Result<Vec<Bytes>, String> {
+        let all = read_all(&self.data_dir, log_id(&self.data_dir).expect("its identity"));
+        Ok(all.map_err(|error| error.to_string())?.into_iter().map(|one| one.body).collect())
     }
 
     pub(crate) fn kill(&mut self) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::until_true;
 use tokio::task::JoinSet;
 
 /// Tasks that work until they are told to stop.
@@ -49,11 +49,8 @@ impl<T: Send + 'static> Load<T> {
     /// Waits until work was done so many more times.
     pub(crate) async fn until_more(&self, more: u64) {
         let goal = self.done.load(Ordering::Relaxed) + more;
-        until(&format!("it goes on {more} more times"), || async {
-            let done = self.done.load(Ordering::Relaxed);
-            if done >= goal { Ok(()) } else { Err(done) }
-        })
-        .await;
+        let is_reached = || self.done.load(Ordering::Relaxed) >= goal;
+        until_true(&format!("it goes on {more} more times"), is_reached).await;
     }
 
     /// Ends it after the work that is under way, and answers what came of all.

@@ -6,7 +6,6 @@
 //! | [`cluster`] | replicas of the name service for one test, and what they must not do; [`waits`] waits for them |
 //! | [`brokers`] | registrations, made by hand and kept alive |
 //! | [`scripted`] | brokers that speak as stock ones do |
-//! | [`roles`] | random changes of their roles, and what a name server must then list |
 //! | [`group`] | embedded brokers as the members of a group |
 //! | [`patient`] | waiting for steps that take long |
 //! | [`consumers`] | users of `signpost-mq` |
@@ -16,7 +15,6 @@
 //! | [`program`] | a command that is run to its end |
 //! | [`http`] | one request to one replica |
 //! | [`logs`] | what logs may say |
-//! | [`journal`] | compares the apply journals of replicas |
 //! | [`calls`] | calls over RocketMQ's protocol |
 //! | [`security`] | certificates and keys, and clients that show them |
 //! | [`stock`] | stock RocketMQ programs |
@@ -27,14 +25,12 @@ pub(crate) mod cluster;
 pub(crate) mod consumers;
 pub(crate) mod group;
 pub(crate) mod http;
-mod journal;
 pub(crate) mod load;
 pub(crate) mod logs;
 pub(crate) mod patient;
 pub(crate) mod process;
 pub(crate) mod program;
 pub(crate) mod proxy;
-pub(crate) mod roles;
 pub(crate) mod scripted;
 pub(crate) mod security;
 pub(crate) mod settings;

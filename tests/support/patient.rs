@@ -15,3 +15,16 @@ pub(crate) async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
 ) -> T {
     until_within(STEP_WITHIN, what, look).await
 }
+
+/// The same until there is an answer that is wanted.
+pub(crate) async fn until_seen<T: Debug, E: Debug, F: Future<Output = Result<T, E>>>(
+    what: &str,
+    look: impl Fn() -> F,
+    is_wanted: impl Fn(&T) -> bool,
+) -> T {
+    let wanted = async || match look().await {
+        Ok(seen) if is_wanted(&seen) => Ok(seen),
+        other => Err(other),
+    };
+    until(what, wanted).await
+}

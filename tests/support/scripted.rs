@@ -21,12 +21,12 @@ pub(crate) const GONE_WITHIN: Duration = Duration::from_secs(5);
 /// A broker's process: it listens at its address, and has a connection to each of its name servers. It has
 /// two topics: one of its own name, and `shared`.
 pub(crate) struct ScriptedBroker {
-    name: String,
+    pub(crate) name: String,
     /// As it registers it.
     pub(crate) address: String,
     name_servers: Vec<SocketAddr>,
     /// How long it lives after it was heard last, if not as long as usual.
-    lease: Option<Duration>,
+    pub(crate) lease: Option<Duration>,
     /// While it listens.
     port: Option<TcpListener>,
     client: Client,
@@ -66,11 +66,6 @@ impl ScriptedBroker {
     /// A further connection of the same process, which can be closed by itself.
     pub(crate) fn connection_to(&self, name_server: SocketAddr) -> Self {
         Self::new(&self.name, self.address.clone(), &[name_server])
-    }
-
-    /// The same, and it lives for so long after it was heard last.
-    pub(crate) fn with_lease(self, lease: Duration) -> Self {
-        Self { lease: Some(lease), ..self }
     }
 
     /// Registers under this id with all of its name servers.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use signpost_client::ReadMode;
-use signpost_client::types::{ClusterStatus, GroupEntry};
+use signpost_client::types::{BrokerEntry, ClusterStatus, GroupEntry};
 use signpost_testkit::wait::{throughout, until, until_seen, until_true, until_within};
 use tokio::time::Instant;
 
@@ -80,14 +80,11 @@ impl Cluster {
 
     /// Waits until a broker is registered at this address.
     pub(crate) async fn registered_at(&self, name: &str, address: SocketAddr) {
-        let expected = address.to_string();
-        until(&format!("{name} is registered at {address}"), || async {
-            let brokers = self.client().brokers(ReadMode::Linearizable).await;
-            let brokers = brokers.map_err(|error| error.to_string())?.value.brokers;
-            let at = brokers.into_iter().find(|broker| broker.name == name).map(|it| it.address);
-            if at.as_ref() == Some(&expected) { Ok(()) } else { Err(format!("{at:?}")) }
-        })
-        .await;
+        let client = self.client();
+        let brokers = || client.brokers(ReadMode::Linearizable);
+        let is_it = |one: &BrokerEntry| one.name == name && one.address == address.to_string();
+        let what = format!("{name} is registered at {address}");
+        until_seen(&what, brokers, |seen| seen.value.brokers.iter().any(is_it)).await;
     }
 
     /// Waits until one of those that are up leads and the others that are up follow it. Answers its

@@ -2,13 +2,11 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signpost_client::types::AccessMode;
 use signpost_client::{CallError, Client, Options, ReadMode};
-use signpost_local::ports::Ports;
 use signpost_local::usage::resident_memory;
 use signpost_testkit::wait::{until, until_seen};
 use signpost_tls::TlsClient;
@@ -21,7 +19,7 @@ use tokio::time::Instant;
 use super::{OPS, administered, set_mode};
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::program::signpost;
+use crate::support::program::{run, signpost};
 use crate::support::security::Certificates;
 
 /// Clients that begin a handshake and never finish it.
@@ -139,13 +137,9 @@ async fn a_certificate_that_has_ended_proves_nothing_and_is_named() {
     // It ends with the second in which it was issued.
     let refusal = async || signpost(&line, &[]).await.result().err().ok_or("it is accepted");
     until("the replica's certificate is refused", refusal).await.says(&["expired"]);
-    let told = || async {
-        let alarms = cluster.signpost("cluster alarms").await.stdout;
-        let log = cluster.log(1);
-        let is_told = [&alarms, &log].iter().all(|told| told.contains("has ended on"));
-        if is_told { Ok(()) } else { Err(alarms) }
-    };
-    until("the replica itself says so", told).await;
+    cluster.until_logged(1, "has ended on").await;
+    let alarms = async || Ok::<_, ()>(cluster.signpost("cluster alarms").await.stdout);
+    until_seen("it raises an alarm", alarms, |alarms| alarms.contains("has ended on")).await;
 }
 
 /// Replaces a certificate by one for the same names that has ended.
@@ -162,10 +156,16 @@ fn end(certificates: &Certificates, owner: &str, name: &str) {
 #[tokio::test]
 async fn a_start_with_files_that_cannot_be_used_names_the_file_and_no_secret() {
     let certificates = Certificates::create().await;
+    let cluster = Cluster::prepare(Settings::single().certified(&certificates)).await;
     let dir = certificates.dir("replica 1");
     let key = fs::read_to_string(dir.join("tls.key")).expect("read");
     let secret = key.lines().nth(1).expect("a line of the key itself").to_owned();
     let another = fs::read(certificates.dir("replica 2").join("tls.key")).expect("read");
+    let start_is_refused = async |file: &str| {
+        let ended = run([vec!["namesrv".to_owned()], cluster.options_of(1)].concat(), &[]).await;
+        ended.exits(64, &[&dir.join(file).display().to_string()]);
+        assert!(!ended.stdout.contains(&secret) && !ended.stderr.contains(&secret), "{ended:?}");
+    };
     for (file, content) in [
         ("tls.key", &another[..]),
         ("tls.key", secret.as_bytes()),
@@ -175,27 +175,11 @@ async fn a_start_with_files_that_cannot_be_used_names_the_file_and_no_secret() {
         let path = dir.join(file);
         let former = fs::read(&path).expect("read");
         fs::write(&path, content).expect("written");
-        started(&dir, file, &secret).await;
+        start_is_refused(file).await;
         fs::write(&path, former).expect("written");
     }
     // Nobody can read a directory, not even the superuser.
     fs::remove_file(dir.join("tls.key")).expect("removed");
     fs::create_dir(dir.join("tls.key")).expect("made");
-    started(&dir, "tls.key", &secret).await;
-}
-
-/// Starts a replica, which must end at once and name this file.
-async fn started(dir: &Path, file: &str, secret: &str) {
-    let mut ports = Ports::default();
-    let [peer, http, remoting] = [(); 3].map(|()| ports.take().expect("a port"));
-    let line = format!(
-        "namesrv --node-id 1 --cluster-id test --peers 1={peer} --peer-addr {peer} --http-addr {http} \
-         --remoting-addr {remoting} --data-dir {} --tls-dir {}",
-        dir.join("data").display(),
-        dir.display()
-    );
-    let ended = signpost(&line, &[]).await;
-    ended.exits(64, &[&dir.join(file).display().to_string()]);
-    let said = format!("{}{}", ended.stdout, ended.stderr);
-    assert!(!said.contains(secret), "{file}: {said}");
+    start_is_refused("tls.key").await;
 }

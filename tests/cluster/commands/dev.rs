@@ -78,12 +78,9 @@ async fn what_was_started_again_as_told_stops_with_it() {
     for name in ["namesrv-2", "broker-a"] {
         kill_process(pid_of(&dev.log(), name), Signal::KILL).expect("it runs");
         let option = format!("{name}.pid");
-        let line = until("it says how to start it again", || async {
-            let log = dev.log();
-            let line = log.lines().find(|line| line.starts_with("  ") && line.contains(&option));
-            line.map(str::to_owned).ok_or_else(|| log.clone())
-        })
-        .await;
+        let is_it = |line: &&str| line.starts_with("  ") && line.contains(&option);
+        let advice = async || dev.log().lines().find(is_it).map(str::to_owned).ok_or("none");
+        let line = until("it says how to start it again", advice).await;
         let mut command = Command::new("sh");
         command.args(["-c", &format!("exec {line}")]);
         let log = site.dir.path().join(format!("{name}.log"));

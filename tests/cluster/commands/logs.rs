@@ -14,7 +14,7 @@ async fn services_go_on_whatever_becomes_of_their_logs() {
     let mut cluster = Cluster::prepare(Settings::default()).await;
     let outputs = [LogOutput::ClosedPipe, LogOutput::StalledPipe, LogOutput::FullDevice];
     for (id, output) in (1..).zip(outputs) {
-        cluster.log_to(id, output);
+        cluster.replan(id, |plan| plan.output = output);
     }
     cluster.start_all().await;
     let leader = cluster.kill_leader().await;

@@ -44,10 +44,9 @@ async fn following_goes_on_over_restarts_of_everybody_until_it_is_told_to_stop()
     cluster.produce_once("orders --count 1 --body one").await;
 
     let line = format!("consume orders --follow -o json --namesrv {}", cluster.namesrv());
-    let shown = cluster.path("shown");
-    let mut following = Process::command("consume", &line, &shown);
+    let mut following = Process::command("consume", &line, &cluster.path("shown"));
     let bodies_shown = async || {
-        let text = fs::read_to_string(&shown)?;
+        let text = following.log();
         let lines: Vec<&str> = text.lines().filter(|line| line.starts_with('{')).collect();
         std::io::Result::Ok(bodies(&lines.join("\n")))
     };

@@ -16,8 +16,9 @@ use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::wait::{throughout, until};
 
 use self::browser::{Browser, ENTER};
-use crate::support::calls::{client, done, messages, register_broker};
+use crate::support::calls::{client, messages, register_broker};
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::group::insist;
 
 const ODD_BROKER: &str = r#""><xss>'&amp;"#;
 const ODD_TOPIC: &str = "</title><img src=x onerror=alert(1)>+ü/../?#";
@@ -65,11 +66,6 @@ impl Scene {
         self.browser.open(&format!("http://{}{path}", self.cluster.http(self.at))).await;
     }
 
-    /// Sends a request of RocketMQ's protocol until it succeeds.
-    async fn tell(&self, to: SocketAddr, command: RemotingCommand) {
-        until("the request succeeds", || done(&self.client, to, command.clone())).await;
-    }
-
     /// Registers the broker with the odd name. Replicas do not call it, because its address is no IP address.
     async fn register_odd(&self, cluster: &str, broker_id: u64) {
         let header = RegisterBrokerHeader {
@@ -81,7 +77,7 @@ impl Scene {
         };
         // A first registration of one topic is refused, and a deleted one does not count.
         let registration = register_broker(&header, &[ODD_TOPIC, "one", "two"]);
-        self.tell(self.cluster.remoting(self.at), registration).await;
+        insist(&self.client, self.cluster.remoting(self.at), registration).await;
     }
 
     async fn route(&self, topic: &str) -> serde_json::Value {
@@ -139,7 +135,7 @@ impl Scene {
         let header =
             UpdateConsumerOffsetHeader { consumer_group, topic, queue_id: 0, commit_offset: 1 };
         let command = RemotingCommand::request(request::UPDATE_CONSUMER_OFFSET);
-        self.tell(self.broker_a, command.with_ext(header.to_ext())).await;
+        insist(&self.client, self.broker_a, command.with_ext(header.to_ext())).await;
         browser.click("Consumers").await;
         let row = format!("{ODD_GROUP} {behind} orders broker-a");
         browser.inspect("consumers", &[&row, "has a host name"]).await;

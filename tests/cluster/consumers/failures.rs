@@ -1,9 +1,10 @@
 //! A concurrent and an ordered group under load, while members, a broker and the name leader come and go.
 
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use signpost_mq::{Client, Message};
 use signpost_testkit::wait::{PATIENCE, until, until_within};
 use tokio::time::{Instant, sleep};
@@ -20,30 +21,27 @@ const QUEUES: usize = 6;
 /// Sends messages while something else happens.
 struct Load {
     mq: Client,
-    /// The bodies that brokers have acknowledged, and how many were tried.
-    sent: Mutex<(BTreeSet<String>, usize)>,
+    /// The bodies that brokers have acknowledged.
+    sent: RefCell<BTreeSet<String>>,
+    tried: Cell<usize>,
 }
 
 impl Load {
     /// Sends while `work` runs, and then until 30 more are acknowledged.
     async fn during(&self, work: impl Future<Output = ()>) {
-        let (producer, is_done) = (program::producer(&self.mq), Mutex::new(false));
+        let (producer, is_done) = (program::producer(&self.mq), Cell::new(false));
         let sending = async {
             let mut left = 30;
             while left > 0 {
-                let body = self.sent.lock().unwrap().1.to_string();
-                self.sent.lock().unwrap().1 += 1;
+                let body = self.tried.replace(self.tried.get() + 1).to_string();
                 if producer.send(&Message::new(TOPIC, body.clone())).await.is_ok() {
-                    self.sent.lock().unwrap().0.insert(body);
-                    left -= usize::from(*is_done.lock().unwrap());
+                    self.sent.borrow_mut().insert(body);
+                    left -= usize::from(is_done.get());
                 }
                 sleep(Duration::from_millis(5)).await;
             }
         };
-        let working = async {
-            work.await;
-            *is_done.lock().unwrap() = true;
-        };
+        let working = work.map(|()| is_done.set(true));
         let both = tokio::time::timeout(PATIENCE * 6, async { tokio::join!(sending, working) });
         both.await.expect("sends succeed again");
     }
@@ -55,7 +53,7 @@ impl Load {
             let lag = self.nothing_is_skipped(group, &processed).await?;
             let all = processed();
             let bodies: BTreeSet<String> = all.iter().map(|one| one.body.clone()).collect();
-            match (self.sent.lock().unwrap().0.difference(&bodies).count(), lag) {
+            match (self.sent.borrow().difference(&bodies).count(), lag) {
                 (0, 0) => Ok(all.len() - bodies.len()),
                 (missing, lag) => Err(format!("{missing} are missing, the lag is {lag}")),
             }
@@ -108,7 +106,7 @@ async fn groups_lose_nothing_whoever_comes_stops_or_is_killed() {
     let (mut broker_b, address) = cluster.broker_with("broker-b", &[]).await;
     let mq = program::connect(&cluster.namesrv()).await;
     program::create(&mq, TOPIC, 3, 2).await;
-    let load = Load { mq: mq.clone(), sent: Mutex::default() };
+    let load = Load { mq: mq.clone(), sent: RefCell::default(), tried: Cell::new(0) };
     let mut any = Members::new(&mq, "concurrent", TOPIC, false);
     let mut ordered = Members::new(&mq, "ordered", TOPIC, true);
 
@@ -167,6 +165,6 @@ async fn groups_lose_nothing_whoever_comes_stops_or_is_killed() {
     let again = load.is_consumed(any.group, of_any).await;
     let again_in_order = load.is_consumed(ordered.group, || ordered.processed()).await;
     is_in_order(&ordered.processed());
-    let sent = load.sent.lock().unwrap().0.len();
+    let sent = load.sent.borrow().len();
     eprintln!("of {sent} messages {again} came again, and {again_in_order} in the ordered group");
 }

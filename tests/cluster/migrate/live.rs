@@ -4,12 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::{Value, json};
-use signpost_remoting::{
-    Client, Connection, Handler, RemotingCommand, Reply, ServerLimits, request, response, serve,
-};
+use signpost_remoting::{RemotingCommand, Reply, request, response};
+use signpost_testkit::requests::answer_with;
 use signpost_testkit::wait::PATIENCE;
-use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
 
 use super::{migrate, patient};
 use crate::support::brokers::register;
@@ -21,37 +18,24 @@ const TOPICS: usize = 1000;
 /// Its own answer to a request, given how many routes it was asked for before.
 type Script = fn(&RemotingCommand, usize) -> Option<RemotingCommand>;
 
-/// Answers what a replica answers, except where its script has another answer.
-struct Mirror {
-    replica: String,
-    client: Client,
-    script: Script,
-    routes_asked: AtomicUsize,
-}
-
-impl Handler for Mirror {
-    fn request(&self, _: &Connection, asked: RemotingCommand) -> Reply {
+/// Checks against a server that answers what a replica answers, except where its script has another answer. Returns the
+/// exit code, the report, and how many routes the server was asked for.
+async fn check(cluster: &Cluster, script: Script) -> (i32, Value, usize) {
+    let (replica, client) = (cluster.remoting(1).to_string(), client());
+    let routes_asked = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&routes_asked);
+    let (mirror, _port) = answer_with(move |_, asked| {
         let is_route = asked.code == request::GET_ROUTEINFO_BY_TOPIC;
-        let before = self.routes_asked.fetch_add(usize::from(is_route), Ordering::Relaxed);
-        if let Some(answer) = (self.script)(&asked, before) {
+        let before = counted.fetch_add(usize::from(is_route), Ordering::Relaxed);
+        if let Some(answer) = script(&asked, before) {
             return Reply::Now(answer);
         }
-        let (client, replica) = (self.client.clone(), self.replica.clone());
+        let (client, replica) = (client.clone(), replica.clone());
         Reply::later(async move { client.invoke(&replica, asked, PATIENCE).await.unwrap() })
-    }
-}
-
-/// Checks against a mirror. Returns the exit code, the report, and how many routes the mirror was asked for.
-async fn check(cluster: &Cluster, script: Script) -> (i32, Value, usize) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let words = format!("check --from {}", listener.local_addr().unwrap());
-    let (replica, client) = (cluster.remoting(1).to_string(), client());
-    let mirror = Arc::new(Mirror { replica, client, script, routes_asked: AtomicUsize::new(0) });
-    let stop = CancellationToken::new();
-    tokio::spawn(serve(listener, mirror.clone(), ServerLimits::default(), stop.clone()));
-    let (code, report) = migrate(cluster, &words).await;
-    stop.cancel();
-    (code, report, mirror.routes_asked.load(Ordering::Relaxed))
+    })
+    .await;
+    let (code, report) = migrate(cluster, &format!("check --from {mirror}")).await;
+    (code, report, routes_asked.load(Ordering::Relaxed))
 }
 
 fn other_route() -> RemotingCommand {

@@ -9,8 +9,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use signpost_remoting::{ExtFields, RemotingCommand, request};
+use signpost_remoting::request;
 use signpost_testkit::random::{Random, number_from};
+use signpost_testkit::requests::command;
 use signpost_testkit::wait::{until, until_seen};
 use tokio::time::sleep;
 
@@ -117,11 +118,9 @@ async fn assert_consumer_offsets(site: &Site) {
     let client = client();
     for (port, offsets) in [(10911, ["2", "3", "3", "3"]), (10921, ["3", "2", "2", "2"])] {
         for (queue, expected) in offsets.into_iter().enumerate() {
-            let fields = ExtFields::new()
-                .with("consumerGroup", "GO_CG")
-                .with("topic", "GoProbe1797563901302")
-                .with("queueId", queue.to_string());
-            let query = RemotingCommand::request(request::QUERY_CONSUMER_OFFSET).with_ext(fields);
+            let (topic, queue) = ("GoProbe1797563901302", &*queue.to_string());
+            let fields = [("consumerGroup", "GO_CG"), ("topic", topic), ("queueId", queue)];
+            let query = command(request::QUERY_CONSUMER_OFFSET, &fields);
             let answer = ask(&client, site.at(port), query).await.expect("an answer");
             assert_eq!(answer.ext.get("offset"), Some(expected), "queue {queue} at {port}");
         }

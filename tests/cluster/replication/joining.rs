@@ -1,6 +1,5 @@
 //! A broker that joins a group with a log of its own keeps that log, cuts it, or copies the master's anew.
 
-use signpost_broker::{log_id, store};
 use signpost_client::BrokerIdentity;
 use signpost_remoting::{RemotingCommand, request};
 
@@ -8,7 +7,7 @@ use super::{client, pair, serves};
 use crate::support::calls::done;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::{Member, NAME, TOPIC, equal_logs, insist, led_by, send};
-use crate::support::patient::{STEP_WITHIN, until};
+use crate::support::patient::{STEP_WITHIN, until, until_seen};
 
 #[tokio::test]
 async fn a_former_master_cuts_off_what_nobody_was_told_and_no_consumer_has_seen() {
@@ -17,14 +16,11 @@ async fn a_former_master_cuts_off_what_nobody_was_told_and_no_consumer_has_seen(
     slave.process().pause().await;
     let address = master.address.to_string();
     let tail = client.invoke(&address, send(TOPIC, "", "tail"), STEP_WITHIN);
-    let is_stored = until("the master has stored it", || async {
-        let all = store::read_all(&master.data_dir, log_id(&master.data_dir).unwrap())
-            .map_err(|e| e.to_string())?;
-        all.iter().find(|message| message.body == "tail").map(drop).ok_or(String::new())
-    });
+    let is_stored =
+        until_seen("it is stored", async || master.stored(), |all| all.contains(&"tail".into()));
     tokio::select! {
         answer = tail => panic!("answered without the slave: {answer:?}"),
-        () = is_stored => {}
+        _ = is_stored => {}
     }
     serves(&client, master.address, TOPIC, &["before"]).await;
     master.kill();
@@ -89,8 +85,8 @@ async fn an_old_store_may_begin_a_group_and_is_never_cut_as_a_slave() {
     let why = "this store holds messages that the master's log does not begin with";
     other.process().says(why).await;
     other.stop().await;
-    let kept = store::read_all(&other.data_dir, log_id(&other.data_dir).unwrap()).unwrap();
-    assert!(!kept.is_empty() && kept.iter().all(|message| message.body == "other"));
+    let kept = other.stored().unwrap();
+    assert!(!kept.is_empty() && kept.iter().all(|body| body == "other"));
 
     // A later group of the same name has an epoch 1 at the offset 0, too.
     empty.stop().await;

@@ -1,13 +1,12 @@
 //! What operators and consumers are told when something is wrong in a group.
 
-use signpost_broker::{log_id, store};
 use signpost_remoting::{ExtFields, RemotingCommand, request};
 use tokio::net::TcpListener;
 
 use super::{Settings, client, once, pair, pair_under};
 use crate::support::calls::messages;
 use crate::support::group::{Member, TOPIC, led_by, send};
-use crate::support::patient::{STEP_WITHIN, until};
+use crate::support::patient::{STEP_WITHIN, until, until_seen};
 
 #[tokio::test]
 async fn a_member_says_that_its_ha_port_is_taken_and_that_its_master_has_another_mode() {
@@ -34,16 +33,13 @@ async fn a_send_back_whose_copies_are_not_confirmed_gets_no_answer() {
     // The first one creates the group and its topic.
     once(&client, master.address, back.clone()).await;
 
-    let (address, dir) = (master.address.to_string(), master.data_dir.clone());
+    let address = master.address.to_string();
     slave.process().pause().await;
     // A master that stops gives up waiting for the copies, and still sends the answers that it has.
     let stopping = async {
-        until("the master has stored it", || async {
-            let all = store::read_all(&dir, log_id(&dir).unwrap()).unwrap_or_default();
-            let count = all.iter().filter(|message| message.body == "poison").count();
-            if count == 3 { Ok(()) } else { Err(count) }
-        })
-        .await;
+        let count =
+            async || master.stored().map(|all| all.iter().filter(|it| *it == "poison").count());
+        until_seen("the master has stored it", count, |count| *count == 3).await;
         master.stop().await;
     };
     let (answer, ()) = tokio::join!(client.invoke(&address, back, STEP_WITHIN), stopping);
@@ -61,11 +57,9 @@ async fn explain_names_no_dead_master_as_a_target() {
     slave.kill();
     led_by(&cluster, master.address, 1).await;
     master.kill();
-    let explained = until("the master is known to be dead", || async {
-        let ended = cluster.signpost(&explain).await;
-        if ended.code == 1 && ended.stdout.contains(TOPIC) { Ok(ended) } else { Err(ended) }
-    });
-    explained
-        .await
-        .says(&["producers send to no broker", "broker-a is still in the route, but its master"]);
+    let failure = async || cluster.signpost(&explain).await.result().err().ok_or("all is well");
+    let said =
+        until_seen("the master is dead", failure, |ended| ended.stdout.contains(TOPIC)).await;
+    said.exits(1, &["producers send to no broker"]);
+    said.says(&["broker-a is still in the route, but its master"]);
 }

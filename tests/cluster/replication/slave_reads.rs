@@ -10,7 +10,7 @@ use signpost_testkit::requests;
 use super::{client, once, pair};
 use crate::support::calls::fetch;
 use crate::support::group::{TOPIC, insist, led_by, send};
-use crate::support::patient::until;
+use crate::support::patient::{until, until_seen};
 
 /// Three of the messages of these tests are more, and two are less.
 const OPTIONS: &str = "--slave-reads --slave-reads-behind 25KiB";
@@ -34,11 +34,8 @@ async fn pull(client: &Client, broker: SocketAddr, from: i64) -> Result<(i32, i6
 
 /// Waits until the broker serves the message at `from`, and names this id for the next pull.
 async fn suggests(client: &Client, broker: SocketAddr, from: i64, id: i64) {
-    until(&format!("{broker} suggests {id} after message {from}"), || async {
-        let found = pull(client, broker, from).await;
-        if found == Ok((response::SUCCESS, id)) { Ok(()) } else { Err(found) }
-    })
-    .await;
+    let what = format!("{broker} suggests {id} after message {from}");
+    until_seen(&what, || pull(client, broker, from), |seen| *seen == (response::SUCCESS, id)).await;
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use yaml_rust2::Yaml;
 use super::pods::{Engine, list, object, objects, of_compose, of_kubernetes, text};
 use super::{path, read};
 use crate::support::http;
-use crate::support::patient::until;
+use crate::support::patient::{until, until_seen};
 use crate::support::program::{Ended, signpost};
 use crate::support::security::Certificates;
 use crate::support::settings::CALM;
@@ -157,10 +157,8 @@ async fn pass_probes(engine: &Engine, id: u64, container: &Yaml) {
     for probe in ["startupProbe", "readinessProbe", "livenessProbe"] {
         let get = &container[probe]["httpGet"];
         assert_eq!(text(&get["port"]), "http");
-        until(&format!("pod {id} passes its {probe}"), || async {
-            let answer = http::get(engine.addresses(id).http, &text(&get["path"])).await?;
-            if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
-        })
-        .await;
+        let (what, path) = (format!("pod {id} passes its {probe}"), text(&get["path"]));
+        let ask = || http::get(engine.addresses(id).http, &path);
+        until_seen(&what, ask, |answer| answer.status == 200).await;
     }
 }

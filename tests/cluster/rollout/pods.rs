@@ -133,14 +133,9 @@ pub(super) struct Engine {
 
 impl Engine {
     pub(super) async fn new() -> Self {
-        Self {
-            running: BTreeMap::new(),
-            containers: BTreeMap::new(),
-            addresses: BTreeMap::new(),
-            dir: tempfile::tempdir().expect("a directory"),
-            ports: Ports::default(),
-            _machine: share_machine().await,
-        }
+        let (running, containers, addresses, ports) = Default::default();
+        let dir = tempfile::tempdir().expect("a directory");
+        Self { running, containers, addresses, dir, ports, _machine: share_machine().await }
     }
 
     /// Starts those of these containers that do not run, and ends all that are not among them.

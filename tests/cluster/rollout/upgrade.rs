@@ -14,7 +14,7 @@ use crate::support::brokers::{keep, listed, register};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
 use crate::support::load::Load;
-use crate::support::patient::until;
+use crate::support::patient::{until, until_seen};
 
 #[derive(Debug, Clone, Copy)]
 enum Release {
@@ -85,8 +85,7 @@ async fn the_former_program_stops_once_the_upgrade_is_finished() {
         Cluster::prepare(Settings::calm().option("log-keep", 0).allow(" ERROR ")).await;
     start_former(&cluster).await;
     for id in cluster.ids() {
-        cluster.terminate(id).ended().await;
-        cluster.start_replica(id).await;
+        cluster.restart(id).await;
     }
     cluster.leader().await;
     cluster.command(1, "finish-upgrade").await.expect("all run this release");
@@ -154,11 +153,8 @@ async fn replace(
             load.note_failover(killed);
             let missed = cluster.status(leader).await.expect("a status").applied + 10;
             for other in cluster.others(id) {
-                until("the log is purged of what the replica lacks", || async {
-                    let purged = cluster.metric(other, "signpost_log_purged_index").await?;
-                    if purged > missed { Ok(()) } else { Err(purged.to_string()) }
-                })
-                .await;
+                let purged = || cluster.metric(other, "signpost_log_purged_index");
+                until_seen("what the replica lacks is purged", purged, |at| *at > missed).await;
             }
         }
     }

@@ -38,8 +38,6 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     let servers = cluster.name_servers();
     for broker in [&five, &four] {
         shown(&servers, &broker.name, &of([broker]), SHOWN_WITHIN).await;
-    }
-    for broker in [&five, &four] {
         broker.create_topic(TOPIC, 2).await;
     }
     let both = of([&five, &four]);

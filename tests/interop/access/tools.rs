@@ -94,30 +94,26 @@ async fn clients_are_known_by_the_certificates_that_they_show() {
         // Java clients go on in plain text then.
         ("missing", showing(&own.join("none"), &trusted), May::Nothing),
     ] {
-        let [four, five] = [Version::Four, Version::Five].map(|version| {
-            let called = format!("{name}-{}", version.number());
-            call(&cluster, version, called, &options, may)
-        });
-        tokio::join!(four, five);
+        let of = |version| call(&cluster, version, name, &options, may);
+        tokio::join!(of(Version::Four), of(Version::Five));
     }
 }
 
 /// Properties of a client that shows the certificate in this directory, and verifies the server's.
 fn showing(dir: &Path, trusted: &Path) -> Vec<String> {
-    let property = |(name, value): (&str, String)| format!("-Dtls.{name}={value}");
-    let properties = [
-        ("enable", "true".to_owned()),
-        ("test.mode.enable", "false".to_owned()),
-        ("client.certPath", dir.join("tls.crt").display().to_string()),
-        ("client.keyPath", dir.join("tls.key").display().to_string()),
-        ("client.authServer", "true".to_owned()),
-        ("client.trustCertPath", trusted.display().to_string()),
-    ];
-    properties.map(property).into()
+    vec![
+        "-Dtls.enable=true".to_owned(),
+        "-Dtls.test.mode.enable=false".to_owned(),
+        format!("-Dtls.client.certPath={}/tls.crt", dir.display()),
+        format!("-Dtls.client.keyPath={}/tls.key", dir.display()),
+        "-Dtls.client.authServer=true".to_owned(),
+        format!("-Dtls.client.trustCertPath={}", trusted.display()),
+    ]
 }
 
 /// Has a client with these options read a route and write a value under its name, and looks at the tables.
-async fn call(cluster: &Cluster, version: Version, name: String, options: &[String], may: May) {
+async fn call(cluster: &Cluster, version: Version, name: &str, options: &[String], may: May) {
+    let name = format!("{name}-{}", version.number());
     let mut client = Mqadmin::start(cluster, version, &name, options).await;
     let read = client.try_call(&["topicRoute", "-t", "orders"]).await;
     assert_eq!(read.out.contains("broker-a"), may != May::Nothing, "{name}: {read:?}");

@@ -8,6 +8,7 @@ use serde_json::Value;
 use signpost_remoting::body::json;
 use signpost_remoting::{RemotingCommand, request};
 use signpost_testkit::group_broker::{CLUSTER, GroupBroker};
+use signpost_testkit::requests::command;
 use signpost_testkit::wait::until;
 
 use super::{NAME, upgraded};
@@ -19,8 +20,8 @@ use crate::support::stock::servers::controller;
 async fn requests_and_mqadmin_are_answered_as_by_a_stock_controller() {
     let Some(mut cluster) = upgraded().await else { return };
     let (stock, home) = (cluster.port(), cluster.directory("controller"));
-    let _controller = controller(&[stock], 0, &home, &[]).await;
-    let mut mqadmin = Mqadmin::start(&cluster, Version::Five, "mqadmin", &[]).await;
+    let (peers, tool) = ([stock], Mqadmin::start(&cluster, Version::Five, "mqadmin", &[]));
+    let (_controller, mut mqadmin) = tokio::join!(controller(&peers, 0, &home, &[]), tool);
 
     let expected = script(stock, &mut mqadmin).await;
     let (leader, _) = cluster.leader().await;
@@ -48,13 +49,9 @@ async fn script(controller: SocketAddr, mqadmin: &mut Mqadmin) -> Vec<String> {
         let (code, answer) = (asked.code, shown(&broker.ask(asked).await));
         said.push(format!("{code} of member {}: {answer}", broker.id));
     };
-    for code in [
-        request::CONTROLLER_GET_REPLICA_INFO,
-        request::CONTROLLER_ELECT_MASTER,
-        request::CONTROLLER_GET_NEXT_BROKER_ID,
-    ] {
-        ask(&one, plain(&one, code)).await;
-    }
+    ask(&one, plain(&one, request::CONTROLLER_GET_REPLICA_INFO)).await;
+    ask(&one, plain(&one, request::CONTROLLER_ELECT_MASTER)).await;
+    ask(&one, plain(&one, request::CONTROLLER_GET_NEXT_BROKER_ID)).await;
     for broker in [&one, &one, &rival, &two, &three] {
         ask(broker, broker.claim()).await;
     }
@@ -63,23 +60,17 @@ async fn script(controller: SocketAddr, mqadmin: &mut Mqadmin) -> Vec<String> {
     for broker in [&mut one, &mut two] {
         broker.beat(0, Duration::from_secs(300));
     }
-    let report = || {
-        RemotingCommand::request(request::CONTROLLER_GET_SYNC_STATE_DATA)
-            .with_body(format!(r#"["{NAME}","x"]"#))
-    };
+    let names = format!(r#"["{NAME}","x"]"#);
+    let report = || command(request::CONTROLLER_GET_SYNC_STATE_DATA, &[]).with_body(names.clone());
     ask(&one, plain(&one, request::CONTROLLER_ELECT_MASTER)).await;
     until("both are heard", || async {
         let answer = shown(&one.ask(report()).await);
         if answer.matches(r#""alive":true"#).count() == 2 { Ok(()) } else { Err(answer) }
     })
     .await;
-    for code in [
-        request::CONTROLLER_REGISTER_BROKER,
-        request::CONTROLLER_ELECT_MASTER,
-        request::CONTROLLER_GET_REPLICA_INFO,
-    ] {
-        ask(&two, plain(&two, code)).await;
-    }
+    ask(&two, plain(&two, request::CONTROLLER_REGISTER_BROKER)).await;
+    ask(&two, plain(&two, request::CONTROLLER_ELECT_MASTER)).await;
+    ask(&two, plain(&two, request::CONTROLLER_GET_REPLICA_INFO)).await;
     ask(&two, two.alter(1, 1, &[1, 2])).await;
     for (master_epoch, epoch, members) in [
         (1, 1, &[1][..]),
@@ -96,13 +87,9 @@ async fn script(controller: SocketAddr, mqadmin: &mut Mqadmin) -> Vec<String> {
 
     let at = controller.to_string();
     // The first calls of a JVM load classes, and may take longer than mqadmin waits.
-    for tries in 1.. {
-        let printed = mqadmin.try_call(&["getSyncStateSet", "-b", NAME, "-a", &at]).await;
-        if printed.out.contains(NAME) {
-            break;
-        }
-        assert!(tries < 10, "{printed:?}");
-    }
+    mqadmin
+        .until(&["getSyncStateSet", "-b", NAME, "-a", &at], |said| said.out.contains(NAME))
+        .await;
     for words in [
         &["getSyncStateSet", "-b", NAME][..],
         &["electMaster", "-b", "3", "-bn", NAME, "-c", CLUSTER],

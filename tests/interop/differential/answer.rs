@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use signpost_remoting::body::json;
 use signpost_remoting::{HeaderKind, RemotingCommand};
 
 /// What a name server said, without what means nothing: the order of lists, the order of fields,
@@ -18,14 +19,11 @@ pub(crate) struct Answer {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Body {
-    None,
-    /// `strict`: any JSON reader takes it, for no key is bare.
-    Json {
-        value: Value,
-        strict: bool,
-    },
-    Text(String),
+pub(crate) struct Body {
+    /// Null if there is no body, and a string if it is no JSON.
+    pub(crate) value: Value,
+    /// Any JSON reader takes it, for no key is bare.
+    is_strict: bool,
 }
 
 impl Answer {
@@ -43,10 +41,7 @@ impl Answer {
 
     /// A field of its body, if that is JSON.
     pub(crate) fn field(&self, name: &str) -> Option<&Value> {
-        match &self.body {
-            Body::Json { value, .. } => value.get(name),
-            Body::None | Body::Text(_) => None,
-        }
+        self.body.value.get(name)
     }
 
     /// The addresses in an answer to 901.
@@ -59,32 +54,23 @@ impl Answer {
 
     /// Takes a field with such a value out of its body, however deep it is; says whether it was there.
     pub(crate) fn take_everywhere(&mut self, name: &str, such: fn(&Value) -> bool) -> bool {
-        match &mut self.body {
-            Body::Json { value, .. } => take_everywhere(value, name, such),
-            Body::None | Body::Text(_) => false,
-        }
+        take_everywhere(&mut self.body.value, name, such)
     }
 
     /// Takes a field out of its body; says whether it was there.
     pub(crate) fn take(&mut self, name: &str) -> Option<Value> {
-        match &mut self.body {
-            Body::Json { value, .. } => value.as_object_mut()?.remove(name),
-            Body::None | Body::Text(_) => None,
-        }
+        self.body.value.as_object_mut()?.remove(name)
     }
 }
 
 /// Takes a field with such a value out of all objects; says whether there was any.
 fn take_everywhere(from: &mut Value, name: &str, such: fn(&Value) -> bool) -> bool {
+    let deeper = |taken, value| taken | take_everywhere(value, name, such);
     match from {
-        Value::Array(list) => {
-            list.iter_mut().fold(false, |taken, value| taken | take_everywhere(value, name, such))
-        }
+        Value::Array(list) => list.iter_mut().fold(false, deeper),
         Value::Object(fields) => {
             let taken = fields.get(name).is_some_and(such) && fields.remove(name).is_some();
-            fields
-                .values_mut()
-                .fold(taken, |taken, value| taken | take_everywhere(value, name, such))
+            fields.values_mut().fold(taken, deeper)
         }
         _ => false,
     }
@@ -92,16 +78,12 @@ fn take_everywhere(from: &mut Value, name: &str, such: fn(&Value) -> bool) -> bo
 
 impl Body {
     fn of(bytes: &[u8]) -> Self {
-        if bytes.is_empty() {
-            return Self::None;
-        }
-        let text = String::from_utf8_lossy(bytes);
-        let strict = serde_json::from_str(&text);
-        let is_strict = strict.is_ok();
-        match strict.or_else(|_| serde_json::from_str(&quoted(&text))) {
-            Ok(value) => Self::Json { value: sorted(value), strict: is_strict },
-            Err(_) => Self::Text(text.into_owned()),
-        }
+        let value = match json::parse(bytes) {
+            _ if bytes.is_empty() => Value::Null,
+            Ok(value) => sorted(value),
+            Err(_) => String::from_utf8_lossy(bytes).into(),
+        };
+        Self { value, is_strict: serde_json::from_slice::<Value>(bytes).is_ok() }
     }
 }
 
@@ -120,35 +102,10 @@ fn sorted(value: Value) -> Value {
     }
 }
 
-/// Puts bare integer keys, as fastjson writes them, into quotes.
-fn quoted(text: &str) -> String {
-    let (mut quoted, mut rest, mut in_string) = (String::new(), text.chars().peekable(), false);
-    while let Some(character) = rest.next() {
-        quoted.push(character);
-        match character {
-            '\\' if in_string => quoted.extend(rest.next()),
-            '"' => in_string = !in_string,
-            '{' | ',' if !in_string && rest.peek().is_some_and(char::is_ascii_digit) => {
-                quoted.push('"');
-                while let Some(digit) = rest.next_if(char::is_ascii_digit) {
-                    quoted.push(digit);
-                }
-                quoted.push('"');
-            }
-            _ => {}
-        }
-    }
-    quoted
-}
-
 #[test]
 fn bare_keys_and_the_order_of_lists_mean_nothing() {
     let bare = Body::of(br#"{"t":{0:"a,1:",12:"b"},"l":["y","x\"{3"]}"#);
     let strict = Body::of(br#"{"l":["x\"{3","y"],"t":{"0":"a,1:","12":"b"}}"#);
-    let (Body::Json { value, strict: false }, Body::Json { value: same, strict: true }) =
-        (bare, strict)
-    else {
-        panic!("both are JSON");
-    };
-    assert_eq!(value, same);
+    assert!(bare.value.is_object() && !bare.is_strict && strict.is_strict);
+    assert_eq!(bare.value, strict.value);
 }

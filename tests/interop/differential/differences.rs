@@ -10,7 +10,7 @@ use serde_json::Value;
 use signpost_remoting::body::STANDARD_JSON_VERSION;
 use signpost_remoting::{HeaderKind, RemotingCommand, request, response};
 
-use super::answer::{Answer, Body};
+use super::answer::Answer;
 
 /// Takes a difference out of two answers, if this is all that they differ in. Says whether there was
 /// anything to take out.
@@ -50,7 +50,7 @@ pub(crate) const INTENDED: &[Difference] = &[
         "a stock name server forgets to clear `not set any response code` (901); nobody reads it",
         |_, ours, stock| {
             let both = ours.code == response::SUCCESS && stock.code == response::SUCCESS;
-            both && clear(&mut ours.remark) | clear(&mut stock.remark)
+            both && clear_remarks(ours, stock)
         },
     ),
     Difference::answer(
@@ -60,7 +60,7 @@ pub(crate) const INTENDED: &[Difference] = &[
         |_, ours, stock| {
             let both = ours.code == response::SYSTEM_ERROR && stock.code == response::SYSTEM_ERROR;
             let is_exception = stock.remark.as_ref().is_some_and(|text| text.contains("Exception"));
-            both && is_exception && clear(&mut ours.remark) | clear(&mut stock.remark)
+            both && is_exception && clear_remarks(ours, stock)
         },
     ),
     Difference::answer(
@@ -138,7 +138,7 @@ pub(crate) const INTENDED: &[Difference] = &[
         |request, ours, stock| {
             let asked = request.code == request::UPDATE_NAMESRV_CONFIG;
             let refused = [ours.code, stock.code] == [response::NO_PERMISSION; 2];
-            asked && refused && clear(&mut ours.remark) | clear(&mut stock.remark)
+            asked && refused && clear_remarks(ours, stock)
         },
     ),
     Difference::answer(
@@ -146,7 +146,7 @@ pub(crate) const INTENDED: &[Difference] = &[
         "those that mean the same here, and no paths",
         |request, ours, stock| {
             let asked = request.code == request::GET_NAMESRV_CONFIG;
-            let shown = |answer: &Answer| matches!(answer.body, Body::Text(_));
+            let shown = |answer: &Answer| answer.body.value.is_string();
             asked && shown(ours) && shown(stock) && same(ours, stock)
         },
     ),
@@ -203,8 +203,8 @@ pub(crate) const CUT_IS_NO_END: Difference = Difference::scene(
     "brokers close connections themselves when a call fails; the lease decides then (promise 3)",
 );
 
-fn clear(remark: &mut Option<String>) -> bool {
-    remark.take().is_some()
+fn clear_remarks(ours: &mut Answer, stock: &mut Answer) -> bool {
+    ours.remark.take().is_some() | stock.remark.take().is_some()
 }
 
 /// Nothing in them can be compared.

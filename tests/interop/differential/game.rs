@@ -81,7 +81,7 @@ impl Game {
         }
         let request = self.groups[group].registration(at);
         let answer = self.say(group, at, request).await;
-        self.sides.check(answer.code == response::SUCCESS, || format!("refused: {answer:?}"));
+        assert_eq!(answer.code, response::SUCCESS, "refused: {answer:?}");
         self.registered(group, at);
     }
 
@@ -116,9 +116,7 @@ impl Game {
         let request = self.tool_request(request::GET_ROUTEINFO_BY_TOPIC);
         let request = request.with_ext(ExtFields::new().with("topic", topic));
         let (ours, stock) = self.sides.ask_each(&self.tool, request).await;
-        let what = difference.what;
-        let same = (ours.code, &ours.body) == (stock.code, &stock.body);
-        self.sides.check(!same, || format!("the same after all: {what}: {ours:?}"));
+        assert_ne!((ours.code, ours.body), (stock.code, stock.body), "{}", difference.what);
         self.sides.meet(difference);
     }
 }

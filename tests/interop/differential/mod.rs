@@ -3,9 +3,9 @@
 //! every answer must be equal, but for what is listed in [`differences`].
 //!
 //! ```text
-//! cargo test --test interop differential
-//! SIGNPOST_DIFFERENTIAL_SEED=7 cargo test --test interop differential         the same run again
-//! SIGNPOST_DIFFERENTIAL_REQUESTS=100000 cargo test --test interop differential    a longer one
+//! cargo long-tests differential
+//! SIGNPOST_DIFFERENTIAL_SEED=7 cargo long-tests differential         the same run again
+//! SIGNPOST_DIFFERENTIAL_REQUESTS=100000 cargo long-tests differential    a longer one
 //! ```
 //!
 //! | file | holds |
@@ -36,7 +36,7 @@ use crate::support::stock::servers::name_server;
 use crate::support::stock::{Version, start_cluster};
 
 /// Names the seed of a run.
-pub(crate) const SEED_VARIABLE: &str = "SIGNPOST_DIFFERENTIAL_SEED";
+const SEED_VARIABLE: &str = "SIGNPOST_DIFFERENTIAL_SEED";
 /// Names how many requests there shall be, at least.
 const REQUESTS_VARIABLE: &str = "SIGNPOST_DIFFERENTIAL_REQUESTS";
 /// If nobody names it.
@@ -87,7 +87,7 @@ async fn answers_are_those_of_a_stock_name_server() {
     let seed = number_from(SEED_VARIABLE).unwrap_or_else(|| u64::from(std::process::id()));
     let requests = number_from(REQUESTS_VARIABLE).unwrap_or(REQUESTS);
     eprintln!("{SEED_VARIABLE}={seed}");
-    let sides = Sides::new(cluster.remoting(1), stock, seed);
+    let sides = Sides::new(cluster.remoting(1), stock);
     let mut game = Game::begin(sides, Random::fork(seed, 0)).await;
     play(&mut game, requests).await;
     game.look_at_all().await;

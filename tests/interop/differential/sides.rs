@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use signpost_remoting::client::Client;
 use signpost_remoting::{RemotingCommand, request};
+use signpost_testkit::wait::until_within;
 
 use super::answer::Answer;
 use super::differences::{Difference, INTENDED};
@@ -17,11 +18,9 @@ const STORY_MAX: usize = 40;
 
 /// Both name servers, and what has been asked of them. A `wire` is the client of a broker or a tool, with one connection
 /// to each.
-#[derive(Default)]
 pub(crate) struct Sides {
     ours: String,
     stock: String,
-    seed: u64,
     /// Requests by code.
     counts: BTreeMap<i32, u64>,
     /// The last requests.
@@ -31,8 +30,9 @@ pub(crate) struct Sides {
 }
 
 impl Sides {
-    pub(crate) fn new(ours: SocketAddr, stock: SocketAddr, seed: u64) -> Self {
-        Self { ours: ours.to_string(), stock: stock.to_string(), seed, ..Self::default() }
+    pub(crate) fn new(ours: SocketAddr, stock: SocketAddr) -> Self {
+        let (counts, story, met) = Default::default();
+        Self { ours: ours.to_string(), stock: stock.to_string(), counts, story, met }
     }
 
     /// Asks both, and answers what both said.
@@ -50,10 +50,7 @@ impl Sides {
                 self.meet(difference);
             }
         }
-        self.check(ours == stock, || {
-            let (ours, stock) = &said;
-            format!("ours:  {ours:?}\nstock: {stock:?}\nrequest: {request:?}")
-        });
+        assert!(ours == stock, "ours:  {:?}\nstock: {:?}\nrequest: {request:?}", said.0, said.1);
         said.0
     }
 
@@ -68,20 +65,14 @@ impl Sides {
     }
 
     /// The same for a request that is made again and again, and does not count.
-    pub(crate) async fn peek(
-        &mut self,
-        wire: &Client,
-        request: RemotingCommand,
-    ) -> (Answer, Answer) {
+    pub(crate) async fn peek(&self, wire: &Client, request: RemotingCommand) -> (Answer, Answer) {
         let (ours, stock) = tokio::join!(
             wire.invoke(&self.ours, request.clone(), PATIENCE),
             wire.invoke(&self.stock, request.clone(), PATIENCE),
         );
         match (ours, stock) {
             (Ok(ours), Ok(stock)) => (Answer::of(&ours), Answer::of(&stock)),
-            (ours, stock) => {
-                self.fail(&format!("no answer to {request:?}\nours: {ours:?}\nstock: {stock:?}"))
-            }
+            (ours, stock) => panic!("no answer to {request:?}\nours: {ours:?}\nstock: {stock:?}"),
         }
     }
 
@@ -93,27 +84,22 @@ impl Sides {
             wire.notify(&self.ours, request.clone(), PATIENCE),
             wire.notify(&self.stock, request, PATIENCE),
         );
-        self.check(ours.is_ok() && stock.is_ok(), || format!("not sent: {ours:?}, {stock:?}"));
+        assert!(ours.is_ok() && stock.is_ok(), "not sent: {ours:?}, {stock:?}");
     }
 
     /// Asks both until both answer so: for what happens some time after it was answered.
     pub(crate) async fn until(
-        &mut self,
+        &self,
         what: &str,
         wire: &Client,
         request: RemotingCommand,
         is_so: impl Fn(&Answer) -> bool,
     ) {
-        let deadline = tokio::time::Instant::now() + PATIENCE;
-        loop {
+        until_within(PATIENCE, what, || async {
             let (ours, stock) = self.peek(wire, request.clone()).await;
-            if is_so(&ours) && is_so(&stock) {
-                return;
-            }
-            let late = tokio::time::Instant::now() > deadline;
-            self.check(!late, || format!("never: {what}\nours:  {ours:?}\nstock: {stock:?}"));
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
+            if is_so(&ours) && is_so(&stock) { Ok(()) } else { Err((ours, stock)) }
+        })
+        .await;
     }
 
     pub(crate) fn meet(&mut self, difference: &Difference) {
@@ -136,27 +122,9 @@ impl Sides {
         self.story.push_back(line);
     }
 
-    pub(crate) fn check(&self, holds: bool, why: impl FnOnce() -> String) {
-        if !holds {
-            self.fail(&why());
-        }
-    }
-
-    fn fail(&self, why: &str) -> ! {
-        let story: Vec<&str> = self.story.iter().map(String::as_str).collect();
-        let (seed, total) = (self.seed, self.total());
-        let again = super::SEED_VARIABLE;
-        panic!(
-            "request {total} of seed {seed} (again: {again}={seed}):\n{}\n\n{why}",
-            story.join("\n")
-        );
-    }
-
     /// What was asked, and which differences were met.
     pub(crate) fn report(&self) {
-        let counts: Vec<String> =
-            self.counts.iter().map(|(code, count)| format!("{code}: {count}")).collect();
-        eprintln!("{} requests ({})", self.total(), counts.join(", "));
+        eprintln!("{} requests, by code: {:?}", self.total(), self.counts);
         for Difference { what, because, .. } in INTENDED {
             let met = self.met.get(what).copied().unwrap_or_default();
             eprintln!("differs on purpose, {met} times: {what}; {because}");
@@ -176,5 +144,14 @@ impl Sides {
         let (name, oneway) =
             (request::name(*code), if request.is_oneway() { " one-way" } else { "" });
         self.log(format!("{code} {name}{oneway} v{version} {ext:?} {body}"));
+    }
+}
+
+impl Drop for Sides {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("---- the last of {} requests", self.total());
+            self.story.iter().for_each(|line| eprintln!("{line}"));
+        }
     }
 }

@@ -138,9 +138,7 @@ impl Game {
                 let is_so = move |answer: &Answer| answer.ext.get("value") == Some(&value);
                 self.sides.until("a one-way write", &self.tool, get, is_so).await;
             }
-            _ => {
-                self.sides.ask(&self.tool, request).await;
-            }
+            _ => _ = self.sides.ask(&self.tool, request).await,
         }
     }
 
@@ -193,16 +191,14 @@ impl Game {
             1 => queues.insert(0, queues_at("nobody", number, 1)),
             _ => {}
         }
-        let names: Vec<String> = queues.iter().map(|queue| queue.broker_name.clone()).collect();
-        let is_known = names.first().is_some_and(|name| name != "nobody");
-        self.new_topic(&topic, queues).await;
-        if is_known {
-            for group in self.groups.iter_mut().filter(|group| names.contains(&group.name.into())) {
-                if group.topics.contains_key(&topic) {
-                    group.touched.insert(topic.clone());
-                }
+        let is_known = queues.iter().all(|queue| queue.broker_name != "nobody");
+        for group in &mut self.groups {
+            let is_named = queues.iter().any(|queue| queue.broker_name == group.name);
+            if is_known && is_named && group.topics.contains_key(&topic) {
+                group.touched.insert(topic.clone());
             }
         }
+        self.new_topic(&topic, queues).await;
         self.route(&topic).await;
     }
 
@@ -240,24 +236,22 @@ impl Game {
 
     /// Requests that lack something, or have a body that is none.
     pub(crate) async fn nonsense(&mut self) {
-        let some = |field: &str| ExtFields::new().with(field, "x");
         let Some(group) = self.groups.iter().find(|group| !group.up().is_empty()) else { return };
         let at = group.up()[0];
         let (registration, query) = (group.registration(at), group.query(at, group.data_version));
-        let request = match self.random.below(22) {
-            0 => RemotingCommand::request(UNKNOWN).with_ext(some("topic")),
-            1 => self.tool_request(request::PUT_KV_CONFIG).with_ext(some("namespace")),
-            2 => self.tool_request(request::PUT_KV_CONFIG).with_ext(some("key")),
-            3 => self.tool_request(request::GET_KV_CONFIG).with_ext(some("key")),
-            4 => self.tool_request(request::DELETE_KV_CONFIG).with_ext(some("namespace")),
+        let case = self.random.below(22);
+        let mut only = |code, field: &str| with(self.tool_request(code), field, Some("x"));
+        let request = match case {
+            0 => command(UNKNOWN, &[("topic", "x")]),
+            1 => only(request::PUT_KV_CONFIG, "namespace"),
+            2 => only(request::PUT_KV_CONFIG, "key"),
+            3 => only(request::GET_KV_CONFIG, "key"),
+            4 => only(request::DELETE_KV_CONFIG, "namespace"),
             5 => self.tool_request(request::GET_KVLIST_BY_NAMESPACE),
             6 => self.tool_request(request::WIPE_WRITE_PERM_OF_BROKER),
             7 => self.tool_request(request::GET_ROUTEINFO_BY_TOPIC),
-            8 => self.tool_request(request::REGISTER_TOPIC_IN_NAMESRV).with_ext(some("topic")),
-            9 => self
-                .tool_request(request::REGISTER_TOPIC_IN_NAMESRV)
-                .with_ext(some("topic"))
-                .with_body("{]"),
+            8 => only(request::REGISTER_TOPIC_IN_NAMESRV, "topic"),
+            9 => only(request::REGISTER_TOPIC_IN_NAMESRV, "topic").with_body("{]"),
             10 => with(registration, "bodyCrc32", Some("12345")),
             11 => with(registration, "brokerId", None),
             12 => with(registration, "brokerId", Some("zero")),
@@ -269,7 +263,7 @@ impl Game {
             18 => self.tool_request(request::UPDATE_NAMESRV_CONFIG).with_body("rocketmqHome=/x"),
             19 => self.tool_request(request::GET_NAMESRV_CONFIG),
             20 => self.tool_request(request::GET_TOPICS_BY_CLUSTER),
-            _ => self.tool_request(request::DELETE_TOPIC_IN_NAMESRV).with_ext(some("topic")),
+            _ => only(request::DELETE_TOPIC_IN_NAMESRV, "topic"),
         };
         // A connection of its own: whoever has said anything of a broker on one that is still open
         // speaks for that broker.
@@ -283,8 +277,7 @@ impl Game {
             self.sides.tell(&self.tool, request).await;
         } else {
             let answer = self.sides.ask(&self.tool, request).await;
-            let expected = response::REQUEST_CODE_NOT_SUPPORTED;
-            self.sides.check(answer.code == expected, || format!("{answer:?}"));
+            assert_eq!(answer.code, response::REQUEST_CODE_NOT_SUPPORTED, "{answer:?}");
         }
     }
 }

@@ -2,27 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::{Value, json};
 use signpost_remoting::request;
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::until_seen;
 use tokio::time::Instant;
 
 use super::Side;
-use super::ours::Ours;
+use super::ours::{NAME, Ours};
 use crate::support::cluster::Cluster;
-use crate::support::stock::clients::{Clients, Heard, heard};
+use crate::support::stock::clients::{Clients, Heard, Received, heard};
 
-const QUEUES: i32 = 4;
 const MESSAGES: usize = 80;
 
-/// How often a group's members received each body that begins so.
-fn counts(all: &[Heard], group: &str, topic: &str, prefix: &str) -> BTreeMap<String, usize> {
-    let mut counts = BTreeMap::new();
-    for got in all.iter().flat_map(|one| one.of(group, topic)) {
-        if got.body().starts_with(prefix) {
-            *counts.entry(got.body().to_owned()).or_default() += 1;
-        }
-    }
-    counts
+/// What a group's members received of the bodies that begin so.
+fn given(all: &[Heard], group: &str, topic: &str, prefix: &str) -> Vec<Received> {
+    let got = all.iter().flat_map(|one| one.of(group, topic));
+    got.filter(|one| one.body().starts_with(prefix)).collect()
+}
+
+/// The different bodies that begin so.
+fn bodies<'a>(got: &'a [Received], prefix: &str) -> BTreeSet<&'a str> {
+    got.iter().map(Received::body).filter(|body| body.starts_with(prefix)).collect()
 }
 
 async fn send(client: &mut Clients, topic: &str, prefix: &str, count: usize) {
@@ -43,8 +43,8 @@ pub(super) async fn quiet_and_takeover(side: &mut Side, cluster: &Cluster) {
     }
     let received = async |members: &[&Clients], prefix: &str, count: usize| {
         let has_all = |all: &[Heard]| {
-            let got = counts(all, &group, &topic, prefix);
-            if got.len() == count { Ok(got) } else { Err(got.len().to_string()) }
+            let got = given(all, &group, &topic, prefix);
+            if bodies(&got, "").len() == count { Ok(got) } else { Err(got.len().to_string()) }
         };
         heard(&format!("all of {prefix} are received"), members, has_all).await
     };
@@ -53,7 +53,7 @@ pub(super) async fn quiet_and_takeover(side: &mut Side, cluster: &Cluster) {
         let prefix = format!("probe{round}");
         send(one, &topic, &prefix, 20).await;
         received(&[one, &two], &prefix, 20).await;
-        let shares = [&*one, &two].map(|of| counts(&[of.heard()], &group, &topic, &prefix).len());
+        let shares = [&*one, &two].map(|of| bodies(&of.heard().of(&group, &topic), &prefix).len());
         if shares == [10, 10] {
             break;
         }
@@ -61,7 +61,7 @@ pub(super) async fn quiet_and_takeover(side: &mut Side, cluster: &Cluster) {
     }
     send(one, &topic, "quiet", MESSAGES).await;
     let got = received(&[one, &two], "quiet", MESSAGES).await;
-    assert!(got.values().all(|count| *count == 1), "exactly once: {got:?}");
+    assert_eq!(got.len(), MESSAGES, "exactly once: {got:?}");
 
     drop(two);
     let dead = Instant::now();
@@ -76,13 +76,8 @@ pub(super) async fn quiet_and_takeover(side: &mut Side, cluster: &Cluster) {
     for (n, tag) in ["A", "C", "B", "C", "A"].into_iter().enumerate() {
         clients.order(&["sync", &topic, tag, "k", &format!("{tag}{n}")]).await;
     }
-    let wanted = BTreeSet::from(["A0", "B2", "A4"].map(str::to_owned));
-    let got = heard("what was asked for is received", &[clients], |all| {
-        let got: BTreeSet<_> = counts(all, &group, &topic, "").into_keys().collect();
-        if got.len() >= wanted.len() { Ok(got) } else { Err(format!("{got:?}")) }
-    })
-    .await;
-    assert_eq!(got, wanted);
+    let got = clients.received(&group, &topic, |got| bodies(got, "").len() >= 3).await;
+    assert_eq!(bodies(&got, ""), ["A0", "B2", "A4"].into());
 }
 
 /// A message that cannot be consumed comes again as often as it may, and is then a dead letter.
@@ -92,12 +87,10 @@ pub(super) async fn failures(side: &mut Side, broker: &Ours) {
     clients.listen(&group, &topic).await;
     clients.order(&["sync", &topic, "x", "poison-key", "poison"]).await;
     clients.order(&["sync", &topic, "x", "x", "healthy"]).await;
-    let got = heard("it has come three times", &[clients], |all| {
-        let got = all[0].of(&group, &topic);
-        let poison: Vec<_> = got.into_iter().filter(|one| one.body() == "poison").collect();
-        if poison.len() >= 3 { Ok(poison) } else { Err(format!("{poison:?}")) }
-    })
-    .await;
+    let is_poison = |one: &&Received| one.body() == "poison";
+    let all =
+        clients.received(&group, &topic, |got| got.iter().filter(is_poison).count() >= 3).await;
+    let got: Vec<_> = all.iter().filter(is_poison).collect();
     let retries: Vec<_> = got.iter().map(|one| one.said["retries"].as_i64()).collect();
     assert_eq!(retries, [Some(0), Some(1), Some(2)]);
     let ids: BTreeSet<_> = got.iter().map(|one| one.text("id")).collect();
@@ -106,26 +99,28 @@ pub(super) async fn failures(side: &mut Side, broker: &Ours) {
     assert_eq!((dead.body.as_ref(), dead.reconsume_times), (&b"poison"[..], 3));
     assert_eq!(dead.property("KEYS"), Some("poison-key"));
     assert_eq!(dead.property("RETRY_TOPIC"), Some(&*topic));
-    let healthy = counts(&[clients.heard()], &group, &topic, "healthy");
-    assert_eq!(healthy.values().sum::<usize>(), 1);
+    assert_eq!(given(&[clients.heard()], &group, &topic, "healthy").len(), 1);
 }
 
 /// The group's last member leaves; what it has consumed is known to the broker, and on disk.
 pub(super) async fn leave_with_offsets(side: &mut Side, broker: &Ours, cluster: &Cluster) {
     let (topic, group) = (side.named("shared"), side.named("shared-group"));
-    for queue in 0..QUEUES {
-        let queue = queue.to_string();
-        let at = [("topic", &*topic), ("queueId", &*queue)];
-        let consumed = [&at[..], &[("consumerGroup", &*group)]].concat();
-        until("what was consumed is known to the broker", || async {
-            let end = broker.offset(request::GET_MAX_OFFSET, &at).await;
-            let known = broker.offset(request::QUERY_CONSUMER_OFFSET, &consumed).await;
-            if known == end { Ok(()) } else { Err((known, end)) }
-        })
-        .await;
+    let mut ends = BTreeMap::new();
+    for queue in ["0", "1", "2", "3"] {
+        let fields = [("topic", &*topic), ("queueId", queue), ("consumerGroup", &*group)];
+        let end = broker.offset(request::GET_MAX_OFFSET, &fields[..2]).await.expect("an end");
+        let known = || broker.offset(request::QUERY_CONSUMER_OFFSET, &fields);
+        until_seen("what was consumed is known to the broker", known, |known| *known == end).await;
+        ends.insert(queue, end);
     }
     side.clients.order(&["hush", &group]).await;
-    broker.until_written(cluster, &topic, &group).await;
+    let read = || tokio::fs::read_to_string(cluster.path(NAME).join("consumerOffset.json"));
+    let has_them = |file: &String| {
+        let table: Value = serde_json::from_str(file).expect("JSON");
+        table["offsetTable"][format!("{topic}@{group}")] == json!(ends)
+    };
+    // One-way commits are written within 5 s.
+    until_seen("the group's offsets are on disk", read, has_them).await;
 }
 
 /// After the broker's kill -9 the group goes on where it was, and reads nothing again.
@@ -135,13 +130,6 @@ pub(super) async fn go_on(side: &mut Side) {
     let before = clients.heard().of(&group, &topic).len();
     clients.listen(&group, &topic).await;
     send(clients, &topic, "later", MESSAGES).await;
-    let got = heard("what comes later is received", &[clients], |all| {
-        let got = all[0].of(&group, &topic).split_off(before);
-        let later: BTreeSet<_> = got.iter().map(|one| one.body().to_owned()).collect();
-        let later = later.iter().filter(|body| body.starts_with("later")).count();
-        if later == MESSAGES { Ok(got) } else { Err(format!("{later}, {:?}", all[0].failed)) }
-    })
-    .await;
-    let again: Vec<_> = got.iter().filter(|one| !one.body().starts_with("later")).collect();
-    assert!(again.is_empty(), "read again: {again:?}");
+    let got = clients.received(&group, &topic, |got| bodies(got, "later").len() == MESSAGES).await;
+    assert_eq!(bodies(&got[before..], ""), bodies(&got, "later"), "nothing is read again");
 }

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use serde_json::Value;
 use signpost_remoting::message::StoredMessage;
 use signpost_remoting::{Client, RemotingCommand, request};
 use signpost_testkit::requests::command;
@@ -47,35 +46,15 @@ impl Ours {
         assert_eq!(logs::unexpected(&self.process.log(), &allowed), Vec::<String>::new());
     }
 
-    /// An offset that one of 14, 30 and 31 answers; none if there is none.
-    pub(super) async fn offset(&self, code: i32, fields: &[(&str, &str)]) -> Option<i64> {
-        let asked = command(code, fields);
-        let answer = calls::ask(&self.client, self.address, asked).await.expect("an answer");
-        answer.ext.get("offset").and_then(|offset| offset.parse().ok())
+    /// An offset that one of 14, 30 and 31 answers.
+    pub(super) async fn offset(&self, code: i32, fields: &[(&str, &str)]) -> Result<i64, String> {
+        let answer = calls::done(&self.client, self.address, command(code, fields)).await?;
+        Ok(answer.ext.get("offset").and_then(|offset| offset.parse().ok()).expect("an offset"))
     }
 
     /// All messages of a queue, as they are stored.
     pub(super) async fn queue(&self, topic: &str, queue_id: i32) -> Vec<StoredMessage> {
         calls::messages(&self.client, self.address, topic, queue_id).await.expect("records")
-    }
-
-    /// Waits until all that a group has told of a topic is on disk: one-way commits are within 5 s.
-    pub(super) async fn until_written(&self, cluster: &Cluster, topic: &str, group: &str) {
-        let path = cluster.path(NAME).join("consumerOffset.json");
-        until("the group's offsets are on disk", || async {
-            let text = std::fs::read_to_string(&path).map_err(|error| error.to_string())?;
-            let table: Value = serde_json::from_str(&text).expect("JSON");
-            let written = &table["offsetTable"][format!("{topic}@{group}")];
-            for queue in ["0", "1", "2", "3"] {
-                let fields = [("consumerGroup", group), ("topic", topic), ("queueId", queue)];
-                let known = self.offset(request::QUERY_CONSUMER_OFFSET, &fields).await;
-                if written[queue].as_i64() != known {
-                    return Err(format!("queue {queue}: {written} is written, {known:?} known"));
-                }
-            }
-            Ok(())
-        })
-        .await;
     }
 
     /// The first message of a topic of one queue, once it is there.

@@ -1,10 +1,9 @@
 //! Messages that have an order, or come later.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Side;
-use crate::support::stock::clients::heard;
+use crate::support::stock::clients::Received;
 
 /// Delay level 2 of the broker.
 const DELAY: Duration = Duration::from_secs(2);
@@ -30,19 +29,11 @@ async fn ordered(side: &mut Side) {
     for shard in ["0", "1", "2"] {
         clients.order(&["ordered", &topic, shard, &format!("shard{shard}"), "20"]).await;
     }
-    let got = heard("all of the ordered are received", &[clients], |all| {
-        let got = all[0].of(&group, &topic);
-        if got.len() >= 61 { Ok(got) } else { Err(format!("{}", got.len())) }
-    })
-    .await;
-    let mut shards: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for one in got.iter().filter(|one| one.body().starts_with("shard")) {
-        let (shard, number) = one.body().split_once('-').expect("two parts");
-        shards.entry(shard).or_default().push(number);
+    let got = clients.received(&group, &topic, |got| got.len() >= 61).await;
+    for shard in ["shard0-", "shard1-", "shard2-"] {
+        let numbers = Vec::from_iter(got.iter().filter_map(|one| one.body().strip_prefix(shard)));
+        assert_eq!(numbers, Vec::from_iter((0..20).map(|n| n.to_string())), "{shard}");
     }
-    let in_order: Vec<String> = (0..20).map(|n| n.to_string()).collect();
-    assert_eq!(shards.len(), 3);
-    assert!(shards.values().all(|numbers| *numbers == in_order), "{shards:?}");
     clients.order(&["hush", &group]).await;
 }
 
@@ -52,12 +43,9 @@ async fn delayed(side: &mut Side) {
     let clients = &mut side.clients;
     let begun = tokio::time::Instant::now();
     clients.order(&["delayed", &topic, "2", "late"]).await;
-    let late = heard("the delayed one is received", &[clients], |all| {
-        let found = all[0].of(&group, &topic).into_iter().find(|got| got.body() == "late");
-        found.ok_or_else(String::new)
-    })
-    .await;
-    let took = late.at - begun;
+    let arrival = |got: &[Received]| Some(got.iter().find(|one| one.body() == "late")?.at);
+    let got = clients.received(&group, &topic, |got| arrival(got).is_some()).await;
+    let took = arrival(&got).expect("it has come") - begun;
     assert!(took >= DELAY, "it came after {took:?}");
     eprintln!("{}: delayed by {DELAY:?}, came after {took:?}", side.name);
 }

@@ -3,21 +3,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
 
 use bytes::Bytes;
 use serde_json::Value;
 use signpost_producer::{
     Codec, Compression, Message, Producer, ProducerConfig, SendError, Sent, decompress,
 };
-use signpost_remoting::message::{StoredMessage, properties};
+use signpost_remoting::message::properties;
 use signpost_testkit::random::Random;
 use signpost_testkit::wait::{PATIENCE, until_within};
 
 use super::Side;
 use super::ours::Ours;
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::stock::clients::{RECEIVED_WITHIN, Received, heard};
+use crate::support::stock::clients::{RECEIVED_WITHIN, Received};
 use crate::support::stock::start_cluster;
 
 /// The tag whose bodies `java/Exchange.java` writes to files.
@@ -77,18 +76,14 @@ impl SendReceipt {
     fn by_stock(kind: &str, answer: &Value) -> Self {
         assert_eq!(answer["status"], "SEND_OK", "{answer}");
         let (queue, offset) = (answer["queue"].as_i64(), answer["offset"].as_i64());
-        let text = |name: &str| answer[name].as_str().expect("a text").to_owned();
-        let place = queue.zip(offset).map(|(queue, offset)| (queue, offset, text("at")));
-        match kind {
-            "delayed" => Self { id: Some(text("id")), place: None },
-            // All ids and places of a batch are told as one, joined by commas.
-            "batch" => {
-                let first = |all: String| all.split(',').next().unwrap_or_default().to_owned();
-                let place = place.map(|(queue, offset, at)| (queue, offset, first(at)));
-                Self { id: Some(first(text("id"))), place }
-            }
-            _ => Self { id: Some(text("id")), place },
-        }
+        // All ids and places of a batch are told as one, joined by commas.
+        let first = |name: &str| {
+            let all = answer[name].as_str().expect("a text");
+            let first = all.split(',').next().filter(|_| kind == "batch");
+            first.unwrap_or(all).to_owned()
+        };
+        let place = queue.zip(offset).map(|(queue, offset)| (queue, offset, first("at")));
+        Self { id: Some(first("id")), place: place.filter(|_| kind != "delayed") }
     }
 }
 
@@ -100,17 +95,14 @@ async fn messages_are_the_same_byte_for_byte_in_both_directions() {
     let Some(mut cluster) = start_cluster(Settings::default()).await else { return };
     let broker = Ours::start(&mut cluster).await;
     let (mut four, mut five) = Side::start_both(&cluster).await;
-    let expected = ours(&cluster, &broker, &mut four, &mut five).await;
-    eprintln!("{} of ours, read by stock consumers 4.9.7 and 5.5.0 and by our own", expected.len());
-    for side in [&mut four, &mut five] {
-        let expected = theirs(&cluster, &broker, side).await;
-        eprintln!("{} of stock {}, read by ours", expected.len(), side.version.number());
-    }
+    ours(&cluster, &broker, &mut four, &mut five).await;
+    theirs(&cluster, &broker, &mut four).await;
+    theirs(&cluster, &broker, &mut five).await;
     broker.said_nothing_unexpected();
 }
 
 /// Our producer sends, both stock consumers read.
-async fn ours(cluster: &Cluster, broker: &Ours, four: &mut Side, five: &mut Side) -> All {
+async fn ours(cluster: &Cluster, broker: &Ours, four: &mut Side, five: &mut Side) {
     const TOPIC: &str = "whole-ours";
     const GROUP: &str = "whole-readers";
     let mut expected = All::new();
@@ -144,28 +136,21 @@ async fn ours(cluster: &Cluster, broker: &Ours, four: &mut Side, five: &mut Side
     }
     for side in [four, five] {
         let group = side.named(GROUP);
-        let got = heard("all of ours are received", &[&side.clients], |all| {
-            let got = all[0].of(&group, TOPIC);
-            let keys: BTreeSet<_> = got.iter().map(Received::body).collect();
-            let missing = expected.keys().find(|key| !keys.contains(key.as_str()));
-            missing.map_or(Ok(got.clone()), |key| Err(format!("{key}: {:?}", all[0].failed)))
-        })
-        .await;
-        assert_eq!(got.len(), expected.len(), "nothing twice");
+        let got = side.clients.received(&group, TOPIC, |got| got.len() >= expected.len()).await;
+        assert_eq!(BTreeSet::from_iter(got.iter().map(Received::body)).len(), got.len(), "twice");
         for got in &got {
-            let file = Path::new(got.text("file"));
-            let body = fs::read(file).expect("where the body is");
-            let texts = [got.text("keys"), got.text("tags"), got.text("id"), got.text("at")];
+            let body = fs::read(got.text("file")).expect("where the body is");
+            let text = got.text("properties");
+            assert_eq!(["keys", "tags", "id"].map(|name| got.text(name)), keys_tag_and_id(text));
             let numbers = ["flag", "queue", "offset"].map(|name| got.said[name].as_i64());
-            check(&expected, texts, numbers, got.text("properties"), &body, side.name);
+            check(&expected, got.text("at"), numbers, text, &body, side.name);
         }
     }
     read_by_ours(cluster, broker, TOPIC, &expected).await;
-    expected
 }
 
 /// The stock producer of a version sends, ours reads.
-async fn theirs(cluster: &Cluster, broker: &Ours, side: &mut Side) -> All {
+async fn theirs(cluster: &Cluster, broker: &Ours, side: &mut Side) {
     let topic = side.named("whole-theirs");
     let mut expected = All::new();
     for (name, _, flag) in CODECS {
@@ -194,7 +179,6 @@ async fn theirs(cluster: &Cluster, broker: &Ours, side: &mut Side) -> All {
         }
     }
     read_by_ours(cluster, broker, &topic, &expected).await;
-    expected
 }
 
 /// What lies at the broker, and what `signpost consume` prints of it.
@@ -208,11 +192,14 @@ async fn read_by_ours(cluster: &Cluster, broker: &Ours, topic: &str, expected: &
         if stored.len() == expected.len() { Ok(stored) } else { Err(stored.len()) }
     })
     .await;
+    eprintln!("{topic}: {} messages", stored.len());
     for message in &stored {
         let key = message.property(properties::KEYS).expect("keys");
         assert_eq!(message.sys_flag & 0x701, expected[key].sys_flag, "{key}");
         let body = decompress(message.sys_flag, &message.body, LARGEST_BYTES).expect("whole");
-        check_stored(expected, message, &body);
+        let numbers =
+            [message.flag.into(), message.queue_id.into(), message.queue_offset].map(Some);
+        check(expected, &message.offset_id(), numbers, &message.properties, &body, "the store");
     }
     let line = format!("consume {topic} --from earliest -o json");
     let printed = cluster.signpost(&line).await.ok();
@@ -221,37 +208,33 @@ async fn read_by_ours(cluster: &Cluster, broker: &Ours, topic: &str, expected: &
         let said: Value = serde_json::from_str(line).expect("JSON");
         let body = match said["body"].as_str() {
             Some(text) => text.as_bytes().to_vec(),
-            None => unhex(said["bodyHex"].as_str().expect("a body")),
+            None => signpost_testkit::hex(said["bodyHex"].as_str().expect("a body")).to_vec(),
         };
         let mut text = String::new();
         for (name, value) in said["properties"].as_object().expect("properties") {
             properties::append(&mut text, name, value.as_str().expect("a text"));
         }
-        let get = |name| properties::get(&text, name).unwrap_or_default();
         let at = said["offsetMessageId"].as_str().expect("an id");
-        let texts = [get(properties::KEYS), get(properties::TAGS), get(properties::UNIQ_KEY), at];
         let numbers = ["flag", "queueId", "queueOffset"].map(|name| said[name].as_i64());
-        check(expected, texts, numbers, &text, &body, "signpost consume");
+        check(expected, at, numbers, &text, &body, "signpost consume");
     }
 }
 
-fn check_stored(expected: &All, message: &StoredMessage, body: &[u8]) {
-    let get = |name| message.property(name).unwrap_or_default();
-    let at = message.offset_id();
-    let texts = [get(properties::KEYS), get(properties::TAGS), get(properties::UNIQ_KEY), &at];
-    let numbers = [message.flag.into(), message.queue_id.into(), message.queue_offset].map(Some);
-    check(expected, texts, numbers, &message.properties, body, "the store");
+fn keys_tag_and_id(text: &str) -> [&str; 3] {
+    let names = [properties::KEYS, properties::TAGS, properties::UNIQ_KEY];
+    names.map(|name| properties::get(text, name).unwrap_or_default())
 }
 
-/// Holds what a reader has of a message against what was sent.
+/// Compares what a reader has of a message with what was sent. `at` is its id at the broker, and `text` its properties.
 fn check(
     expected: &All,
-    [keys, tag, id, at]: [&str; 4],
+    at: &str,
     [flag, queue, offset]: [Option<i64>; 3],
     text: &str,
     body: &[u8],
     reader: &str,
 ) {
+    let [keys, tag, id] = keys_tag_and_id(text);
     let sent = expected.get(keys).unwrap_or_else(|| panic!("{reader}: nobody sent {keys:?}"));
     assert!(*body == *sent.body, "{reader}: the body of {keys}, {} bytes", body.len());
     assert_eq!((tag, flag), (TAG, Some(FLAG.into())), "{reader}: {keys}");
@@ -302,11 +285,6 @@ async fn send(
     let keys = [key.to_owned(), format!("{key}-twin")];
     let told = sent.into_iter().map(|sent| SendReceipt::by_ours(kind, sent));
     Ok(keys.into_iter().zip(told).collect())
-}
-
-fn unhex(text: &str) -> Vec<u8> {
-    let digits = text.as_bytes().chunks(2).map(|two| std::str::from_utf8(two).expect("ASCII"));
-    digits.map(|two| u8::from_str_radix(two, 16).expect("hex")).collect()
 }
 
 fn hex(text: &str) -> String {

@@ -10,8 +10,6 @@
 //! SIGNPOST_SEED=7 cargo long-tests topics_are_one_thing            the same steps again
 //! ```
 //!
-//! `SIGNPOST_OPERATORS=mqadmin` leaves the others out.
-//!
 //! | file | holds |
 //! | --- | --- |
 //! | [`share`], [`model`] | the checker: what may be true after what callers were told, and what is wrong with what is seen; [`checks`] are its tests |
@@ -30,16 +28,11 @@ mod run;
 mod share;
 mod tally;
 
-use clap::ValueEnum as _;
 use signpost_testkit::needs::{self, Need};
 use signpost_testkit::random::number_from;
 
-use self::operators::Operator;
-
 /// Steps of the form that every long run of the tests has time for.
 const STEPS: u64 = 250;
-/// Who changes topics, unless others are named.
-const OPERATORS: &str = "http,command-line,mqadmin";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topics_are_one_thing() {
@@ -48,12 +41,6 @@ async fn topics_are_one_thing() {
     }
     let seed = number_from("SIGNPOST_SEED").unwrap_or_else(|| u64::from(std::process::id()));
     let steps = number_from("SIGNPOST_STEPS").unwrap_or(STEPS);
-    let names = std::env::var("SIGNPOST_OPERATORS").unwrap_or_else(|_| OPERATORS.to_owned());
-    eprintln!("SIGNPOST_SEED={seed} SIGNPOST_STEPS={steps} SIGNPOST_OPERATORS={names}");
-    let operator = |name| Operator::from_str(name, false).expect(OPERATORS);
-    let operators: Vec<Operator> = names.split(',').map(operator).collect();
-    let mut run = run::Run::start(seed, operators.clone()).await;
-    run.steps(steps).await;
-    eprintln!("{}", run.tally);
-    assert_eq!(run.tally.lacking(&operators), Vec::<String>::new(), "too little happened");
+    eprintln!("SIGNPOST_SEED={seed} SIGNPOST_STEPS={steps}");
+    run::Run::start(seed).await.steps(steps).await;
 }

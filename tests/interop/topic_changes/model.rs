@@ -96,11 +96,7 @@ impl Model {
 
     /// These events happened to a topic on a broker, at the same time if there are several.
     pub(crate) fn happened(&mut self, place: &Place, together: &[Event]) -> Result<(), Fault> {
-        let numbers = together.iter().filter_map(|event| match event {
-            Event::Sent(number) | Event::SentOrMade(number, _) => Some(*number),
-            Event::Put(_) | Event::Deleted | Event::Made(_) => None,
-        });
-        let since = numbers.min().unwrap_or(self.next_message);
+        let since = together.iter().filter_map(Event::message).min().unwrap_or(self.next_message);
         let share = self.shares.entry(place.clone()).or_default();
         let happened = share.happened(together, since);
         happened.map_err(|wrong| Fault::Broken { place: place.clone(), wrong })
@@ -115,7 +111,8 @@ impl Model {
     /// All that is wrong with what is seen.
     pub(crate) fn judge(&self, view: &View) -> Vec<Fault> {
         let mut faults = differences(&view.routes, &view.brokers);
-        for place in self.places(view) {
+        let places = self.shares.keys().chain(view.brokers.keys()).chain(view.messages.keys());
+        for place in BTreeSet::from_iter(places) {
             let share = self.shares.get(place).cloned().unwrap_or_default();
             let wrong = share.wrong(&seen(view, place)).into_iter();
             faults.extend(wrong.map(|wrong| Fault::Broken { place: place.clone(), wrong }));
@@ -128,10 +125,6 @@ impl Model {
         for (place, share) in &mut self.shares {
             share.accept(&seen(view, place));
         }
-    }
-
-    fn places<'a>(&'a self, view: &'a View) -> BTreeSet<&'a Place> {
-        self.shares.keys().chain(view.brokers.keys()).chain(view.messages.keys()).collect()
     }
 }
 

@@ -3,7 +3,7 @@
 //! Starting a JVM for each call of `mqadmin` would take most of the time. So its calls are made here,
 //! with its codes, fields and order: `updateTopic` asks a name server for the brokers (106) and tells
 //! each (17); `deleteTopic` asks for them too, tells each (215) and then every name server (216). The
-//! first that fails ends the command, as there. (`tests/interop` runs the real one.)
+//! first that fails ends the command, as there. (`our_broker` runs the real one.)
 //! Source: RocketMQ `UpdateTopicSubCommand`, `DeleteTopicSubCommand`, `MQClientAPIImpl`.
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use super::share::Wish;
 use crate::support::calls::update_topic;
 use crate::support::cluster::Cluster;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operator {
     Http,
     CommandLine,
@@ -41,6 +41,8 @@ pub(crate) enum Change {
 pub(crate) type Told = BTreeMap<String, Outcome>;
 
 impl Operator {
+    pub(crate) const ALL: [Self; 3] = [Self::Http, Self::CommandLine, Self::Mqadmin];
+
     /// Makes the change. `all`: the names of all brokers.
     pub(crate) async fn change(
         self,
@@ -190,8 +192,7 @@ async fn masters(
                 });
                 return Ok(masters.collect());
             }
-            Ok(answer) => why = format!("code {}: {:?}", answer.code, answer.remark),
-            Err(error) => why = error.to_string(),
+            other => why = format!("{other:?}"),
         }
     }
     Err(why)

@@ -25,16 +25,11 @@ pub(crate) enum Step {
     Replica { replica: u64, is_frozen: bool },
 }
 
-/// Step number `number`, by these operators. In calm times nothing is broken.
-pub(crate) fn step(
-    (seed, number): (u64, u64),
-    is_calm: bool,
-    operators: &[Operator],
-    brokers: &[String],
-) -> Step {
+/// Step number `number`. In calm times nothing is broken.
+pub(crate) fn step(seed: u64, number: u64, is_calm: bool, brokers: &[String]) -> Step {
     let mut chance = Random::fork(seed, number);
     let topic = *chance.pick(&TOPICS);
-    let by = *chance.pick(operators);
+    let by = *chance.pick(&Operator::ALL);
     let (broker, turn) = (chance.below(brokers.len() as u64) as usize, chance.below(1000) as u32);
     let change = |change, turn| Step::Change { topic, by, change, turn };
     match chance.below(100) {

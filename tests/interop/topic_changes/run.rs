@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use signpost_client::{Client as NameClient, ReadMode};
+use signpost_local::retry;
 use signpost_remoting::Client;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 use super::brokers::{Broker, Trouble};
 use super::clients::{self, Caller, MADE, Outcome, look};
@@ -37,7 +38,6 @@ struct Way {
 /// A cluster, its brokers, and what callers were told.
 pub(crate) struct Run {
     seed: u64,
-    operators: Vec<Operator>,
     /// Dropped before the cluster, whose directory they are in.
     brokers: Vec<Broker>,
     cluster: Cluster,
@@ -54,34 +54,30 @@ pub(crate) struct Run {
     /// What the name cluster was told since then while something was broken. `mqadmin` goes past it, so
     /// what a broker has not heard of yet may come after what `mqadmin` has told it.
     unconfirmed: Vec<(Place, Event)>,
-    replica_in_trouble: Option<(u64, bool)>,
     /// What was done since the last but one quiet moment, by topic.
     history: [Vec<(&'static str, String)>; 2],
-    pub(crate) tally: Tally,
+    tally: Tally,
 }
 
 impl Run {
     /// Three replicas and three brokers.
-    pub(crate) async fn start(seed: u64, operators: Vec<Operator>) -> Self {
+    pub(crate) async fn start(seed: u64) -> Self {
         let mut cluster = Cluster::start(Settings::ttl(LEASE)).await;
         let mut brokers = Vec::new();
         for (name, makes_topics) in [("broker-a", false), ("broker-b", false), ("broker-c", true)] {
             brokers.push(Broker::start(&mut cluster, name, makes_topics).await);
         }
-        let (_, term) = cluster.leader().await;
         Self {
             seed,
-            operators,
             names: cluster.client(),
             cluster,
             brokers,
             client: client(),
             model: Model::default(),
             is_calm: true,
-            term,
+            term: 0,
             told_by_mqadmin: BTreeSet::new(),
             unconfirmed: Vec::new(),
-            replica_in_trouble: None,
             history: [Vec::new(), Vec::new()],
             tally: Tally::default(),
         }
@@ -92,12 +88,13 @@ impl Run {
         let names: Vec<String> = self.brokers.iter().map(|broker| broker.name.clone()).collect();
         for number in 0..count {
             let is_calm = number % ROUND < CALM;
-            let step = plan::step((self.seed, number), is_calm, &self.operators, &names);
+            let step = plan::step(self.seed, number, is_calm, &names);
             self.take(step, &names).await;
             if number % ROUND == ROUND - 1 || number == count - 1 {
                 self.quiet_moment().await;
             }
         }
+        self.tally.assert_enough();
     }
 
     async fn take(&mut self, step: Step, all: &[String]) {
@@ -224,9 +221,8 @@ impl Run {
     /// One at a time, so that there is a quorum.
     async fn trouble_replica(&mut self, replica: u64, is_frozen: bool) {
         self.is_calm = false;
-        if self.replica_in_trouble.is_some() {
-            self.recover_replica().await;
-            return;
+        if self.cluster.up() != self.cluster.ids() {
+            return self.recover_replica().await;
         }
         self.history[1].push(("", format!("replica {replica} is away, frozen: {is_frozen}")));
         self.tally.count("replicas away".to_owned());
@@ -234,34 +230,27 @@ impl Run {
             true => self.cluster.pause(replica).await,
             false => self.cluster.kill(replica),
         }
-        self.replica_in_trouble = Some((replica, is_frozen));
     }
 
     async fn recover_replica(&mut self) {
-        match self.replica_in_trouble.take() {
-            Some((replica, true)) => self.cluster.resume(replica),
-            Some((replica, false)) => self.cluster.start_replica(replica).await,
-            None => return,
+        let local = &self.cluster.local;
+        let Some(away) = local.ids().into_iter().find(|id| !local.is_up(*id)) else { return };
+        match local.pid(away) {
+            Some(_) => self.cluster.resume(away),
+            None => self.cluster.start_replica(away).await,
         }
         self.history[1].push(("", "the replica is back".to_owned()));
     }
 
     /// Looks until replicas, brokers and the model agree.
     async fn agreed_view(&self) -> View {
-        let deadline = Instant::now() + AGREED_WITHIN;
-        loop {
-            let faults = match look(&self.cluster, &self.brokers, &self.client).await {
-                Ok(view) => match self.model.judge(&view) {
-                    faults if faults.is_empty() => return view,
-                    faults => faults,
-                },
-                Err(faults) => faults,
-            };
-            if Instant::now() > deadline {
-                self.fail(&faults);
-            }
-            sleep(Duration::from_millis(20)).await;
-        }
+        let agreed = async || {
+            let view = look(&self.cluster, &self.brokers, &self.client).await?;
+            let faults = self.model.judge(&view);
+            if faults.is_empty() { Ok(view) } else { Err(faults) }
+        };
+        let view = retry(AGREED_WITHIN, Duration::from_millis(20), agreed).await;
+        view.unwrap_or_else(|faults| self.fail(&faults))
     }
 
     /// Everything is whole again, and soon all agree.

@@ -83,6 +83,14 @@ struct Life {
 }
 
 impl Event {
+    /// The number of the message that it acknowledges.
+    pub(crate) fn message(&self) -> Option<u64> {
+        match self {
+            Self::Sent(number) | Self::SentOrMade(number, _) => Some(*number),
+            Self::Put(_) | Self::Deleted | Self::Made(_) => None,
+        }
+    }
+
     /// How it leaves a topic; none if it cannot happen then. A life that begins now has messages from
     /// number `since` on.
     fn on(self, life: Option<Life>, since: u64) -> Option<Option<Life>> {
@@ -173,29 +181,25 @@ impl Share {
         self.messages.insert(number, Message { queue, is_kept });
     }
 
-    /// These events happened at the same time, in any order. Lives that begin now have messages from
+    /// One event happened, or two at once in either order. Lives that begin now have messages from
     /// number `since` on.
     ///
     /// # Errors
     /// When they cannot have happened; then nothing is changed.
     pub(crate) fn happened(&mut self, together: &[Event], since: u64) -> Result<(), Wrong> {
         let mut after = BTreeSet::new();
-        for order in orders(together) {
+        assert!(together.len() <= 2, "more events have more orders");
+        for order in [together.to_vec(), together.iter().rev().copied().collect()] {
             let (mut ways, mut since) = (self.ways.clone(), since);
             for event in order {
                 ways = self.with_late(ways, since);
                 ways = ways.into_iter().filter_map(|life| event.on(life, since)).collect();
-                if let Event::Sent(number) | Event::SentOrMade(number, _) = event {
-                    since = number + 1;
-                }
+                since = event.message().map_or(since, |number| number + 1);
             }
             after.extend(self.with_late(ways, since));
         }
         if after.is_empty() {
-            let number = together.iter().find_map(|event| match event {
-                Event::Sent(number) => Some(*number),
-                _ => None,
-            });
+            let number = together.iter().find_map(Event::message);
             return Err(Wrong::IntoNothing(number.unwrap_or_default()));
         }
         self.ways = after;
@@ -275,16 +279,4 @@ impl Share {
         let earlier = |life: Life| Life { since: life.since.min(first), ..life };
         self.ways = ways.into_iter().map(|way| way.map(earlier)).collect();
     }
-}
-
-fn orders(events: &[Event]) -> Vec<Vec<Event>> {
-    if events.len() < 2 {
-        return vec![events.to_vec()];
-    }
-    let mut all = Vec::new();
-    for (place, first) in events.iter().enumerate() {
-        let others = [&events[..place], &events[place + 1..]].concat();
-        all.extend(orders(&others).into_iter().map(|rest| [&[*first][..], &rest].concat()));
-    }
-    all
 }

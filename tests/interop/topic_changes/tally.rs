@@ -1,7 +1,6 @@
 //! What a run has done, so that one in which too little happened is no proof.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use super::brokers::Trouble;
@@ -13,9 +12,8 @@ use super::operators::{Operator, Told};
 pub(crate) struct Tally {
     pub(crate) steps: u64,
     counts: BTreeMap<String, u64>,
-    quiet_moments: u64,
     messages_read: usize,
-    slowest: Duration,
+    slowest_agreement: Duration,
 }
 
 impl Tally {
@@ -33,21 +31,24 @@ impl Tally {
     }
 
     pub(crate) fn quiet_moment(&mut self, view: &View, took: Duration) {
-        self.quiet_moments += 1;
+        self.count("quiet moments".to_owned());
         self.messages_read += view.messages.values().map(Vec::len).sum::<usize>();
-        self.slowest = self.slowest.max(took);
+        self.slowest_agreement = self.slowest_agreement.max(took);
     }
 
-    /// What there was too little of, in so many steps.
-    pub(crate) fn lacking(&self, operators: &[Operator]) -> Vec<String> {
-        let mut required = BTreeMap::from([("messages done".to_owned(), self.steps / 5)]);
-        for by in operators {
-            required.insert(format!("changes by {by:?} done"), self.steps / 100);
+    /// Prints the counts. It panics if there was too little of something for so many steps.
+    pub(crate) fn assert_enough(&self) {
+        eprintln!("{self:#?}");
+        let at_least = |what: &str, least| {
+            assert!(*self.counts.get(what).unwrap_or(&0) >= least, "too few {what}")
+        };
+        at_least("messages done", self.steps / 5);
+        for by in Operator::ALL {
+            at_least(&format!("changes by {by:?} done"), self.steps / 100);
         }
-        required.extend(Trouble::ALL.map(|kind| (format!("brokers {kind:?}"), self.steps / 500)));
-        let count = |what: &str| self.counts.get(what).copied().unwrap_or_default();
-        let lacking = required.iter().filter(|(what, least)| count(what) < **least);
-        lacking.map(|(what, least)| format!("{what}: {} of {least}", count(what))).collect()
+        for kind in Trouble::ALL {
+            at_least(&format!("brokers {kind:?}"), self.steps / 500);
+        }
     }
 }
 
@@ -57,14 +58,5 @@ fn word(outcome: &Outcome) -> &'static str {
         Outcome::Later(_) => "done later by a broker",
         Outcome::Failed(_) => "refused",
         Outcome::Unknown(_) => "of unknown outcome",
-    }
-}
-
-impl fmt::Display for Tally {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} steps, {} quiet moments", self.steps, self.quiet_moments)?;
-        write!(f, " (the slowest after {:.1} s)", self.slowest.as_secs_f64())?;
-        write!(f, ", {} messages read", self.messages_read)?;
-        self.counts.iter().try_for_each(|(what, count)| write!(f, "; {what} {count}"))
     }
 }

@@ -1,6 +1,5 @@
 //! What happens to the replicas: start, kill, pause, stop, another place.
 
-use signpost_local::log::LogOutput;
 use signpost_local::plan::{Membership, ReplicaPlan};
 use signpost_testkit::wait::until;
 
@@ -29,16 +28,16 @@ impl Cluster {
         self.local.start_replica_as(id, &plan).expect("it starts");
     }
 
-    /// From its next start on this replica writes its log there.
-    pub(crate) fn log_to(&self, id: u64, output: LogOutput) {
-        self.local.plan_replica(id, ReplicaPlan { output, ..self.replica(id) });
+    /// Changes how this replica is started, from its next start on.
+    pub(crate) fn replan(&self, id: u64, change: impl FnOnce(&mut ReplicaPlan)) {
+        let mut plan = self.replica(id);
+        change(&mut plan);
+        self.local.plan_replica(id, plan);
     }
 
     /// From its next start on this replica has a further option.
     pub(crate) fn give_option(&self, id: u64, name: &str, value: impl ToString) {
-        let mut plan = self.replica(id);
-        plan.options.insert(name.to_owned(), value.to_string());
-        self.local.plan_replica(id, plan);
+        self.replan(id, |plan| drop(plan.options.insert(name.to_owned(), value.to_string())));
     }
 
     /// The options with which it is started.
@@ -68,12 +67,6 @@ impl Cluster {
     pub(crate) fn relocate(&mut self, id: u64) {
         assert_eq!(self.local.pid(id), None, "replica {id} runs");
         self.plan_replica(id, self.replica(id).membership);
-    }
-
-    /// From now on a replica that has joined is started as the first ones are: `--peers` does not name it.
-    pub(crate) fn start_unlisted(&self, id: u64) {
-        let plan = self.replica(id);
-        self.local.plan_replica(id, ReplicaPlan { membership: Membership::Joined, ..plan });
     }
 
     /// kill -9.

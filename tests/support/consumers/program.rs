@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::OptionFuture;
 use signpost_mq::{
     Client, Consumer, Delivery, Error, Message, Options, Producer, ProducerConfig, PullConsumer,
     StartFrom,
@@ -94,11 +95,7 @@ pub(crate) async fn run(mq: &Client, knows_new_groups: bool) {
         broadcasting(mq),
         pulling(mq),
         a_topic_created_again(mq),
-        async {
-            if knows_new_groups {
-                starts(mq).await;
-            }
-        }
+        OptionFuture::from(knows_new_groups.then(|| starts(mq))),
     );
     let (groups, _) = mq.consumer_groups(None).await.expect("a list");
     let names: BTreeSet<&str> = groups.iter().map(|group| &*group.group).collect();

@@ -23,9 +23,6 @@ use super::program::{Program, tell};
 /// 30 s later, and tried again 3 s after that.
 pub(crate) const RECEIVED_WITHIN: Duration = Duration::from_secs(60);
 
-/// Clients look at the route each second instead of every 30 s: more questions for the name servers, and more to go wrong.
-const ROUTE_INTERVAL: Duration = Duration::from_secs(1);
-
 const MEMORY: Memory = Memory { heap_mib: 128, direct_mib: 128 };
 
 /// A message that a consumer was given, with when that was heard.
@@ -96,14 +93,9 @@ pub(crate) struct PairOptions<'a> {
 
 impl<'a> PairOptions<'a> {
     pub(crate) fn new(name_servers: &'a str, topic: &'a str, group: &'a str) -> Self {
-        Self {
-            name_servers,
-            topic,
-            group,
-            route_interval: ROUTE_INTERVAL,
-            instance: None,
-            key: None,
-        }
+        // The default is 30 s. This makes more questions for the name servers, and more can go wrong.
+        let route_interval = Duration::from_secs(1);
+        Self { name_servers, topic, group, route_interval, instance: None, key: None }
     }
 }
 
@@ -197,6 +189,21 @@ impl Clients {
     /// Starts a concurrent consumer of all messages of a topic, which allows two retries.
     pub(crate) async fn listen(&mut self, group: &str, topic: &str) {
         self.order(&["listen", group, topic, "*", "2", "concurrently"]).await;
+    }
+
+    /// Waits until a group was given what is wished of a topic, and returns all that it was given.
+    pub(crate) async fn received(
+        &self,
+        group: &str,
+        topic: &str,
+        is_wanted: impl Fn(&[Received]) -> bool,
+    ) -> Vec<Received> {
+        heard(&format!("{group} receives what is expected of {topic}"), &[self], |all| {
+            let got = all[0].of(group, topic);
+            let seen = format!("{} messages; failed: {:?}", got.len(), all[0].failed);
+            if is_wanted(&got) { Ok(got) } else { Err(seen) }
+        })
+        .await
     }
 
     /// Waits until these have received all that any of `senders` has sent.

@@ -1,9 +1,8 @@
 //! Many `mqadmin` calls in one JVM.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use signpost_remoting::body::TopicRouteData;
-use tokio::time::sleep;
 
 use super::artifacts::Version;
 use super::java::{Memory, add_options, java};
@@ -12,6 +11,7 @@ use crate::support::cluster::Cluster;
 
 /// Longer than any call takes, its client's own timeouts included.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+const REPEATED_FOR: Duration = Duration::from_secs(90);
 
 #[derive(Debug)]
 pub(crate) struct Mqadmin {
@@ -63,15 +63,27 @@ impl Mqadmin {
         said.out
     }
 
-    /// The route of a topic, once there is one: the name cluster is told in a moment.
-    pub(crate) async fn route(&mut self, topic: &str) -> TopicRouteData {
-        for _ in 0..50 {
-            let said = self.try_call(&["topicRoute", "-t", topic]).await.out;
-            if let Some((first, last)) = said.find('{').zip(said.rfind('}')) {
-                return TopicRouteData::from_json(&said.as_bytes()[first..=last]).expect("a route");
+    /// Repeats a call until it has printed what is wished. `mqadmin` gives up after 3 s, which a JVM that loads classes, or
+    /// starts beside others, may need.
+    pub(crate) async fn until(
+        &mut self,
+        words: &[&str],
+        is_wanted: fn(&Printed) -> bool,
+    ) -> String {
+        let began = Instant::now();
+        loop {
+            let said = self.try_call(words).await;
+            if is_wanted(&said) {
+                return said.out;
             }
-            sleep(Duration::from_millis(100)).await;
+            assert!(began.elapsed() < REPEATED_FOR, "{words:?}: {said:?}");
         }
-        panic!("{topic} never has a route");
+    }
+
+    /// The route of a topic, once there is one.
+    pub(crate) async fn route(&mut self, topic: &str) -> TopicRouteData {
+        let said = self.until(&["topicRoute", "-t", topic], |said| said.out.contains('{')).await;
+        let (first, last) = said.find('{').zip(said.rfind('}')).expect("JSON");
+        TopicRouteData::from_json(&said.as_bytes()[first..=last]).expect("a route")
     }
 }

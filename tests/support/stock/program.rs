@@ -20,7 +20,6 @@ pub(crate) struct Program {
 
 #[derive(Debug)]
 pub(super) struct Output {
-    name: String,
     log: PathBuf,
     stdout: Lines<BufReader<ChildStdout>>,
 }
@@ -38,7 +37,7 @@ impl Program {
             .unwrap_or_else(|error| panic!("{name}: {error}"));
         let stdin = child.stdin.take().expect("it is piped");
         let stdout = BufReader::new(child.stdout.take().expect("it is piped")).lines();
-        let output = Output { name: name.to_owned(), log: log.to_owned(), stdout };
+        let output = Output { log: log.to_owned(), stdout };
         let mut program = Self { stdin, output, child };
         let first = program.answer(Duration::from_secs(60)).await;
         assert_eq!(first["ready"], true, "{name}: {first}");
@@ -70,7 +69,7 @@ impl Output {
 
     /// The end of its log, for whoever expected something else.
     pub(super) fn tail(&self) -> String {
-        format!("{}:\n{}", self.name, tail(&self.log))
+        format!("{}:\n{}", self.log.display(), tail(&self.log))
     }
 }
 

@@ -85,7 +85,7 @@ impl Game {
         let (who, address) = (members_of(of.cluster, of.name), of.members[at].address.clone());
         for _ in 0..1_000 {
             let (ours, stock) = self.sides.peek(&self.tool, who.clone()).await;
-            self.sides.check(ours.addresses().contains(&&*address), || "it was taken away".into());
+            assert!(ours.addresses().contains(&&*address), "it was taken away");
             if !stock.addresses().contains(&&*address) {
                 return self.sides.meet(difference);
             }
@@ -165,12 +165,11 @@ impl Game {
         let one = of.topics.clone().into_iter().take(1).collect();
         let request = of.registration_of(at, one, of.data_version);
         let answer = self.say(group, at, request).await;
-        self.sides.check(answer.code == response::SYSTEM_ERROR, || format!("{answer:?}"));
+        assert_eq!(answer.code, response::SYSTEM_ERROR, "{answer:?}");
         let info = self.tool_request(request::GET_BROKER_CLUSTER_INFO);
         let (ours, stock) = self.sides.ask_each(&self.tool, info).await;
         if self.groups[group].up().len() == 1 {
-            let same = ours.body == stock.body;
-            self.sides.check(!same, || format!("nothing is left behind: {stock:?}"));
+            assert_ne!(ours.body, stock.body, "nothing is left behind");
             self.sides.meet(&NEVER_HALF_VISIBLE);
         }
         self.start(group, at).await;

@@ -1,7 +1,5 @@
 //! What brokers say of themselves while they run: the same again, changes, late requests, nonsense.
 
-use std::collections::BTreeMap;
-
 use signpost_remoting::body::{DataVersion, TopicConfig};
 use signpost_remoting::request;
 
@@ -36,18 +34,17 @@ impl Game {
         let whole = self.random.percent(50);
         let topic = self.change_some(group, !whole);
         self.groups[group].bump();
-        if whole {
-            self.groups[group].change_touched();
-        }
-        let topics = match whole {
-            true => self.groups[group].topics.clone(),
-            false => BTreeMap::from([(topic.clone(), self.groups[group].topics[&topic].clone())]),
+        let of = &mut self.groups[group];
+        let request = if whole {
+            of.change_touched();
+            of.registration(at)
+        } else {
+            let one = [(topic.clone(), of.topics[&topic].clone())];
+            of.registration_of(at, one.into(), of.data_version)
         };
-        let data_version = self.groups[group].data_version;
-        let request = self.groups[group].registration_of(at, topics, data_version);
         if self.random.percent(25) {
-            let query = self.groups[group].query(at, data_version);
-            let wire = self.groups[group].members[at].wire.as_ref().expect("it is up");
+            let query = of.query(at, of.data_version);
+            let wire = of.members[at].wire.as_ref().expect("it is up");
             self.sides.tell(wire, request).await;
             let is_stored = |answer: &Answer| answer.ext["changed"] == "false";
             self.sides.until("a one-way registration", wire, query, is_stored).await;
@@ -83,8 +80,7 @@ impl Game {
         let Some((group, at)) = self.some(Group::contributor) else { return };
         self.change_some(group, false);
         self.groups[group].change_touched();
-        let all: Vec<(String, TopicConfig)> =
-            self.groups[group].topics.clone().into_iter().collect();
+        let all = Vec::from_iter(self.groups[group].topics.clone());
         for half in all.chunks(all.len().div_ceil(2)) {
             self.groups[group].bump();
             let data_version = self.groups[group].data_version;
