@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use signpost_raft::blocking::{LARGE_BYTES, run_blocking_if};
 use signpost_remoting::signature::access_key_of;
-use signpost_remoting::{Connection, RemotingCommand, SigningKey, request as code};
+use signpost_remoting::{Connection, RemotingCommand, request as code};
 
 use super::Shared;
 use crate::access::{AccessMode, AccessTable, Identity, Need};
@@ -124,10 +124,9 @@ impl Shared {
         let Some(access_key) = access_key_of(request) else { return Ok(None) };
         let signer = self.service.access.signer(access_key).map_err(Doubt::Unchecked)?;
         let Some(signer) = signer else { return Err(Doubt::UnknownKey) };
-        let key = SigningKey::new(access_key, signer.secret.expose());
         // The signature covers the body, and a registration may be large.
         let is_large = request.body.len() >= LARGE_BYTES;
-        match run_blocking_if(is_large, || key.has_signed(request)) {
+        match run_blocking_if(is_large, || signer.key.has_signed(request)) {
             true => Ok(Some(signer.identity)),
             false => Err(Doubt::Wrong),
         }

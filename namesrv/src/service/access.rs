@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use signpost_remoting::SigningKey;
 use tokio::time::Instant;
 
 use super::signing_secrets::SigningSecrets;
@@ -35,11 +36,11 @@ pub(crate) struct AccessControl {
     last_logged: Mutex<Option<Instant>>,
 }
 
-/// Whoever has an AccessKey, and the secret with which its signatures must be checked.
+/// Whoever has an AccessKey, and the key with which its signatures must be checked.
 #[derive(Debug, Clone)]
 pub(crate) struct Signer {
     pub(crate) identity: Identity,
-    pub(crate) secret: Arc<Secret>,
+    pub(crate) key: Arc<SigningKey>,
 }
 
 impl AccessControl {
@@ -199,11 +200,11 @@ impl AccessControl {
             return Ok(None);
         };
         let Identity::Credential { name, .. } = &identity else { return Ok(None) };
-        let Some(secret) = self.secrets.find(name, access_key, sealed) else {
+        let Some(key) = self.secrets.find(name, access_key, sealed) else {
             let why = "this replica cannot check signatures: it lacks the cluster's secrets key; ask another one";
             return Err(Unavailable::Refused(why.into()).into());
         };
-        Ok(Some(Signer { identity, secret }))
+        Ok(Some(Signer { identity, key }))
     }
 
     pub(crate) fn holder_of_token(&self, token: &str) -> Option<Identity> {

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
+use signpost_remoting::SigningKey;
 
 use crate::access::{AccessTable, SealedSecret, Secret, SecretsKey};
 use crate::errors::{ServiceError, Unavailable};
 use crate::mutex::lock;
 
-/// Decrypts signing secrets, and keeps them: decrypting one for each request would cost as much as the request.
+/// Decrypts signing secrets, and keeps the keys that are made of them. Doing that for each request would cost as much as
+/// the request.
 pub(super) struct SigningSecrets {
     key: Option<SecretsKey>,
     decrypted: ArcSwap<DecryptedSecrets>,
@@ -21,7 +23,7 @@ pub(super) struct SigningSecrets {
 #[derive(Default)]
 struct DecryptedSecrets {
     table: Arc<AccessTable>,
-    by_access_key: BTreeMap<String, (SealedSecret, Arc<Secret>)>,
+    by_access_key: BTreeMap<String, (SealedSecret, Arc<SigningKey>)>,
     brokers_key: Option<(String, Arc<Secret>)>,
     /// Why some are missing.
     problem: Option<String>,
@@ -48,18 +50,21 @@ impl SigningSecrets {
         self.decrypted.load().problem.clone()
     }
 
-    /// The secret of an AccessKey, which the table holds as `sealed`. `None` means that this replica cannot decrypt it.
+    /// The key whose secret the table holds as `sealed`. `None` means that this replica cannot decrypt it.
     pub(super) fn find(
         &self,
         credential: &str,
         access_key: &str,
         sealed: &SealedSecret,
-    ) -> Option<Arc<Secret>> {
+    ) -> Option<Arc<SigningKey>> {
         let decrypted = self.decrypted.load();
         match decrypted.by_access_key.get(access_key) {
-            Some((of, secret)) if of == sealed => Some(Arc::clone(secret)),
+            Some((of, key)) if of == sealed => Some(Arc::clone(key)),
             // The table has changed just now.
-            _ => self.decrypt(credential, access_key, sealed).map(Arc::new),
+            _ => {
+                let secret = self.decrypt(credential, access_key, sealed)?;
+                Some(Arc::new(SigningKey::new(access_key, secret.expose())))
+            }
         }
     }
 
@@ -115,8 +120,8 @@ impl SigningSecrets {
         let mut missing = 0;
         for (credential, access_key, sealed) in table.signing_keys() {
             match self.find(credential, access_key, sealed) {
-                Some(secret) => {
-                    by_access_key.insert(access_key.to_owned(), (sealed.clone(), secret));
+                Some(key) => {
+                    by_access_key.insert(access_key.to_owned(), (sealed.clone(), key));
                 }
                 None => missing += 1,
             }
