@@ -19,11 +19,12 @@ use futures_util::future::BoxFuture;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardReason};
+use openraft::impls::ProgressResponder;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use self::queue::{Proposal, Written};
-use crate::machine::{Index, NodeId};
+use crate::machine::{Index, NodeId, Term};
 use crate::rounds;
 use crate::shared::Core;
 use crate::types::Payload;
@@ -52,7 +53,7 @@ pub struct Applied<O> {
 /// Why a proposed command has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// This replica does not lead, or has no quorum. The command was surely not applied.
+    /// This replica does not lead (in the term that was given), or has no quorum. The command was surely not applied.
     #[error("this replica does not lead")]
     NotLeader {
         /// The leader, if known.
@@ -84,14 +85,17 @@ impl Core {
         &self,
         command: Vec<u8>,
         takes_long: bool,
+        term: Option<Term>,
     ) -> BoxFuture<'_, Result<Applied<Bytes>, ProposeError>> {
         Box::pin(async move {
-            match self.write_confirmed(Payload(Bytes::from(command)), takes_long).await {
+            match self.write_confirmed(Payload(Bytes::from(command)), takes_long, term).await {
                 Some(Ok(written)) => {
                     Ok(Applied { index: written.log_id.index(), outcome: written.response.0 })
                 }
                 Some(Err(ClientWriteError::ForwardToLeader(forward))) => {
-                    Err(ProposeError::NotLeader { leader: forward.leader_id })
+                    // This replica may lead a later term than that of the command.
+                    let leader = forward.leader_id.filter(|leader| *leader != self.node_id());
+                    Err(ProposeError::NotLeader { leader })
                 }
                 // The entry was cut from this log, or openraft has stopped. Another replica may have the entry.
                 Some(Err(_)) | None => Err(ProposeError::Unknown),
@@ -102,11 +106,16 @@ impl Core {
     /// Proposes a command. If openraft refuses it because no quorum has confirmed the leader lately, this waits for a
     /// read-index round and tries again. That happens if the leader is new, was cut off briefly, or is far away.
     /// `None` means that this replica has stopped.
-    async fn write_confirmed(&self, command: Payload, takes_long: bool) -> Option<Written> {
+    async fn write_confirmed(
+        &self,
+        command: Payload,
+        takes_long: bool,
+        term: Option<Term>,
+    ) -> Option<Written> {
         let mut attempts = 0;
         loop {
             let (answer, answered) = oneshot::channel();
-            let proposal = Proposal { command: command.clone(), takes_long, answer };
+            let proposal = Proposal { command: command.clone(), takes_long, term, answer };
             self.next_batch.send(proposal).await.ok()?;
             let written = answered.await.ok()?;
             attempts += 1;
@@ -133,6 +142,9 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
     while !batch.is_empty() || waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
         // A long command is dropped if its proposer has given up. Otherwise repeated ones would pile up here.
         batch.retain(|proposal| !(proposal.takes_long && proposal.answer.is_closed()));
+        for proposal in batch.extract_if(.., |proposal| proposal.term.is_some()) {
+            write_in_term(&core, proposal).await;
+        }
         if batch.is_empty() {
             continue;
         }
@@ -160,6 +172,19 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
             core.spawn(answering);
         }
     }
+}
+
+/// Hands a command that names its term to openraft, which checks the term only for single commands.
+async fn write_in_term(core: &Arc<Core>, proposal: Proposal) {
+    let Proposal { command, term: Some(term), answer, .. } = proposal else { return };
+    let (responder, written) = ProgressResponder::complete_only();
+    // If openraft has stopped, `answer` is dropped, which tells the proposer so.
+    core.raft.write(command).with_leader(term).responder(responder).await.ok();
+    core.spawn(async move {
+        if let Ok(written) = written.await {
+            answer.send(written.map(Into::into)).ok();
+        }
+    });
 }
 
 /// Waits until this replica's current leadership ends. The next batch must then go to openraft at

@@ -20,7 +20,7 @@ use crate::disk::Disk;
 use crate::failover;
 use crate::leadership;
 use crate::lifecycle;
-use crate::machine::{Machine, TakesLong};
+use crate::machine::{Machine, TakesLong, Term};
 use crate::network::{Listener, Network};
 use crate::peer::calls::PeerCalls;
 pub use crate::peer::calls::{CallError, CallFuture, CallHandler};
@@ -36,7 +36,7 @@ use crate::proposals;
 pub use crate::proposals::{Applied, ProposeError};
 use crate::reach::{Reachability, ping};
 use crate::relocation;
-use crate::rounds::{self, queue::RoundQueue};
+use crate::rounds;
 pub use crate::running::RunningReplica;
 use crate::shared::Core;
 pub use crate::status::types::StopReason;
@@ -120,8 +120,19 @@ impl<M: Machine> Replica<M> {
         command: M::Command,
         deadline: Instant,
     ) -> Result<Applied<M::Outcome>, ProposeError> {
+        self.propose_in_term(command, None, deadline).await
+    }
+
+    /// Like [`Replica::propose`]. If a term is given, the command enters the log in that term or not at all. So no other
+    /// leader can have changed the machine since this replica read it in that term.
+    pub async fn propose_in_term(
+        &self,
+        command: M::Command,
+        term: Option<Term>,
+        deadline: Instant,
+    ) -> Result<Applied<M::Outcome>, ProposeError> {
         let _permit = self.core.proposals.try_acquire().map_err(|_| ProposeError::Overloaded)?;
-        let proposed = timeout_at(deadline, self.propose_admitted(command)).await;
+        let proposed = timeout_at(deadline, self.propose_admitted(command, term)).await;
         proposed.unwrap_or(Err(ProposeError::Unknown))
     }
 
@@ -132,17 +143,18 @@ impl<M: Machine> Replica<M> {
         command: M::Command,
     ) -> Result<Applied<M::Outcome>, ProposeError> {
         let _permit = self.core.proposals.acquire().await.expect("the semaphore is never closed");
-        self.propose_admitted(command).await
+        self.propose_admitted(command, None).await
     }
 
     async fn propose_admitted(
         &self,
         command: M::Command,
+        term: Option<Term>,
     ) -> Result<Applied<M::Outcome>, ProposeError> {
         let encoded =
             codec::encode(&command).map_err(|error| ProposeError::TooLarge(error.to_string()))?;
         let takes_long = (self.takes_long)(&command);
-        let Applied { index, outcome } = self.core.propose(encoded, takes_long).await?;
+        let Applied { index, outcome } = self.core.propose(encoded, takes_long, term).await?;
         let outcome = codec::decode(&outcome).map_err(|error| {
             tracing::error!(%error, "an outcome cannot be decoded");
             ProposeError::Unknown
@@ -220,7 +232,7 @@ fn start(
             removed: identity.removed,
             ..Status::default()
         };
-        let (round_queue, waiting_reads) = RoundQueue::new(config.election_timeout_max);
+        let (next_round, waiting_reads) = mpsc::channel(rounds::WAITING_MAX);
         let core = Arc::new(Core {
             calls: PeerCalls::new(dialer.clone()),
             proposals: Semaphore::new(config.proposals_max),
@@ -237,7 +249,7 @@ fn start(
             refusals: RefusalLog::default(),
             membership_lock: Mutex::new(()),
             next_batch,
-            rounds: round_queue,
+            next_round,
             call_handler: OnceLock::new(),
         });
         let mut updater = StatusUpdater::default();

@@ -10,32 +10,116 @@
 //! answer to a heartbeat, this proves that the follower had voted for no later leader. So if leader and follower are a
 //! quorum, as in a cluster of three, the leader asks nobody else.
 
-pub(crate) mod queue;
+pub(crate) mod types;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use self::queue::Waiter;
-pub use self::queue::{ReadError, Round};
+use self::types::Waiter;
+pub use self::types::{ReadError, Round};
 use crate::lifecycle;
 use crate::machine::{Index, NodeId, Term};
 use crate::peer::calls::CallError;
 use crate::peer::message::{PeerRequest, PeerResponse};
 use crate::quorum::is_quorum;
+use crate::running::RunningReplica;
 use crate::shared::Core;
 use crate::types::{LogId, Vote};
+
+/// The largest number of reads that wait for a round to begin.
+pub(crate) const WAITING_MAX: usize = 65_536;
 
 /// How many times to yield before a round, so that more reads can join it.
 const YIELDS_MAX: usize = 8;
 
 /// The pause before a round is retried, if it has failed while a large entry was being replicated.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+impl RunningReplica {
+    /// Waits for a read-index round that begins after this call, and until this replica has applied the log up to the
+    /// round's index. What the tables say then is linearizable. Any replica can do this.
+    pub fn read_index(&self, deadline: Instant) -> BoxFuture<'_, Result<Round, ReadError>> {
+        self.read_index_early(deadline, None)
+    }
+
+    /// Like [`RunningReplica::read_index`], but also returns when `early` has reached the round's index. The
+    /// application sets `early` to an entry's index if it can show that entry's result before it is fully applied.
+    pub fn read_index_early<'a>(
+        &'a self,
+        deadline: Instant,
+        early: Option<&'a watch::Sender<Index>>,
+    ) -> BoxFuture<'a, Result<Round, ReadError>> {
+        Box::pin(async move {
+            if self.core.status.borrow().removed {
+                return Err(ReadError::Removed);
+            }
+            let round = confirm_with_retries(&self.core, deadline).await?;
+            self.core.wait_until_applied(round.index, early, deadline).await?;
+            self.core.note_caught_up();
+            Ok(round)
+        })
+    }
+}
+
+impl Core {
+    /// Waits for a round that begins after this call. It does not wait until this replica has applied the round's index.
+    pub(crate) async fn join_next_round(&self, deadline: Instant) -> Result<Round, ReadError> {
+        let (waiter, round) = oneshot::channel();
+        self.next_round.try_send(waiter).map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => ReadError::Overloaded,
+            mpsc::error::TrySendError::Closed(_) => ReadError::Stopped,
+        })?;
+        // Each round has its own timeout. If the deadline is more than three such timeouts away, the current round and
+        // the next one both end before it. Then the read needs no timer of its own. A timer would double the cost of the
+        // read.
+        if deadline > Instant::now() + self.round_timeout() * 3 {
+            return round.await.unwrap_or(Err(ReadError::Stopped));
+        }
+        match timeout_at(deadline, round).await {
+            Ok(round) => round.unwrap_or(Err(ReadError::Stopped)),
+            Err(_) => Err(ReadError::NoQuorum),
+        }
+    }
+
+    /// Waits until this replica has applied the log up to `index`, or until `early` has reached `index`.
+    pub(crate) async fn wait_until_applied(
+        &self,
+        index: Index,
+        early: Option<&watch::Sender<Index>>,
+        deadline: Instant,
+    ) -> Result<(), ReadError> {
+        let mut progress = self.raft.watch_apply_progress();
+        let is_applied =
+            |applied: Option<LogId>| applied.is_some_and(|applied| applied.index() >= index);
+        if is_applied(progress.get()) {
+            return Ok(());
+        }
+        let mut early = early.map(watch::Sender::subscribe);
+        let reached = async {
+            while !is_applied(progress.get()) {
+                let early = async {
+                    match &mut early {
+                        Some(early) => early.wait_for(|early| *early >= index).await.is_ok(),
+                        None => false,
+                    }
+                };
+                tokio::select! {
+                    changed = progress.changed() => changed.map_err(|_| ReadError::Stopped)?,
+                    true = early => break,
+                }
+            }
+            Ok(())
+        };
+        timeout_at(deadline, reached).await.unwrap_or(Err(ReadError::NoQuorum))
+    }
+}
 
 /// Waits for a round that begins after this call. If one fails while the followers may be syncing a large entry, this
 /// waits for another.
@@ -44,7 +128,7 @@ pub(crate) async fn confirm_with_retries(
     deadline: Instant,
 ) -> Result<Round, ReadError> {
     loop {
-        match core.rounds.join_next_round(deadline).await {
+        match core.join_next_round(deadline).await {
             Err(ReadError::NoQuorum)
                 if core.store.log.large_entries().are_in_flight()
                     && Instant::now() + RETRY_PAUSE < deadline =>

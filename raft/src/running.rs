@@ -1,20 +1,18 @@
-//! The handle of a running replica: read index, status, calls to other replicas, shutdown.
+//! The handle of a running replica: status, calls to other replicas, shutdown.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::leadership;
 use crate::lifecycle;
-use crate::machine::{Index, NodeId};
+use crate::machine::NodeId;
 use crate::peer::calls::{CallError, CallHandler};
 use crate::peer::message::{PeerRequest, PeerResponse};
-use crate::rounds::{self, ReadError, Round};
 use crate::shared::Core;
 use crate::status::types::{Status, StopReason};
 use crate::store::log::LogCounters;
@@ -35,30 +33,6 @@ impl RunningReplica {
     /// Sets what answers the calls of other replicas. It can be set once.
     pub fn set_call_handler(&self, handler: Arc<dyn CallHandler>) {
         self.core.call_handler.set(handler).ok();
-    }
-
-    /// Waits for a read-index round that begins after this call, and until this replica has applied the log up to the
-    /// round's index. What the tables say then is linearizable. Any replica can do this.
-    pub fn read_index(&self, deadline: Instant) -> BoxFuture<'_, Result<Round, ReadError>> {
-        self.read_index_early(deadline, None)
-    }
-
-    /// Like [`RunningReplica::read_index`], but also returns when `early` has reached the round's index. The
-    /// application sets `early` to an entry's index if it can show that entry's result before it is fully applied.
-    pub fn read_index_early<'a>(
-        &'a self,
-        deadline: Instant,
-        early: Option<&'a watch::Sender<Index>>,
-    ) -> BoxFuture<'a, Result<Round, ReadError>> {
-        Box::pin(async move {
-            if self.core.status.borrow().removed {
-                return Err(ReadError::Removed);
-            }
-            let round = rounds::confirm_with_retries(&self.core, deadline).await?;
-            self.core.wait_until_applied(round.index, early, deadline).await?;
-            self.core.note_caught_up();
-            Ok(round)
-        })
     }
 
     /// The state of this replica.

@@ -10,7 +10,6 @@ use futures_util::FutureExt as _;
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot, watch};
-use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
@@ -18,19 +17,19 @@ use uuid::Uuid;
 use crate::config::Config;
 use crate::contact::LeaderContact;
 use crate::disk::is_transient;
-use crate::machine::{Index, NodeId};
+use crate::machine::NodeId;
 use crate::peer::calls::{CallHandler, PeerCalls};
 use crate::peer::dial::Dialer;
 use crate::peer::identity::LocalIdentity;
 use crate::peer::refusals::RefusalLog;
 use crate::proposals::queue::Proposal;
 use crate::reach::Reachability;
-use crate::rounds::queue::{ReadError, RoundQueue};
+use crate::rounds::types::Waiter;
 use crate::status::types::{Member, Status, StopReason, members_of};
 use crate::store::Store;
 use crate::store::identity::Home;
 use crate::store::machine::MachineStore;
-use crate::types::{LogId, Peer, State, TypeConfig};
+use crate::types::{Peer, State, TypeConfig};
 
 /// What all tasks of a replica share.
 pub(crate) struct Core {
@@ -54,7 +53,7 @@ pub(crate) struct Core {
     /// Limits the commands that are proposed at the same time.
     pub(crate) proposals: Semaphore,
     pub(crate) next_batch: mpsc::Sender<Proposal>,
-    pub(crate) rounds: RoundQueue,
+    pub(crate) next_round: mpsc::Sender<Waiter>,
     /// Answers the calls of other replicas. The application sets it after the start.
     pub(crate) call_handler: OnceLock<Arc<dyn CallHandler>>,
 }
@@ -127,38 +126,6 @@ impl Core {
         };
         self.raft.external_request(request).await.ok()?;
         answered.await.ok()
-    }
-
-    /// Waits until this replica has applied the log up to `index`, or until `early` has reached `index`.
-    pub(crate) async fn wait_until_applied(
-        &self,
-        index: Index,
-        early: Option<&watch::Sender<Index>>,
-        deadline: Instant,
-    ) -> Result<(), ReadError> {
-        let mut progress = self.raft.watch_apply_progress();
-        let is_applied =
-            |applied: Option<LogId>| applied.is_some_and(|applied| applied.index() >= index);
-        if is_applied(progress.get()) {
-            return Ok(());
-        }
-        let mut early = early.map(watch::Sender::subscribe);
-        let reached = async {
-            while !is_applied(progress.get()) {
-                let early = async {
-                    match &mut early {
-                        Some(early) => early.wait_for(|early| *early >= index).await.is_ok(),
-                        None => false,
-                    }
-                };
-                tokio::select! {
-                    changed = progress.changed() => changed.map_err(|_| ReadError::Stopped)?,
-                    true = early => break,
-                }
-            }
-            Ok(())
-        };
-        timeout_at(deadline, reached).await.unwrap_or(Err(ReadError::NoQuorum))
     }
 
     /// Notes that this replica has caught up with a leader since its start.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use signpost_raft::machine::{Index, NodeId};
+use signpost_raft::machine::{Index, NodeId, Term};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -85,7 +85,15 @@ impl FakeLog {
 }
 
 impl Log for FakeLog {
-    fn propose(&self, command: RouteCommand, deadline: Instant) -> ProposeFuture<'_> {
+    fn propose(
+        &self,
+        command: RouteCommand,
+        term: Option<Term>,
+        deadline: Instant,
+    ) -> ProposeFuture<'_> {
+        if term.is_some_and(|term| term != self.status.borrow().term) {
+            return Box::pin(async { Err(ProposeError::NotLeader { leader: None }) });
+        }
         if self.held() >= self.proposals_max {
             return Box::pin(async { Err(ProposeError::Overloaded) });
         }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use signpost_raft::machine::{Index, NodeId};
+use signpost_raft::machine::{Index, NodeId, Term};
 pub(crate) use signpost_raft::members::MemberError;
 pub(crate) use signpost_raft::reach::Trouble;
 pub(crate) use signpost_raft::replica::{Applied, CallError, ProposeError};
@@ -45,8 +45,14 @@ pub(crate) type AdminFuture<'a> = BoxFuture<'a, Result<Index, MemberError>>;
 /// One replica's log. Every asynchronous operation takes a deadline, except [`Log::propose_until_known`] and
 /// [`Log::look_for`].
 pub(crate) trait Log: Send + Sync + 'static {
-    /// Proposes a command. Returns when it is applied and published here. Only the leader can do this.
-    fn propose(&self, command: RouteCommand, deadline: Instant) -> ProposeFuture<'_>;
+    /// Proposes a command. Returns when it is applied and published here. Only the leader can do this, and if a term is
+    /// given, only in that term.
+    fn propose(
+        &self,
+        command: RouteCommand,
+        term: Option<Term>,
+        deadline: Instant,
+    ) -> ProposeFuture<'_>;
 
     /// Proposes a command. Returns when it is applied here, or when this replica can no longer learn its outcome.
     fn propose_until_known(&self, command: RouteCommand) -> ProposeFuture<'_>;
@@ -104,8 +110,13 @@ pub(crate) trait Log: Send + Sync + 'static {
 }
 
 impl Log for Replica<RouteMachine> {
-    fn propose(&self, command: RouteCommand, deadline: Instant) -> ProposeFuture<'_> {
-        Box::pin(Replica::propose(self, command, deadline))
+    fn propose(
+        &self,
+        command: RouteCommand,
+        term: Option<Term>,
+        deadline: Instant,
+    ) -> ProposeFuture<'_> {
+        Box::pin(self.propose_in_term(command, term, deadline))
     }
 
     fn propose_until_known(&self, command: RouteCommand) -> ProposeFuture<'_> {
@@ -212,15 +223,19 @@ impl Proposer {
         command: RouteCommand,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
-        let Applied { index, outcome } = self.propose(caller, command, deadline).await?;
-        match outcome {
-            RouteOutcome::Written { changed } => Ok(Written { index, changed }),
-            RouteOutcome::Unregistered { removed } => {
-                Ok(Written { index, changed: removed.into() })
-            }
-            RouteOutcome::Refused(refusal) => Err(refusal.into()),
-            other => Err(unexpected(&other)),
-        }
+        written(self.propose(caller, command, None, deadline).await?)
+    }
+
+    /// Like [`Proposer::write`], for a command that rests on what this leader has read in `term` and that the tables do
+    /// not check again. It is refused in any later term, because another leader may have changed the tables.
+    pub(crate) async fn write_in_term(
+        &self,
+        caller: &Caller,
+        command: RouteCommand,
+        term: Term,
+        deadline: Instant,
+    ) -> Result<Written, ServiceError> {
+        written(self.propose(caller, command, Some(term), deadline).await?)
     }
 
     /// Proposes a command. Returns when it is applied and published here.
@@ -232,9 +247,10 @@ impl Proposer {
         &self,
         caller: &Caller,
         command: RouteCommand,
+        term: Option<Term>,
         deadline: Instant,
     ) -> Result<Applied<RouteOutcome>, ServiceError> {
-        let is_limited = !matches!(command, RouteCommand::ChangeGroup { .. });
+        let is_limited = term.is_some() || !matches!(command, RouteCommand::ChangeGroup { .. });
         let _permit = is_limited.then(|| self.in_flight.acquire()).transpose()?;
         if deadline <= Instant::now() {
             // A definite refusal is better than a proposal with an unknown outcome.
@@ -250,7 +266,7 @@ impl Proposer {
             false => command,
         };
         let proposed = if is_limited {
-            self.log.propose(command, deadline).await
+            self.log.propose(command, term, deadline).await
         } else {
             let proposed = timeout_at(deadline, self.log.propose_until_known(command)).await;
             proposed.unwrap_or(Err(ProposeError::Unknown))
@@ -280,6 +296,15 @@ impl Proposer {
     /// How many commands are being proposed now.
     pub(crate) fn in_flight(&self) -> usize {
         self.in_flight.taken()
+    }
+}
+
+fn written(Applied { index, outcome }: Applied<RouteOutcome>) -> Result<Written, ServiceError> {
+    match outcome {
+        RouteOutcome::Written { changed } => Ok(Written { index, changed }),
+        RouteOutcome::Unregistered { removed } => Ok(Written { index, changed: removed.into() }),
+        RouteOutcome::Refused(refusal) => Err(refusal.into()),
+        other => Err(unexpected(&other)),
     }
 }
 

@@ -89,8 +89,9 @@ impl NameService {
             drop(view);
             let is_difference = command.base.is_some();
             let is_successor = former.is_some() && command.claim.is_some();
+            let command = RouteCommand::Register(command);
             let Applied { index, outcome } =
-                self.proposals.propose(caller, RouteCommand::Register(command), deadline).await?;
+                self.proposals.propose(caller, command, None, deadline).await?;
             match outcome {
                 RouteOutcome::Registered { epoch, new_epoch, changed, master } => {
                     if new_epoch {
@@ -146,7 +147,7 @@ impl NameService {
             drop(view);
             let command = RouteCommand::Patch(patch.clone());
             let Applied { index, outcome } =
-                self.proposals.propose(caller, command, deadline).await?;
+                self.proposals.propose(caller, command, None, deadline).await?;
             return match outcome {
                 RouteOutcome::Registered { epoch, .. } => {
                     self.lessor.renew_after_write(&patch.key, epoch, deadline).await?;

@@ -79,7 +79,7 @@ impl NameService {
     ) -> Result<Written, ServiceError> {
         let turn = tokio::time::timeout_at(deadline, self.drains.beginning.lock()).await;
         let _turn = turn.map_err(|_| ServiceError::overloaded("changes of drains"))?;
-        self.rounds.confirm_as_leader(deadline).await?;
+        let term = self.rounds.confirm_as_leader(deadline).await?.term;
         self.require_finished_upgrade()?;
         let view = self.published.load();
         if begin.is_some() && !force {
@@ -89,7 +89,8 @@ impl NameService {
             Some((for_ms, reason)) => DrainChange::Begin { for_ms, reason },
             None => DrainChange::End,
         };
-        self.proposals.write(caller, RouteCommand::ChangeDrain { broker, change }, deadline).await
+        let command = RouteCommand::ChangeDrain { broker, change };
+        self.proposals.write_in_term(caller, command, term, deadline).await
     }
 
     /// Counts the time of all drains, and while this replica leads, writes it down and ends them.

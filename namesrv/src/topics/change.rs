@@ -109,7 +109,7 @@ impl LockedTopic<'_> {
         tables: &RouteTables,
         changes: &BTreeMap<BrokerName, QueueChange>,
     ) -> Result<TopicChanged, ServiceError> {
-        let Self { service, topic, deadline, .. } = self;
+        let topic = self.topic;
         if let Some(unknown) = changes.keys().find(|name| tables.broker(name).is_none()) {
             return Err(ServiceError::NotFound(Missing::Broker(unknown.clone())));
         }
@@ -121,8 +121,7 @@ impl LockedTopic<'_> {
         let (former, routed): (BTreeMap<_, _>, BTreeMap<_, _>) =
             brokers.into_iter().partition(|(name, _)| missing.contains_key(name));
         let command = RouteCommand::PutTopic { topic: topic.clone(), brokers: routed.clone() };
-        self.require_same_term()?;
-        let written = service.proposals.write(caller, command, deadline).await?;
+        let written = self.write(caller, command).await?;
         let index = written.index;
         let put = |queues: &QueueConfig| Some(TopicPut { index, queues: config_of(queues) });
         for (name, queues) in former {
@@ -162,7 +161,7 @@ impl LockedTopic<'_> {
         caller: &Caller,
         tables: &RouteTables,
     ) -> Result<TopicChanged, ServiceError> {
-        let Self { service, topic, deadline, .. } = self;
+        let topic = self.topic;
         // There is nothing new to say about brokers that are still away.
         let is_here = |name: &&BrokerName| tables.live_master(name).is_some();
         let mut names = holders(tables, topic);
@@ -177,8 +176,7 @@ impl LockedTopic<'_> {
         let ignored = reaches.iter().filter(|(_, reach)| !matches!(reach, Reach::Asks(_)));
         ignored.for_each(|(name, _)| self.set_override(name, TopicOverride::Ignored));
         let command = RouteCommand::DeleteTopic { topic: topic.clone(), cluster: None };
-        self.require_same_term()?;
-        let written = service.proposals.write(caller, command, deadline).await?;
+        let written = self.write(caller, command).await?;
         let delete = Some(written.index);
         self.left
             .extend(away.into_iter().map(|name| (name, Todo { delete, put: None, away: true })));

@@ -16,6 +16,8 @@ use tokio::time::Instant;
 use super::TopicOverride;
 use super::holders::Reach;
 use super::pending::{self, PENDING_TOPICS, Todo, Todos};
+use crate::access::Caller;
+use crate::answers::Written;
 use crate::errors::{ServiceError, Unavailable};
 use crate::keyed_locks::KeyGuard;
 use crate::mutex::lock;
@@ -33,7 +35,7 @@ const REPLACED: Unavailable = Unavailable::NotLeader { leader: None };
 pub(super) struct LockedTopic<'s> {
     pub(super) service: &'s NameService,
     pub(super) topic: &'s Topic,
-    pub(super) deadline: Instant,
+    deadline: Instant,
     /// What is left to do at each broker. [`Self::remember`] writes it to the pending row.
     pub(super) left: Todos,
     term: Term,
@@ -64,6 +66,15 @@ impl<'s> LockedTopic<'s> {
         if self.service.log.status().term > self.term { Err(REPLACED.into()) } else { Ok(()) }
     }
 
+    /// Proposes a command in the term in which the lock was taken.
+    pub(super) async fn write(
+        &self,
+        caller: &Caller,
+        command: RouteCommand,
+    ) -> Result<Written, ServiceError> {
+        self.service.proposals.write_in_term(caller, command, self.term, self.deadline).await
+    }
+
     /// Overrides whether the topic is accepted in the registrations of this broker.
     pub(super) fn set_override(&self, broker: &BrokerName, rule: TopicOverride) {
         let mut overrides = lock(&self.service.topics.overrides);
@@ -84,8 +95,7 @@ impl<'s> LockedTopic<'s> {
         if pending::of_topic(tables, self.topic) == self.left {
             return Ok(());
         }
-        self.require_same_term()?;
-        // The leader may also change after that check. Then the tables refuse to replace a newer row.
+        // A proposal may outlast its deadline, and so this lock. Then the tables refuse to replace a newer row.
         let if_index = Some(tables.kv(PENDING_TOPICS, self.topic).map_or(0, |row| row.modified));
         let (namespace, key) = (PENDING_TOPICS.to_owned(), self.topic.clone());
         let command = match self.left.is_empty() {
@@ -95,7 +105,7 @@ impl<'s> LockedTopic<'s> {
             }
         };
         let caller = self.service.own_caller(PENDING_TOPICS);
-        match self.service.proposals.write(&caller, command, self.deadline).await {
+        match self.write(&caller, command).await {
             Err(ServiceError::IndexMismatch { .. }) => Err(REPLACED.into()),
             written => written.map(|_| ()),
         }

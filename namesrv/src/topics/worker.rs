@@ -15,7 +15,6 @@ use super::holders::Reach;
 use super::locked::LockedTopic;
 use super::pending::{self, PENDING_TOPICS, Todo};
 use super::settings::queues_of;
-use crate::answers::Written;
 use crate::errors::ServiceError;
 use crate::log::Role;
 use crate::routes::command::{BrokerName, RouteCommand, Topic};
@@ -158,9 +157,7 @@ impl NameService {
             let brokers = [(name.clone(), queues_of(&queues))].into();
             let command = RouteCommand::PutTopic { topic: topic.clone(), brokers };
             let caller = self.own_caller(PENDING_TOPICS);
-            locked.require_same_term().map_err(failed)?;
-            let Written { index, .. } =
-                self.proposals.write(&caller, command, deadline).await.map_err(failed)?;
+            let index = locked.write(&caller, command).await.map_err(failed)?.index;
             let mut left = Todo { put: Some(TopicPut { index, queues }), ..Todo::default() };
             locked.tell_broker(name, &mut left, &reach).await?;
             locked.set_left(name, left);

@@ -17,8 +17,9 @@ use crate::lock;
 use crate::machine::NodeId;
 use crate::types::Peer;
 
-/// The largest number of calls that wait for a connection. Further calls fail at once.
-const QUEUE_MAX: usize = 4096;
+/// The largest number of calls that wait to be sent to one peer, and of those that it works on. Further calls fail at
+/// once. The application should stay below this, because only it knows which calls matter most.
+pub(super) const CALLS_MAX: usize = 10_000;
 
 /// How long each round trip of dialling may take.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
@@ -110,7 +111,7 @@ impl PeerCalls {
         match queues.get(&to) {
             Some((known, queue)) if known == peer && !queue.is_closed() => queue.clone(),
             _ => {
-                let (queue, calls) = mpsc::channel(QUEUE_MAX);
+                let (queue, calls) = mpsc::channel(CALLS_MAX);
                 tokio::spawn(serve_queue(self.dialer.clone(), to, peer.clone(), calls));
                 queues.insert(to, (peer.clone(), queue.clone()));
                 queue

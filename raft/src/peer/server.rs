@@ -15,6 +15,7 @@ use openraft::alias::{SnapshotMetaOf, SnapshotOf, VoteOf};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, interval, timeout};
 
+use super::calls::CALLS_MAX;
 use super::frame::{CallId, Frames};
 use super::hello::{Hello, HelloReply, Purpose, Refusal, Verdict, judge};
 use super::message::{PeerRequest, PeerResponse};
@@ -30,9 +31,6 @@ use crate::types::TypeConfig;
 
 /// The largest number of open connections. A peer needs four.
 const CONNECTIONS_MAX: usize = 256;
-
-/// The largest number of calls of one peer that are in progress.
-const CALLS_MAX: usize = 4096;
 
 /// This many control requests of a peer are exempt from [`CALLS_MAX`]: read indices, pings, and questions about
 /// the leader. So a burst of writes cannot make a read fail or a member seem silent. A peer has few of them in progress.
@@ -227,7 +225,7 @@ async fn respond(request: PeerRequest, from: NodeId, core: &Core) -> PeerRespons
             if let Some((index, term)) = rounds::confirmed_by_vote(core, from, vote).await {
                 return PeerResponse::ReadIndex { index, term };
             }
-            match core.rounds.join_next_round(Instant::now() + core.round_timeout()).await {
+            match core.join_next_round(Instant::now() + core.round_timeout()).await {
                 Ok(round) if round.leader == core.node_id() => {
                     PeerResponse::ReadIndex { index: round.index, term: round.term }
                 }

@@ -3,6 +3,7 @@
 use openraft::raft::WriteResult;
 use tokio::sync::oneshot;
 
+use crate::machine::Term;
 use crate::types::{Payload, TypeConfig};
 
 pub(super) type Written = WriteResult<TypeConfig>;
@@ -11,5 +12,7 @@ pub(super) type Written = WriteResult<TypeConfig>;
 pub(crate) struct Proposal {
     pub(super) command: Payload,
     pub(super) takes_long: bool,
+    /// The only term in which it may be appended.
+    pub(super) term: Option<Term>,
     pub(super) answer: oneshot::Sender<Written>,
 }

@@ -3,8 +3,9 @@
 use futures_util::future::{join_all, join3};
 use signpost_raft::replica::ProposeError;
 
-use crate::cluster::{Cluster, leader, soon, until};
+use crate::cluster::{Cluster, leader, propose, soon, until};
 use crate::machine::SLOW;
+use crate::membership::take_over;
 
 #[tokio::test]
 async fn each_command_of_a_batch_gets_its_own_outcome() {
@@ -67,4 +68,21 @@ async fn who_has_an_answer_finds_it_in_the_tables() {
         assert!(published.applied >= written.index, "{written:?} was answered first");
         assert_eq!((&*published.words[&written.index], written.outcome), (SLOW, count));
     }
+}
+
+#[tokio::test]
+async fn a_command_of_an_earlier_term_is_refused_although_the_same_replica_leads_again() {
+    let (_cluster, nodes) = Cluster::patient([1, 2, 3]).simulated().await;
+    let lead = leader(&nodes).await;
+    let other = nodes.iter().find(|node| node.id() != lead.id()).expect("three replicas");
+    let earlier = lead.replica.status().term;
+    take_over(lead, other).await;
+    propose([other], "between").await;
+    take_over(other, lead).await;
+    propose([lead], "again").await;
+    let late = lead.replica.propose_in_term("late".into(), Some(earlier), soon()).await;
+    assert_eq!(late, Err(ProposeError::NotLeader { leader: None }));
+    let current = Some(lead.replica.status().term);
+    lead.replica.propose_in_term("current".into(), current, soon()).await.expect("its own term");
+    assert_eq!(lead.values(), ["before", "between", "again", "current"]);
 }

@@ -69,7 +69,7 @@ async fn a_change_is_refused_if_the_members_have_changed_since_it_was_checked() 
 }
 
 /// Returns at the first moment at which the new leader knows that it leads.
-async fn take_over(from: &Node, to: &Node) {
+pub(crate) async fn take_over(from: &Node, to: &Node) {
     let id = to.id();
     from.replica.transfer(id, soon()).await.expect("transfer");
     to.until("it leads", |status| status.leader == Some(id)).await;
