@@ -159,11 +159,12 @@ pub struct Limits {
     #[arg(long = "proposals-max", value_name = "N", default_value = "4096",
           value_parser = count(1..))]
     pub proposals_in_flight: usize,
-    /// Calls that this replica has forwarded and not had answered.
-    #[arg(skip = 8_192_usize)]
+    /// Forwarded calls that wait for their answers. As many again are allowed for leases and broker groups. Together
+    /// they are fewer than the log accepts from one peer (`raft/src/peer/calls.rs`).
+    #[arg(skip = 4_096_usize)]
     pub forwards_in_flight: usize,
     /// Calls from other replicas that are being answered.
-    #[arg(skip = 16_384_usize)]
+    #[arg(skip = 32_768_usize)]
     pub forwarded_in_flight: usize,
     /// Registrations that wait for another one of the same or another broker.
     #[arg(skip = 4_096_usize)]

@@ -101,6 +101,10 @@ impl Assembly {
             access,
             registrations: broadcast::Sender::new(limits.removal_events),
             outgoing_limit: ConcurrencyLimit::new(limits.forwards_in_flight, "forwarded calls"),
+            outgoing_vital_limit: ConcurrencyLimit::new(
+                limits.forwards_in_flight,
+                "forwarded heartbeats",
+            ),
             incoming_limit: ConcurrencyLimit::new(
                 limits.forwarded_in_flight,
                 "calls of other replicas",

@@ -75,7 +75,9 @@ impl NameService {
 
     /// Sends a request to the leader, and turns a missing answer into an error.
     async fn forward(&self, leader: NodeId, request: Request, deadline: Instant) -> Reply {
-        let _permit = self.outgoing_limit.acquire()?;
+        let limit =
+            if request.is_vital() { &self.outgoing_vital_limit } else { &self.outgoing_limit };
+        let _permit = limit.acquire()?;
         if deadline <= Instant::now() {
             return Err(Unavailable::NoQuorum.into());
         }

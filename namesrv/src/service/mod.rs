@@ -83,6 +83,7 @@ pub struct NameService {
     /// Registrations that have begun and ended in this replica's tables.
     pub(crate) registrations: broadcast::Sender<RegistrationChange>,
     pub(crate) outgoing_limit: ConcurrencyLimit,
+    pub(crate) outgoing_vital_limit: ConcurrencyLimit,
     pub(crate) incoming_limit: ConcurrencyLimit,
     pub(crate) counters: ServiceCounters,
     pub(crate) drains: DrainClocks,

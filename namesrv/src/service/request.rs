@@ -188,6 +188,20 @@ impl Request {
         )
     }
 
+    /// Whether a lease or the master of a group depends on this request. Such requests are forwarded under a limit of
+    /// their own, so that a flood of other calls cannot make a live broker expire.
+    pub(super) fn is_vital(&self) -> bool {
+        match self {
+            Self::By { request, .. } => request.is_vital(),
+            Self::Heartbeat(_)
+            | Self::RenewUnchanged(_)
+            | Self::RenewWithIdentity(_)
+            | Self::Left(_)
+            | Self::CallGroup { .. } => true,
+            _ => false,
+        }
+    }
+
     /// The rights that a caller needs for this request. `None` means that only replicas ask for it.
     pub(super) fn need(&self) -> Option<Need<'_>> {
         Some(match self {

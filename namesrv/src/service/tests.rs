@@ -220,3 +220,20 @@ async fn a_master_is_elected_although_writes_have_reached_their_limit() {
     let elected = scene.operator().call::<GroupState>(elect, scene.deadline()).await;
     assert_eq!(elected.expect("it needs no place").group.master(), Some(2));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_heartbeat_is_forwarded_although_forwarded_writes_have_reached_their_limit() {
+    let pair = Pair::of(|node_id| {
+        let mut config = NodeConfig::new(node_id, "test");
+        config.limits.forwards_in_flight = 1;
+        FakeLog::lead(config)
+    });
+    let (operator, deadline) = (pair.follower.by_operator(), pair.follower.deadline());
+    let epoch = pair.leader_log.apply(RouteCommand::Register(registration("a", 1, &["T"]))).index;
+    pair.leader_log.set_proposals(Proposals::Hold);
+    let write = || operator.delete_topic("T".into(), None, deadline);
+    let mut held = Box::pin(write());
+    assert_eq!(held.as_mut().now_or_never(), None);
+    assert_eq!(write().await, Err(ServiceError::overloaded("forwarded calls")));
+    operator.heartbeat(heartbeat(epoch), deadline).await.expect("it has a limit of its own");
+}
