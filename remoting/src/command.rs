@@ -55,7 +55,7 @@ impl RemotingCommand {
     pub fn request(code: i32) -> Self {
         Self {
             code,
-            language: Language::JAVA,
+            language: Language::Java,
             version: PROTOCOL_VERSION,
             opaque: 0,
             flag: 0,

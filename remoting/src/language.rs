@@ -1,31 +1,68 @@
-//! The language that a program says it is written in (RocketMQ `LanguageCode`).
+//! The language a peer says it is written in (RocketMQ `LanguageCode`).
 
-/// A programming language: a name in JSON headers, a number in binary ones. Peers before 4.9.4 do not know
-/// `RUST`, so we call ourselves [`Language::JAVA`], the language of the reference implementation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Language(u8);
+/// Language of the program that wrote a command: a name in JSON headers, a number in binary ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub enum Language {
+    /// `JAVA`, 0. We call ourselves so, because peers before 4.9.4 do not know `RUST`.
+    #[default]
+    Java,
+    /// `CPP`, 1.
+    Cpp,
+    /// `DOTNET`, 2.
+    DotNet,
+    /// `PYTHON`, 3.
+    Python,
+    /// `DELPHI`, 4.
+    Delphi,
+    /// `ERLANG`, 5.
+    Erlang,
+    /// `RUBY`, 6.
+    Ruby,
+    /// `OTHER`, 7.
+    Other,
+    /// `HTTP`, 8.
+    Http,
+    /// `GO`, 9.
+    Go,
+    /// `PHP`, 10.
+    Php,
+    /// `OMS`, 11.
+    Oms,
+    /// `RUST`, 12 (known to RocketMQ since 4.9.4).
+    Rust,
+    /// `NODE_JS`, 13 (known to RocketMQ since 5.3).
+    NodeJs,
+    /// A name or number that this table does not have; accepted, and written as `OTHER`.
+    Unknown,
+}
 
-/// RocketMQ's names. The position of a name is the language's number.
-const NAMES: [&str; 14] = [
-    "JAVA", "CPP", "DOTNET", "PYTHON", "DELPHI", "ERLANG", "RUBY", "OTHER", "HTTP", "GO", "PHP",
-    "OMS", "RUST", "NODE_JS",
+/// Every language with its name; the position is its number.
+const TABLE: [(Language, &str); 14] = [
+    (Language::Java, "JAVA"),
+    (Language::Cpp, "CPP"),
+    (Language::DotNet, "DOTNET"),
+    (Language::Python, "PYTHON"),
+    (Language::Delphi, "DELPHI"),
+    (Language::Erlang, "ERLANG"),
+    (Language::Ruby, "RUBY"),
+    (Language::Other, "OTHER"),
+    (Language::Http, "HTTP"),
+    (Language::Go, "GO"),
+    (Language::Php, "PHP"),
+    (Language::Oms, "OMS"),
+    (Language::Rust, "RUST"),
+    (Language::NodeJs, "NODE_JS"),
 ];
 
 impl Language {
-    /// Java.
-    pub const JAVA: Self = Self(0);
-    /// Any language that is not in the table.
-    pub const OTHER: Self = Self(7);
-
-    /// The language with this number.
+    /// The language of this number, [`Language::Unknown`] past the table.
     pub fn from_code(code: u8) -> Self {
-        if usize::from(code) < NAMES.len() { Self(code) } else { Self::OTHER }
+        TABLE.get(usize::from(code)).map_or(Self::Unknown, |(language, _)| *language)
     }
 
-    /// The language with this name.
+    /// The language of this name, [`Language::Unknown`] when the table does not have it.
     pub fn from_name(name: &str) -> Self {
-        let code = (0..).zip(NAMES).find(|(_, known)| *known == name);
-        code.map_or(Self::OTHER, |(code, _)| Self(code))
+        TABLE.iter().find(|(_, known)| *known == name).map_or(Self::Unknown, |(l, _)| *l)
     }
 
     /// The language with this name or number, as JSON headers may have it.
@@ -35,12 +72,15 @@ impl Language {
 
     /// The number for binary headers.
     pub fn code(self) -> u8 {
-        self.0
+        match self {
+            Self::Unknown => Self::Other as u8,
+            known => known as u8,
+        }
     }
 
     /// The name for JSON headers.
     pub fn name(self) -> &'static str {
-        NAMES[usize::from(self.0)]
+        TABLE[usize::from(self.code())].1
     }
 }
 
@@ -50,13 +90,14 @@ mod tests {
 
     #[test]
     fn numbers_and_names_agree_with_the_table() {
-        for (code, name) in (0..).zip(NAMES) {
-            assert_eq!(Language::from_code(code), Language::from_name(name));
-            assert_eq!(Language::from_name(name).code(), code);
-            assert_eq!(Language::from_code(code).name(), name);
+        for (code, (language, name)) in TABLE.into_iter().enumerate() {
+            assert_eq!(usize::from(language.code()), code);
+            assert_eq!(Language::from_code(language.code()), language);
+            assert_eq!(Language::from_name(name), language);
+            assert_eq!(language.name(), name);
         }
-        assert_eq!((Language::JAVA.name(), Language::OTHER.name()), ("JAVA", "OTHER"));
-        assert_eq!(Language::from_code(14), Language::OTHER);
-        assert_eq!(Language::from_name("KOTLIN"), Language::OTHER);
+        assert_eq!(Language::from_code(14), Language::Unknown);
+        assert_eq!(Language::from_name("KOTLIN"), Language::Unknown);
+        assert_eq!(Language::Unknown.name(), "OTHER");
     }
 }

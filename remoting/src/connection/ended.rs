@@ -106,6 +106,12 @@ impl Ended {
             && self.unanswered == 0
             && !self.last_answer_code.is_some_and(is_error)
     }
+
+    /// The first release's name of [`Self::is_clean_close_by_peer`].
+    #[doc(hidden)]
+    pub fn is_farewell(&self) -> bool {
+        self.is_clean_close_by_peer()
+    }
 }
 
 #[cfg(test)]

@@ -83,7 +83,7 @@ pub(super) fn set_defaults(command: &mut RemotingCommand) {
     let RemotingCommand { code, language, version, opaque, flag, remark, ext, body, header } =
         command;
     (*code, *version, *opaque, *flag) = (0, 0, 0, 0);
-    (*language, *header) = (Language::JAVA, HeaderKind::Json);
+    (*language, *header) = (Language::Java, HeaderKind::Json);
     *remark = None;
     if !body.is_empty() {
         *body = Bytes::new();

@@ -28,7 +28,7 @@ pub(super) fn decode(header: &[u8], command: &mut RemotingCommand) -> Option<()>
                 b'f' => command.flag = scan.take(b"\"flag\":")?.integer()?,
                 // Nearly all clients are written in Java.
                 b'l' if scan.take(b"\"language\":\"JAVA\"").is_some() => {
-                    command.language = Language::JAVA;
+                    command.language = Language::Java;
                 }
                 b'l' => {
                     let name = scan.take(b"\"language\":")?.string()?;

@@ -117,7 +117,7 @@ fn json_is_read_as_tolerantly_as_stock_java_reads_it() {
     );
     assert_eq!((odd.code, odd.version, odd.opaque, odd.flag), (106, 317, -7, 1));
     assert_eq!(odd.language, Language::from_name("GO"));
-    assert_eq!(read(r#"{"language":"KOTLIN"}"#).language, Language::OTHER);
+    assert_eq!(read(r#"{"language":"KOTLIN"}"#).language, Language::Unknown);
     assert_eq!(read(r#"{"language":null,"code":null}"#).code, 0);
     assert_eq!(read(r#"{"code":200050}"#).code, 200_050);
     let escaped = read(r#"{"extFields":{"\u0074opic":"\u00e9\"\\\ud83d\ude00","a":"","a":"2"}}"#);
@@ -133,7 +133,7 @@ fn binary_is_read_as_stock_java_reads_it() {
     let command = binary::decode(&header).unwrap();
     assert_eq!((command.code, command.opaque, command.remark.as_deref()), (3442, -1, None));
     assert!(command.is_oneway() && !command.is_response());
-    assert_eq!(command.language, Language::OTHER);
+    assert_eq!(command.language, Language::Unknown);
     assert_eq!(command.ext.iter().collect::<Vec<_>>(), [("a", "2")]);
 }
 
