@@ -20,8 +20,8 @@ enum Change {
 #[derive(Default)]
 struct Inode {
     durable: Vec<u8>,
-    /// Each with the event at which it was made, and whether the call has returned.
-    pending: Vec<(usize, bool, Change)>,
+    /// Each with the event at which it was made, and the event at which the call has returned.
+    pending: Vec<(usize, Option<usize>, Change)>,
 }
 
 struct OpenFile {
@@ -65,7 +65,7 @@ impl Replay {
                 Event::Returned { thread, result } => {
                     let (called_at, call) =
                         under_way.remove(thread).expect("what returns was called");
-                    self.returned(called_at, call, *result);
+                    self.returned(called_at, at, call, *result);
                 }
             }
             if self.acknowledgements == acknowledgements && end == events.len() {
@@ -101,11 +101,11 @@ impl Replay {
             _ => return,
         };
         if let Some(inode) = self.inode_of(*file) {
-            inode.pending.push((at, false, change));
+            inode.pending.push((at, None, change));
         }
     }
 
-    fn returned(&mut self, called_at: usize, call: &Call, result: i64) {
+    fn returned(&mut self, called_at: usize, now: usize, call: &Call, result: i64) {
         if result < 0 {
             return;
         }
@@ -114,7 +114,7 @@ impl Replay {
                 self.opened(called_at, Path::new(path), *create, *truncate, result);
             }
             Call::Write { file, offset, .. } => {
-                self.complete(*file, called_at);
+                self.complete(*file, called_at, now);
                 if let Some(open) = self.open.get_mut(file) {
                     if offset.is_none() {
                         open.position += result as usize;
@@ -122,7 +122,7 @@ impl Replay {
                     self.acknowledgements += u64::from(open.path == self.acknowledged);
                 }
             }
-            Call::Truncate { file, .. } => self.complete(*file, called_at),
+            Call::Truncate { file, .. } => self.complete(*file, called_at, now),
             Call::Sync { file } => self.synced(*file, called_at),
             Call::Rename { from, to } => {
                 if let Some(inode) = self.names.remove(Path::new(from)) {
@@ -143,15 +143,15 @@ impl Replay {
         }
         let inode = self.names.get(path).copied();
         if let (true, Some(inode)) = (truncate, inode) {
-            self.inodes[inode].pending.push((at, true, Change::Truncate(0)));
+            self.inodes[inode].pending.push((at, Some(at), Change::Truncate(0)));
         }
         self.open.insert(file, OpenFile { path: path.to_owned(), inode, position: 0 });
     }
 
-    fn complete(&mut self, file: i64, called_at: usize) {
+    fn complete(&mut self, file: i64, called_at: usize, now: usize) {
         if let Some(inode) = self.inode_of(file) {
-            for (at, complete, _) in &mut inode.pending {
-                *complete |= *at == called_at;
+            for (_, returned, _) in inode.pending.iter_mut().filter(|(at, ..)| *at == called_at) {
+                *returned = Some(now);
             }
         }
     }
@@ -160,8 +160,9 @@ impl Replay {
     /// return while it runs count as not covered: whether they are is luck.
     fn synced(&mut self, file: i64, called_at: usize) {
         if let Some(inode) = self.inode_of(file) {
-            let covered =
-                inode.pending.extract_if(.., |(at, complete, _)| *complete && *at < called_at);
+            let covered = inode
+                .pending
+                .extract_if(.., |(_, returned, _)| returned.is_some_and(|at| at < called_at));
             covered.for_each(|(.., change)| apply(&mut inode.durable, &change));
         } else if let Some(directory) = self.open.get(&file).map(|open| open.path.clone()) {
             let within = |path: &Path| path.parent() == Some(&directory);
