@@ -228,7 +228,8 @@ async fn inject_faults(
         }
     }
     end.cancel();
-    while lanes.join_next().await.is_some() {}
+    // This passes a panic on. A run whose faults have stopped early proves nothing.
+    lanes.join_all().await;
     note_unexpected_ends(testbed, run);
 }
 

@@ -144,7 +144,7 @@ fn named(name: &str) -> Result<Scenario, String> {
     if !Path::new(name).is_file() {
         let known: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
         return Err(format!(
-            "there is no such file, and no scenario of this name: there are {}, and all, which is each but soak in turn",
+            "there is no such file, and no scenario of this name: there are {}, and all, which is each in turn, except soak and large",
             known.join(", ")
         ));
     }

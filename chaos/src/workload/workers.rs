@@ -82,7 +82,11 @@ impl Workers {
     /// Lets all of them end their last calls.
     pub(crate) async fn finish(mut self) {
         self.stop.cancel();
-        let ended = async { while self.tasks.join_next().await.is_some() {} };
+        let ended = async {
+            while let Some(ended) = self.tasks.join_next().await {
+                ended.expect("a client has panicked, so the history is incomplete");
+            }
+        };
         let _ = timeout(LAST_CALLS, ended).await;
         self.tasks.shutdown().await;
     }
