@@ -58,8 +58,10 @@ async fn explain_names_no_dead_master_as_a_target() {
     led_by(&cluster, master.address, 1).await;
     master.kill();
     let failure = async || cluster.signpost(&explain).await.result().err().ok_or("all is well");
-    let said =
-        until_seen("the master is dead", failure, |ended| ended.stdout.contains(TOPIC)).await;
+    let said = until_seen("the master is dead", failure, |ended| {
+        ended.code == 1 && ended.stdout.contains(TOPIC)
+    })
+    .await;
     said.exits(1, &["producers send to no broker"]);
     said.says(&["broker-a is still in the route, but its master"]);
 }

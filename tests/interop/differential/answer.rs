@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use signpost_remoting::body::json;
 use signpost_remoting::{HeaderKind, RemotingCommand};
 
 /// What a name server said, without what means nothing: the order of lists, the order of fields,
@@ -78,12 +77,15 @@ fn take_everywhere(from: &mut Value, name: &str, such: fn(&Value) -> bool) -> bo
 
 impl Body {
     fn of(bytes: &[u8]) -> Self {
-        let value = match json::parse(bytes) {
+        let text = String::from_utf8_lossy(bytes);
+        let strict = serde_json::from_str(&text);
+        let is_strict = strict.is_ok();
+        let value = match strict.or_else(|_| serde_json::from_str(&quoted(&text))) {
             _ if bytes.is_empty() => Value::Null,
             Ok(value) => sorted(value),
-            Err(_) => String::from_utf8_lossy(bytes).into(),
+            Err(_) => text.into(),
         };
-        Self { value, is_strict: serde_json::from_slice::<Value>(bytes).is_ok() }
+        Self { value, is_strict }
     }
 }
 
@@ -100,6 +102,27 @@ fn sorted(value: Value) -> Value {
         }
         other => other,
     }
+}
+
+/// Puts bare integer keys, as fastjson writes them, into quotes. The product's own parser could hide a difference.
+fn quoted(text: &str) -> String {
+    let (mut quoted, mut rest, mut in_string) = (String::new(), text.chars().peekable(), false);
+    while let Some(character) = rest.next() {
+        quoted.push(character);
+        match character {
+            '\\' if in_string => quoted.extend(rest.next()),
+            '"' => in_string = !in_string,
+            '{' | ',' if !in_string && rest.peek().is_some_and(char::is_ascii_digit) => {
+                quoted.push('"');
+                while let Some(digit) = rest.next_if(char::is_ascii_digit) {
+                    quoted.push(digit);
+                }
+                quoted.push('"');
+            }
+            _ => {}
+        }
+    }
+    quoted
 }
 
 #[test]

@@ -77,6 +77,7 @@ impl Mqadmin {
                 return said.out;
             }
             assert!(began.elapsed() < REPEATED_FOR, "{words:?}: {said:?}");
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 
