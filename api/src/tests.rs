@@ -86,3 +86,19 @@ fn only_the_mode_must_be_given() {
         assert_eq!(role(known), format!("\"{known}\""), "shown as it is written");
     }
 }
+
+#[test]
+fn each_kind_of_proof_has_its_own_field() {
+    let key = SigningKey { access_key: "a".into(), secret_key: "s".into() };
+    for (proof, text) in [
+        (NewProof::TokenSha256("00ff".into()), r#"{"tokenSha256":"00ff"}"#),
+        (NewProof::SigningKey(key), r#"{"signingKey":{"accessKey":"a","secretKey":"s"}}"#),
+        (NewProof::Certificate("b.example".into()), r#"{"certificate":"b.example"}"#),
+        (NewProof::Network("10.0.0.0/8".into()), r#"{"network":"10.0.0.0/8"}"#),
+    ] {
+        assert_eq!(serde_json::to_string(&proof).unwrap(), text);
+        assert_eq!(serde_json::from_str::<NewProof>(text).unwrap(), proof);
+    }
+    let typo = r#"{"signingKey":{"accessKey":"a","secretkey":"s"}}"#;
+    assert!(serde_json::from_str::<NewProof>(typo).is_err());
+}
