@@ -92,6 +92,12 @@ async fn connection(stream: Box<dyn Stream>, from: SocketAddr, core: &Arc<Core>)
         Some(version) => (version, judge(&hello, &identity.cluster_name, &identity.info())),
         None => (ours, Verdict::Refuse(Refusal::Version { ours })),
     };
+    let verdict = match verdict {
+        Verdict::Refuse(Refusal::Removed { .. }) if !leads_without(core, hello.from).await => {
+            Verdict::Accept
+        }
+        verdict => verdict,
+    };
     if let Verdict::Refuse(refusal) = verdict {
         core.refusals.warn(&hello, from, &refusal);
         return frames.send(0, &HelloReply::Refused(refusal)).await;
@@ -116,6 +122,16 @@ async fn connection(stream: Box<dyn Stream>, from: SocketAddr, core: &Arc<Core>)
     // From here on a panic stops the replica, because this task may write to the disk. An earlier
     // panic ends only the connection.
     core.stop_on_panic(accepted).await.unwrap_or(Ok(()))
+}
+
+/// Whether a quorum confirms this replica as the leader, and its log lacks this member. A removal is final for whoever
+/// hears of it, and a leader that is cut off does not know whom its successor has added.
+async fn leads_without(core: &Core, id: NodeId) -> bool {
+    let deadline = Instant::now() + core.round_timeout();
+    let Ok(round) = core.join_next_round(deadline).await else { return false };
+    round.leader == core.node_id()
+        && core.wait_until_applied(round.index, None, deadline).await.is_ok()
+        && core.peer(id).is_none()
 }
 
 /// A snapshot that is being received. Its chunks go to the disk one by one, and the whole is verified before any of

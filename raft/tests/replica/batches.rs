@@ -59,7 +59,7 @@ async fn beyond_the_limit_a_command_is_refused_unless_it_has_no_deadline() {
     assert_eq!(lead.values(), ["before", "first", "patient"]);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_has_an_answer_finds_it_in_the_tables() {
     let (_cluster, nodes) = Cluster::patient([1]).simulated().await;
     for count in 2..=101 {
