@@ -196,8 +196,8 @@ impl Request {
             Self::Heartbeat(_)
             | Self::RenewUnchanged(_)
             | Self::RenewWithIdentity(_)
-            | Self::Left(_)
-            | Self::CallGroup { .. } => true,
+            | Self::Left(_) => true,
+            Self::CallGroup { call, .. } => !call.is_of_operator(),
             _ => false,
         }
     }
