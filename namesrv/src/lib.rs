@@ -22,7 +22,7 @@
 //! | `liveness` | whether a broker's process is still there, by its connections and its port |
 //! | `topics` | changes topics in the routes and on the brokers; keeps deleted topics out of registrations |
 //! | `controller` | elects the masters of broker groups |
-//! | `history` | which changes there were, and why a route is as it is |
+//! | `history` | the history of changes, and the explanation of a route |
 //! | `reads` | linearizable, local and waiting reads |
 //! | `log` | the replicated log: proposals and read-index rounds |
 //! | `machine` | applies log entries to the route tables, and publishes a copy of the tables for readers |

@@ -28,9 +28,8 @@ use crate::outgoing::Outgoing;
 use crate::producer::ProducerState;
 use crate::queues::Destination;
 
-/// A message that is surely not stored is not retried within this time before its deadline, or in the last tenth of its
-/// timeout if that is shorter. The deadline might end that attempt, and the caller would get an unknown outcome instead of
-/// the reason for the refusal.
+/// If all attempts have surely failed, a retry needs this much remaining time, or a tenth of the timeout if that is less.
+/// Otherwise the deadline might end the retry, and the caller would get an unknown outcome instead of the refusal.
 const RETRY_TIME_MIN: Duration = Duration::from_millis(250);
 
 impl ProducerState {

@@ -85,7 +85,10 @@ impl RunningReplica {
             return number_used();
         }
         let info = self.core.dialer.probe(&address, PROBE_TIMEOUT).await.or_else(|error| {
-            refused(format!("replica {id} does not answer at {address}: {error}"))
+            refused(format!(
+                "replica {id} does not answer at {address}: {error}; it must be running, and \
+                 this must be its port for peers (7876 by default)"
+            ))
         })?;
         if info.id != id {
             return refused(format!("replica {} answers at {address}, not {id}", info.id));
@@ -192,10 +195,10 @@ impl RunningReplica {
             return Ok(());
         }
         refused(format!(
-            "without replica {id} there would be no quorum: of the {} that would vote, {} does not \
-             answer. Start it again, or remove it first",
+            "without replica {id} there would be no quorum: {} voters would remain, and there is no \
+             answer from replica {}. Start what is down, or remove it first",
             voters.len(),
-            silent.join(" and ")
+            silent.join(" and replica ")
         ))
     }
 

@@ -39,6 +39,9 @@ impl<'d> StoppedDirectory<'d> {
             io::ErrorKind::NotFound if dir.join(LOCKED_FILE).is_file() => {
                 about(dir, "it is a part of a data directory: name the directory that holds it")
             }
+            io::ErrorKind::NotFound if !dir.exists() => {
+                about(dir, "it does not exist, so it holds no data: check the path")
+            }
             io::ErrorKind::NotFound => about(dir, "it holds no data of a replica"),
             _ => about(dir, error),
         })?;

@@ -97,8 +97,9 @@ pub(super) fn log_of(replica: &StoppedReplica) -> String {
 
 fn risks_of(former: &StoppedReplica) -> String {
     let others = former.members.iter().filter(|member| member.id != former.node_id);
-    let line =
-        |id, peer: &str| format!("its member {id} does not answer at {}\n", peer.escape_debug());
+    let line = |id, peer: &str| {
+        format!("its member {id} at {} is down or has lost its data\n", peer.escape_debug())
+    };
     let silent: String = others.map(|member| line(member.id, &member.peer)).collect();
     silent
         + "writes that only other replicas have are lost, even if they were acknowledged; among them may be \

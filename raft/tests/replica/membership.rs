@@ -26,7 +26,7 @@ async fn no_replica_is_removed_that_the_others_need_for_a_quorum() {
         let refused = lead.remove(id, soon()).await.unwrap_err();
         let said = refused.to_string();
         assert!(matches!(refused, MemberError::Refused(_)), "{said}");
-        assert!(said.contains("of the 2 that would vote, 3 does not answer"), "{said}");
+        assert!(said.contains("there is no answer from replica 3."), "{said}");
     }
     lead.remove(3, soon()).await.expect("it is down itself");
     propose(&nodes, "after").await;
