@@ -35,10 +35,7 @@ impl Service {
             return Err(Refused::system(text));
         }
         let beat = Heartbeat::from_json(&request.body)?;
-        if beat.client_id.is_empty() || beat.client_id.len() > CLIENT_ID_BYTES_MAX {
-            let text = format!("clientID must have from 1 to {CLIENT_ID_BYTES_MAX} bytes");
-            return Err(Refused::system(text));
-        }
+        check_client_id(&beat.client_id)?;
         for data in &beat.producer_data_set {
             names::check_group(&data.group_name)?;
         }
@@ -84,14 +81,15 @@ impl Service {
         Ok(done().with_body(ConsumerIds { consumer_id_list: ids }.to_json()))
     }
 
-    /// LOCK_BATCH_MQ (41).
+    /// LOCK_BATCH_MQ (41). Unlike RocketMQ it locks only queues that exist here, so that invented ones cannot fill the table.
     pub(super) fn lock_queues(&self, request: &RemotingCommand) -> Answer {
         let mut batch = LockBatch::from_json(&request.body)?;
         names::check_group(&batch.consumer_group)?;
-        let topics = self.topics.table();
+        check_client_id(&batch.client_id)?;
         batch.mq_set.retain(|queue| {
-            let topic = topics.topics.get(&queue.topic);
-            topic.is_some_and(|topic| i64::from(queue.queue_id) < i64::from(topic.read_queue_nums))
+            let queues = self.topics.get(&queue.topic).map_or(0, |topic| topic.read_queue_nums);
+            queue.broker_name == self.config.name
+                && u32::try_from(queue.queue_id).is_ok_and(|id| id < queues)
         });
         let locked = self.locks.lock().acquire(batch, self.clock.now_ms());
         Ok(done().with_body(LockedQueues { locked }.to_json()))
@@ -133,6 +131,15 @@ impl Service {
     }
 }
 
+/// Bounds an id, because the broker keeps a copy of it for each group and each lock.
+fn check_client_id(id: &str) -> Result<(), Refused> {
+    if id.is_empty() || id.len() > CLIENT_ID_BYTES_MAX {
+        let text = format!("clientID must have from 1 to {CLIENT_ID_BYTES_MAX} bytes");
+        return Err(Refused::system(text));
+    }
+    Ok(())
+}
+
 /// CHECK_CLIENT_CONFIG (46): clients ask whether the broker evaluates a filter other than tags.
 pub(super) fn check_client(request: &RemotingCommand) -> Answer {
     if let Some(subscription) = FilterCheck::from_json(&request.body)?.subscription {
@@ -151,8 +158,8 @@ pub(super) fn check_expression(subscription: &Subscription) -> Result<(), Refuse
 
 /// Notifies the members of changed groups (40), so that they distribute the queues anew at once. A member that cannot be
 /// notified finds out by itself within 20 s.
-pub(crate) fn notify(changed: Vec<Changed<Connection>>) {
-    for Changed { group, members } in changed {
+pub(crate) fn notify(changed: Changed<Connection>) {
+    for (group, members) in changed {
         let header = ConsumerGroupHeader { consumer_group: group, topic: None };
         let push = RemotingCommand::request(request::NOTIFY_CONSUMER_IDS_CHANGED)
             .with_ext(header.to_ext());

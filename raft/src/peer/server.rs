@@ -15,6 +15,7 @@ use openraft::alias::{SnapshotMetaOf, SnapshotOf, VoteOf};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, interval, timeout};
 
+use super::calls::CALLS_MAX;
 use super::frame::{CallId, Frames};
 use super::hello::{Hello, HelloReply, Purpose, Refusal, Verdict, judge};
 use super::message::{PeerRequest, PeerResponse};
@@ -30,9 +31,6 @@ use crate::types::TypeConfig;
 
 /// The largest number of open connections. A peer needs four.
 const CONNECTIONS_MAX: usize = 256;
-
-/// The largest number of calls of one peer that are in progress.
-const CALLS_MAX: usize = 4096;
 
 /// This many control requests of a peer are exempt from [`CALLS_MAX`]: read indices, pings, and questions about
 /// the leader. So a burst of writes cannot make a read fail or a member seem silent. A peer has few of them in progress.
@@ -94,6 +92,12 @@ async fn connection(stream: Box<dyn Stream>, from: SocketAddr, core: &Arc<Core>)
         Some(version) => (version, judge(&hello, &identity.cluster_name, &identity.info())),
         None => (ours, Verdict::Refuse(Refusal::Version { ours })),
     };
+    let verdict = match verdict {
+        Verdict::Refuse(Refusal::Removed { .. }) if !leads_without(core, hello.from).await => {
+            Verdict::Accept
+        }
+        verdict => verdict,
+    };
     if let Verdict::Refuse(refusal) = verdict {
         core.refusals.warn(&hello, from, &refusal);
         return frames.send(0, &HelloReply::Refused(refusal)).await;
@@ -118,6 +122,16 @@ async fn connection(stream: Box<dyn Stream>, from: SocketAddr, core: &Arc<Core>)
     // From here on a panic stops the replica, because this task may write to the disk. An earlier
     // panic ends only the connection.
     core.stop_on_panic(accepted).await.unwrap_or(Ok(()))
+}
+
+/// Whether a quorum confirms this replica as the leader, and its log lacks this member. A removal is final for whoever
+/// hears of it, and a leader that is cut off does not know whom its successor has added.
+async fn leads_without(core: &Core, id: NodeId) -> bool {
+    let deadline = Instant::now() + core.round_timeout();
+    let Ok(round) = core.join_next_round(deadline).await else { return false };
+    round.leader == core.node_id()
+        && core.wait_until_applied(round.index, None, deadline).await.is_ok()
+        && core.peer(id).is_none()
 }
 
 /// A snapshot that is being received. Its chunks go to the disk one by one, and the whole is verified before any of
@@ -227,7 +241,7 @@ async fn respond(request: PeerRequest, from: NodeId, core: &Core) -> PeerRespons
             if let Some((index, term)) = rounds::confirmed_by_vote(core, from, vote).await {
                 return PeerResponse::ReadIndex { index, term };
             }
-            match core.rounds.join_next_round(Instant::now() + core.round_timeout()).await {
+            match core.join_next_round(Instant::now() + core.round_timeout()).await {
                 Ok(round) if round.leader == core.node_id() => {
                     PeerResponse::ReadIndex { index: round.index, term: round.term }
                 }

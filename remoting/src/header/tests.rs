@@ -2,10 +2,10 @@
 
 use bytes::BytesMut;
 use proptest::prelude::*;
+use signpost_testkit::hex;
 use tokio_util::codec::Decoder as _;
 
 use super::{binary, json};
-use crate::hex::hex;
 use crate::{FrameCodec, FrameError, HeaderKind, Language, RemotingCommand};
 
 fn decode(mut bytes: BytesMut) -> RemotingCommand {
@@ -32,23 +32,17 @@ fn look_up(header: HeaderKind) -> RemotingCommand {
 }
 
 #[test]
-fn the_json_look_up_of_stock_java_byte_for_byte() {
-    let bytes = hex("00000087 00000083
+fn the_look_ups_of_stock_java_byte_for_byte() {
+    let json = hex("00000087 00000083
         7b22636f6465223a3130352c226578744669656c6473223a7b22746f706963223a22546f70696354657374227d2c22666c6167223a302c
         226c616e6775616765223a224a415641222c226f7061717565223a312c2273657269616c697a655479706543757272656e74525043223a
         224a534f4e222c2276657273696f6e223a3430397d");
-    assert_eq!(bytes.len(), 139);
-    assert_eq!(decode(bytes.clone()), look_up(HeaderKind::Json));
-    assert_eq!(encode(&look_up(HeaderKind::Json)), bytes);
-}
-
-#[test]
-fn the_binary_look_up_of_stock_java_byte_for_byte() {
-    let bytes = hex("0000002d010000290069000199000000010000000000000000000000140005746f7069630000\
+    let binary = hex("0000002d010000290069000199000000010000000000000000000000140005746f7069630000
         0009546f70696354657374");
-    assert_eq!(bytes.len(), 49);
-    assert_eq!(decode(bytes.clone()), look_up(HeaderKind::Binary));
-    assert_eq!(encode(&look_up(HeaderKind::Binary)), bytes);
+    for (kind, bytes) in [(HeaderKind::Json, json), (HeaderKind::Binary, binary)] {
+        assert_eq!(encode(&look_up(kind)), bytes);
+        assert_eq!(decode(bytes), look_up(kind));
+    }
 }
 
 #[test]
@@ -123,7 +117,7 @@ fn json_is_read_as_tolerantly_as_stock_java_reads_it() {
     );
     assert_eq!((odd.code, odd.version, odd.opaque, odd.flag), (106, 317, -7, 1));
     assert_eq!(odd.language, Language::from_name("GO"));
-    assert_eq!(read(r#"{"language":"KOTLIN"}"#).language, Language::OTHER);
+    assert_eq!(read(r#"{"language":"KOTLIN"}"#).language, Language::Unknown);
     assert_eq!(read(r#"{"language":null,"code":null}"#).code, 0);
     assert_eq!(read(r#"{"code":200050}"#).code, 200_050);
     let escaped = read(r#"{"extFields":{"\u0074opic":"\u00e9\"\\\ud83d\ude00","a":"","a":"2"}}"#);
@@ -139,7 +133,7 @@ fn binary_is_read_as_stock_java_reads_it() {
     let command = binary::decode(&header).unwrap();
     assert_eq!((command.code, command.opaque, command.remark.as_deref()), (3442, -1, None));
     assert!(command.is_oneway() && !command.is_response());
-    assert_eq!(command.language, Language::OTHER);
+    assert_eq!(command.language, Language::Unknown);
     assert_eq!(command.ext.iter().collect::<Vec<_>>(), [("a", "2")]);
 }
 

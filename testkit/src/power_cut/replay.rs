@@ -20,8 +20,8 @@ enum Change {
 #[derive(Default)]
 struct Inode {
     durable: Vec<u8>,
-    /// Each with the event at which it was made, and whether the call has returned.
-    pending: Vec<(usize, bool, Change)>,
+    /// Each with the event at which it was made, and the event at which the call has returned.
+    pending: Vec<(usize, Option<usize>, Change)>,
 }
 
 struct OpenFile {
@@ -42,8 +42,6 @@ pub(super) struct Replay {
     names: BTreeMap<PathBuf, usize>,
     durable_names: BTreeMap<PathBuf, usize>,
     open: BTreeMap<i64, OpenFile>,
-    /// Calls under way, by thread, with the event at which they were made.
-    under_way: BTreeMap<u32, (usize, Call)>,
     acknowledgements: u64,
 }
 
@@ -55,17 +53,19 @@ impl Replay {
     /// Replays events until so many acknowledgements were given, and as many events more as `random`
     /// says, up to the next acknowledgement.
     pub(super) fn run(&mut self, events: &[Event], acknowledgements: u64, random: &mut Random) {
+        // For each thread, its call and the event at which it was made.
+        let mut under_way = BTreeMap::new();
         let mut end = events.len();
         for (at, event) in events.iter().enumerate() {
             match event {
                 Event::Called { thread, call } => {
                     self.called(at, call);
-                    self.under_way.insert(*thread, (at, call.clone()));
+                    under_way.insert(*thread, (at, call));
                 }
                 Event::Returned { thread, result } => {
                     let (called_at, call) =
-                        self.under_way.remove(thread).expect("what returns was called");
-                    self.returned(called_at, &call, *result);
+                        under_way.remove(thread).expect("what returns was called");
+                    self.returned(called_at, at, call, *result);
                 }
             }
             if self.acknowledgements == acknowledgements && end == events.len() {
@@ -90,29 +90,22 @@ impl Replay {
     }
 
     fn called(&mut self, at: usize, call: &Call) {
-        match call {
+        let (file, change) = match call {
             Call::Write { file, bytes, offset } => {
                 let position = self.open.get(file).map_or(0, |open| open.position);
-                let offset = offset.map_or(position, |offset| offset as usize);
-                let change = Change::Write { offset, bytes: bytes.clone() };
-                if let Some(inode) = self.inode_of(*file) {
-                    inode.pending.push((at, false, change));
-                }
+                (file, Change::Write { offset: offset.unwrap_or(position), bytes: bytes.clone() })
             }
-            Call::Truncate { file, bytes } => {
-                if let Some(inode) = self.inode_of(*file) {
-                    inode.pending.push((at, false, Change::Truncate(*bytes as usize)));
-                }
-            }
+            Call::Truncate { file, bytes } => (file, Change::Truncate(*bytes)),
             // Another thread may be given the same descriptor before this call has returned.
-            Call::Close { file } => {
-                self.open.remove(file);
-            }
-            _ => {}
+            Call::Close { file } => return drop(self.open.remove(file)),
+            _ => return,
+        };
+        if let Some(inode) = self.inode_of(*file) {
+            inode.pending.push((at, None, change));
         }
     }
 
-    fn returned(&mut self, called_at: usize, call: &Call, result: i64) {
+    fn returned(&mut self, called_at: usize, now: usize, call: &Call, result: i64) {
         if result < 0 {
             return;
         }
@@ -121,7 +114,7 @@ impl Replay {
                 self.opened(called_at, Path::new(path), *create, *truncate, result);
             }
             Call::Write { file, offset, .. } => {
-                self.complete(*file, called_at);
+                self.complete(*file, called_at, now);
                 if let Some(open) = self.open.get_mut(file) {
                     if offset.is_none() {
                         open.position += result as usize;
@@ -129,7 +122,7 @@ impl Replay {
                     self.acknowledgements += u64::from(open.path == self.acknowledged);
                 }
             }
-            Call::Truncate { file, .. } => self.complete(*file, called_at),
+            Call::Truncate { file, .. } => self.complete(*file, called_at, now),
             Call::Sync { file } => self.synced(*file, called_at),
             Call::Rename { from, to } => {
                 if let Some(inode) = self.names.remove(Path::new(from)) {
@@ -144,25 +137,21 @@ impl Replay {
     }
 
     fn opened(&mut self, at: usize, path: &Path, create: bool, truncate: bool, file: i64) {
-        let known = self.names.get(path).copied();
-        let inode = match known {
-            None if create && path.starts_with(&self.data) => {
-                self.inodes.push(Inode::default());
-                self.names.insert(path.to_owned(), self.inodes.len() - 1);
-                Some(self.inodes.len() - 1)
-            }
-            known => known,
-        };
+        if create && path.starts_with(&self.data) && !self.names.contains_key(path) {
+            self.names.insert(path.to_owned(), self.inodes.len());
+            self.inodes.push(Inode::default());
+        }
+        let inode = self.names.get(path).copied();
         if let (true, Some(inode)) = (truncate, inode) {
-            self.inodes[inode].pending.push((at, true, Change::Truncate(0)));
+            self.inodes[inode].pending.push((at, Some(at), Change::Truncate(0)));
         }
         self.open.insert(file, OpenFile { path: path.to_owned(), inode, position: 0 });
     }
 
-    fn complete(&mut self, file: i64, called_at: usize) {
+    fn complete(&mut self, file: i64, called_at: usize, now: usize) {
         if let Some(inode) = self.inode_of(file) {
-            for (at, complete, _) in &mut inode.pending {
-                *complete |= *at == called_at;
+            for (_, returned, _) in inode.pending.iter_mut().filter(|(at, ..)| *at == called_at) {
+                *returned = Some(now);
             }
         }
     }
@@ -171,8 +160,9 @@ impl Replay {
     /// return while it runs count as not covered: whether they are is luck.
     fn synced(&mut self, file: i64, called_at: usize) {
         if let Some(inode) = self.inode_of(file) {
-            let covered =
-                inode.pending.extract_if(.., |(at, complete, _)| *complete && *at < called_at);
+            let covered = inode
+                .pending
+                .extract_if(.., |(_, returned, _)| returned.is_some_and(|at| at < called_at));
             covered.for_each(|(.., change)| apply(&mut inode.durable, &change));
         } else if let Some(directory) = self.open.get(&file).map(|open| open.path.clone()) {
             let within = |path: &Path| path.parent() == Some(&directory);
@@ -211,9 +201,7 @@ fn apply(content: &mut Vec<u8>, change: &Change) {
         Change::Truncate(bytes) => content.resize(*bytes, 0),
         Change::Write { offset, bytes } => {
             let end = offset + bytes.len();
-            if content.len() < end {
-                content.resize(end, 0);
-            }
+            content.resize(content.len().max(end), 0);
             content[*offset..end].copy_from_slice(bytes);
         }
     }

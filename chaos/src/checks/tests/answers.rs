@@ -1,0 +1,68 @@
+use signpost_namesrv::routes::command::RouteCommand;
+
+use super::story::{NOTHING, put, read, register, saw, truth, wrote};
+use crate::checks::agreement::Truth;
+use crate::checks::answers::check;
+use crate::history::{Operation, ReadTarget};
+
+fn true_sequence() -> Truth {
+    truth(&[(2, put("k", "a")), (3, register("b", 1)), (5, put("k", "c"))])
+}
+
+fn wrong(operation: Operation) -> usize {
+    check(&true_sequence(), &[operation]).len()
+}
+
+#[test]
+fn answers_from_the_replay_are_fine() {
+    let history = [
+        wrote(put("k", "a"), 2, 0, 1),
+        wrote(register("b", 1), 3, 0, 1),
+        read(None, 1, 0, 1),
+        read(Some(("a", 2)), 2, 0, 1),
+        read(Some(("a", 2)), 4, 0, 1),
+        read(Some(("c", 5)), 9, 0, 1),
+    ];
+    assert_eq!(check(&true_sequence(), &history), NOTHING);
+}
+
+#[test]
+fn an_acknowledged_write_that_is_not_in_the_log_is_caught() {
+    assert_eq!(wrong(wrote(put("k", "lost"), 4, 0, 1)), 1);
+    assert_eq!(wrong(wrote(put("k", "a"), 5, 0, 1)), 1, "at another index");
+    assert_eq!(wrong(wrote(register("b", 9), 4, 0, 1)), 1);
+}
+
+#[test]
+fn an_acknowledged_write_that_apply_refused_is_caught() {
+    let refused = register("b", 1);
+    let RouteCommand::Register(mut stale) = refused.clone() else { unreachable!() };
+    stale.address = "elsewhere:1".into();
+    let stale = RouteCommand::Register(stale);
+    let truth = truth(&[(2, refused), (3, stale.clone())]);
+    assert_eq!(check(&truth, &[wrote(stale, 3, 0, 1)]).len(), 1);
+}
+
+#[test]
+fn a_read_of_something_else_is_caught() {
+    assert_eq!(wrong(read(Some(("a", 2)), 5, 0, 1)), 1, "an old value at a new index");
+    assert_eq!(wrong(read(Some(("c", 5)), 4, 0, 1)), 1, "a new value at an old index");
+    assert_eq!(wrong(read(Some(("a", 3)), 3, 0, 1)), 1, "another modified");
+    assert_eq!(wrong(read(None, 3, 0, 1)), 1, "missing");
+    assert_eq!(wrong(read(Some(("a", 2)), 1, 0, 1)), 1, "not there yet");
+}
+
+#[test]
+fn lists_and_routes_are_compared_too() {
+    let truth = true_sequence();
+    let answered = |what: ReadTarget, body: &str| {
+        check(&truth, &[saw(what, Some(body.to_owned()), 5, 0, 1)]).len()
+    };
+    let live = r#"{"brokers":[{"name":"b","epoch":3,"incarnation":1,"seq":1}]}"#;
+    assert_eq!(answered(ReadTarget::Brokers, live), 0);
+    assert_eq!(answered(ReadTarget::Brokers, r#"{"brokers":[]}"#), 1);
+    let topics = || ReadTarget::Routes(vec!["t".into()]);
+    assert_eq!(answered(topics(), r#"{"routes":{"t":null}}"#), 0);
+    assert_eq!(answered(topics(), r#"{"routes":{"t":{}}}"#), 1);
+    assert_eq!(answered(ReadTarget::Route("t".into()), "{}"), 1);
+}

@@ -1,0 +1,129 @@
+use std::time::Duration;
+
+use signpost_namesrv::routes::command::ExpiryCause::Closed;
+
+use super::story::{self, NOTHING, expired, key, ms, operation, seen};
+use crate::checks::stock::{RemovalBounds, early, late};
+use crate::history::{Answer, BrokerLifetime, Call, Operation, Outcome, Renewal};
+
+/// Registered, with a ttl of 1 s.
+fn renewed(began: u64) -> Operation {
+    let call = Call::Renewal(Renewal { key: key("b"), lease_ttl_ms: 1_000 });
+    let answer = Answer { found: true, ..Answer::default() };
+    operation(call, Outcome::Answered(answer), began, began + 10)
+}
+
+/// A list of brokers at this index.
+fn listed(there: bool, index: u64, began: u64) -> Operation {
+    story::listed(there.then_some(1), index, began, began + 10)
+}
+
+fn life(began: u64, ended: Option<u64>) -> BrokerLifetime {
+    let (began, ended) = (ms(began), ended.map(|ended| (ms(ended), ms(ended + 1))));
+    BrokerLifetime { key: key("b"), began, ended, may_be_dialled: true, lease_ttl: ms(1_000) }
+}
+
+#[test]
+fn brokers_that_live_and_stay_or_die_and_go_are_fine() {
+    let lifetimes = [life(0, None)];
+    assert_eq!(early(&[renewed(0), listed(true, 3, 500)], &lifetimes, None), NOTHING);
+    let silent = [renewed(0), listed(false, 4, 1_100)];
+    assert_eq!(early(&silent, &lifetimes, None), NOTHING, "it was silent");
+    let died = [life(0, Some(100))];
+    assert_eq!(early(&[renewed(0), listed(false, 4, 500)], &died, None), NOTHING);
+    // It may have been applied before the acknowledgement, or after the ttl.
+    let truth = expired(Closed);
+    for history in [
+        vec![listed(true, 3, 1), renewed(5), seen(500)],
+        vec![renewed(0), listed(true, 3, 500), seen(1_200)],
+        vec![renewed(0), seen(500)],
+    ] {
+        assert_eq!(early(&history, &lifetimes, Some(&truth)), NOTHING);
+    }
+    let history = [renewed(0), listed(true, 3, 50), seen(500)];
+    assert_eq!(early(&history, &died, Some(&truth)), NOTHING);
+}
+
+#[test]
+fn live_brokers_that_are_taken_away_are_caught() {
+    let lifetimes = [life(0, None)];
+    assert_eq!(early(&[renewed(0), listed(false, 4, 500)], &lifetimes, None).len(), 1);
+    // Gone and back again between two looks: the log has it.
+    let history = [renewed(0), listed(true, 3, 500), seen(600)];
+    assert_eq!(early(&history, &lifetimes, Some(&expired(Closed))).len(), 1);
+    // One that died later, and one that had started again.
+    let later = [life(0, Some(700))];
+    assert_eq!(early(&history, &later, Some(&expired(Closed))).len(), 1);
+    let again = [life(0, Some(100)), life(200, None)];
+    let history = [renewed(0), renewed(210), listed(false, 4, 500)];
+    assert_eq!(early(&history, &again, None).len(), 1);
+}
+
+fn bounds(from: u64, to: u64) -> RemovalBounds {
+    RemovalBounds {
+        steady: vec![ms(from)..ms(to)],
+        all_stopped: Vec::new(),
+        refused: ms(300),
+        silent: ms(100),
+    }
+}
+
+/// Violations, judged, and how long it took.
+fn found(
+    history: &[Operation],
+    lifetimes: &[BrokerLifetime],
+    bounds: &RemovalBounds,
+) -> (usize, u64, Vec<Duration>) {
+    let (late, took) = late(history, lifetimes, bounds);
+    (late.violations.len(), late.judged, took)
+}
+
+#[test]
+fn dead_brokers_are_gone_in_time_or_caught() {
+    let (always, died) = (bounds(0, 9_000), [life(0, Some(100))]);
+    assert_eq!(found(&[listed(true, 3, 300)], &died, &always), (0, 0, vec![]), "not yet");
+    let gone = [listed(true, 3, 300), listed(false, 4, 390), listed(false, 4, 800)];
+    assert_eq!(found(&gone, &died, &always), (0, 1, vec![ms(299)]));
+    assert_eq!(found(&[listed(true, 3, 500)], &died, &always), (1, 1, vec![]));
+    let back = [listed(false, 4, 200), listed(true, 5, 600)];
+    assert_eq!(found(&back, &died, &always).0, 1, "it comes back although it is dead");
+    let again = [life(0, Some(100)), life(400, None)];
+    assert_eq!(found(&[listed(true, 3, 500)], &again, &always), (0, 0, vec![]), "it lives again");
+}
+
+#[test]
+fn where_nobody_may_dial_and_after_a_change_of_leader_the_lease_decides() {
+    let mut hidden = [life(0, Some(100))];
+    hidden[0].may_be_dialled = false;
+    let always = bounds(0, 9_000);
+    assert_eq!(found(&[listed(true, 3, 1_100)], &hidden, &always), (0, 0, vec![]));
+    assert_eq!(found(&[listed(true, 3, 1_300)], &hidden, &always).0, 1);
+    let died = [life(0, Some(100))];
+    let new_leader = bounds(500, 9_000);
+    assert_eq!(found(&[listed(true, 3, 1_500)], &died, &new_leader), (0, 0, vec![]));
+    assert_eq!(found(&[listed(true, 3, 1_700)], &died, &new_leader).0, 1);
+    assert_eq!(found(&[listed(true, 3, 1_700)], &died, &bounds(0, 1_705)), (0, 0, vec![]));
+}
+
+#[test]
+fn after_a_restart_of_all_the_lease_decides_until_the_broker_has_registered_again() {
+    let restarted = RemovalBounds { all_stopped: vec![ms(50), ms(5_000)], ..bounds(90, 4_000) };
+    let died = [life(0, Some(100))];
+    assert_eq!(found(&[renewed(0), listed(true, 3, 500)], &died, &restarted).0, 0);
+    assert_eq!(found(&[renewed(0), listed(true, 3, 1_300)], &died, &restarted).0, 1);
+    assert_eq!(found(&[renewed(60), listed(true, 3, 500)], &died, &restarted).0, 1);
+}
+
+#[test]
+fn only_a_hidden_broker_that_gave_up_a_connection_may_be_missed_while_it_lives() {
+    let failed = |outcome| Operation { outcome, ..renewed(100) };
+    let (unknown, not_sent) =
+        (Outcome::Unknown("no answer".into()), Outcome::Refused("not sent".into()));
+    for (may_be_dialled, outcome, violations) in
+        [(false, unknown.clone(), 0), (false, not_sent, 1), (true, unknown, 1)]
+    {
+        let history = [renewed(0), failed(outcome), listed(false, 4, 500)];
+        let lifetimes = [BrokerLifetime { may_be_dialled, ..life(0, None) }];
+        assert_eq!(early(&history, &lifetimes, None).len(), violations);
+    }
+}

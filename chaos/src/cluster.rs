@@ -1,0 +1,344 @@
+//! The cluster of a run: replicas and embedded brokers behind a network that faults can disturb. Starting and
+//! stopping processes is [`signpost_local`]'s; what is added here is the network, which replicas may end,
+//! and access control.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fs, io};
+
+use signpost_client::{Client, Options, Secret};
+use signpost_local::cluster::{BROKER_CLUSTER, LocalCluster, START_TIMEOUT};
+use signpost_local::log::{LogOutput, tail};
+use signpost_local::plan::{CommandOptions, Membership, ReplicaPlan, options};
+use signpost_local::process::describe_exit;
+use signpost_local::{Error, lock};
+use signpost_namesrv::http::{ADMIN_TOKEN_FILE, admin_token};
+use signpost_raft::machine::NodeId;
+use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
+
+use crate::access::operator::AccessOperator;
+use crate::access::proofs::{BROKERS, OPERATORS, SECRETS_KEY, token_of};
+use crate::network::{Network, namespaces};
+use crate::scenario::RunRequest;
+use crate::workload::settings::{Names, OWN_PREFIX, Replica, ReplicaDialer};
+
+/// The size of a replica's disk, where disks are to be filled up.
+const SMALL_DISK_MEBIBYTES: u64 = 96;
+
+/// The file with the key that encrypts signing secrets.
+const SECRETS_KEY_FILE: &str = "secrets.key";
+/// The file with the token of all embedded brokers.
+const TOKEN_FILE: &str = "brokers-token";
+
+/// What the run expects of a replica.
+#[derive(Debug, Default)]
+pub(crate) struct Expected {
+    /// How many current faults may end it: its disk is being filled, or was damaged.
+    pub(crate) ends_allowed: u32,
+    /// Whether it was removed from the cluster, or is about to be.
+    pub(crate) removed: bool,
+    /// Whether a replica has moved to other ports since this one was last started.
+    is_outdated: bool,
+    /// Held while it is started, killed or stopped. Without it one fault could start a replica whose former process
+    /// another one is still ending, and which has its ports until then.
+    changing: Arc<AsyncMutex<()>>,
+}
+
+/// A running cluster. Its processes end with it.
+#[derive(Debug)]
+pub(crate) struct Cluster {
+    pub(crate) local: LocalCluster,
+    /// The network between the replicas.
+    pub(crate) network: Network,
+    /// Which replicas are members, and which may end.
+    expected: Mutex<BTreeMap<NodeId, Expected>>,
+    /// Where each embedded broker serves: the same address at each start.
+    pub(crate) brokers: BTreeMap<String, SocketAddr>,
+    /// The directory for data, logs and journals of all processes, and for the admin token.
+    dir: PathBuf,
+    /// Whether each replica has a small file system of its own, to be filled up.
+    small_disks: bool,
+    enforces_access: bool,
+    /// The admin token of all replicas.
+    token: Secret,
+}
+
+impl Cluster {
+    /// Prepares directories and network; nothing runs yet. Small disks need namespaces.
+    pub(crate) async fn prepare(request: &RunRequest, small_disks: bool) -> Result<Cluster, Error> {
+        let RunRequest { scenario, seed, program, dir, inside, .. } = request;
+        let mut options = options([
+            ("cluster-id", "chaos".to_owned()),
+            ("lease-ttl", format!("{}ms", scenario.lease_ttl_ms)),
+            ("scan-interval", format!("{}ms", scenario.scan_interval_ms)),
+            ("first-scan", format!("{}ms", scenario.scan_interval_ms)),
+        ]);
+        options.extend(scenario.options.clone());
+        let round_trip = Duration::from_millis(scenario.round_trip_ms);
+        let network = Network::create(scenario.network, *inside, round_trip).await?;
+        let enforces_access = scenario.enforces_access(*seed);
+        fs::create_dir_all(dir)?;
+        if enforces_access {
+            options.extend(prepare_access(dir, network.range())?);
+        }
+        let local = LocalCluster::new(program, dir, options)?;
+        admin_token(dir)?;
+        let token = fs::read_to_string(dir.join(ADMIN_TOKEN_FILE))?;
+        let mut brokers = BTreeMap::new();
+        for letter in ('a'..='z').take(scenario.brokers as usize) {
+            brokers.insert(format!("broker-{letter}"), network.own_address()?);
+        }
+        let (expected, dir, token) = (Mutex::default(), dir.clone(), Secret::from(token.trim()));
+        let cluster =
+            Cluster { local, network, expected, brokers, dir, small_disks, enforces_access, token };
+        for id in 1..=scenario.replicas {
+            cluster.add_replica(id, Membership::Bootstrapping).await?;
+        }
+        Ok(cluster)
+    }
+
+    async fn add_replica(&self, id: NodeId, membership: Membership) -> Result<(), Error> {
+        let dir = self.local.data_dir(id);
+        fs::create_dir_all(&dir)?;
+        let plan = self.network.add(id).await?;
+        if self.small_disks {
+            namespaces::small_disk(&dir, SMALL_DISK_MEBIBYTES).await?;
+        }
+        // Every replica gets the same token before it would create its own, so it does not matter who leads.
+        // `copy` keeps the mode: only the owner may read the file.
+        fs::copy(self.dir.join(ADMIN_TOKEN_FILE), dir.join(ADMIN_TOKEN_FILE))?;
+        let options = options([
+            ("journal", self.journal(id).display().to_string()),
+            ("http-advertise", plan.http.to_string()),
+        ]);
+        self.local.plan_replica(id, ReplicaPlan { membership, options, ..plan });
+        lock(&self.expected).insert(id, Expected::default());
+        Ok(())
+    }
+
+    /// Starts everything and waits until all replicas are ready and all brokers registered. Access control is set up
+    /// while the brokers start.
+    pub(crate) async fn start(&self) -> Result<(), Error> {
+        for id in self.nodes() {
+            self.start_replica(id, None).await?;
+        }
+        for id in self.nodes() {
+            self.until_ready(id, START_TIMEOUT).await?;
+        }
+        for name in self.brokers.keys() {
+            self.start_broker(name)?;
+        }
+        if self.enforces_access {
+            let failed = |why| Error::new(format!("access control is not enforced: {why}"));
+            let (mut operator, own) = (self.access_operator(), Names::new(OWN_PREFIX).cluster);
+            operator.enforce(&[&own, BROKER_CLUSTER], START_TIMEOUT).await.map_err(failed)?;
+            operator.wait_for_all_replicas(START_TIMEOUT).await.map_err(failed)?;
+        }
+        for name in self.brokers.keys() {
+            self.local.until_registered(name, START_TIMEOUT).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until this replica is ready. If it ended instead, it can be started again.
+    pub(crate) async fn until_ready(&self, id: NodeId, within: Duration) -> Result<(), Error> {
+        self.local.until_ready(id, within).await.inspect_err(|_| drop(self.end_of(id)))
+    }
+
+    /// The replicas that are meant to be members.
+    pub(crate) fn nodes(&self) -> Vec<NodeId> {
+        self.members_where(|_| true)
+    }
+
+    fn members_where(&self, holds: impl Fn(&Expected) -> bool) -> Vec<NodeId> {
+        let expected = lock(&self.expected);
+        expected.iter().filter(|(_, one)| !one.removed && holds(one)).map(|(id, _)| *id).collect()
+    }
+
+    /// Reads or changes what is expected of a replica.
+    pub(crate) fn expected<T>(&self, id: NodeId, change: impl FnOnce(&mut Expected) -> T) -> T {
+        change(lock(&self.expected).entry(id).or_default())
+    }
+
+    /// Waits until nobody else starts or ends this replica.
+    async fn lock_replica(&self, id: NodeId) -> OwnedMutexGuard<()> {
+        self.expected(id, |replica| Arc::clone(&replica.changing)).lock_owned().await
+    }
+
+    /// How each member is started.
+    fn plans(&self) -> impl Iterator<Item = (NodeId, ReplicaPlan)> {
+        self.nodes().into_iter().filter_map(|id| Some((id, self.local.plan(id)?)))
+    }
+
+    /// Where the members serve HTTP.
+    pub(crate) fn http(&self) -> Vec<Replica> {
+        self.plans().map(|(id, plan)| (id, plan.http.to_string())).collect()
+    }
+
+    /// The same addresses, as clients take them.
+    fn http_hosts(&self) -> Vec<String> {
+        self.plans().map(|(_, plan)| plan.http.to_string()).collect()
+    }
+
+    /// Where the members accept stock programs.
+    pub(crate) fn remoting(&self) -> Vec<Replica> {
+        self.plans().map(|(id, plan)| (id, plan.remoting.to_string())).collect()
+    }
+
+    /// The file that a replica writes its journal to.
+    pub(crate) fn journal(&self, id: NodeId) -> PathBuf {
+        self.dir.join(format!("journal-{id}"))
+    }
+
+    /// Starts a replica, unless it runs. Its monotonic clock is `clock_ahead_s` seconds ahead, if that is
+    /// given.
+    pub(crate) async fn start_replica(
+        &self,
+        id: NodeId,
+        clock_ahead_s: Option<u64>,
+    ) -> Result<(), Error> {
+        let _locked = self.lock_replica(id).await;
+        let plan = self.local.plan(id).filter(|_| self.local.pid(id).is_none());
+        let Some(mut plan) = plan else { return Ok(()) };
+        // As an operator does, each replica is told where all members are now. Any two of them may have moved.
+        // One whose removal is under way is told its own address, too: it may still be elected, and must be found then.
+        let mut peers: BTreeMap<_, _> = self.plans().map(|(id, plan)| (id, plan.peer)).collect();
+        peers.insert(id, plan.peer);
+        let peers: Vec<String> = peers.iter().map(|(id, peer)| format!("{id}={peer}")).collect();
+        plan.options.insert("peers".to_owned(), peers.join(","));
+        self.expected(id, |replica| replica.is_outdated = false);
+        self.network.open(id, &plan).await?;
+        let Some(ahead) = clock_ahead_s else {
+            return Ok(self.local.start_replica_as(id, &plan)?);
+        };
+        let ahead = ahead.to_string();
+        let words = ["unshare", "-T", "--fork", "--kill-child", "--monotonic", &ahead];
+        plan.launcher.extend(words.into_iter().chain(["--boottime", &ahead]).map(str::to_owned));
+        self.local.start_replica_as(id, &plan)?;
+        if let Some(mut process) = self.local.take(id) {
+            process.follow_fork().await?;
+            self.local.put_back(process);
+        }
+        Ok(())
+    }
+
+    /// Sets where a replica writes its log from its next start on.
+    pub(crate) fn set_log_output(&self, id: NodeId, output: LogOutput) {
+        if let Some(plan) = self.local.plan(id) {
+            self.local.plan_replica(id, ReplicaPlan { output, ..plan });
+        }
+    }
+
+    /// Kills a replica. From its next start on it serves on ports that it never had before.
+    pub(crate) async fn move_replica(&self, id: NodeId) -> Result<(), Error> {
+        let _locked = self.lock_replica(id).await;
+        self.end(id).await;
+        let Some(old) = self.local.plan(id) else { return Ok(()) };
+        let mut plan = self.network.move_replica(id, old).await?;
+        plan.options.insert("http-advertise".to_owned(), plan.http.to_string());
+        self.local.plan_replica(id, plan);
+        lock(&self.expected).values_mut().for_each(|replica| replica.is_outdated = true);
+        Ok(())
+    }
+
+    /// Starts a new, empty replica under a number that was never used before. It waits to be added.
+    pub(crate) async fn start_joining(&self) -> Result<NodeId, Error> {
+        let id = self.local.ids().last().copied().unwrap_or(0) + 1;
+        self.add_replica(id, Membership::Joining).await?;
+        self.start_replica(id, None).await?;
+        Ok(id)
+    }
+
+    /// Starts the members again that were started before another one moved.
+    pub(crate) async fn restart_with_new_peers(&self) -> Result<(), Error> {
+        for id in self.members_where(|replica| replica.is_outdated) {
+            self.stop_replica(id).await;
+            self.start_replica(id, None).await?;
+        }
+        Ok(())
+    }
+
+    /// Kills a replica with SIGKILL, if it runs.
+    pub(crate) async fn kill(&self, id: NodeId) {
+        let _locked = self.lock_replica(id).await;
+        self.end(id).await;
+    }
+
+    async fn end(&self, id: NodeId) {
+        if let Some(mut process) = self.local.take(id) {
+            // Its peers try to reach it again as soon as their connections end.
+            self.network.close(id).await;
+            process.kill().await;
+        }
+    }
+
+    /// Stops a replica with SIGTERM. Returns how it ended, if it ran.
+    pub(crate) async fn stop_replica(&self, id: NodeId) -> Option<String> {
+        let _locked = self.lock_replica(id).await;
+        let ended = self.local.stop(id).await;
+        self.network.close(id).await;
+        ended.map(describe_exit)
+    }
+
+    /// How a replica ended by itself, if it did. It can be started again afterwards.
+    pub(crate) fn end_of(&self, id: NodeId) -> Option<String> {
+        let end = self.local.exit_status(id)?;
+        self.local.take(id);
+        Some(describe_exit(end))
+    }
+
+    /// The members that have ended by themselves although no fault explains it.
+    pub(crate) fn unexpected_ends(&self) -> Vec<(NodeId, String)> {
+        let must_run = self.members_where(|replica| replica.ends_allowed == 0);
+        let ends = must_run.into_iter().filter_map(|id| Some((id, self.end_of(id)?)));
+        ends.map(|(id, end)| (id, format!("{end}:\n{}", tail(&self.local.log_path(id))))).collect()
+    }
+
+    /// Starts a broker, unless it runs.
+    pub(crate) fn start_broker(&self, name: &str) -> Result<(), Error> {
+        if self.local.exit_status(name).is_some() {
+            self.local.take(name);
+        }
+        let mut options = options([("namesrv", self.http_hosts().join(","))]);
+        if self.enforces_access {
+            options.insert("token-file".into(), self.dir.join(TOKEN_FILE).display().to_string());
+        }
+        Ok(self.local.start_broker(name, self.brokers[name], options)?)
+    }
+
+    pub(crate) fn access_operator(&self) -> AccessOperator<impl Fn() -> Vec<Replica>> {
+        let dialer = ReplicaDialer { token: Some(self.token.clone()), ..ReplicaDialer::default() };
+        AccessOperator::new(&dialer, || self.http())
+    }
+
+    /// A client of all members. It shows the credential of a broker, and that of an operator where a call needs one.
+    pub(crate) fn client(&self) -> Result<Client, Error> {
+        let own_token = |name| self.enforces_access.then(|| Secret::from(token_of(name)));
+        let admin_token = own_token(OPERATORS).unwrap_or_else(|| self.token.clone());
+        let options = Options { admin_token: Some(admin_token), ..Options::default() };
+        let client = Client::new(self.http_hosts(), options).map_err(Error::new)?;
+        client.set_token(own_token(BROKERS));
+        Ok(client)
+    }
+
+    /// Stops everything, brokers first, because they unregister.
+    pub(crate) async fn stop(&self) {
+        self.local.stop_all().await;
+        if self.small_disks {
+            for id in self.local.ids() {
+                namespaces::remove_disk(&self.local.data_dir(id)).await;
+            }
+        }
+    }
+}
+
+/// Writes the files that processes need. Returns options with which replicas believe signatures from this network.
+fn prepare_access(dir: &Path, network: &str) -> io::Result<CommandOptions> {
+    let key_file = dir.join(SECRETS_KEY_FILE);
+    fs::write(&key_file, SECRETS_KEY)?;
+    fs::write(dir.join(TOKEN_FILE), token_of(BROKERS))?;
+    Ok(options([("secrets-key-file", &*key_file.to_string_lossy()), ("trusted-networks", network)]))
+}
