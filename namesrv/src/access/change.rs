@@ -2,35 +2,12 @@
 
 #![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
 
-use std::fmt::{self, Display, Formatter};
-
 use serde::{Deserialize, Serialize};
+pub use signpost_api::AccessMode;
 
 use super::credential::{AccessRole, BrokerPattern, Credential, Proof};
 use super::sealing::SealedSecret;
 use crate::routes::command::Name;
-
-/// What happens to calls that the rules do not allow.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum AccessMode {
-    /// Nothing: everybody may do everything, as with RocketMQ's own name server.
-    #[default]
-    Open,
-    /// They are done, and noted.
-    Observe,
-    /// They are refused.
-    Enforced,
-}
-
-impl Display for AccessMode {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Open => "open",
-            Self::Observe => "observe",
-            Self::Enforced => "enforced",
-        })
-    }
-}
 
 /// The settings of the access table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +43,7 @@ pub enum AccessChange {
     AddProof { credential: String, proof: Proof },
     /// Removes a proof from a credential.
     RemoveProof { credential: String, label: String },
-    /// Changes settings. What is None stays as it is.
+    /// Changes settings. What is `None` stays as it is.
     SetMode { mode: Option<AccessMode>, anonymous_reads: Option<bool> },
     /// Sets or removes the key with which calls to brokers are signed.
     SetBrokersKey(Option<BrokersKey>),

@@ -10,7 +10,7 @@ use super::credential::AccessRole;
 use super::table::AccessTable;
 use crate::routes::command::{BrokerKey, BrokerName, ClusterName};
 
-/// So much is shown of a broker's or cluster's name. Valid names are not longer.
+/// A refusal shows at most so many characters of a broker's or cluster's name. Valid names are not longer.
 const SHOWN_CHARS_MAX: usize = 255;
 
 /// The rights that a call needs.
@@ -121,12 +121,13 @@ impl AccessTable {
             return Ok(());
         }
         if has < needs {
-            let is_removed =
-                matches!(identity, Identity::Credential { .. }) && self.shown(identity).is_none();
+            let is_removed = matches!(identity, Identity::Credential { .. })
+                && self.credential_of(identity).is_none();
             return Err(if is_removed { Denial::Removed } else { Denial::Role { has, needs } });
         }
         let (Need::Broker(claimed), AccessRole::Broker) = (need, has) else { return Ok(()) };
-        let brokers = self.shown(identity).map_or(&[][..], |credential| &credential.brokers);
+        let brokers =
+            self.credential_of(identity).map_or(&[][..], |credential| &credential.brokers);
         let is_foreign = |of: &&ClaimedBroker<'_>| {
             !brokers.iter().any(|pattern| pattern.holds(of.cluster, of.name))
         };
@@ -138,125 +139,5 @@ impl AccessTable {
     /// Whether a call with this need is refused if the rules do not allow it.
     pub(crate) fn enforces(&self, need: &Need<'_>) -> bool {
         self.mode() == AccessMode::Enforced || *need == Need::AdminAlways
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::access::{AccessChange, Proof};
-    use crate::fake_log::by;
-    use crate::routes::RouteTables;
-    use crate::routes::command::{RouteCommand, RouteOutcome};
-
-    fn identity(name: &str) -> Identity {
-        match name {
-            "anonymous" => Identity::Anonymous,
-            "operator" => Identity::Operator { replica: 1 },
-            name => {
-                let proof = format!("cert:{name}").into();
-                Identity::Credential { name: name.into(), proof }
-            }
-        }
-    }
-
-    /// Tables with a credential for each role.
-    fn tables() -> RouteTables {
-        let mut tables = RouteTables::new();
-        tables.apply(1, RouteCommand::SetClusterVersion(2));
-        for (name, role) in [
-            ("reader", AccessRole::Reader),
-            ("broker", AccessRole::Broker),
-            ("admin", AccessRole::Admin),
-        ] {
-            let of_broker = || vec!["C/a".parse().expect("a pattern")];
-            let brokers = if role == AccessRole::Broker { of_broker() } else { Vec::new() };
-            let proof = Proof::Certificate { name: name.into() };
-            change(&mut tables, AccessChange::PutCredential { name: name.into(), role, brokers });
-            change(&mut tables, AccessChange::AddProof { credential: name.into(), proof });
-        }
-        tables
-    }
-
-    fn change(tables: &mut RouteTables, change: AccessChange) {
-        let outcome = tables.apply(2, by(identity("operator"), RouteCommand::ChangeAccess(change)));
-        assert_eq!(outcome, RouteOutcome::Written { changed: 1 });
-    }
-
-    /// For each caller: what it may do when the rules are enforced. The order is that of [`needs`].
-    const RULES: [(&str, [bool; 7]); 6] = [
-        // anyone, read, broker C/a, broker C/b, brokers C/a and C/b, admin, admin always
-        ("anonymous", [true, true, false, false, false, false, false]),
-        ("reader", [true, true, false, false, false, false, false]),
-        ("broker", [true, true, true, false, false, false, false]),
-        ("admin", [true, true, true, true, true, true, true]),
-        ("operator", [true, true, true, true, true, true, true]),
-        ("removed", [true, true, false, false, false, false, false]),
-    ];
-
-    fn needs() -> [Need<'static>; 7] {
-        let of = |name| ClaimedBroker { cluster: Some("C"), name };
-        [
-            Need::Anyone,
-            Need::Read,
-            Need::Broker(vec![of("a")]),
-            Need::Broker(vec![of("b")]),
-            Need::Broker(vec![of("a"), of("b")]),
-            Need::Admin,
-            Need::AdminAlways,
-        ]
-    }
-
-    #[test]
-    fn each_role_may_do_what_the_table_says_in_each_mode() {
-        let mut tables = tables();
-        for mode in [AccessMode::Open, AccessMode::Observe, AccessMode::Enforced] {
-            for anonymous_reads in [true, false] {
-                let set = AccessChange::SetMode {
-                    mode: Some(mode),
-                    anonymous_reads: Some(anonymous_reads),
-                };
-                if tables.access().decide(1, set.clone()) != Ok(None) {
-                    change(&mut tables, set);
-                }
-                for (name, allowed) in RULES {
-                    for (need, allowed) in needs().iter().zip(allowed) {
-                        let has_proved = !matches!(name, "anonymous" | "removed");
-                        let by_rules =
-                            allowed && (*need != Need::Read || anonymous_reads || has_proved);
-                        let judged = tables.judge(&identity(name), need).is_ok();
-                        assert_eq!(judged, by_rules, "{name} {need:?}");
-                        let is_enforced =
-                            mode == AccessMode::Enforced || *need == Need::AdminAlways;
-                        let admitted = tables.admit_caller(&identity(name), need).is_ok();
-                        assert_eq!(admitted, by_rules || !is_enforced, "{mode} {name} {need:?}");
-                    }
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn a_refusal_says_who_may_not_do_what() {
-        let tables = tables();
-        let of_b = &needs()[3];
-        for (name, words) in [
-            ("anonymous", ["REGISTER_BROKER needs the role broker", "signing key"]),
-            ("reader", ["credential \"reader\" (cert:reader) has the role reader", "broker"]),
-            ("broker", ["credential \"broker\"", "may not speak for the broker C/b"]),
-            ("removed", ["credential \"removed\"", "was removed"]),
-        ] {
-            let denial = tables.judge(&identity(name), of_b).expect_err("refused");
-            let why = denial.explain(&identity(name), "REGISTER_BROKER");
-            assert!(words.iter().all(|word| why.contains(word)), "{name}: {why}");
-        }
-    }
-
-    #[test]
-    fn a_refusal_is_short_and_printable_whatever_the_request_named() {
-        let text = format!("\u{1b}[2J\n{}", "x".repeat(100_000));
-        let denial = Denial::Broker { cluster: Some(text.clone()), name: text };
-        let why = denial.explain(&identity("broker"), "REGISTER_BROKER");
-        assert!(why.len() < 1_000 && !why.contains(char::is_control), "{why}");
     }
 }

@@ -36,3 +36,6 @@ pub(crate) use self::table::{AccessTable, token_hash};
 
 /// The version of the cluster from which on the log may hold access control. Earlier releases cannot read it.
 pub(crate) const ACCESS_VERSION: u32 = 2;
+
+#[cfg(test)]
+mod tests;

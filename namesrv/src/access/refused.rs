@@ -85,17 +85,14 @@ pub(crate) fn merge(lists: impl IntoIterator<Item = RefusedCall>) -> Vec<Refused
     let mut merged: BTreeMap<CallKey, RefusedCall> = BTreeMap::new();
     for refused in lists {
         let key = (refused.identity.clone(), refused.address, refused.call.clone());
-        match merged.get_mut(&key) {
-            Some(known) => {
-                known.count += refused.count;
-                known.first_ms = known.first_ms.max(refused.first_ms);
-                if refused.last_ms < known.last_ms {
-                    (known.last_ms, known.why) = (refused.last_ms, refused.why);
-                }
-            }
-            None => {
-                merged.insert(key, refused);
-            }
+        let Some(known) = merged.get_mut(&key) else {
+            merged.insert(key, refused);
+            continue;
+        };
+        known.count += refused.count;
+        known.first_ms = known.first_ms.max(refused.first_ms);
+        if refused.last_ms < known.last_ms {
+            (known.last_ms, known.why) = (refused.last_ms, refused.why);
         }
     }
     merged.into_values().collect()

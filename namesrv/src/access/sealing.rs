@@ -23,12 +23,6 @@ const FILE_BYTES_MAX: u64 = 4096;
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Secret(String);
 
-impl From<&str> for Secret {
-    fn from(text: &str) -> Self {
-        Self(text.to_owned())
-    }
-}
-
 impl Secret {
     /// The secret itself, to sign or to check a signature.
     pub(crate) fn expose(&self) -> &str {
@@ -83,7 +77,7 @@ impl SecretsKey {
     }
 
     /// The key from its text. Returns `None` if the text is not a key.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    fn parse(text: &str) -> Option<Self> {
         let bytes = STANDARD.decode(text.trim()).ok()?;
         // This fails if the length is wrong.
         Some(Self(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &bytes).ok()?)))
@@ -97,17 +91,14 @@ impl SecretsKey {
         &self,
         credential: &str,
         access_key: &str,
-        secret: &Secret,
+        secret: &str,
     ) -> Result<SealedSecret, String> {
         let mut nonce = [0; NONCE_LEN];
         SystemRandom::new().fill(&mut nonce).map_err(|_| "the system has no random numbers")?;
-        let mut bytes = secret.expose().as_bytes().to_vec();
+        let mut bytes = secret.as_bytes().to_vec();
+        let unique = Nonce::assume_unique_for_key(nonce);
         self.0
-            .seal_in_place_append_tag(
-                Nonce::assume_unique_for_key(nonce),
-                owner(credential, access_key),
-                &mut bytes,
-            )
+            .seal_in_place_append_tag(unique, owner(credential, access_key), &mut bytes)
             .expect("a secret is far below the limit of 64 GiB");
         Ok(SealedSecret([&nonce[..], &bytes].concat()))
     }
@@ -143,8 +134,8 @@ mod tests {
 
     #[test]
     fn a_secret_is_opened_only_with_its_key_and_for_its_owner() {
-        let secret = Secret::from("not-a-real-secret");
-        let sealed = key(1).seal("ops", "ak", &secret).expect("sealed");
+        let secret = Secret("not-a-real-secret".into());
+        let sealed = key(1).seal("ops", "ak", secret.expose()).expect("sealed");
         assert_eq!(key(1).open("ops", "ak", &sealed), Some(secret.clone()));
         assert_eq!(key(2).open("ops", "ak", &sealed), None, "another key");
         for (credential, access_key) in [("dev", "ak"), ("ops", "al"), ("op", "sak"), ("", "")] {
@@ -156,7 +147,7 @@ mod tests {
             assert_eq!(key(1).open("ops", "ak", &damaged), None, "byte {at}");
         }
         assert_eq!(key(1).open("ops", "ak", &SealedSecret(vec![0; 5])), None);
-        let again = key(1).seal("ops", "ak", &secret).expect("sealed");
+        let again = key(1).seal("ops", "ak", secret.expose()).expect("sealed");
         assert_ne!(again, sealed, "equal secrets look different");
         let shown = format!("{secret:?} {sealed:?} {:?}", key(1));
         assert_eq!(shown, "Secret(..) SealedSecret(..) SecretsKey(..)");

@@ -53,17 +53,13 @@ impl AccessTable {
     }
 
     /// All credentials, sorted by name.
-    pub fn credentials(&self) -> impl Iterator<Item = (&Name, &Arc<Credential>)> {
+    pub fn credentials(&self) -> impl ExactSizeIterator<Item = (&Name, &Arc<Credential>)> {
         self.credentials.iter()
     }
 
     /// Like [`Self::credentials`], but returns a copy that does not borrow the table. This takes constant time.
     pub(crate) fn frozen_credentials(&self) -> OrdMap<Name, Arc<Credential>> {
         self.credentials.clone()
-    }
-
-    pub(crate) fn credentials_len(&self) -> usize {
-        self.credentials.len()
     }
 
     /// All signing keys of callers: the name of the credential, the AccessKey and the secret.
@@ -80,21 +76,22 @@ impl AccessTable {
     pub(crate) fn role_of(&self, identity: &Identity) -> AccessRole {
         match identity {
             Identity::Operator { .. } => AccessRole::Admin,
-            _ => self.shown(identity).map_or(AccessRole::Anonymous, |credential| credential.role),
+            _ => self
+                .credential_of(identity)
+                .map_or(AccessRole::Anonymous, |credential| credential.role),
         }
     }
 
     /// The credential that this identity stands for, if it still exists and still has the proof that was shown.
-    pub(super) fn shown(&self, identity: &Identity) -> Option<&Arc<Credential>> {
+    pub(super) fn credential_of(&self, identity: &Identity) -> Option<&Arc<Credential>> {
         let Identity::Credential { name, proof } = identity else { return None };
         self.credentials.get(name).filter(|credential| credential.proofs.contains_key(proof))
     }
 
     /// Whoever has this AccessKey, and the secret that its signatures must be checked with.
     pub(crate) fn signer(&self, access_key: &str) -> Option<(Identity, &SealedSecret)> {
-        let (identity, proof) = self.owner(&label::key(access_key))?;
-        match proof {
-            Proof::SigningKey { secret, .. } => Some((identity, secret)),
+        match self.owner(&label::key(access_key))? {
+            (identity, Proof::SigningKey { secret, .. }) => Some((identity, secret)),
             _ => None,
         }
     }
@@ -268,6 +265,3 @@ impl AccessTable {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

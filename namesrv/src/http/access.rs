@@ -8,7 +8,7 @@ use signpost_raft::machine::NodeId;
 use super::names;
 use super::problem::HttpResult;
 use super::request::CallerRequest;
-use crate::access::{AccessMode, AccessRole, Credential, Identity};
+use crate::access::{AccessChange, AccessRole, Credential, Identity};
 use crate::answers::{AccessRefusals, ModeChange, RefusedCall};
 
 /// `GET /v1/access`: the mode and all credentials, without their secrets.
@@ -16,13 +16,8 @@ pub(super) async fn status(request: CallerRequest) -> HttpResult {
     let api = request.api.clone();
     let (view, headers) = request.view().await?;
     let table = view.tables.access();
-    let mode = match table.mode() {
-        AccessMode::Open => types::AccessMode::Open,
-        AccessMode::Observe => types::AccessMode::Observe,
-        AccessMode::Enforced => types::AccessMode::Enforced,
-    };
     Ok(headers.json(types::AccessStatus {
-        mode,
+        mode: table.mode(),
         anonymous_reads: table.settings().anonymous_reads,
         broker_key: table.brokers_key().map(|key| key.access_key.clone()),
         credentials: table.credentials().map(|(name, of)| credential_entry(name, of)).collect(),
@@ -34,11 +29,6 @@ pub(super) async fn status(request: CallerRequest) -> HttpResult {
 pub(super) async fn set_mode(mut request: CallerRequest) -> HttpResult {
     let (types::PutAccessMode { mode, anonymous_reads, force }, due) =
         request.secret_json().await?;
-    let mode = match mode {
-        types::AccessMode::Open => AccessMode::Open,
-        types::AccessMode::Observe => AccessMode::Observe,
-        types::AccessMode::Enforced => AccessMode::Enforced,
-    };
     let change = ModeChange { mode: Some(mode), anonymous_reads, force };
     Ok(request.api.written(request.sender.change_access_mode(change, due).await?))
 }
@@ -59,7 +49,8 @@ pub(super) async fn put_credential(mut request: CallerRequest<String>) -> HttpRe
 pub(super) async fn remove_credential(mut request: CallerRequest<String>) -> HttpResult {
     names::registered("name", &request.path)?;
     let due = request.no_body().await?;
-    Ok(request.api.written(request.sender.remove_credential(request.path, due).await?))
+    let change = AccessChange::RemoveCredential { name: request.path };
+    Ok(request.api.written(request.sender.change_access(change, due).await?))
 }
 
 /// `POST /v1/access/credentials/{name}/proofs`: adds a proof. Earlier ones stay valid.
@@ -75,8 +66,8 @@ pub(super) async fn remove_proof(mut request: CallerRequest<(String, String)>) -
     names::registered("name", &request.path.0)?;
     names::registered("label", &request.path.1)?;
     let due = request.no_body().await?;
-    let (name, label) = request.path;
-    Ok(request.api.written(request.sender.remove_proof(name, label, due).await?))
+    let change = AccessChange::RemoveProof { credential: request.path.0, label: request.path.1 };
+    Ok(request.api.written(request.sender.change_access(change, due).await?))
 }
 
 /// `GET /v1/access/refusals`: the calls of the last day that members have refused, or would refuse.

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use signpost_api::Secret;
@@ -77,11 +78,7 @@ fn create(data_dir: &Path, path: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options.open(&draft)?;
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
     file.write_all(secret.as_bytes())?;
     file.sync_all()?;
     fs::rename(&draft, path)?;
@@ -95,6 +92,8 @@ pub(super) fn random_text() -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     #[test]
@@ -105,12 +104,8 @@ mod tests {
         assert_eq!(first.secret(), again.secret());
         assert_eq!(first.secret().len(), 64);
         assert!(!format!("{first:?}").contains(first.secret()));
-        #[cfg(unix)]
-        {
-            use std::os::unix::fs::PermissionsExt;
-            let mode = fs::metadata(dir.path().join(ADMIN_TOKEN_FILE)).expect("file");
-            assert_eq!(mode.permissions().mode() & 0o777, 0o600);
-        }
+        let file = fs::metadata(dir.path().join(ADMIN_TOKEN_FILE)).expect("file");
+        assert_eq!(file.permissions().mode() & 0o777, 0o600);
         let other = tempfile::tempdir().expect("temp dir");
         assert_ne!(first.secret(), admin_token(other.path()).expect("created").secret());
     }

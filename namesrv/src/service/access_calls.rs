@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::caller::AdmittedCaller;
 use super::forwarding::explain_old_leader;
 use super::request::Request;
-use crate::access::{AccessChange, AccessRole, BrokerPattern, BrokersKey, Need, Proof, Secret};
+use crate::access::{AccessChange, AccessRole, BrokerPattern, BrokersKey, Need, Proof};
 use crate::answers::{AccessRefusals, ModeChange, Written};
 use crate::errors::ServiceError;
 
@@ -30,15 +30,6 @@ impl AdmittedCaller {
         self.change_access(change, deadline).await
     }
 
-    /// Removes a credential with all its proofs. It is no error if there is none.
-    pub(crate) async fn remove_credential(
-        &self,
-        name: String,
-        deadline: Instant,
-    ) -> Result<Written, ServiceError> {
-        self.change_access(AccessChange::RemoveCredential { name }, deadline).await
-    }
-
     /// Adds a proof to a credential.
     pub(crate) async fn add_proof(
         &self,
@@ -51,16 +42,6 @@ impl AdmittedCaller {
         let change = AccessChange::AddProof { credential, proof };
         let Written { index, .. } = self.change_access(change, deadline).await?;
         Ok(ProofAdded { index, label })
-    }
-
-    /// Removes a proof from a credential. It is no error if it has none with this label.
-    pub(crate) async fn remove_proof(
-        &self,
-        credential: String,
-        label: String,
-        deadline: Instant,
-    ) -> Result<Written, ServiceError> {
-        self.change_access(AccessChange::RemoveProof { credential, label }, deadline).await
     }
 
     /// Changes what happens to calls that the rules do not allow.
@@ -78,17 +59,16 @@ impl AdmittedCaller {
         key: Option<SigningKey>,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
-        let encrypt = |SigningKey { access_key, secret_key }| {
-            let secret = Secret::from(secret_key.reveal());
-            let secret = self.service.access.secrets.encrypt("", &access_key, &secret)?;
-            Ok::<_, ServiceError>(BrokersKey { access_key, secret })
+        let encrypt = |key: SigningKey| {
+            let secret = self.service.access.secrets.encrypt("", &key);
+            secret.map(|secret| BrokersKey { access_key: key.access_key, secret })
         };
         let key = key.map(encrypt).transpose()?;
         self.change_access(AccessChange::SetBrokersKey(key), deadline).await
     }
 
-    /// The calls that all members have refused, or would refuse if the rules were enforced. `forget`: they forget these
-    /// calls.
+    /// The calls that all members have refused, or would refuse if the rules were enforced. With `forget`, they also
+    /// forget these calls.
     pub(crate) async fn refused_calls(
         &self,
         forget: bool,
@@ -98,7 +78,7 @@ impl AdmittedCaller {
         Ok(self.service.ask_members(forget, deadline).await)
     }
 
-    async fn change_access(
+    pub(crate) async fn change_access(
         &self,
         change: AccessChange,
         deadline: Instant,
@@ -108,11 +88,9 @@ impl AdmittedCaller {
 
     fn proof(&self, credential: &str, proof: NewProof) -> Result<Proof, ServiceError> {
         Ok(match proof {
-            NewProof::SigningKey(SigningKey { access_key, secret_key }) => {
-                let secret = Secret::from(secret_key.reveal());
-                let secret =
-                    self.service.access.secrets.encrypt(credential, &access_key, &secret)?;
-                Proof::SigningKey { access_key, secret }
+            NewProof::SigningKey(key) => {
+                let secret = self.service.access.secrets.encrypt(credential, &key)?;
+                Proof::SigningKey { access_key: key.access_key, secret }
             }
             NewProof::TokenSha256(text) => {
                 let expected = || ServiceError::invalid("tokenSha256", "64 hexadecimal digits");

@@ -9,9 +9,7 @@ use tokio::time::Instant;
 use super::NameService;
 use super::forwarding::answer_in;
 use super::request::Request;
-use crate::access::{
-    AccessChange, AccessMode, AccessRole, BrokersKey, Caller, Proof, Secret, merge,
-};
+use crate::access::{AccessChange, AccessMode, AccessRole, BrokersKey, Caller, Proof, merge};
 use crate::answers::{AccessRefusals, ModeChange, ReplicaAccess, Written};
 use crate::errors::{ServiceError, Unavailable};
 use crate::routes::command::RouteCommand;
@@ -83,19 +81,21 @@ impl NameService {
     fn check_change(&self, change: &AccessChange) -> Result<(), ServiceError> {
         let view = self.published.load();
         let table = view.tables.access();
+        let check_key = |credential: &str, access_key: &str, sealed| {
+            check_name("accessKey", access_key)?;
+            let secret = self.access.secrets.decrypt_new(credential, access_key, sealed)?;
+            require(!secret.expose().is_empty(), "secretKey", "at least one character")?;
+            Ok::<_, ServiceError>(secret)
+        };
         match change {
             AccessChange::PutCredential { name, role, brokers } => {
                 check_name("name", name)?;
-                if *role == AccessRole::Anonymous {
-                    return Err(ServiceError::invalid("role", "reader, broker or admin"));
-                }
-                if brokers.is_empty() == (*role == AccessRole::Broker) {
-                    let expected = "patterns such as DefaultCluster/* for the role broker, and none for other roles";
-                    return Err(ServiceError::invalid("brokers", expected));
-                }
+                require(*role != AccessRole::Anonymous, "role", "reader, broker or admin")?;
+                let expected = "patterns such as DefaultCluster/* for the role broker, and none for other roles";
+                require(brokers.is_empty() != (*role == AccessRole::Broker), "brokers", expected)?;
                 check_number("brokers", brokers.len(), PARTS_MAX)?;
                 let others =
-                    table.credentials_len() - usize::from(table.credential(name).is_some());
+                    table.credentials().len() - usize::from(table.credential(name).is_some());
                 check_number("credentials", others + 1, CREDENTIALS_MAX)
             }
             AccessChange::AddProof { credential, proof } => {
@@ -103,19 +103,17 @@ impl NameService {
                 check_number("proofs", proofs + 1, PARTS_MAX)?;
                 match proof {
                     Proof::SigningKey { access_key, secret } => {
-                        check_name("accessKey", access_key)?;
-                        let secret =
-                            self.access.secrets.decrypt_new(credential, access_key, secret)?;
-                        check_secret(&secret)
+                        let secret = check_key(credential, access_key, secret)?;
+                        let expected = "another one: RocketMQ is shipped with this, so that everybody knows it";
+                        require(secret.expose() != SHIPPED_SECRET, "secretKey", expected)
                     }
                     Proof::Certificate { name } => check_name("certificate", name),
                     Proof::Token { .. } | Proof::Network { .. } => Ok(()),
                 }
             }
             AccessChange::SetBrokersKey(Some(BrokersKey { access_key, secret })) => {
-                check_name("accessKey", access_key)?;
                 // The brokers decide which keys they take.
-                check_not_empty(&self.access.secrets.decrypt_new("", access_key, secret)?)
+                check_key("", access_key, secret).map(drop)
             }
             AccessChange::RemoveCredential { .. }
             | AccessChange::RemoveProof { .. }
@@ -155,43 +153,22 @@ fn reasons_against(members: &AccessRefusals) -> Vec<String> {
         let why = "`signpost access refusals` lists calls of the last day that would be refused";
         reasons.push(why.to_owned());
     }
-    let missing = members.missing.iter();
-    reasons.extend(
-        missing.map(|(id, why)| format!("replica {id} does not say what it would refuse: {why}")),
-    );
-    let problems = members.problems.iter();
-    reasons.extend(problems.map(|(id, problem)| format!("replica {id}: {problem}")));
+    for (id, why) in &members.missing {
+        reasons.push(format!("replica {id} does not say what it would refuse: {why}"));
+    }
+    reasons.extend(members.problems.iter().map(|(id, problem)| format!("replica {id}: {problem}")));
     reasons
 }
 
-fn check_not_empty(secret: &Secret) -> Result<(), ServiceError> {
-    match secret.expose().is_empty() {
-        true => Err(ServiceError::invalid("secretKey", "at least one character")),
-        false => Ok(()),
-    }
-}
-
-fn check_secret(secret: &Secret) -> Result<(), ServiceError> {
-    check_not_empty(secret)?;
-    if secret.expose() != SHIPPED_SECRET {
-        return Ok(());
-    }
-    let expected = "another one: RocketMQ is shipped with this, so that everybody knows it";
-    Err(ServiceError::invalid("secretKey", expected))
-}
-
 fn check_name(field: &str, name: &str) -> Result<(), ServiceError> {
-    let is_short = (1..=NAME_BYTES_MAX).contains(&name.len());
-    match is_short && !name.contains(char::is_control) {
-        true => Ok(()),
-        false => {
-            let expected = format!("1 to {NAME_BYTES_MAX} bytes without control characters");
-            Err(ServiceError::invalid(field, expected))
-        }
-    }
+    let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control);
+    require(is_valid, field, &format!("1 to {NAME_BYTES_MAX} bytes without control characters"))
 }
 
 fn check_number(field: &str, number: usize, max: usize) -> Result<(), ServiceError> {
-    let expected = || ServiceError::invalid(field, format!("at most {max}"));
-    (number <= max).then_some(()).ok_or_else(expected)
+    require(number <= max, field, &format!("at most {max}"))
+}
+
+fn require(is_valid: bool, field: &str, expected: &str) -> Result<(), ServiceError> {
+    if is_valid { Ok(()) } else { Err(ServiceError::invalid(field, expected)) }
 }

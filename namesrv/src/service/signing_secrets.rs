@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwap;
 use signpost_remoting::SigningKey;
 
-use crate::access::{AccessTable, SealedSecret, Secret, SecretsKey};
+use crate::access::{AccessTable, BrokersKey, SealedSecret, Secret, SecretsKey};
 use crate::errors::{ServiceError, Unavailable};
 use crate::mutex::lock;
 
@@ -41,7 +41,7 @@ impl SigningSecrets {
 
     /// Decrypts the secrets of the latest table.
     pub(super) fn update(&self, latest: impl FnOnce() -> Arc<AccessTable>) {
-        let _turn = lock(&self.decrypting);
+        let _decrypting = lock(&self.decrypting);
         self.decrypted.store(Arc::new(self.decrypt_all(latest())));
     }
 
@@ -80,11 +80,10 @@ impl SigningSecrets {
     pub(super) fn encrypt(
         &self,
         credential: &str,
-        access_key: &str,
-        secret: &Secret,
+        new: &signpost_api::SigningKey,
     ) -> Result<SealedSecret, ServiceError> {
         let Some(key) = &self.key else { return Err(without_key()) };
-        let sealed = key.seal(credential, access_key, secret);
+        let sealed = key.seal(credential, &new.access_key, new.secret_key.reveal());
         sealed.map_err(|why| Unavailable::Refused(why).into())
     }
 
@@ -98,13 +97,11 @@ impl SigningSecrets {
         access_key: &str,
         sealed: &SealedSecret,
     ) -> Result<Secret, ServiceError> {
-        if self.key.is_none() {
-            return Err(without_key());
-        }
+        let Some(key) = &self.key else { return Err(without_key()) };
         if let Some(problem) = self.problem() {
             return Err(Unavailable::Refused(problem).into());
         }
-        self.decrypt(credential, access_key, sealed).ok_or_else(|| {
+        key.open(credential, access_key, sealed).ok_or_else(|| {
             let why = "the replica that was called and the leader have different secrets keys: give all replicas the \
                        same file (--secrets-key-file)";
             Unavailable::Refused(why.into()).into()
@@ -116,23 +113,16 @@ impl SigningSecrets {
     }
 
     fn decrypt_all(&self, table: Arc<AccessTable>) -> DecryptedSecrets {
-        let mut by_access_key = BTreeMap::new();
-        let mut missing = 0;
-        for (credential, access_key, sealed) in table.signing_keys() {
-            match self.find(credential, access_key, sealed) {
-                Some(key) => {
-                    by_access_key.insert(access_key.to_owned(), (sealed.clone(), key));
-                }
-                None => missing += 1,
-            }
-        }
-        let mut brokers_key = None;
-        if let Some(key) = table.brokers_key() {
-            match self.decrypt("", &key.access_key, &key.secret) {
-                Some(secret) => brokers_key = Some((key.access_key.clone(), Arc::new(secret))),
-                None => missing += 1,
-            }
-        }
+        let of_callers = table.signing_keys().filter_map(|(credential, access_key, sealed)| {
+            let key = self.find(credential, access_key, sealed)?;
+            Some((access_key.to_owned(), (sealed.clone(), key)))
+        });
+        let by_access_key = BTreeMap::from_iter(of_callers);
+        let brokers_key = table.brokers_key().and_then(|BrokersKey { access_key, secret }| {
+            Some((access_key.clone(), Arc::new(self.decrypt("", access_key, secret)?)))
+        });
+        let all = table.signing_keys().count() + usize::from(table.brokers_key().is_some());
+        let missing = all - by_access_key.len() - usize::from(brokers_key.is_some());
         let problem = (missing > 0).then(|| self.explain(missing));
         DecryptedSecrets { table, by_access_key, brokers_key, problem }
     }

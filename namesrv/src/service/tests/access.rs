@@ -8,7 +8,7 @@ use signpost_raft::replica::CallFuture;
 use super::super::caller::AdmittedCaller;
 use super::super::forwarding::UNREADABLE_CALL;
 use super::*;
-use crate::access::{AccessMode, AccessRole, Identity, Need};
+use crate::access::{AccessChange, AccessMode, AccessRole, Identity, Need};
 use crate::alarms::SECRETS_KEY;
 use crate::answers::{ModeChange, StockRenewal, StockRenewalAnswer};
 
@@ -64,6 +64,10 @@ fn ops(service: &Arc<NameService>) -> AdmittedCaller {
     service.admit(identity.expect("known"), &Need::Admin, None, "TEST").expect("an administrator")
 }
 
+fn removal_of_ops() -> AccessChange {
+    AccessChange::RemoveCredential { name: "ops".into() }
+}
+
 fn refused_with(error: ServiceError, status: u16, words: &str) {
     let said = error.to_string();
     assert!(error.wire().status == status && said.contains(words), "{status} {words}: {said}");
@@ -80,8 +84,7 @@ async fn a_removed_credential_is_refused_by_the_leader_although_the_called_repli
     let RouteCommand::By { caller: by, .. } = logged else { panic!("nobody is named") };
     assert_eq!((by.role, &*by.call), (AccessRole::Admin, "TEST"));
 
-    let operator = pair.leader.by_operator();
-    operator.remove_credential("ops".into(), deadline).await.expect("removed");
+    pair.leader.by_operator().change_access(removal_of_ops(), deadline).await.expect("removed");
     let renewal = || StockRenewal { key: master("a"), epoch, content_digest: None };
     let asked = vec![caller.renewal(renewal()), pair.follower.by_operator().renewal(renewal())];
     let renewed = pair.follower.renew_unchanged(asked, deadline).await.expect("answered");
@@ -102,7 +105,7 @@ async fn a_credential_that_is_removed_while_its_write_is_under_way_writes_nothin
     let write = tokio::spawn(caller.register(registration("a", 1, &["T"]), deadline));
     let removal = pair.leader.by_operator();
     let removal =
-        tokio::spawn(async move { removal.remove_credential("ops".into(), deadline).await });
+        tokio::spawn(async move { removal.change_access(removal_of_ops(), deadline).await });
     while pair.leader_log.held() < 2 {
         sleep(Duration::from_millis(1)).await;
     }
@@ -165,7 +168,7 @@ async fn operators_calls_need_an_administrator_in_every_mode() {
             let anonymous = admitted.expect("anyone");
             let refused = anonymous.promote_member(3, deadline).await;
             assert_eq!(refused, Err(ServiceError::Unauthorized), "{mode}");
-            let refused = anonymous.remove_credential("ops".into(), deadline).await;
+            let refused = anonymous.change_access(removal_of_ops(), deadline).await;
             assert_eq!(refused, Err(ServiceError::Unauthorized), "{mode}");
             ops(service).promote_member(3, deadline).await.expect("an administrator may");
         }
@@ -176,17 +179,11 @@ async fn operators_calls_need_an_administrator_in_every_mode() {
 async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
     let mut pair = Pair::secured().await;
     let deadline = pair.leader.deadline();
-    let key = |access_key: &str, secret: &str| {
-        NewProof::SigningKey(SigningKey {
-            access_key: access_key.into(),
-            secret_key: secret.into(),
-        })
+    let add = async |service: &Arc<NameService>, access_key: &str, secret: &str| {
+        let key = SigningKey { access_key: access_key.into(), secret_key: secret.into() };
+        ops(service).add_proof("ops".into(), NewProof::SigningKey(key), deadline).await
     };
-    let add = |service: &Arc<NameService>, proof| {
-        let caller = ops(service);
-        async move { caller.add_proof("ops".into(), proof, deadline).await }
-    };
-    let added = add(&pair.follower, key("ak", "not-a-real-secret")).await.expect("added");
+    let added = add(&pair.follower, "ak", "not-a-real-secret").await.expect("added");
     assert_eq!(added.label, "key:ak");
     pair.replicate();
     for service in [&pair.leader, &pair.follower] {
@@ -196,7 +193,7 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
         assert!(signer.key.has_signed(&request));
         assert!(service.access.signer("unknown").expect("nothing to decrypt").is_none());
     }
-    let shipped = add(&pair.leader, key("rocketmq2", "12345678")).await;
+    let shipped = add(&pair.leader, "rocketmq2", "12345678").await;
     refused_with(shipped.expect_err("everybody knows it"), 400, "RocketMQ is shipped with this");
     let log = format!("{:?}", pair.leader_log.proposed());
     assert!(log.contains("key:ak") && !log.contains("not-a-real-secret"));
@@ -208,10 +205,9 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
         let alarms = service.alarms.list(3);
         assert!(alarms[0].kind == SECRETS_KEY && alarms[0].detail.contains(words), "{alarms:?}");
         refused_with(service.access.signer("ak").expect_err("no key"), 503, "ask another one");
-        let refused = add(&service, key("al", "secret")).await.expect_err("it takes none");
+        let refused = add(&service, "al", "secret").await.expect_err("it takes none");
         refused_with(refused, 503, "--secrets-key-file");
-        let operator = service.by_operator();
-        operator.remove_credential("ops".into(), deadline).await.expect("removed");
+        service.by_operator().change_access(removal_of_ops(), deadline).await.expect("removed");
         assert!(!service.alarms.stands(SECRETS_KEY), "there is nothing left to decrypt");
     }
 }
@@ -232,7 +228,7 @@ async fn an_upgrade_is_finished_when_all_members_are_new() {
     let pair = Pair::new();
     pair.leader_log.set_peer_of(2, Arc::new(PeerCallHandler::to(&pair.follower)));
     let (operator, deadline) = (pair.leader.by_operator(), pair.leader.deadline());
-    let too_early = operator.remove_credential("ops".into(), deadline).await;
+    let too_early = operator.change_access(removal_of_ops(), deadline).await;
     refused_with(too_early.expect_err("version 1"), 503, "`signpost cluster finish-upgrade`");
     let silent = operator.finish_upgrade(deadline).await.expect_err("replica 3 is down");
     refused_with(silent, 503, "replica 3 does not say");

@@ -7,7 +7,7 @@ use signpost_remoting::{RemotingCommand, request, response};
 use tokio::time::sleep;
 
 use super::scene::{ClusterScene, HOST, Wire};
-use crate::access::{AccessMode, AccessRole};
+use crate::access::{AccessChange, AccessMode, AccessRole};
 use crate::answers::ModeChange;
 use crate::fake_log::{master, registration};
 use crate::gateway::stock_broker::{Stock, stock};
@@ -22,8 +22,8 @@ async fn enforced() -> (ClusterScene, AdmittedCaller) {
     let (name, brokers) = ("of-a".to_owned(), ["C/a".to_owned()]);
     operator.put_credential(name, AccessRole::Broker, &brokers, deadline).await.expect("created");
     trust_host(&operator).await;
-    let (mode, force) = (Some(AccessMode::Enforced), true);
-    let change = ModeChange { mode, anonymous_reads: None, force };
+    let change =
+        ModeChange { mode: Some(AccessMode::Enforced), anonymous_reads: None, force: true };
     operator.change_access_mode(change, deadline).await.expect("enforced");
     scene.replicate().await;
     (scene, operator)
@@ -51,7 +51,8 @@ async fn a_broker_that_is_known_by_its_network_reads_where_anonymous_callers_may
     let (mut wire, read) =
         (scene.leader().connect(), RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO));
     wire.ask_ok(read.clone()).await;
-    operator.remove_credential("of-a".to_owned(), deadline).await.expect("removed");
+    let removal = AccessChange::RemoveCredential { name: "of-a".into() };
+    operator.change_access(removal, deadline).await.expect("removed");
     is_refused(&mut wire, read, "needs the role reader").await;
 }
 
@@ -91,8 +92,8 @@ async fn a_revoked_broker_renews_nothing_on_its_open_connection_even_by_the_same
     let counts = || scene.leader().counts();
     assert_eq!(counts(), (1, 2), "the third one was recognized by its hash");
     let label = format!("network:{HOST}/32");
-    let deadline = operator.service().deadline();
-    operator.remove_proof("of-a".to_owned(), label, deadline).await.expect("removed");
+    let removal = AccessChange::RemoveProof { credential: "of-a".into(), label };
+    operator.change_access(removal, operator.service().deadline()).await.expect("removed");
     for request in [stock.registration(), stock.heartbeat(), stock.unregistration()] {
         is_refused(&mut wire, request, "nothing has proved who asks").await;
     }

@@ -68,14 +68,13 @@ struct SecuredReplica {
 }
 
 impl SecuredReplica {
-    async fn start(security: PortSecurity, trusted_networks: &[&str]) -> Self {
+    async fn start(security: PortSecurity, trusted_network: &str) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let secrets_key = dir.path().join("secrets.key");
         std::fs::write(&secrets_key, STANDARD.encode([7; 32])).expect("written");
         let mut config = NodeConfig::new(1, "test");
         config.remoting.secrets_key_file = Some(secrets_key);
-        let networks = trusted_networks.iter().map(|network| network.parse().expect("a network"));
-        config.remoting.trusted_networks = networks.collect();
+        config.remoting.trusted_networks = vec![trusted_network.parse().expect("a network")];
         let (log, service) = FakeLog::lead(config);
         log.apply(RouteCommand::SetClusterVersion(2));
         let replica = Self::serve(log, service, security).await;
@@ -96,20 +95,16 @@ impl SecuredReplica {
 
     /// One that takes signatures in plain text.
     async fn trusting() -> Self {
-        Self::start(PortSecurity::Plain, &["127.0.0.0/8"]).await
+        Self::start(PortSecurity::Plain, "127.0.0.0/8").await
     }
 
     /// Adds a credential with a signing key, and with a certificate of the same name.
     async fn add(&self, name: &str, role: AccessRole, brokers: &[&str]) {
         let (operator, deadline) = (self.service.by_operator(), self.service.deadline());
         let brokers: Vec<String> = brokers.iter().map(|&pattern| pattern.to_owned()).collect();
-        let put = operator.put_credential(name.to_owned(), role, &brokers, deadline).await;
-        put.expect("created");
-        let key = NewProof::SigningKey(signpost_api::SigningKey {
-            access_key: name.to_owned(),
-            secret_key: SECRET.into(),
-        });
-        for proof in [key, NewProof::Certificate(name.to_owned())] {
+        operator.put_credential(name.to_owned(), role, &brokers, deadline).await.expect("created");
+        let key = signpost_api::SigningKey { access_key: name.into(), secret_key: SECRET.into() };
+        for proof in [NewProof::SigningKey(key), NewProof::Certificate(name.to_owned())] {
             operator.add_proof(name.to_owned(), proof, deadline).await.expect("added");
         }
     }
@@ -153,16 +148,10 @@ impl SecuredReplica {
 
 /// A request with this code that has an effect after [`prepare`].
 fn write(code: i32) -> RemotingCommand {
-    let fields = [
-        ("namespace", "n"),
-        ("key", "k"),
-        ("value", "new"),
-        ("clusterName", "C"),
-        ("brokerName", "a"),
-        ("brokerAddr", "a:10911"),
-        ("brokerId", "0"),
-    ];
+    let broker =
+        [("clusterName", "C"), ("brokerName", "a"), ("brokerAddr", "a:10911"), ("brokerId", "0")];
     match code {
+        code::PUT_KV_CONFIG | code::DELETE_KV_CONFIG => RemotingCommand { code, ..put("new") },
         code::REGISTER_BROKER => stock().and("V").registration(),
         code::DELETE_TOPIC_IN_NAMESRV => command(code, &[("topic", "T")]),
         code::REGISTER_TOPIC_IN_NAMESRV => command(code, &[("topic", "New")]).with_body(
@@ -170,8 +159,12 @@ fn write(code: i32) -> RemotingCommand {
         ),
         code::UPDATE_NAMESRV_CONFIG => command(code, &[]).with_body("orderMessageEnable=true"),
         code::CONTROLLER_ALTER_SYNC_STATE_SET..=code::CONTROLLER_APPLY_BROKER_ID => of_group(code, "3"),
-        _ => command(code, &fields),
+        _ => command(code, &broker),
     }
+}
+
+fn put(value: &str) -> RemotingCommand {
+    command(code::PUT_KV_CONFIG, &[("namespace", "n"), ("key", "k"), ("value", value)])
 }
 
 /// A request to the controller about this member of group `a`. Its master is member 1, which was adopted.
@@ -195,8 +188,7 @@ fn of_group(code: i32, id: &str) -> RemotingCommand {
 /// Registers broker `a` on the connection that all callers share, and sets a value.
 async fn prepare(replica: &SecuredReplica, code: i32) {
     replica.set_mode(AccessMode::Open, true).await;
-    let mut before = vec![stock().registration(), write(code::PUT_KV_CONFIG)];
-    before[1].ext.insert("value", "old");
+    let mut before = vec![stock().registration(), put("old")];
     if code == code::ADD_WRITE_PERM_OF_BROKER {
         before.push(write(code::WIPE_WRITE_PERM_OF_BROKER));
     }

@@ -12,11 +12,8 @@ async fn a_recorded_lookup_that_comes_back_as_a_deletion_deletes_nothing_in_plai
     let mut recorded = route("T");
     SigningKey::new("admin", SECRET).sign(&mut recorded);
     let deletion = RemotingCommand { code: code::DELETE_TOPIC_IN_NAMESRV, ..recorded.clone() };
-    for is_trusted in [false, true] {
-        let replica = match is_trusted {
-            true => SecuredReplica::trusting().await,
-            false => SecuredReplica::start(PortSecurity::Plain, &["192.0.2.0/24"]).await,
-        };
+    for (network, is_trusted) in [("192.0.2.0/24", false), ("127.0.0.0/8", true)] {
+        let replica = SecuredReplica::start(PortSecurity::Plain, network).await;
         prepare(&replica, code::GET_ROUTEINFO_BY_TOPIC).await;
         replica.set_mode(AccessMode::Enforced, true).await;
         let answer = replica.send(&replica.client, recorded.clone()).await;
@@ -87,17 +84,12 @@ async fn the_key_that_mqadmin_is_shipped_with_reads_and_does_not_write() {
 async fn over_tls_signatures_and_certificates_tell_who_calls_and_plain_text_does_nothing() {
     let authority = TestAuthority::new();
     let security = PortSecurity::TlsOnly(authority.keys(&["127.0.0.1"]));
-    let replica = SecuredReplica::start(security, &["127.0.0.0/8"]).await;
+    let replica = SecuredReplica::start(security, "127.0.0.0/8").await;
     let over_tls = |keys: TlsKeys| {
         let tls = TlsClient::new(keys, ServerCheck::Host);
         Client::new(ClientOptions::default().with_tls(tls, DialTls::Always))
     };
     let admin = Some(Arc::new(SigningKey::new("admin", SECRET)));
-    let put = |value: &str| {
-        let mut put = write(code::PUT_KV_CONFIG);
-        put.ext.insert("value", value);
-        put
-    };
     for mode in [AccessMode::Open, AccessMode::Enforced] {
         replica.set_mode(mode, true).await;
         let before = replica.state();
@@ -132,14 +124,10 @@ async fn a_replica_without_the_secrets_key_says_that_it_cannot_check_a_signature
     commands.extend(able.log.proposed());
     let (log, service) = FakeLog::lead_with(config, commands);
     let replica = SecuredReplica::serve(log, service, PortSecurity::Plain).await;
-    let by_operator = replica.service.by_operator();
-    let deadline = replica.service.deadline();
-    by_operator.register(registration("a", 1, &["T"]), deadline).await.expect("registered");
-    assert_eq!(
-        replica.ask("admin", route("T")).await.code,
-        response::SUCCESS,
-        "everybody may read"
-    );
+    let (operator, deadline) = (replica.service.by_operator(), replica.service.deadline());
+    operator.register(registration("a", 1, &["T"]), deadline).await.expect("registered");
+    let read = replica.ask("admin", route("T")).await;
+    assert_eq!(read.code, response::SUCCESS, "everybody may read");
     let answer = replica.ask("admin", write(code::DELETE_TOPIC_IN_NAMESRV)).await;
     assert!(answer.remark.expect("a reason").contains("lacks the cluster's secrets key"));
     assert!(replica.has_topic("T"));

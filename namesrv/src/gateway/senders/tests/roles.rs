@@ -1,14 +1,12 @@
 //! Each request code with each role.
 
 use super::*;
+use crate::access::AccessChange;
 use crate::gateway::handlers::handler_of;
 
 /// The request codes that only read.
 const READS: [i32; 17] =
     [101, 105, 106, 206, 219, 224, 304, 311, 312, 313, 319, 901, 1004, 1005, 1006, 1010, 1012];
-
-/// Whether each of [`CALLERS`] may read if anonymous callers may not.
-const READERS: [bool; 5] = [false, true, true, true, true];
 
 #[test]
 fn the_tables_of_these_tests_hold_every_code_that_is_served() {
@@ -53,9 +51,10 @@ async fn everybody_reads_unless_that_is_switched_off() {
     ] {
         replica.set_mode(mode, anonymous_reads).await;
         for code in READS {
-            for (caller, is_reader) in CALLERS.into_iter().zip(READERS) {
+            for caller in CALLERS {
                 let answer = replica.ask(caller, command(code, &[("topic", "T")])).await;
-                let is_refused = mode == AccessMode::Enforced && !anonymous_reads && !is_reader;
+                let is_refused =
+                    mode == AccessMode::Enforced && !anonymous_reads && caller.is_empty();
                 let is_denied = answer.code == response::NO_PERMISSION;
                 assert_eq!(is_denied, is_refused, "{mode} {anonymous_reads} {caller:?} {code}");
             }
@@ -116,7 +115,8 @@ async fn a_repeated_heartbeat_is_allowed_neither_by_an_earlier_signature_nor_aft
     let network = NewProof::Network("127.0.0.1".to_owned());
     operator.add_proof("of-a".to_owned(), network, deadline).await.expect("added");
     assert_eq!(codes("").await, [response::SUCCESS; 3]);
-    operator.remove_credential("of-a".to_owned(), deadline).await.expect("removed");
+    let removal = AccessChange::RemoveCredential { name: "of-a".into() };
+    operator.change_access(removal, deadline).await.expect("removed");
     assert_eq!(codes("").await, [response::NO_PERMISSION; 3]);
     replica.end().await;
 }
