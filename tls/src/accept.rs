@@ -36,7 +36,7 @@ pub enum PortSecurity {
 }
 
 impl PortSecurity {
-    /// The keys with which TLS is spoken. `None`: it is not.
+    /// The keys with which TLS is spoken. `None` means that the port speaks plain text alone.
     #[must_use]
     pub fn keys(&self) -> Option<&TlsKeys> {
         match self {
@@ -148,9 +148,8 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AcceptedStream<Io> {
     fn encrypted(&mut self, stream: TlsStream<Reread<Io>>, loaded: &Loaded) -> io::Result<()> {
         let names = match loaded.names_of(stream.get_ref().1.peer_certificates()) {
             Ok(names) if self.replicas_only && !names.iter().any(|name| is_replica(name)) => {
-                return Err(denied(&format!(
-                    "the certificate of {names:?} is not that of a replica"
-                )));
+                let why = format!("the certificate of {names:?} is not that of a replica");
+                return Err(denied(&why));
             }
             Err(why) if self.replicas_only => return Err(denied(&why)),
             Ok(names) => names,

@@ -41,14 +41,11 @@ impl TlsClient {
     ///
     /// # Errors
     /// The server speaks TLS, but its certificate is not accepted, or the handshake has failed otherwise.
-    pub async fn connect_if_served<Io>(
+    pub async fn connect_if_served<Io: AsyncRead + AsyncWrite + Unpin>(
         &self,
         io: Io,
         address: &str,
-    ) -> io::Result<Option<TlsStream<Io>>>
-    where
-        Io: AsyncRead + AsyncWrite + Unpin,
-    {
+    ) -> io::Result<Option<TlsStream<Io>>> {
         match self.handshake(io, address).await {
             Ok(stream) => Ok(Some(stream)),
             Err(error) if is_of_plain_server(&error) => Ok(None),

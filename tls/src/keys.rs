@@ -24,15 +24,11 @@ const WARNING_LOOKS: u32 = 30;
 
 /// What a process shows to others, and whom it trusts. Clones share it, and see new files at the same time.
 #[derive(Clone)]
-pub struct TlsKeys(Arc<Shared>);
+pub struct TlsKeys(Arc<ArcSwap<Loaded>>);
 
-struct Shared {
-    files: TlsFiles,
-    loaded: ArcSwap<Loaded>,
-}
-
-/// The content of the files.
+/// The files and their content.
 pub(crate) struct Loaded {
+    files: TlsFiles,
     /// Equal bytes need not be parsed again.
     bytes: [Vec<u8>; 3],
     /// `None` means that there is no certificate to show.
@@ -58,7 +54,7 @@ impl TlsKeys {
             return Err(TlsError::Half);
         }
         let loaded = Loaded::parse(&files, read_all(&files)?)?;
-        Ok(Self(Arc::new(Shared { files, loaded: ArcSwap::from_pointee(loaded) })))
+        Ok(Self(Arc::new(ArcSwap::from_pointee(loaded))))
     }
 
     /// Reads the files again if they have changed. Returns whether they had. Open connections stay as they are.
@@ -66,12 +62,12 @@ impl TlsKeys {
     /// # Errors
     /// As [`TlsKeys::load`]. What was read before stays in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
-        let Shared { files, loaded } = &*self.0;
-        let bytes = read_all(files)?;
-        if bytes == loaded.load().bytes {
+        let former = self.loaded();
+        let bytes = read_all(&former.files)?;
+        if bytes == former.bytes {
             return Ok(false);
         }
-        loaded.store(Arc::new(Loaded::parse(files, bytes)?));
+        self.0.store(Arc::new(Loaded::parse(&former.files, bytes)?));
         Ok(true)
     }
 
@@ -82,13 +78,10 @@ impl TlsKeys {
             tokio::time::sleep(LOOK_INTERVAL).await;
             let keys = self.clone();
             match tokio::task::spawn_blocking(move || keys.reload()).await {
-                Ok(Ok(has_changed)) => {
+                Ok(Ok(false)) => failures = 0,
+                Ok(Ok(true)) => {
                     failures = 0;
-                    if has_changed {
-                        tracing::info!(
-                            "certificates have changed: new connections use the new ones"
-                        );
-                    }
+                    tracing::info!("certificates have changed: new connections use the new ones");
                 }
                 Ok(Err(error)) => {
                     failures += 1;
@@ -105,35 +98,35 @@ impl TlsKeys {
     /// From when on all certificates are valid, the authority's too. `None` means that there are none.
     #[must_use]
     pub fn begins(&self) -> Option<SystemTime> {
-        self.0.loaded.load().begins
+        self.0.load().begins
     }
 
     /// When the first of the certificates ends, the authority's too. `None` means that there are none.
     #[must_use]
     pub fn ends(&self) -> Option<SystemTime> {
-        self.0.loaded.load().ends
+        self.0.load().ends
     }
 
     /// Whether there is a certificate to show.
     #[must_use]
     pub fn can_serve(&self) -> bool {
-        self.0.loaded.load().server.is_some()
+        self.0.load().server.is_some()
     }
 
     /// Whether an authority is trusted.
     #[must_use]
     pub fn can_verify(&self) -> bool {
-        self.0.loaded.load().roots.is_some()
+        self.0.load().roots.is_some()
     }
 
     pub(crate) fn loaded(&self) -> Arc<Loaded> {
-        self.0.loaded.load_full()
+        self.0.load_full()
     }
 }
 
 impl std::fmt::Debug for TlsKeys {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("TlsKeys").field(&self.0.files).finish()
+        f.debug_tuple("TlsKeys").field(&self.0.load().files).finish()
     }
 }
 
@@ -159,12 +152,12 @@ impl Loaded {
             validities.extend(chain.iter().filter_map(validity_of));
             own = Some(Arc::new(certified_key(path, chain, key_path, key)?.into()));
         }
-        let server = own.as_ref().map(|own| server_config(own, clients.as_ref()));
+        let server = own.as_ref().map(|own| server_config(own, clients.clone()));
         let server = server.transpose()?.map(Arc::new);
-        let outgoing = Default::default();
+        let (files, outgoing) = (files.clone(), Default::default());
         let begins = validities.iter().map(|valid| valid.start).max();
         let ends = validities.iter().map(|valid| valid.end).min();
-        Ok(Self { bytes, server, clients, roots, own, outgoing, begins, ends })
+        Ok(Self { files, bytes, server, clients, roots, own, outgoing, begins, ends })
     }
 
     /// The settings of outgoing connections.
@@ -173,17 +166,14 @@ impl Loaded {
         if let Some(config) = made.get() {
             return Ok(Arc::clone(config));
         }
-        let trusted = || {
-            let none =
-                || rustls::Error::General("no authority is given that could be trusted".into());
-            self.roots.clone().ok_or_else(none)
-        };
+        let none = || rustls::Error::General("no authority is given that could be trusted".into());
+        let trusted = self.roots.clone().ok_or_else(none);
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?;
         let builder = match check {
-            ServerCheck::Host => builder.with_root_certificates(trusted()?),
+            ServerCheck::Host => builder.with_root_certificates(trusted?),
             ServerCheck::Replica => {
-                let verifier = Arc::new(ServerAnywhere::replica(trusted()?)?);
+                let verifier = Arc::new(ServerAnywhere::replica(trusted?)?);
                 builder.dangerous().with_custom_certificate_verifier(verifier)
             }
             ServerCheck::Nothing => {
@@ -200,15 +190,13 @@ impl Loaded {
 
 fn server_config(
     own: &Arc<SingleCertAndKey>,
-    clients: Option<&Arc<dyn ClientCertVerifier>>,
+    clients: Option<Arc<dyn ClientCertVerifier>>,
 ) -> Result<ServerConfig, rustls::Error> {
     let builder =
         ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
     let builder = match clients {
         None => builder.with_no_client_auth(),
-        Some(clients) => {
-            builder.with_client_cert_verifier(Arc::new(AnyClient(Arc::clone(clients))))
-        }
+        Some(clients) => builder.with_client_cert_verifier(Arc::new(AnyClient(clients))),
     };
     Ok(builder.with_cert_resolver(own.clone()))
 }

@@ -21,7 +21,7 @@ pub enum ServerCheck {
     Host,
     /// One of the trusted authority, for a replica. Its host does not matter, so that a replica may move.
     Replica,
-    /// Any, as RocketMQ's own clients do by default. This keeps out listeners, not impostors.
+    /// Any, as RocketMQ's own clients do by default. Nobody can read the traffic, but anybody can pose as the server.
     Nothing,
 }
 

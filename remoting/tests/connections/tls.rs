@@ -51,12 +51,8 @@ async fn start(security: PortSecurity) -> Running<String> {
     handler.start_on_tcp(security).await
 }
 
-fn client(tls: Option<(&TlsClient, DialTls)>) -> Client {
-    let options = ClientOptions::default();
-    Client::new(match tls {
-        None => options,
-        Some((tls, when)) => options.with_tls(tls.clone(), when),
-    })
+fn tls_client(tls: &TlsClient, when: DialTls) -> Client {
+    Client::new(ClientOptions::default().with_tls(tls.clone(), when))
 }
 
 impl Running<String> {
@@ -80,7 +76,8 @@ async fn a_port_speaks_what_it_is_told_to() {
         (PortSecurity::TlsOnly(keys), None, Some(encrypted), encrypted),
     ] {
         let server = start(security).await;
-        let answer = server.asked_by(&client(None)).await.expect("also a refusal is an answer");
+        let plain_client = Client::new(ClientOptions::default());
+        let answer = server.asked_by(&plain_client).await.expect("also a refusal is an answer");
         match in_plain {
             Some(expected) => assert_eq!(answer.body, expected),
             None => {
@@ -88,9 +85,9 @@ async fn a_port_speaks_what_it_is_told_to() {
                 assert!(answer.remark.expect("a reason").contains("TLS alone"));
             }
         }
-        let answer = server.asked_by(&client(Some((&tls, DialTls::Always)))).await;
+        let answer = server.asked_by(&tls_client(&tls, DialTls::Always)).await;
         assert_eq!(answer.ok().map(|answer| answer.body), always.map(Into::into));
-        let answer = server.asked_by(&client(Some((&tls, DialTls::WhereServed)))).await;
+        let answer = server.asked_by(&tls_client(&tls, DialTls::WhereServed)).await;
         assert_eq!(answer.expect("served").body, where_served);
     }
 }
@@ -98,7 +95,7 @@ async fn a_port_speaks_what_it_is_told_to() {
 #[tokio::test]
 async fn a_client_signs_its_requests_as_long_as_it_has_a_key() {
     let server = start(PortSecurity::Plain).await;
-    let unsigned = client(None);
+    let unsigned = Client::new(ClientOptions::default());
     let signing = unsigned.signing_with(Some(Arc::new(key())));
     for (client, expected) in [
         (&signing, "signpost-example"),
@@ -115,7 +112,7 @@ async fn a_server_that_is_not_trusted_gets_no_request() {
     let server = start(PortSecurity::Both(foreign.keys(&["127.0.0.1"]))).await;
     let tls = TlsClient::new(authority.trust(), ServerCheck::Host);
     for when in [DialTls::Always, DialTls::WhereServed] {
-        let error = server.asked_by(&client(Some((&tls, when)))).await.expect_err("not trusted");
+        let error = server.asked_by(&tls_client(&tls, when)).await.expect_err("not trusted");
         assert!(error.contains("not sent") && error.contains("certificate"), "{error}");
     }
 }

@@ -66,15 +66,11 @@ async fn a_port_for_replicas_refuses_everybody_else() {
         let accepted = AcceptedStream::from_replica(far, server.clone());
         let client = TlsClient::new(client, ServerCheck::Nothing);
         let (answered, greeted) = tokio::join!(answer(accepted), greet(&client, near));
-        match refusal {
-            None => answered.expect("served"),
-            Some(why) => {
-                let error = answered.expect_err(why);
-                assert_eq!(error.kind(), ErrorKind::PermissionDenied);
-                assert!(error.to_string().contains(why), "{error}");
-            }
+        assert_eq!([answered.is_ok(), greeted.is_ok()], [refusal.is_none(); 2], "{answered:?}");
+        if let (Err(error), Some(why)) = (answered, refusal) {
+            assert_eq!(error.kind(), ErrorKind::PermissionDenied);
+            assert!(error.to_string().contains(why), "{error}");
         }
-        assert_eq!(greeted.is_ok(), refusal.is_none());
     }
     let (mut near, far) = connection();
     near.write_all(b"hello").await.expect("written");

@@ -3,7 +3,6 @@
 mod accepting;
 mod connecting;
 mod files;
-mod issuing;
 
 use std::io;
 
