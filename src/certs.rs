@@ -17,7 +17,7 @@ use crate::secrets::{Readers, SECRETS_KEY_FILE, random_bytes, write_new};
 use crate::text;
 use crate::units::listed;
 
-/// The names that a certificate gets for what it is, and not for where it is, end so.
+/// The suffix of the names that identify a certificate's owner, and not its host.
 const OWN_DOMAIN: &str = ".signpost";
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -187,7 +187,7 @@ fn make(
     };
     let ca = read("ca.crt")?;
     let authority = Authority::open(&ca, &read("ca.key")?).map_err(Failure::failed)?;
-    let secrets_key = if is_replica { read(SECRETS_KEY_FILE)? } else { String::new() };
+    let secrets_key = is_replica.then(|| read(SECRETS_KEY_FILE)).transpose()?;
     let names = [&[name.to_owned()][..], hosts].concat();
     let own = authority.issue(names, DAY * u32::from(issue.days)).map_err(Failure::failed)?;
 
@@ -197,9 +197,7 @@ fn make(
         ("tls.crt", &own.certificate, Readers::Everybody),
         ("ca.crt", &ca, Readers::Everybody),
     ];
-    if is_replica {
-        files.push((SECRETS_KEY_FILE, &secrets_key, Readers::Owner));
-    }
+    files.extend(secrets_key.as_deref().map(|key| (SECRETS_KEY_FILE, key, Readers::Owner)));
     Ok(MadeFiles { certificate_name: Some(name.to_owned()), ..write_all(&dir, &files)? })
 }
 
@@ -234,7 +232,7 @@ pub(crate) fn own_name(name: &str, kind: &str) -> Result<String, Failure> {
     Ok(format!("{}.{kind}{OWN_DOMAIN}", name.to_ascii_lowercase()))
 }
 
-/// Whether this may be the name or address of a host. The names that tell who somebody is are not given away as such:
+/// Whether this may be the name or address of a host. Names that identify an owner are refused, because otherwise
 /// a broker could pass for a replica.
 fn is_host(host: &str) -> bool {
     let is_name = host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._*".contains(&b));

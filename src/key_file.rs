@@ -39,10 +39,15 @@ pub(crate) fn read(
     key.map_err(|why| wrong_key(option, file, &why))
 }
 
-/// The key of `--import` that is to prove who calls the name cluster.
+/// The key of `--import` that is to prove who calls the name cluster. A key that everybody has proves nothing, and is
+/// refused. Brokers decide themselves which keys they take.
 pub(crate) fn read_proof(file: &Path, access_key: Option<&str>) -> Result<SigningKey, Failure> {
     let key = read("import", file, access_key)?;
-    check_secrecy(&key).map_err(|why| wrong_key("import", file, &why))?;
+    if key.secret_key.reveal() == SHIPPED_SECRET {
+        let why =
+            "has the secret that RocketMQ is shipped with, and everybody knows it: set another one";
+        return Err(wrong_key("import", file, &format!("{} {why}", key.access_key)));
+    }
     Ok(key)
 }
 
@@ -66,25 +71,11 @@ fn signing_key(text: &str, wanted: Option<&str>) -> Result<SigningKey, String> {
         keys.retain(|key| key.access_key == wanted);
     }
     let names: Vec<&str> = keys.iter().map(|key| &*key.access_key).collect();
-    let several = names.join(", ");
-    match (keys.pop(), keys.is_empty(), wanted) {
-        (None, _, Some(wanted)) => Err(format!("it has no accessKey {wanted}")),
-        (None, _, None) => Err("it has no lines `accessKey: …` and `secretKey: …`".to_owned()),
-        (Some(_), false, _) => {
-            Err(format!("it has several keys: choose by --access-key: {several}"))
-        }
-        (Some(key), true, _) => Ok(key),
-    }
-}
-
-/// Refuses a key that proves nothing, because everybody has it. Brokers decide themselves which keys they take.
-fn check_secrecy(key: &SigningKey) -> Result<(), String> {
-    match key.secret_key.reveal() == SHIPPED_SECRET {
-        true => Err(format!(
-            "{} has the secret that RocketMQ is shipped with, and everybody knows it: set another one",
-            key.access_key
-        )),
-        false => Ok(()),
+    match (&keys[..], wanted) {
+        ([], Some(wanted)) => Err(format!("it has no accessKey {wanted}")),
+        ([], None) => Err("it has no lines `accessKey: …` and `secretKey: …`".to_owned()),
+        ([key], _) => Ok(key.clone()),
+        _ => Err(format!("it has several keys: choose by --access-key: {}", names.join(", "))),
     }
 }
 
@@ -98,16 +89,14 @@ fn signing_keys(text: &str) -> Result<Vec<SigningKey>, String> {
         }
     }
     let key = |pair: Pair| match pair {
-        [Some(access_key), Some(secret)] => {
-            Ok(SigningKey { access_key, secret_key: secret.into() })
-        }
+        [Some(access_key), Some(key)] => Ok(SigningKey { access_key, secret_key: key.into() }),
         [Some(access_key), None] => Err(format!("accessKey {access_key} has no secretKey")),
         [None, _] => Err("a secretKey has no accessKey".to_owned()),
     };
     pairs.into_iter().map(key).collect()
 }
 
-/// Adds what a line says of a key. Other lines count as nothing.
+/// Adds what a line says of a key. Other lines are ignored.
 fn read_line(line: &str, pairs: &mut Vec<Pair>) -> Result<(), String> {
     let item = line.strip_prefix("- ").map(str::trim_start);
     let line = item.unwrap_or(line);
@@ -215,17 +204,17 @@ accounts:
 
     #[test]
     fn the_secret_that_everybody_knows_proves_nothing() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
         for (text, access_key) in [
             ("accessKey: rocketmq2\nsecretKey: 12345678\n", "rocketmq2"),
             ("accessKey: me\nsecretKey: 12345678", "me"),
             (PLAIN_ACL, "RocketMQ"),
         ] {
-            let key = signing_key(text, Some(access_key)).expect(access_key);
-            let said = check_secrecy(&key).expect_err("shipped");
+            std::fs::write(&file, text).expect("written");
+            let said = read_proof(file.path(), Some(access_key)).expect_err("shipped").message;
             assert!(said.contains("everybody knows it"), "{said}");
         }
-        let own = signing_key(PLAIN_ACL, Some("operator")).expect("there");
-        check_secrecy(&own).expect("it was changed");
+        read_proof(file.path(), Some("operator")).expect("the last file has another secret for it");
     }
 
     #[test]

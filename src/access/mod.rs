@@ -40,7 +40,7 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
         }
         AccessAction::Add { name, allowed, proof } => {
             let credential = allowed.credential()?;
-            // A slip must not change the role of somebody else's credential.
+            // A typing error must not change the role of somebody else's credential.
             if find(&client, name).await?.is_some() {
                 return Err(Failure::failed(format!(
                     "there is a credential {name} already: `rotate` gives it a new proof, `change` another role"
@@ -61,7 +61,7 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
         AccessAction::Rotate { name, proof } => rotate(&client, name, proof, format).await?,
         AccessAction::Revoke { name, proof: Some(label) } => {
             // The name cluster also reports success when it removes what is not there, so a stolen secret would stay
-            // valid after a slip.
+            // valid after a typing error.
             if present(&client, name).await?.proofs.iter().all(|proof| proof.label != *label) {
                 let why = format!("{name} has no proof {label}: `list` shows those that it has");
                 return Err(Failure::failed(why));
@@ -145,15 +145,11 @@ async fn rotate(
     let ProofOptions { mint, import, certificate_name: certificate, network, .. } = proof;
     let is_chosen =
         mint.is_some() || import.is_some() || certificate.is_some() || network.is_some();
-    let usual = match present_kind(&credential) {
-        Some(kind) => kind,
-        None if is_chosen => SecretKind::Token,
-        None => {
-            return Err(Failure::usage(format!(
-                "{name} has not just tokens or just signing keys: say which kind of proof it gets, for \
-                 example by --mint or --certificate-name"
-            )));
-        }
+    let Some(usual) = present_kind(&credential).or(is_chosen.then_some(SecretKind::Token)) else {
+        return Err(Failure::usage(format!(
+            "{name} has not just tokens or just signing keys: say which kind of proof it gets, for \
+             example by --mint or --certificate-name"
+        )));
     };
     let prepared = PreparedProof::prepare(name, proof, usual)?;
     let old: Vec<&str> = credential.proofs.iter().map(|proof| &*proof.label).collect();

@@ -32,7 +32,7 @@ pub(crate) struct PreparedProof {
     file: Option<PathBuf>,
 }
 
-/// What programs get.
+/// What the command prints when it has added a proof.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ShownProof<'a> {
@@ -136,8 +136,7 @@ impl ShownProof<'_> {
             text.push_str(&format!("the secret is in {}\n", file.display()));
         }
         if let Some(secret) = secret {
-            text.push_str("this secret is shown only now:\n");
-            text.push_str(&secret.text());
+            text.push_str(&format!("this secret is shown only now:\n{}", secret.text()));
         }
         text
     }

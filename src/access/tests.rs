@@ -47,15 +47,11 @@ impl Stage {
     }
 
     /// Runs a command, whose requests get these answers.
-    async fn run<const N: usize>(
-        &self,
-        line: &str,
-        answers: [(u16, Value); N],
-    ) -> Result<u8, Failure> {
-        let answers = answers.map(|(status, body)| Scripted {
+    async fn run(&self, line: &str, answers: &[(u16, Value)]) -> Result<u8, Failure> {
+        let answers = answers.iter().map(|(status, body)| Scripted {
             body: body.to_string(),
             headers: vec![(headers::INDEX, "7".to_owned())],
-            ..Scripted::status(status)
+            ..Scripted::status(*status)
         });
         self.replica.script(0, answers);
         let line = format!("--namesrv {} --token-file DIR/token {line}", self.namesrv);
@@ -97,7 +93,7 @@ fn problem(status: u16, reason: &str) -> (u16, Value) {
 async fn a_token_is_made_here_and_only_its_hash_is_sent() {
     let stage = Stage::new().await;
     let answers = [status(&[]), written(), added()];
-    let ended = stage.run("add ci/1 --role admin --out DIR/ci", answers).await;
+    let ended = stage.run("add ci/1 --role admin --out DIR/ci", &answers).await;
     assert_eq!(ended, Ok(OK));
     let token = stage.read("ci");
     assert_eq!(token.trim().len(), 64);
@@ -116,12 +112,12 @@ async fn the_file_of_a_secret_that_was_not_accepted_goes_and_one_that_may_be_val
     let stage = Stage::new().await;
     let refused = [status(&[]), written(), problem(403, "denied")];
     let failure =
-        stage.run("add ci --role admin --out DIR/ci", refused).await.expect_err("refused");
+        stage.run("add ci --role admin --out DIR/ci", &refused).await.expect_err("refused");
     assert_eq!(failure.code, FAILED);
     assert!(failure.message.contains("`rotate`") && !stage.file("ci").exists(), "{failure}");
 
     let unknown = [status(&[("ci", &["token:1"])]), problem(504, "unknown")];
-    let failure = stage.run("rotate ci --out DIR/ci", unknown).await.expect_err("unknown");
+    let failure = stage.run("rotate ci --out DIR/ci", &unknown).await.expect_err("unknown");
     assert_eq!(failure.code, UNKNOWN);
     assert!(failure.message.contains("is kept") && stage.file("ci").exists(), "{failure}");
 }
@@ -130,16 +126,16 @@ async fn the_file_of_a_secret_that_was_not_accepted_goes_and_one_that_may_be_val
 async fn a_new_signing_key_is_written_as_rocketmqs_tools_read_it() {
     let stage = Stage::new().await;
     let answers = [status(&[("ops", &["key:old"])]), added()];
-    assert_eq!(stage.run("rotate ops --out DIR/tools.yml", answers).await, Ok(OK));
+    assert_eq!(stage.run("rotate ops --out DIR/tools.yml", &answers).await, Ok(OK));
     let key = key_file::read("import", &stage.file("tools.yml"), None).expect("a key");
     assert!(key.access_key.starts_with("ops-"), "{key:?}");
     let sent: Value = serde_json::from_str(&stage.last().body).expect("JSON");
     assert_eq!(sent["signingKey"]["secretKey"], key.secret_key.reveal());
     // A certificate is not made here, so nobody can guess what is wanted.
     let answers = [status(&[("b", &["cert:b.example"])])];
-    assert_eq!(stage.run("rotate b", answers).await.expect_err("which kind?").code, USAGE);
+    assert_eq!(stage.run("rotate b", &answers).await.expect_err("which kind?").code, USAGE);
     let answers = [status(&[("b", &["cert:b.example"])]), added()];
-    assert_eq!(stage.run("rotate b --certificate-name B2.Example", answers).await, Ok(OK));
+    assert_eq!(stage.run("rotate b --certificate-name B2.Example", &answers).await, Ok(OK));
     assert_eq!(stage.last().body, r#"{"certificate":"b2.example"}"#);
 }
 
@@ -147,17 +143,17 @@ async fn a_new_signing_key_is_written_as_rocketmqs_tools_read_it() {
 async fn a_slip_changes_nobody_elses_credential() {
     let stage = Stage::new().await;
     let there = || [status(&[("ops", &[])])];
-    let failure = stage.run("add ops --role admin", there()).await.expect_err("there is one");
+    let failure = stage.run("add ops --role admin", &there()).await.expect_err("there is one");
     assert!(failure.message.contains("already"), "{failure}");
-    stage.run("change opps --role admin", there()).await.expect_err("there is none");
+    stage.run("change opps --role admin", &there()).await.expect_err("there is none");
     for line in ["add b --role broker", "add b --role reader --brokers C/a"] {
-        assert_eq!(stage.run(line, []).await.expect_err(line).code, USAGE, "{line}");
+        assert_eq!(stage.run(line, &[]).await.expect_err(line).code, USAGE, "{line}");
     }
     let changes = stage.replica.state().log.iter().filter(|seen| seen.method != "GET").count();
     assert_eq!(changes, 0);
     let answers = [status(&[]), written(), added()];
     let line = "add b --role broker --brokers C/a,C/b --network 10.1.0.0/16";
-    assert_eq!(stage.run(line, answers).await, Ok(OK));
+    assert_eq!(stage.run(line, &answers).await, Ok(OK));
     let log = stage.replica.state().log.clone();
     assert_eq!(log[log.len() - 2].body, r#"{"role":"broker","brokers":["C/a","C/b"]}"#);
 }
@@ -167,11 +163,11 @@ async fn revoking_what_is_not_there_fails() {
     let stage = Stage::new().await;
     let there = || status(&[("ops", &["token:1"])]);
     for line in ["revoke opps", "revoke opps --proof token:1", "revoke ops --proof token:2"] {
-        assert_eq!(stage.run(line, [there()]).await.expect_err(line).code, FAILED, "{line}");
+        assert_eq!(stage.run(line, &[there()]).await.expect_err(line).code, FAILED, "{line}");
         assert_eq!(stage.last().method, "GET", "{line}");
     }
     for line in ["revoke ops --proof token:1", "revoke ops"] {
-        assert_eq!(stage.run(line, [there(), written()]).await, Ok(OK), "{line}");
+        assert_eq!(stage.run(line, &[there(), written()]).await, Ok(OK), "{line}");
         assert_eq!(stage.last().method, "DELETE", "{line}");
     }
 }
@@ -183,7 +179,7 @@ async fn what_only_an_operator_can_change_is_not_asked_again() {
         // A second request would succeed.
         let observed = AccessStatus { mode: AccessMode::Observe, ..AccessStatus::default() };
         let answers = [(200, json!(observed)), problem(503, reason)];
-        let refused = stage.run("mode enforced --anonymous-reads off", answers).await;
+        let refused = stage.run("mode enforced --anonymous-reads off", &answers).await;
         assert_eq!(refused.expect_err(reason).code, FAILED);
     }
     let expected = r#"{"mode":"enforced","anonymousReads":false,"force":false}"#;
@@ -206,18 +202,16 @@ async fn neither_errors_nor_logs_show_a_secret() {
     std::fs::write(stage.file("tools.yml"), key).expect("written");
     let answers = [status(&[]), written(), problem(400, "invalid")];
     let line = "add ops --role admin --import DIR/tools.yml";
-    let refused = stage.run(line, answers).await.expect_err("refused");
+    let refused = stage.run(line, &answers).await.expect_err("refused");
     assert!(stage.last().body.contains(SECRET), "it was sent");
     let line = "broker-key --import DIR/tools.yml";
-    let denied = stage.run(line, [problem(401, "unauthorized")]).await.expect_err("refused");
+    let denied = stage.run(line, &[problem(401, "unauthorized")]).await.expect_err("refused");
     assert!(stage.last().token.is_some_and(|token| token.contains(TOKEN)), "it was sent");
     tracing::info!("the log is kept");
     let log = stage.read("log");
     let said = format!("{refused:?} {refused} {denied:?} {denied} {log}");
-    assert!(
-        log.contains("the log is kept") && !said.contains(SECRET) && !said.contains(TOKEN),
-        "{said}"
-    );
+    assert!(log.contains("the log is kept"), "{log}");
+    assert!(!said.contains(SECRET) && !said.contains(TOKEN), "{said}");
 }
 
 #[test]
@@ -225,10 +219,11 @@ fn a_secret_is_shown_once_or_written() {
     let dir = tempfile::tempdir().expect("a directory");
     let added = ProofAdded { index: 8, label: "a-label".to_owned() };
     for kind in [SecretKind::Token, SecretKind::SigningKey] {
-        let prepare = |options: &ProofOptions| {
-            PreparedProof::prepare("ops", options, kind).expect("a secret")
+        let prepare = |out| {
+            let options = ProofOptions { out, ..ProofOptions::default() };
+            PreparedProof::prepare("ops", &options, kind).expect("a secret")
         };
-        let prepared = prepare(&ProofOptions::default());
+        let prepared = prepare(None);
         let shown = prepared.shown("ops", &added);
         let (text, json) = (shown.for_people(), serde_json::to_value(&shown).expect("JSON"));
         let secret = json["token"].as_str().or(json["secretKey"].as_str()).expect("a secret");
@@ -236,8 +231,7 @@ fn a_secret_is_shown_once_or_written() {
         assert!(!format!("{prepared:?}").contains(secret));
 
         let file = dir.path().join(format!("{kind:?}"));
-        let prepared =
-            prepare(&ProofOptions { out: Some(file.clone()), ..ProofOptions::default() });
+        let prepared = prepare(Some(file.clone()));
         let shown = prepared.shown("ops", &added);
         let shown = shown.for_people() + &serde_json::to_string(&shown).expect("JSON");
         let written = std::fs::read_to_string(&file).expect("written");
@@ -271,9 +265,9 @@ async fn a_rotation_does_not_replace_the_secret_of_a_key_that_is_in_use() {
     let key = "accessKey: ops\nsecretKey: another-secret\n";
     std::fs::write(stage.file("tools.yml"), key).expect("written");
     let line = "rotate ops --import DIR/tools.yml";
-    let failure = stage.run(line, [status(&[("ops", &["key:ops"])])]).await.expect_err("refused");
+    let failure = stage.run(line, &[status(&[("ops", &["key:ops"])])]).await.expect_err("refused");
     assert!(failure.message.contains("has the AccessKey ops already"), "{failure}");
     assert_eq!(stage.last().path, "/v1/access", "nothing was sent");
-    let ended = stage.run(line, [status(&[("ops", &["key:former"])]), added()]).await;
+    let ended = stage.run(line, &[status(&[("ops", &["key:former"])]), added()]).await;
     assert_eq!(ended, Ok(OK));
 }

@@ -87,11 +87,9 @@ pub(crate) fn dialer(keys: Option<TlsKeys>, replicas: &[String]) -> Result<Arc<d
             Ok(Arc::new(TlsDialer::new(TlsClient::new(keys, ServerCheck::Host))))
         }
         None if !replicas.iter().any(is_https) => Ok(Arc::new(TcpDialer)),
-        _ => {
-            Err("tls-ca: TLS needs the authority that has issued the replicas' certificates: give \
-                  --tls-ca or --tls-dir"
-                .to_owned())
-        }
+        _ => Err("tls-ca: TLS needs the authority that has issued the replicas' certificates: \
+                  give --tls-ca or --tls-dir"
+            .to_owned()),
     }
 }
 

@@ -13,8 +13,8 @@ const NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
 /// How often the end is looked at. New files are read about as often.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Says in the log, and to `tell`, that a certificate of `owner` will end, for as long as the future is polled. When new ones have
-/// been read, `tell` gets None.
+/// Reports a certificate of `owner` that ends soon or is not valid yet, in the log and to `tell`, for as long as the
+/// future is polled. When the problem is gone, `tell` gets `None`.
 pub(super) async fn tell_before_the_end(
     keys: TlsKeys,
     owner: String,

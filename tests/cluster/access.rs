@@ -4,15 +4,13 @@
 //! | file | shows |
 //! | --- | --- |
 //! | `modes` | access control is switched on and off under load, and only strangers notice |
-//! | `credentials` | what is listed is what is refused; a revoked proof proves nothing; nobody can be locked out |
+//! | `credentials` | what is listed is what is refused; a revoked proof proves nothing; nobody can be locked out; `signpost chaos --observe` takes them |
 //! | `to_tls` | a cluster goes from plain text to TLS alone, replica by replica |
-//! | `observed` | `signpost chaos --observe` works on a closed cluster |
 //! | `bad_input` | unfinished handshakes, certificates that have ended, files that cannot be used |
 
 mod bad_input;
 mod credentials;
 mod modes;
-mod observed;
 mod to_tls;
 
 use signpost_client::Client;

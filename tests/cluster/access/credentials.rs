@@ -13,19 +13,17 @@ use signpost_local::http::Request;
 use signpost_testkit::wait::{PATIENCE, until_seen};
 use tokio::time::sleep;
 
-use super::{administered, set_mode};
-use crate::support::brokers::{CLUSTER, register};
+use super::{OPS, administered, set_mode};
+use crate::support::brokers::{CLUSTER, listed, register};
 use crate::support::calls::done;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::load::Load;
+use crate::support::program::signpost;
 use crate::support::scripted::ScriptedBroker;
 use crate::support::security::signing_key;
 
 /// Without a token, and with that of a credential of each role.
 const CALLERS: [&str; 4] = ["nobody", "reader", "broker", "admin"];
-
-/// A call of one caller, and what came of it.
-type Outcome = (&'static str, &'static str, bool);
 
 #[tokio::test]
 async fn what_is_listed_while_observing_is_refused_when_enforced_and_nothing_else() {
@@ -36,7 +34,7 @@ async fn what_is_listed_while_observing_is_refused_when_enforced_and_nothing_els
 
     set_mode(&ops, AccessMode::Observe, false).await.expect("nothing speaks against it");
     cluster.converged().await;
-    let (mut listed, mut refused): (Vec<Outcome>, Vec<Outcome>) = (Vec::new(), Vec::new());
+    let (mut listed, mut refused) = (Vec::new(), Vec::new());
     let mut before = 0;
     for (caller, call, request) in requests(&cluster, "observe") {
         assert!(answer(&cluster, &request).await < 300, "{caller} may still do everything: {call}");
@@ -196,4 +194,41 @@ async fn nobody_can_lock_himself_out() {
 /// to learn which of both he is.
 fn is_refusal(status: Option<u16>) -> bool {
     matches!(status, Some(401 | 403))
+}
+
+/// `signpost chaos --observe` works while the rules are enforced.
+#[tokio::test]
+async fn an_administrator_observes_over_tls_and_others_are_told_what_they_lack() {
+    const NOT_ENOUGH_IS_KNOWN: i32 = 2;
+    let (certificates, cluster, ops) = administered(Settings::default().allow_refusals()).await;
+    let token = cluster.mint("observer-token", "add observer --role admin").await;
+    cluster.access("mode enforced --force").await.ok();
+    cluster.converged().await;
+
+    let (urls, report) =
+        (cluster.namesrv().replace("http:", "https:"), cluster.path("report.html"));
+    let observe = async |options: &str| {
+        let report = report.display();
+        signpost(&format!("chaos --observe {urls} --duration 4s --report {report} {options}"), &[])
+            .await
+    };
+    let trusting = format!("--tls-ca {}", certificates.authority().join("ca.crt").display());
+    observe("").await.exits(64, &["--tls-ca"]);
+    observe(&trusting).await.exits(1, &["--token-file", "admin"]);
+
+    let secret = fs::read_to_string(&token).expect("a token");
+    for proof in [
+        format!("--tls-dir {}", certificates.dir(OPS).display()),
+        format!("{trusting} --token-file {}", token.display()),
+    ] {
+        let mut ended = observe(&proof).await;
+        if ended.code == NOT_ENOUGH_IS_KNOWN {
+            // The machine may have stalled for most of so short a run.
+            ended = observe(&proof).await;
+        }
+        let report = fs::read_to_string(&report).expect("a report");
+        assert!(!format!("{report}{}{}", ended.stdout, ended.stderr).contains(secret.trim()));
+        ended.ok();
+    }
+    assert_eq!(listed(&ops).await, [], "the runs have taken their brokers away");
 }

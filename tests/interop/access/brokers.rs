@@ -68,16 +68,14 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     tokio::join!(as_four.run(), as_five.run());
     cluster.start_replica(leader).await;
     for (credential, claimed) in [("five", "four"), ("four", "five")] {
-        until(&format!("{credential} is refused as {claimed}"), || async {
-            let refused = refused(&cluster).await;
-            let is_it = |calls: &RefusedCalls| {
-                calls.credential.as_deref() == Some(credential)
-                    && calls.call.contains("REGISTER_BROKER")
-                    && calls.why.contains(&format!("{CLUSTER}/{claimed}"))
-            };
-            if refused.iter().any(is_it) { Ok(()) } else { Err(refused) }
-        })
-        .await;
+        let is_it = |calls: &RefusedCalls| {
+            calls.credential.as_deref() == Some(credential)
+                && calls.call.contains("REGISTER_BROKER")
+                && calls.why.contains(&format!("{CLUSTER}/{claimed}"))
+        };
+        let what = format!("{credential} is refused as {claimed}");
+        let list = async || Ok::<_, ()>(refused(&cluster).await);
+        until_seen(&what, list, |refused| refused.iter().any(is_it)).await;
     }
     as_four.kill();
     as_five.kill();
