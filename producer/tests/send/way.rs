@@ -153,7 +153,7 @@ async fn a_hung_broker_cannot_eat_the_budget() {
 async fn oneway_asks_for_no_answer() {
     let stage = stage(1, config()).await;
     stage.producer.send_oneway(&message("x")).await.unwrap();
-    until_true("it arrives", || stage.brokers[0].seen() > 0).await;
+    until_true("it is stored", || !stage.brokers[0].stored().is_empty()).await;
     assert!(stage.brokers[0].stored()[0].oneway);
 }
 
