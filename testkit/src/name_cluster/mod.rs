@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use hyper::Method;
+use serde::de::DeserializeOwned;
 use signpost_client::types::{BrokerData, QueueData, Route, headers};
 use signpost_client::{BoxedStream, Client, Dial, Dialing, Options};
 use tokio::sync::watch;
@@ -74,6 +75,20 @@ pub struct SeenRequest {
     pub token: Option<String>,
 }
 
+impl SeenRequest {
+    fn parameter(&self, name: &str) -> Option<&str> {
+        self.query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    fn number(&self, name: &str) -> Option<u64> {
+        self.parameter(name)?.parse().ok()
+    }
+
+    fn json<T: DeserializeOwned>(&self) -> T {
+        serde_json::from_str(&self.body).expect("the body that this call has")
+    }
+}
+
 #[derive(Clone, Default)]
 pub struct Replica {
     pub mode: Mode,
@@ -97,14 +112,14 @@ pub struct State {
 #[derive(Clone)]
 pub struct FakeCluster {
     state: Arc<Mutex<State>>,
-    changed: watch::Sender<u64>,
+    changed: watch::Sender<()>,
 }
 
 impl FakeCluster {
     pub fn new(replicas: usize) -> Self {
         let replicas = vec![Replica::default(); replicas];
         let state = State { cluster: "first".into(), replicas, ..State::default() };
-        Self { state: Arc::new(Mutex::new(state)), changed: watch::Sender::new(0) }
+        Self { state: Arc::new(Mutex::new(state)), changed: watch::Sender::new(()) }
     }
 
     pub fn names(&self) -> Vec<String> {
@@ -133,7 +148,7 @@ impl FakeCluster {
     /// Changes the state, and wakes whoever waits for news.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let result = change(&mut self.state());
-        self.changed.send_modify(|n| *n += 1);
+        self.changed.send_replace(());
         result
     }
 

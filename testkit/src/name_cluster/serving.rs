@@ -9,37 +9,37 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
-use serde::de::DeserializeOwned;
+use serde_json::to_string;
 use signpost_client::BoxedStream;
 use signpost_client::types::{ClusterStatus, Member, Routes, headers};
 use tokio::time::timeout;
 
-use super::{FakeCluster, Mode, SeenRequest, Tables};
+use super::tables::{Outcome, refusal};
+use super::{FakeCluster, Mode, SeenRequest, State};
+
+type Answer = Response<Full<Bytes>>;
 
 impl FakeCluster {
     /// Serves one connection to a replica.
     pub async fn serve(self, replica: usize, stream: BoxedStream) {
-        let mut changed = self.changed.subscribe();
         let service = service_fn(|request| self.clone().answer(replica, request));
         let connection = hyper::server::conn::http1::Builder::new()
             .serve_connection(TokioIo::new(stream), service);
         tokio::select! {
             biased;
-            _ = changed.wait_for(|_| self.state().replicas[replica].mode == Mode::Dead) => {}
+            () = self.until(|state| state.replicas[replica].mode == Mode::Dead) => {}
             _ = connection => {}
         }
     }
 
-    async fn answer(
-        self,
-        replica: usize,
-        request: Request<Incoming>,
-    ) -> Result<Response<Full<Bytes>>, io::Error> {
+    async fn until(&self, holds: impl Fn(&State) -> bool) {
+        let _ = self.changed.subscribe().wait_for(|_| holds(&self.state())).await;
+    }
+
+    async fn answer(self, replica: usize, request: Request<Incoming>) -> io::Result<Answer> {
         let (head, body) = request.into_parts();
         let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
-        let header = |name: &str| {
-            head.headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
-        };
+        let header = |name: &str| Some(head.headers.get(name)?.to_str().ok()?.to_owned());
         let seen = SeenRequest {
             replica,
             method: head.method.clone(),
@@ -59,14 +59,13 @@ impl FakeCluster {
             (replica.mode, scripted)
         };
         if mode == Mode::Hung {
-            let mut changed = self.changed.subscribe();
-            let _ = changed.wait_for(|_| self.state().replicas[replica].mode != Mode::Hung).await;
+            self.until(|state| state.replicas[replica].mode != Mode::Hung).await;
             return Err(io::Error::other("was hung"));
         }
         let response = match scripted {
             Some(scripted) => {
                 if scripted.executed {
-                    self.handle(&seen).await;
+                    let _ = self.execute(&seen).await;
                 }
                 if !scripted.delay.is_zero() {
                     tokio::time::sleep(scripted.delay).await;
@@ -77,139 +76,68 @@ impl FakeCluster {
                 }
                 response.body(Full::from(scripted.body)).unwrap()
             }
-            None => self.handle(&seen).await,
+            None => self.respond(replica, self.execute(&seen).await),
         };
         if mode == Mode::Mute { Err(io::Error::other("mute")) } else { Ok(response) }
     }
 
     /// The contract's own answer.
-    async fn handle(&self, seen: &SeenRequest) -> Response<Full<Bytes>> {
+    async fn execute(&self, seen: &SeenRequest) -> Outcome {
         if seen.cluster.as_ref().is_some_and(|cluster| *cluster != self.state().cluster) {
-            let problem = r#"{"status":409,"reason":"other-history"}"#;
-            return self.respond(seen, 409, None, problem.to_owned());
+            return Err(refusal(409, "other-history"));
         }
         match (&seen.method, seen.path.as_str()) {
-            (&Method::GET, path) if path.starts_with("/v1/routes") => {
-                let (status, modified, body) = self.read_routes(seen, path).await;
-                self.respond(seen, status, modified, body)
-            }
+            (&Method::GET, path) if path.starts_with("/v1/routes") => self.read_routes(seen).await,
             (&Method::GET, "/v1/cluster") => {
                 let members = self.state().members.clone().unwrap_or_default().1;
                 let member = |n| Member { http: format!("r{n}:1"), ..Member::default() };
                 let members = members.into_iter().map(member).collect();
-                let status = ClusterStatus { members, ..ClusterStatus::default() };
-                self.respond(seen, 200, None, serde_json::to_string(&status).unwrap())
+                Ok(to_string(&ClusterStatus { members, ..ClusterStatus::default() }).unwrap())
             }
-            (&Method::GET, _) => self.respond(seen, 200, None, r#"{"ok":true}"#.to_owned()),
-            _ => {
-                let (status, body) = self.change(|state| write(&mut state.tables, seen));
-                self.respond(seen, status, None, body)
-            }
+            (&Method::GET, _) => Ok(r#"{"ok":true}"#.to_owned()),
+            _ => self.change(|state| state.tables.write(seen)),
         }
     }
 
-    /// Status, index of the last change, and body.
-    async fn read_routes(&self, seen: &SeenRequest, path: &str) -> (u16, Option<u64>, String) {
-        let one = path.strip_prefix("/v1/routes/").map(str::to_owned);
-        let topics: Vec<String> = match &one {
-            Some(topic) => vec![topic.clone()],
-            None => {
-                seen.parameter("topics").unwrap_or_default().split(',').map(Into::into).collect()
-            }
-        };
+    async fn read_routes(&self, seen: &SeenRequest) -> Outcome {
+        let one = seen.path.strip_prefix("/v1/routes/");
+        let topics = Vec::from_iter(one.or(seen.parameter("topics")).unwrap_or("").split(','));
+        let applied = |state: &State| state.applied(seen.replica);
         let index = seen.number("index");
-        let floor = seen.number("min_index").max(index);
+        let floor = seen.number("min_index").max(index).unwrap_or(0);
         let deadline = Duration::from_millis(seen.deadline_ms.unwrap_or(3000));
-        let mut changed = self.changed.subscribe();
-        if let Some(floor) = floor {
-            let reached = changed.wait_for(|_| self.state().applied(seen.replica) >= floor);
-            if timeout(deadline, reached).await.is_err() {
-                let problem = r#"{"status":503,"detail":"not yet at min_index"}"#;
-                return (503, None, problem.to_owned());
-            }
+        if timeout(deadline, self.until(|state| applied(state) >= floor)).await.is_err() {
+            return Err((503, r#"{"status":503,"detail":"not yet at min_index"}"#.to_owned()));
         }
         let wait = seen.parameter("wait").and_then(|text| text.strip_suffix("ms")?.parse().ok());
         if let (Some(index), Some(wait)) = (index, wait) {
-            let news = changed.wait_for(|_| self.modified(seen.replica, &topics) > index);
+            let news = self.until(|state| state.tables.has_changed(&topics, index, applied(state)));
             let _ = timeout(Duration::from_millis(wait), news).await;
         }
-        let modified = Some(self.modified(seen.replica, &topics));
         let state = self.state();
-        let route = |topic| state.tables.route_at(state.applied(seen.replica), topic);
-        if one.is_none() {
-            let routes = topics.iter().map(|topic| (topic.clone(), route(topic).cloned()));
-            let body = Routes { routes: routes.collect() };
-            return (200, modified, serde_json::to_string(&body).unwrap());
-        }
-        match route(&topics[0]) {
-            Some(route) => (200, modified, serde_json::to_string(route).unwrap()),
-            None => (404, modified, r#"{"status":404,"code":17}"#.to_owned()),
+        let route = |topic: &str| state.tables.route_at(applied(&state), topic).cloned();
+        match one.map(route) {
+            Some(Some(route)) => Ok(to_string(&route).unwrap()),
+            Some(None) => Err((404, r#"{"status":404,"code":17}"#.to_owned())),
+            None => {
+                let routes = topics.iter().map(|&topic| (topic.to_owned(), route(topic))).collect();
+                Ok(to_string(&Routes { routes }).unwrap())
+            }
         }
     }
 
-    /// The index of the last change of these topics that this replica has applied.
-    fn modified(&self, replica: usize, topics: &[String]) -> u64 {
+    /// Adds those headers of a replica that a client acts on.
+    fn respond(&self, replica: usize, outcome: Outcome) -> Answer {
+        let (status, body) = outcome.map_or_else(|refusal| refusal, |body| (200, body));
         let state = self.state();
-        state.tables.modified(state.applied(replica), topics)
-    }
-
-    fn respond(
-        &self,
-        seen: &SeenRequest,
-        status: u16,
-        modified: Option<u64>,
-        body: String,
-    ) -> Response<Full<Bytes>> {
-        let state = self.state();
-        let local = seen.query.contains("consistency=local");
         let mut response = Response::builder()
             .status(status)
-            .header(headers::INDEX, state.applied(seen.replica))
-            .header(headers::NODE, seen.replica + 1)
-            .header(headers::TERM, 3)
-            .header(headers::LEADER, 1)
+            .header(headers::INDEX, state.applied(replica))
             .header(headers::CLUSTER, &state.cluster)
-            .header(headers::QUORUM_AGE_MS, state.replicas[seen.replica].quorum_age_ms)
-            .header(headers::CONSISTENCY, if local { "local" } else { "linearizable" });
-        if let Some(modified) = modified {
-            response = response.header(headers::MODIFIED, modified);
-        }
+            .header(headers::QUORUM_AGE_MS, state.replicas[replica].quorum_age_ms);
         if let Some((index, _)) = &state.members {
             response = response.header(headers::MEMBERS, *index);
         }
         response.body(Full::from(body)).unwrap()
-    }
-}
-
-fn write(tables: &mut Tables, seen: &SeenRequest) -> (u16, String) {
-    let is_broker = seen.path.starts_with("/v1/brokers");
-    match seen.method {
-        Method::POST if seen.path.ends_with("/heartbeat") => tables.heartbeat(seen.json()),
-        Method::PATCH => tables.patch(&seen.json()),
-        Method::PUT if is_broker => {
-            tables.register(seen.json(), seen.parameter("takeover") == Some("true"))
-        }
-        Method::DELETE if is_broker => {
-            let number = |name| seen.number(name);
-            tables.unregister(number("incarnation"), number("seq"), number("epoch"))
-        }
-        _ => {
-            tables.index += 1;
-            (200, format!(r#"{{"index":{}}}"#, tables.index))
-        }
-    }
-}
-
-impl SeenRequest {
-    fn parameter(&self, name: &str) -> Option<&str> {
-        self.query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
-    }
-
-    fn number(&self, name: &str) -> Option<u64> {
-        self.parameter(name)?.parse().ok()
-    }
-
-    fn json<T: DeserializeOwned>(&self) -> T {
-        serde_json::from_str(&self.body).expect("the body that this call has")
     }
 }

@@ -4,6 +4,11 @@ use std::collections::BTreeMap;
 
 use signpost_client::types::{Heartbeat, Patch, Registration, Route, TopicConfig};
 
+use super::SeenRequest;
+
+/// The body of a success, or the status and body of a refusal.
+pub(super) type Outcome<T = String> = Result<T, (u16, String)>;
+
 /// What all replicas agree on.
 #[derive(Default)]
 pub struct Tables {
@@ -25,16 +30,15 @@ impl Tables {
         self.index
     }
 
-    pub(super) fn route_at(&self, index: u64, topic: &String) -> Option<&Route> {
+    pub(super) fn route_at(&self, index: u64, topic: &str) -> Option<&Route> {
         let (.., route) = self.changes.iter().rfind(|(at, of, _)| *at <= index && of == topic)?;
         route.as_ref()
     }
 
-    /// Index of the last change of any of `topics`, as known at `index`.
-    pub fn modified(&self, index: u64, topics: &[String]) -> u64 {
-        let last =
-            self.changes.iter().rfind(|(at, topic, _)| *at <= index && topics.contains(topic));
-        last.map_or(0, |(at, _, _)| *at)
+    /// Whether one of `topics` has changed after the index `after`, as known at `index`.
+    pub(super) fn has_changed(&self, topics: &[&str], after: u64, index: u64) -> bool {
+        let mut known = self.changes.iter().filter(|(at, ..)| *at <= index);
+        known.any(|(at, topic, _)| *at > after && topics.contains(&topic.as_str()))
     }
 
     /// The lease has run out.
@@ -54,98 +58,100 @@ impl Tables {
         self.live.as_ref().map(|(registration, _)| registration.topics.clone()).unwrap_or_default()
     }
 
-    pub fn register(&mut self, registration: Registration, takeover: bool) -> (u16, String) {
-        let claim = (registration.incarnation.unwrap_or(0), registration.seq.unwrap_or(0));
-        if let Some(refusal) = self.refuses(claim) {
-            return refusal;
+    /// Executes a write. Of those that are not a broker's, only the index is kept.
+    pub(super) fn write(&mut self, seen: &SeenRequest) -> Outcome {
+        let is_broker = seen.path.starts_with("/v1/brokers");
+        match seen.method.as_str() {
+            "POST" if seen.path.ends_with("/heartbeat") => self.heartbeat(seen.json()),
+            "PATCH" => self.patch(seen.json()),
+            "PUT" if is_broker => {
+                self.register(seen.json(), seen.parameter("takeover") == Some("true"))
+            }
+            "DELETE" if is_broker => self.unregister(seen),
+            _ => Ok(self.written()),
         }
+    }
+
+    fn register(&mut self, new: Registration, takeover: bool) -> Outcome {
+        let claim = self.check_claim(new.incarnation, new.seq)?;
         let is_elsewhere = |(live, _): &(Registration, u64)| {
-            live.incarnation != registration.incarnation && live.address != registration.address
+            live.incarnation != new.incarnation && live.address != new.address
         };
         if !takeover && self.live.as_ref().is_some_and(is_elsewhere) {
-            return (409, r#"{"status":409,"reason":"live-elsewhere"}"#.into());
+            return Err(refusal(409, "live-elsewhere"));
         }
         if claim == self.highest {
-            return match &self.live {
-                None => expired(),
-                Some((live, _)) if *live != registration => self.behind("stale"),
-                Some((_, epoch)) => registered(*epoch, self.index, &registration),
-            };
+            let is_other = self.live.as_ref().is_some_and(|(live, _)| *live != new);
+            return if is_other { Err(self.behind("stale")) } else { self.lease() };
         }
         self.index += 1;
         self.highest = claim;
-        let epoch = match &self.live {
-            Some((live, epoch)) if live.incarnation == registration.incarnation => *epoch,
+        match &mut self.live {
+            Some((live, _)) if live.incarnation == new.incarnation => *live = new,
             _ => {
                 self.epochs.push(self.index);
-                self.index
+                self.live = Some((new, self.index));
             }
-        };
-        let answer = registered(epoch, self.index, &registration);
-        self.live = Some((registration, epoch));
-        answer
+        }
+        self.lease()
     }
 
-    pub fn heartbeat(&mut self, beat: Heartbeat) -> (u16, String) {
+    fn heartbeat(&self, beat: Heartbeat) -> Outcome {
         if beat.incarnation.unwrap_or(0) < self.highest.0 {
-            return self.behind("superseded");
+            return Err(self.behind("superseded"));
         }
         match &self.live {
-            Some((live, _)) if live.incarnation != beat.incarnation => expired(),
-            Some((live, epoch)) if *epoch == beat.epoch => {
-                let ttl_ms = live.lease_ttl_ms.unwrap_or(120_000);
-                (200, format!(r#"{{"epoch":{epoch},"leaseTtlMs":{ttl_ms}}}"#))
-            }
-            Some(_) => moved(),
-            None => expired(),
+            Some((live, _)) if live.incarnation != beat.incarnation => Err(refusal(410, "expired")),
+            Some((_, epoch)) if *epoch != beat.epoch => Err(refusal(409, "moved")),
+            _ => self.lease(),
         }
     }
 
-    pub fn patch(&mut self, patch: &Patch) -> (u16, String) {
-        if let Some(refusal) = self.refuses((patch.incarnation, patch.seq)) {
-            return refusal;
-        }
-        let Some((live, epoch)) = &mut self.live else { return expired() };
+    fn patch(&mut self, patch: Patch) -> Outcome {
+        let claim = self.check_claim(Some(patch.incarnation), Some(patch.seq))?;
+        let (live, epoch) = self.live.as_mut().ok_or_else(|| refusal(410, "expired"))?;
         if *epoch != patch.epoch {
-            return moved();
+            return Err(refusal(409, "moved"));
         }
-        for (topic, config) in &patch.topics {
+        for (topic, config) in patch.topics {
             match config {
-                Some(config) => live.topics.insert(topic.clone(), config.clone()),
-                None => live.topics.remove(topic),
+                Some(config) => live.topics.insert(topic, config),
+                None => live.topics.remove(&topic),
             };
         }
-        self.highest = (patch.incarnation, patch.seq);
+        self.highest = claim;
         self.index += 1;
-        (200, format!(r#"{{"epoch":{epoch},"index":{}}}"#, self.index))
+        self.lease()
     }
 
-    pub fn unregister(
-        &mut self,
-        incarnation: Option<u64>,
-        seq: Option<u64>,
-        epoch: Option<u64>,
-    ) -> (u16, String) {
-        let claim = (incarnation.unwrap_or(0), seq.unwrap_or(0));
-        if let Some(refusal) = self.refuses(claim) {
-            return refusal;
-        }
+    fn unregister(&mut self, seen: &SeenRequest) -> Outcome {
+        let claim = self.check_claim(seen.number("incarnation"), seen.number("seq"))?;
+        let epoch = seen.number("epoch");
         if epoch.is_some() && self.live.as_ref().is_some_and(|(_, live)| Some(*live) != epoch) {
-            return moved();
+            return Err(refusal(409, "moved"));
         }
         self.highest = claim;
         self.live = None;
-        self.index += 1;
-        (200, format!(r#"{{"index":{}}}"#, self.index))
+        Ok(self.written())
     }
 
-    fn refuses(&self, claim: (u64, u64)) -> Option<(u16, String)> {
-        if claim.0 < self.highest.0 {
-            Some(self.behind("superseded"))
-        } else if claim < self.highest {
-            Some(self.behind("stale"))
-        } else {
-            None
+    fn written(&mut self) -> String {
+        self.index += 1;
+        format!(r#"{{"index":{}}}"#, self.index)
+    }
+
+    /// The answer to a registration. It also has all fields of the answers to a heartbeat and a patch.
+    fn lease(&self) -> Outcome {
+        let (live, epoch) = self.live.as_ref().ok_or_else(|| refusal(410, "expired"))?;
+        let ttl_ms = live.lease_ttl_ms.unwrap_or(120_000);
+        Ok(format!(r#"{{"epoch":{epoch},"index":{},"leaseTtlMs":{ttl_ms}}}"#, self.index))
+    }
+
+    fn check_claim(&self, incarnation: Option<u64>, seq: Option<u64>) -> Outcome<(u64, u64)> {
+        match (incarnation.unwrap_or(0), seq.unwrap_or(0)) {
+            (incarnation, _) if incarnation < self.highest.0 => Err(self.behind("superseded")),
+            claim if claim < self.highest => Err(self.behind("stale")),
+            claim => Ok(claim),
         }
     }
 
@@ -156,15 +162,6 @@ impl Tables {
     }
 }
 
-fn registered(epoch: u64, index: u64, registration: &Registration) -> (u16, String) {
-    let ttl_ms = registration.lease_ttl_ms.unwrap_or(120_000);
-    (200, format!(r#"{{"epoch":{epoch},"index":{index},"leaseTtlMs":{ttl_ms}}}"#))
-}
-
-fn expired() -> (u16, String) {
-    (410, r#"{"status":410,"reason":"expired"}"#.into())
-}
-
-fn moved() -> (u16, String) {
-    (409, r#"{"status":409,"reason":"moved"}"#.into())
+pub(super) fn refusal(status: u16, reason: &str) -> (u16, String) {
+    (status, format!(r#"{{"status":{status},"reason":"{reason}"}}"#))
 }
