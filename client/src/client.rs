@@ -21,12 +21,12 @@ mod brokers;
 mod history;
 mod members;
 mod operation;
-pub(crate) mod routes;
 mod tables;
 
 pub use brokers::{BrokerIdentity, Claim};
 pub use history::EventQuery;
-pub use routes::ReadMode;
+pub use tables::ReadMode;
+pub(crate) use tables::waiting_request;
 
 /// A client of one name cluster. Clones share connections, the remembered index and history.
 ///
@@ -89,9 +89,7 @@ impl Client {
         // A caller that names a single replica may mean just this one. And each replica has its own admin token.
         let is_of_cluster = authorities.len() > 1 && options.admin_token.is_none();
         let shared = Shared::new(authorities, options, dialer, Arc::default());
-        if is_of_cluster {
-            shared.replicas().follow_members();
-        }
+        shared.replicas().follows_members = is_of_cluster;
         Ok(Self { shared: Arc::new(shared), call_timeout })
     }
 

@@ -25,7 +25,7 @@ mod presence;
 #[derive(Debug)]
 pub struct LeaseKeeper {
     commands: mpsc::UnboundedSender<Command>,
-    status_sender: Arc<watch::Sender<LeaseStatus>>,
+    status_sender: watch::Sender<LeaseStatus>,
     /// It waits for [`LeaseKeeper::with_presence`].
     presence: Option<Presence>,
     /// They end when the keeper is dropped.
@@ -106,21 +106,14 @@ impl LeaseKeeper {
     ) -> Self {
         client.follow_members();
         let (commands, inbox) = mpsc::unbounded_channel();
-        let status_sender = Arc::new(watch::Sender::new(LeaseStatus::default()));
+        let status_sender = watch::Sender::new(LeaseStatus::default());
         let lease = Lease::new(registration, &options);
         let origin = Instant::now();
         let presence =
             Presence { client: client.clone(), broker: broker.clone(), commands: commands.clone() };
-        let driver = Driver {
-            client,
-            broker,
-            disk,
-            lease,
-            registered_in: None,
-            origin,
-            inbox,
-            status_sender: Arc::clone(&status_sender),
-        };
+        let status = status_sender.clone();
+        let driver =
+            Driver { client, broker, disk, lease, registered_in: None, origin, inbox, status };
         let mut tasks = JoinSet::new();
         tasks.spawn(driver.run());
         Self { commands, status_sender, presence: Some(presence), tasks }
@@ -163,10 +156,7 @@ impl LeaseKeeper {
         let _ = self.commands.send(Command::Leave);
         let mut status = self.status();
         let gone = status.wait_for(|status| status.stopped.is_some());
-        let cause = match timeout(within, gone).await {
-            Ok(Ok(status)) => status.stopped,
-            Ok(Err(_)) | Err(_) => None,
-        };
+        let cause = timeout(within, gone).await.ok().and_then(|status| status.ok()?.stopped);
         cause.unwrap_or(StopCause::Asked { unregistered: false })
     }
 }

@@ -83,24 +83,17 @@ pub(crate) fn parse_replica(given: &str) -> Result<String, OptionsError> {
     if text.contains([',', ';']) {
         return Err(bad("this is a list; give each address by itself"));
     }
-    let text = match text.split_once("://") {
-        None => text,
-        Some((scheme, rest))
-            if scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https") =>
-        {
-            rest
-        }
-        Some(_) => return Err(bad("put http://, https:// or nothing before the host")),
-    };
+    let (scheme, text) = text.split_once("://").unwrap_or(("http", text));
+    if !scheme.eq_ignore_ascii_case("http") && !scheme.eq_ignore_ascii_case("https") {
+        return Err(bad("put http://, https:// or nothing before the host"));
+    }
     let text = text.trim_end_matches('/');
     if text.contains(['/', '?', '#']) {
         return Err(bad("expected host:port without a path: the client adds that"));
     }
     let no_port = "expected host:port; the HTTP API is on port 8876 unless told otherwise";
-    let (host, port) = text.rsplit_once(':').ok_or_else(|| bad(no_port))?;
-    if port.is_empty() {
-        return Err(bad(no_port));
-    }
+    let with_port = text.rsplit_once(':').filter(|(_, port)| !port.is_empty());
+    let (host, port) = with_port.ok_or_else(|| bad(no_port))?;
     // `parse` would also accept a sign.
     if !port.bytes().all(|byte| byte.is_ascii_digit()) || port.parse::<u16>().is_err() {
         return Err(bad("the port must be a number from 0 to 65535"));

@@ -32,7 +32,7 @@ pub(crate) struct Replicas {
     list: Vec<Replica>,
     next_number: usize,
     preferred: usize,
-    follows_members: bool,
+    pub(crate) follows_members: bool,
     /// The membership that the client knows: the cluster's uuid, and the log index.
     membership: (Option<String>, u64),
     /// The client must not ask for the members again before this time.
@@ -52,12 +52,9 @@ struct Replica {
 impl Replicas {
     /// There must be at least one. `start` chooses which is asked first.
     pub(crate) fn new(authorities: Vec<String>, start: u64) -> Self {
-        debug_assert!(!authorities.is_empty());
-        let count = authorities.len().max(1) as u64;
-        let mut replicas = Self::default();
+        let preferred = (start % authorities.len() as u64) as usize;
+        let mut replicas = Self { preferred, ..Self::default() };
         authorities.into_iter().for_each(|authority| replicas.add(authority, false));
-        let first = replicas.list.get(usize::try_from(start % count).unwrap_or(0));
-        replicas.preferred = first.map_or(0, |replica| replica.endpoint.number);
         replicas
     }
 
@@ -66,15 +63,11 @@ impl Replicas {
         if known || self.list.len() >= MAX_REPLICAS {
             return;
         }
-        let number = self.next_number;
+        let endpoint = Arc::new(Endpoint::new(self.next_number, authority));
         self.next_number += 1;
-        self.list.push(Replica {
-            endpoint: Arc::new(Endpoint::new(number, authority)),
-            is_member_only,
-            failures: 0,
-            aside_until: None,
-            removed: false,
-        });
+        let replica =
+            Replica { endpoint, is_member_only, failures: 0, aside_until: None, removed: false };
+        self.list.push(replica);
     }
 
     /// All addresses, removed replicas included.
@@ -122,11 +115,6 @@ impl Replicas {
             replica.removed = true;
         }
         others.into_iter().for_each(|authority| self.add(authority, false));
-    }
-
-    /// Follows the members from now on.
-    pub(crate) fn follow_members(&mut self) {
-        self.follows_members = true;
     }
 
     /// Notes the membership that an answer names, and returns whether to ask for the members now.
@@ -269,7 +257,7 @@ mod tests {
             replicas.are_members_due(Some(cluster), index, now)
         };
         assert!(!is_due(&mut replicas, "c", 7), "they are not followed");
-        replicas.follow_members();
+        replicas.follows_members = true;
         assert!(is_due(&mut replicas, "c", 7));
         assert!(is_due(&mut replicas, "c", 7), "the first question had no answer");
         members(&mut replicas, 7, &[]);

@@ -48,23 +48,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_loopback_stays_on_this_machine() {
-        for replica in ["127.0.0.1:8876", "[::1]:8876", "localhost:1"] {
-            assert!(is_on_this_machine(replica), "{replica}");
+    fn only_a_token_that_leaves_this_machine_causes_the_warning() {
+        let here = ["127.0.0.1:8876", "[::1]:8876", "localhost:1"];
+        let away = ["10.0.0.1:8876", "name-1.example:8876", "localhost.example:1", "[fd00::1]:1"];
+        for replica in here.iter().chain(&away) {
+            let token = CallToken::default();
+            token.goes_in_plain_text(replica);
+            assert_eq!(token.has_warned.into_inner(), away.contains(replica), "{replica}");
         }
-        for replica in
-            ["10.0.0.1:8876", "name-1.example:8876", "localhost.example:1", "[fd00::1]:1"]
-        {
-            assert!(!is_on_this_machine(replica), "{replica}");
-        }
-    }
-
-    #[test]
-    fn the_warning_comes_once() {
-        let token = CallToken::default();
-        token.goes_in_plain_text("127.0.0.1:8876");
-        assert!(!token.has_warned.load(Ordering::Relaxed));
-        token.goes_in_plain_text("name-1.example:8876");
-        assert!(token.has_warned.load(Ordering::Relaxed));
     }
 }

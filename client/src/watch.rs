@@ -10,6 +10,7 @@
 //! While no replica answers, the last table stays.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,8 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::call::{Floor, Request};
-use crate::client::routes::waiting_request;
-use crate::client::{Client, ReadMode};
+use crate::client::{Client, ReadMode, waiting_request};
 use crate::connection::{Endpoint, RawAnswer};
 use crate::outcome::{Answer, CallError, Cause};
 use crate::session::History;
@@ -199,14 +199,8 @@ struct WatchTask {
 impl WatchTask {
     /// Runs until it is cancelled or the watch is dropped.
     async fn run(mut self) {
-        loop {
-            let topics = self.wanted.borrow_and_update().clone();
-            if topics.is_empty() {
-                if self.wanted.changed().await.is_err() {
-                    return;
-                }
-                continue;
-            }
+        let has_topics = |topics: &BTreeSet<String>| !topics.is_empty();
+        while let Ok(topics) = self.wanted.wait_for(has_topics).await.map(|now| now.clone()) {
             let generation = self.client.history().borrow().generation;
             match self.read(&topics).await {
                 Ok(answer) => {
@@ -250,7 +244,7 @@ impl WatchTask {
             let answered = tokio::select! {
                 biased;
                 answered = self.client.shared.attempt_once(&request, Arc::clone(&endpoint)) => answered,
-                cause = self.probe(&endpoint) => Err(cause),
+                Err(cause) = self.probe(&endpoint) => Err(cause),
                 _ = wanted.changed() => return,
                 () = sleep_until(poll_at) => return,
             };
@@ -267,19 +261,15 @@ impl WatchTask {
     }
 
     /// Probes the replica until it fails or has lost its quorum.
-    async fn probe(&self, endpoint: &Arc<Endpoint>) -> Cause {
+    async fn probe(&self, endpoint: &Arc<Endpoint>) -> Result<Infallible, Cause> {
         let request = Request::read("/livez", Floor::NotIndexed);
         loop {
             sleep(self.options.probe).await;
-            match self.client.shared.attempt_once(&request, Arc::clone(endpoint)).await {
-                Ok(raw) => {
-                    self.client.look_for_members(&raw);
-                    let age = raw.freshness.quorum_age_ms.map(Duration::from_millis);
-                    if age.is_some_and(|age| age > self.options.max_quorum_age) {
-                        return Cause::NoAnswer("it has lost its quorum".to_owned());
-                    }
-                }
-                Err(cause) => return cause,
+            let raw = self.client.shared.attempt_once(&request, Arc::clone(endpoint)).await?;
+            self.client.look_for_members(&raw);
+            let age = raw.freshness.quorum_age_ms.map(Duration::from_millis);
+            if age.is_some_and(|age| age > self.options.max_quorum_age) {
+                return Err(Cause::NoAnswer("it has lost its quorum".to_owned()));
             }
         }
     }

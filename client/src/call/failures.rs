@@ -2,13 +2,10 @@
 //!
 //! This is seldom the last one: two replicas may be dead, while a third has answered that there is no quorum.
 
+use hyper::StatusCode;
+
 use crate::outcome::{CallError, Cause};
 use crate::types::Conflict;
-
-/// The HTTP status of an answer to a caller whom the replica does not know.
-const UNAUTHORIZED: u16 = 401;
-/// The same to a caller who may not do this, as far as the replica knows.
-const FORBIDDEN: u16 = 403;
 
 /// The failed attempts of one call.
 pub(super) struct Failures {
@@ -16,7 +13,7 @@ pub(super) struct Failures {
     cause: Cause,
     /// The last attempt after which the request may have been executed.
     unknown: Option<Cause>,
-    /// Why the last replica that did not answer did not.
+    /// The reason of the last attempt that got no answer.
     silence: Option<String>,
 }
 
@@ -55,8 +52,8 @@ impl Failures {
 
     /// Whether no replica that answered admits the caller. Then repeating the call is useless.
     pub(super) fn is_not_admitted(&self) -> bool {
-        let statuses = [UNAUTHORIZED, FORBIDDEN];
-        matches!(&self.cause, Cause::Refused { problem, .. } if statuses.contains(&problem.status))
+        let Cause::Refused { problem, .. } = &self.cause else { return false };
+        problem.status == StatusCode::UNAUTHORIZED || problem.status == StatusCode::FORBIDDEN
     }
 
     /// The error of a call that ends without an answer.
@@ -67,10 +64,7 @@ impl Failures {
             let may_be = "; the caller may be known to a replica that did not answer";
             problem.detail.push_str(&format!("{may_be} ({why})"));
         }
-        match self.unknown {
-            Some(cause) => CallError::Unknown(cause),
-            None => CallError::Failed(self.cause),
-        }
+        self.unknown.map_or(CallError::Failed(self.cause), CallError::Unknown)
     }
 
     /// The error of a call that ends because of `error`. An earlier attempt may still have been executed.
@@ -94,7 +88,7 @@ fn weight(cause: &Cause) -> u8 {
             // It comes from a proxy.
             None => 2,
             // Another replica may have accepted the token, and explain more.
-            Some(_) if problem.status == UNAUTHORIZED => 3,
+            Some(_) if problem.status == StatusCode::UNAUTHORIZED => 3,
             // The request is refused for good.
             Some("refused" | "cluster-version") => 5,
             Some(_) => 4,

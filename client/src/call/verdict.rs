@@ -130,10 +130,7 @@ fn problem(raw: &RawAnswer) -> Problem {
 }
 
 fn retry_after(raw: &RawAnswer) -> Duration {
-    raw.headers
-        .get(header::RETRY_AFTER)
-        .and_then(|value| value.to_str().ok()?.trim().parse::<u32>().ok())
-        .map_or(DEFAULT_RETRY_AFTER, |seconds| {
-            Duration::from_secs(u64::from(seconds)).max(DEFAULT_RETRY_AFTER)
-        })
+    let text = raw.headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
+    let seconds: u32 = text.and_then(|text| text.trim().parse().ok()).unwrap_or(0);
+    Duration::from_secs(seconds.into()).max(DEFAULT_RETRY_AFTER)
 }

@@ -28,7 +28,7 @@ impl Client {
 
     /// Follows the members, also if only one replica was given. For calls that may run longer than the given replicas.
     pub(crate) fn follow_members(&self) {
-        self.shared.replicas().follow_members();
+        self.shared.replicas().follows_members = true;
     }
 
     /// Asks for the members in the background, if this answer names a later membership than the known one.

@@ -60,7 +60,7 @@ pub(super) struct Driver {
     pub(super) registered_in: Option<String>,
     pub(super) origin: Instant,
     pub(super) inbox: mpsc::UnboundedReceiver<Command>,
-    pub(super) status_sender: Arc<watch::Sender<LeaseStatus>>,
+    pub(super) status: watch::Sender<LeaseStatus>,
 }
 
 impl Driver {
@@ -73,7 +73,7 @@ impl Driver {
                         tracing::error!(broker = %self.broker, "another process holds this identity");
                     }
                     tracing::info!(broker = %self.broker, ?cause, "lease no longer kept");
-                    self.status_sender.send_modify(|status| {
+                    self.status.send_modify(|status| {
                         let LeaseStatus { registrations, renewals, .. } = *status;
                         let stopped = Some(cause);
                         *status =
@@ -161,7 +161,7 @@ impl Driver {
 
     fn publish(&self, error: Option<CallError>) {
         let held_until = self.lease.held_until.map(|at| self.origin + at);
-        self.status_sender.send_modify(|status| {
+        self.status.send_modify(|status| {
             status.epoch = self.lease.epoch;
             status.held_until = held_until;
             status.settled = self.lease.is_up_to_date() && self.inbox.is_empty();
@@ -174,11 +174,11 @@ impl Driver {
         let broker = &self.broker;
         match outcome {
             Ok(Reply::Registered(registered)) => {
-                self.status_sender.send_modify(|status| status.registrations += 1);
+                self.status.send_modify(|status| status.registrations += 1);
                 let (epoch, ttl_ms) = (registered.epoch, registered.lease_ttl_ms);
                 tracing::info!(%broker, epoch, ttl_ms, "registered");
             }
-            Ok(Reply::Renewed(_)) => self.status_sender.send_modify(|status| status.renewals += 1),
+            Ok(Reply::Renewed(_)) => self.status.send_modify(|status| status.renewals += 1),
             Ok(reply) => tracing::debug!(%broker, ?reply, "acknowledged"),
             Err(error) => {
                 let (what, refusal) = (name_of(outgoing), Refusal::from(error));
@@ -190,7 +190,7 @@ impl Driver {
                         tracing::warn!(%broker, %error, what, "registration is gone: registering again");
                     }
                     // Only the first of several errors is a warning.
-                    _ if self.status_sender.borrow().last_error.is_none() => {
+                    _ if self.status.borrow().last_error.is_none() => {
                         tracing::warn!(%broker, %error, what, "name cluster: will try again");
                     }
                     _ => tracing::debug!(%broker, %error, what, "name cluster: will try again"),

@@ -53,9 +53,10 @@ fn refuse(lease: &mut Lease, now: Duration, refusal: Refusal) -> (Duration, Outg
     exchange(lease, now, Reply::Refused(refusal))
 }
 
-fn registration(sent: Outgoing) -> (u64, Registration) {
+/// The incarnation and seq of a registration.
+fn claim(sent: &Outgoing) -> (u64, u64) {
     let Outgoing::Register { registration, .. } = sent else { panic!("{sent:?}") };
-    (registration.seq.expect("a claim"), registration)
+    registration.incarnation.zip(registration.seq).expect("a claim")
 }
 
 fn patch(sent: Outgoing) -> Patch {
@@ -67,7 +68,7 @@ fn patch(sent: Outgoing) -> Patch {
 fn live() -> Lease {
     let mut lease = lease();
     let (at, outgoing) = next_sent(&mut lease, Duration::ZERO);
-    assert_eq!((at, registration(outgoing).0), (Duration::ZERO, 1));
+    assert_eq!((at, claim(&outgoing)), (Duration::ZERO, (7, 1)));
     lease.replied(ms(5), registered(17));
     assert_eq!(lease.epoch, Some(17));
     lease
@@ -122,14 +123,13 @@ fn an_unknown_registration_is_repeated_under_its_seq_until_its_content_changes()
     let mut now = Duration::ZERO;
     for _ in 0..5 {
         let (at, sent) = refuse(&mut lease, now, Refusal::Unknown);
-        assert_eq!(registration(sent).0, 1);
+        assert_eq!(claim(&sent), (7, 1));
         now = at;
     }
     lease.change(change("b", Some(TopicConfig::default())));
-    let (at, sent) = next_sent(&mut lease, now);
-    let (seq, sent) = registration(sent);
-    assert_eq!((seq, sent.topics.len()), (2, 2));
-    lease.replied(at, registered(40));
+    let (_, sent) = exchange(&mut lease, now, registered(40));
+    let Outgoing::Register { registration, .. } = sent else { panic!("{sent:?}") };
+    assert_eq!((registration.seq, registration.topics.len()), (Some(2), 2));
     assert!(lease.is_up_to_date(), "the registration carried the change: no patch is left");
 }
 
@@ -156,8 +156,7 @@ fn a_patch_that_surely_failed_goes_out_again_with_what_came_since() {
     let (at, _) = next_sent(&mut lease, ms(10));
     lease.change(change("b", None));
     lease.replied(at, Reply::Refused(Refusal::NotDone(None)));
-    let (_, sent) = next_sent(&mut lease, at);
-    let sent = patch(sent);
+    let sent = patch(next_sent(&mut lease, at).1);
     assert_eq!((sent.seq, sent.topics.len()), (3, 2));
     assert_eq!(sent.topics["b"], None, "the later change wins");
 }
@@ -188,8 +187,8 @@ fn stale_continues_above_the_highest_seq_known() {
     let highest = Some(Claim { incarnation: 7, seq: 41 });
     let (at, _) = refuse(&mut lease, Duration::ZERO, Refusal::Stale(highest));
     let (at, sent) = refuse(&mut lease, at, Refusal::Stale(None));
-    assert_eq!(registration(sent).0, 42);
-    assert_eq!(registration(next_sent(&mut lease, at).1).0, 43, "at least another seq");
+    assert_eq!(claim(&sent), (7, 42));
+    assert_eq!(claim(&next_sent(&mut lease, at).1), (7, 43), "at least another seq");
 }
 
 #[test]
@@ -213,19 +212,15 @@ fn a_process_that_was_never_registered_rises_above_the_highest_incarnation() {
     let (at, _) = refuse(&mut lease, Duration::ZERO, Refusal::Superseded(highest(1000)));
     assert_eq!(lease.step(at), Step::RaiseIncarnation(1001));
     lease.incarnation_stored(false);
-    let claim = |sent| match sent {
-        Outgoing::Register { registration, .. } => (registration.incarnation, registration.seq),
-        other => panic!("{other:?}"),
-    };
     let (at, sent) = refuse(&mut lease, at, Refusal::Superseded(highest(2000)));
-    assert_eq!(claim(sent), (Some(7), Some(2)), "nothing is claimed that is not stored");
+    assert_eq!(claim(&sent), (7, 2), "nothing is claimed that is not stored");
     assert_eq!(lease.step(at), Step::RaiseIncarnation(2001));
     lease.incarnation_stored(true);
     // Somebody alive holds it: again later, until nobody does.
     let (at, sent) = refuse(&mut lease, at, Refusal::NotDone(None));
-    assert_eq!(claim(sent), (Some(2001), Some(1)));
+    assert_eq!(claim(&sent), (2001, 1));
     let (at, sent) = exchange(&mut lease, at, registered(17));
-    assert_eq!(claim(sent), (Some(2001), Some(1)));
+    assert_eq!(claim(&sent), (2001, 1));
     lease.change(change("b", None));
     let (at, _) = refuse(&mut lease, at, Refusal::Superseded(highest(3000)));
     assert_eq!(lease.step(at), Step::Stopped(StopCause::Superseded), "it was registered");
