@@ -17,7 +17,7 @@ use crate::hooks::Hooks;
 /// Longest group name that RocketMQ takes (`Validators.GROUP_MAX_LENGTH`).
 const MAX_GROUP_BYTES: usize = 120;
 /// RocketMQ refuses this group: it is the default name, so unrelated programs would share it.
-const NOBODYS_GROUP: &str = "DEFAULT_PRODUCER";
+const RESERVED_GROUP: &str = "DEFAULT_PRODUCER";
 /// The broker belongs to another owner (RocketMQ `NO_BUYER_ID`).
 pub(crate) const NO_BUYER_ID: i32 = 204;
 
@@ -84,7 +84,18 @@ impl Default for ProducerConfig {
             attempt_timeout: Duration::from_secs(1),
             retries: 2,
             async_retries: 2,
-            retry_codes: default_retry_codes(),
+            // The codes of RocketMQ 5, and `FLOW_CONTROL`, which only says that this broker is overloaded.
+            retry_codes: BTreeSet::from([
+                response::SYSTEM_ERROR,
+                response::SYSTEM_BUSY,
+                response::SERVICE_NOT_AVAILABLE,
+                response::NO_PERMISSION,
+                response::TOPIC_NOT_EXIST,
+                NO_BUYER_ID,
+                response::NOT_IN_CURRENT_UNIT,
+                response::FLOW_CONTROL,
+                response::GO_AWAY,
+            ]),
             retry_not_store_ok: false,
             retry_unknown: true,
             default_topic: "TBW102".to_owned(),
@@ -104,21 +115,6 @@ impl Default for ProducerConfig {
     }
 }
 
-/// The codes of RocketMQ 5, and `FLOW_CONTROL`, which only says that this broker is overloaded.
-fn default_retry_codes() -> BTreeSet<i32> {
-    BTreeSet::from([
-        response::SYSTEM_ERROR,
-        response::SYSTEM_BUSY,
-        response::SERVICE_NOT_AVAILABLE,
-        response::NO_PERMISSION,
-        response::TOPIC_NOT_EXIST,
-        NO_BUYER_ID,
-        response::NOT_IN_CURRENT_UNIT,
-        response::FLOW_CONTROL,
-        response::GO_AWAY,
-    ])
-}
-
 /// Why a producer cannot work with its configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {expected}")]
@@ -136,7 +132,7 @@ impl ProducerConfig {
         if self.group.is_empty() || self.group.len() > MAX_GROUP_BYTES {
             return wrong("group", "expected 1 to 120 bytes");
         }
-        if self.group == NOBODYS_GROUP {
+        if self.group == RESERVED_GROUP {
             return wrong("group", "expected a name of your own, not DEFAULT_PRODUCER");
         }
         if !has_legal_characters(&self.group) {

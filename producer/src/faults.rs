@@ -144,25 +144,8 @@ mod tests {
     const REACHABLE: bool = true;
     const UNREACHABLE: bool = false;
 
-    fn table(rules: FaultAvoidance) -> (FaultTable, &'static str, Instant) {
-        (FaultTable::new(rules), "broker-a", Instant::now())
-    }
-
-    #[test]
-    fn half_a_second_and_still_unreachable_keeps_a_broker_out_for_three_seconds() {
-        let rules = FaultAvoidance {
-            latency_max: vec![ms(50), ms(500)],
-            not_available: vec![ms(0), ms(3_000)],
-            failure_latency: ms(500),
-            detector: None,
-        };
-        let (mut faults, broker, now) = table(rules);
-        assert!(faults.is_available(broker, now), "nothing is known against it");
-        faults.record(broker, ms(500), UNREACHABLE, now);
-        assert!(!faults.is_available(broker, now));
-        assert!(!faults.is_available(broker, now + ms(2_999)));
-        assert!(faults.is_available(broker, now + ms(3_000)), "and is used again after");
-        assert!(faults.is_available("broker-b", now), "another one is not affected");
+    fn table() -> (FaultTable, &'static str, Instant) {
+        (FaultTable::new(FaultAvoidance::default()), "broker-a", Instant::now())
     }
 
     #[test]
@@ -182,15 +165,18 @@ mod tests {
         ] {
             assert_eq!(FaultAvoidance::default().duration(ms(latency)), ms(out), "{latency}");
         }
-        let (mut faults, broker, now) = table(FaultAvoidance::default());
+        let (mut faults, broker, now) = table();
+        assert!(faults.is_available(broker, now), "nothing is known against it");
         faults.record(broker, faults.rules.failure_latency, UNREACHABLE, now);
+        assert!(!faults.is_available(broker, now));
+        assert!(faults.is_available("broker-b", now), "another one is not affected");
         assert!(!faults.is_available(broker, now + ms(9_999)), "a failure counts as ten seconds");
         assert!(faults.is_available(broker, now + ms(10_000)));
     }
 
     #[test]
     fn a_later_verdict_lengthens_the_time_and_never_shortens_it() {
-        let (mut faults, broker, now) = table(FaultAvoidance::default());
+        let (mut faults, broker, now) = table();
         faults.record(broker, ms(1_800), REACHABLE, now);
         faults.record(broker, ms(1), REACHABLE, now + ms(100));
         assert!(!faults.is_available(broker, now + ms(4_999)));
@@ -203,8 +189,7 @@ mod tests {
 
     #[test]
     fn a_failed_broker_is_unreachable_until_it_answers_or_is_probed() {
-        let rules = FaultAvoidance { detector: Some(Detector::default()), ..Default::default() };
-        let (mut faults, broker, now) = table(rules);
+        let (mut faults, broker, now) = table();
         assert!(faults.faulty_brokers().is_empty());
         faults.record(broker, faults.rules.failure_latency, UNREACHABLE, now);
         assert!(!faults.is_reachable(broker));

@@ -12,14 +12,14 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::background::BrokersInUse;
 use crate::brokers::Brokers;
 use crate::config::{ConfigError, ProducerConfig};
 use crate::faults::FaultTable;
-use crate::hooks::CommunicationMode;
+use crate::hooks::CommunicationMode as Mode;
 use crate::message::Message;
 use crate::outcome::{Cause, Pending, SendError, Sent};
 use crate::outgoing::Content::{Batch, Single};
+use crate::outgoing::Outgoing;
 use crate::queues::TopicQueues;
 use crate::routes::Routes;
 use crate::selector::QueueSelector;
@@ -78,17 +78,17 @@ impl Producer {
         let pid = std::process::id();
         let process = Process { ip: config.client_ip, pid: pid as u16, nonce: seed as u32 };
         let client = signpost_remoting::Client::new(config.brokers.clone());
-        let brokers = Brokers { client, hooks: config.hooks.rpc.clone() };
+        let brokers =
+            Brokers { client, hooks: config.hooks.rpc.clone(), routes: routes.watch.changes() };
         let client_id = format!("{}@{pid}#{seed}", config.client_ip);
-        let in_use = BrokersInUse { brokers: brokers.clone(), routes: routes.watch.changes() };
         let (background, stop) = (TaskTracker::new(), CancellationToken::new());
         let (group, interval) = (config.group.clone(), config.heartbeat_interval);
-        background.spawn(in_use.clone().keep_registered(group, client_id, interval, stop.clone()));
+        background.spawn(brokers.clone().keep_registered(group, client_id, interval, stop.clone()));
         let faults = config.fault_avoidance.clone();
         let faults = faults.map(|rules| Arc::new(Mutex::new(FaultTable::new(rules))));
         let rules = config.fault_avoidance.as_ref().and_then(|rules| rules.detector);
         if let Some((faults, detector)) = faults.clone().zip(rules) {
-            let probes = in_use.probe(faults, detector);
+            let probes = brokers.clone().probe(faults, detector);
             background.spawn(stop.clone().run_until_cancelled_owned(probes));
         }
         background.close();
@@ -113,7 +113,7 @@ impl Producer {
     /// [`SendError::Failed`]: the message was surely not stored. [`SendError::Unknown`]: it may have been stored.
     /// If the future is dropped before it completes, the message may have been stored, too.
     pub async fn send(&self, message: &Message) -> Result<Sent, SendError> {
-        let outgoing = self.0.prepare(Single(message), None, CommunicationMode::Sync).await?;
+        let outgoing = self.0.prepare(Single(message), None, Mode::Sync).await?;
         self.0.deliver(outgoing).await.map(single_outcome)
     }
 
@@ -126,8 +126,7 @@ impl Producer {
         message: &Message,
         selector: &dyn QueueSelector,
     ) -> Result<Sent, SendError> {
-        let outgoing =
-            self.0.prepare(Single(message), Some(selector), CommunicationMode::Sync).await?;
+        let outgoing = self.0.prepare(Single(message), Some(selector), Mode::Sync).await?;
         self.0.deliver(outgoing).await.map(single_outcome)
     }
 
@@ -139,7 +138,8 @@ impl Producer {
     /// was surely not stored. With an order key or a selector, this call also waits for the topic's route, and fails if no
     /// queue can be chosen. For any other message, [`Pending`] reports a missing route.
     pub async fn send_async(&self, message: &Message) -> Result<Pending, SendError> {
-        self.begin(message, None).await
+        let outgoing = self.0.prepare(Single(message), None, Mode::Async).await?;
+        Ok(self.spawn(outgoing, single_outcome))
     }
 
     /// Works like [`Producer::send_async`], but sends to the queue that `selector` chooses.
@@ -151,17 +151,13 @@ impl Producer {
         message: &Message,
         selector: &dyn QueueSelector,
     ) -> Result<Pending, SendError> {
-        self.begin(message, Some(selector)).await
+        let outgoing = self.0.prepare(Single(message), Some(selector), Mode::Async).await?;
+        Ok(self.spawn(outgoing, single_outcome))
     }
 
-    async fn begin(
-        &self,
-        message: &Message,
-        selector: Option<&dyn QueueSelector>,
-    ) -> Result<Pending, SendError> {
-        let outgoing = self.0.prepare(Single(message), selector, CommunicationMode::Async).await?;
-        let inner = Arc::clone(&self.0);
-        Ok(Pending(tokio::spawn(async move { inner.deliver(outgoing).await.map(single_outcome) })))
+    fn spawn<T: Send + 'static>(&self, outgoing: Outgoing, map: fn(Vec<Sent>) -> T) -> Pending<T> {
+        let state = Arc::clone(&self.0);
+        Pending(tokio::spawn(async move { state.deliver(outgoing).await.map(map) }))
     }
 
     /// Sends a message once, without waiting for an answer. `Ok` only means that it was handed to a connection.
@@ -169,7 +165,7 @@ impl Producer {
     /// # Errors
     /// As [`Producer::send`].
     pub async fn send_oneway(&self, message: &Message) -> Result<(), SendError> {
-        let outgoing = self.0.prepare(Single(message), None, CommunicationMode::OneWay).await?;
+        let outgoing = self.0.prepare(Single(message), None, Mode::OneWay).await?;
         self.0.deliver(outgoing).await.map(|_none| ())
     }
 
@@ -181,7 +177,7 @@ impl Producer {
     /// As [`Producer::send`], for all of them together. They also fail if they cannot form a batch: they have different
     /// topics or order keys, a delay, or a retry topic.
     pub async fn send_batch(&self, messages: &[Message]) -> Result<Vec<Sent>, SendError> {
-        let outgoing = self.0.prepare(Batch(messages), None, CommunicationMode::Sync).await?;
+        let outgoing = self.0.prepare(Batch(messages), None, Mode::Sync).await?;
         self.0.deliver(outgoing).await
     }
 
@@ -194,8 +190,7 @@ impl Producer {
         messages: &[Message],
         selector: &dyn QueueSelector,
     ) -> Result<Vec<Sent>, SendError> {
-        let mode = CommunicationMode::Sync;
-        let outgoing = self.0.prepare(Batch(messages), Some(selector), mode).await?;
+        let outgoing = self.0.prepare(Batch(messages), Some(selector), Mode::Sync).await?;
         self.0.deliver(outgoing).await
     }
 
@@ -207,9 +202,8 @@ impl Producer {
         &self,
         messages: &[Message],
     ) -> Result<Pending<Vec<Sent>>, SendError> {
-        let outgoing = self.0.prepare(Batch(messages), None, CommunicationMode::Async).await?;
-        let inner = Arc::clone(&self.0);
-        Ok(Pending(tokio::spawn(async move { inner.deliver(outgoing).await })))
+        let outgoing = self.0.prepare(Batch(messages), None, Mode::Async).await?;
+        Ok(self.spawn(outgoing, |all| all))
     }
 
     /// The queues from which a send to this topic would choose now. The topic's route is watched from then on.

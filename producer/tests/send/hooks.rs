@@ -118,11 +118,8 @@ async fn a_refused_send_surely_failed_and_was_tried_as_often_as_any_other() {
     let hooks = Hooks { check_forbidden: vec![Arc::clone(&recorder) as _], ..Hooks::default() };
     let stage = stage(1, ProducerConfig { hooks, ..config() }).await;
     let error = stage.send("fail").await.unwrap_err();
-    assert!(
-        matches!(error.cause(), Cause::Forbidden { hook, .. } if hook == "recorder"),
-        "{error}"
-    );
-    assert!(error.is_definite());
+    let Cause::Forbidden { hook, .. } = error.cause() else { panic!("{error}") };
+    assert!(hook == "recorder" && error.is_definite(), "{error}");
     assert_eq!(recorder.seen(), ["check 1", "check 2", "check 3"]);
     assert_eq!(stage.brokers[0].seen(), 0);
 }
