@@ -32,12 +32,6 @@ impl OrderedSender {
         Self { producer, config, queue: None }
     }
 
-    /// Messages as they go together, each slice in a request.
-    pub(super) fn requests<'a>(&self, messages: &'a [Message]) -> Vec<&'a [Message]> {
-        let compressed_from = self.config.compression.map_or(usize::MAX, |how| how.from_bytes);
-        together(messages, compressed_from)
-    }
-
     /// Sends one request, and again while it surely has not been stored and time is left.
     pub(super) async fn send(&mut self, messages: &[Message]) -> Result<Vec<Sent>, SendError> {
         let deadline = Instant::now() + self.config.send_timeout;
@@ -76,8 +70,8 @@ impl OrderedSender {
     }
 }
 
-/// Bodies that are to be compressed go alone, for batches never are, and so does what is delayed.
-fn together(messages: &[Message], compressed_from: usize) -> Vec<&[Message]> {
+/// Splits messages into requests. A message that is compressed or delayed goes alone, because a batch can be neither.
+pub(super) fn together(messages: &[Message], compressed_from: usize) -> Vec<&[Message]> {
     let may_join =
         |message: &Message| message.body.len() < compressed_from && message.delay_level.is_none();
     let runs = messages.chunk_by(|one, next| may_join(one) && may_join(next));

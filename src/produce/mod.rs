@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::in_order::{OrderedSender, TOGETHER_MAX};
+use self::in_order::{OrderedSender, TOGETHER_MAX, together};
 use self::source::MessageSource;
 use self::tally::Tally;
 use crate::cli::broker_access::BrokerAccess;
@@ -130,7 +130,7 @@ pub(crate) enum Compress {
 
 impl ProduceArgs {
     /// Why no consumer will ask for the tag, if that is so.
-    fn doubt_of_tag(&self) -> Option<&'static str> {
+    fn tag_warning(&self) -> Option<&'static str> {
         match self.tag.as_deref()?.trim() {
             "*" => Some("consumers ask for all tags with `*`: leave --tag out to send none"),
             tag if tag.contains("||") => {
@@ -218,13 +218,12 @@ struct Job {
 
 pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Failure> {
     let stop = stop::on_signals()?;
-    if let Some(doubt) = options.doubt_of_tag() {
-        tracing::warn!("{doubt}");
+    if let Some(warning) = options.tag_warning() {
+        tracing::warn!("{warning}");
     }
     let source = MessageSource::open(options).await?;
     let config = options.config()?;
     let producer = Producer::start(&options.target.client()?, config.clone());
-    let producer = producer.map_err(Failure::usage)?;
     let count = source.count();
     let how = match options.batch {
         Some(messages) => How::Batch(messages.into()),
@@ -234,7 +233,7 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
         None => How::Sync,
     };
     let job = Arc::new(Job {
-        producer: producer.clone(),
+        producer: producer.map_err(Failure::usage)?,
         how,
         spacing: options.rate.map(|rate| Duration::from_secs(1) / rate),
         begun: Instant::now(),
@@ -246,8 +245,7 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
     });
     let mut workers = JoinSet::new();
     if options.order_key.is_some() {
-        let sender = OrderedSender::new(producer.clone(), config);
-        workers.spawn(work_in_order(Arc::clone(&job), sender));
+        workers.spawn(work_in_order(Arc::clone(&job), config));
     } else {
         for _ in 0..options.concurrency {
             workers.spawn(work(Arc::clone(&job)));
@@ -259,7 +257,7 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
     }
     job.pending.close();
     job.pending.wait().await;
-    producer.close().await;
+    job.producer.close().await;
     let elapsed = job.begun.elapsed();
     job.progress.finish_and_clear();
     let mut report = job.tally();
@@ -347,11 +345,13 @@ async fn work(job: Arc<Job>) -> io::Result<()> {
     Ok(())
 }
 
-async fn work_in_order(job: Arc<Job>, mut sender: OrderedSender) -> io::Result<()> {
+async fn work_in_order(job: Arc<Job>, config: ProducerConfig) -> io::Result<()> {
+    let compressed_from = config.compression.map_or(usize::MAX, |how| how.from_bytes);
+    let mut sender = OrderedSender::new(job.producer.clone(), config);
     while let Some(messages) = job.next().await? {
         let requests = match job.how {
             How::Batch(_) => vec![&*messages],
-            _ => sender.requests(&messages),
+            _ => together(&messages, compressed_from),
         };
         for request in requests {
             let begun = Instant::now();

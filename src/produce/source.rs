@@ -7,7 +7,8 @@ use std::path::Path;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use signpost_producer::Message;
-use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+use tokio::fs::File;
+use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 
 use super::ProduceArgs;
 use crate::failure::{Failure, about};
@@ -37,14 +38,11 @@ impl MessageSource {
             };
             return Ok(Self::Same { message: options.message(body), left: options.count });
         };
-        let reader: Input = match path == Path::new("-") {
-            true => Box::new(BufReader::with_capacity(READ_BYTES, tokio::io::stdin())),
-            false => {
-                let file = tokio::fs::File::open(path).await.map_err(|error| about(path, error))?;
-                Box::new(BufReader::with_capacity(READ_BYTES, file))
-            }
+        let input: Box<dyn AsyncRead + Send + Unpin> = match path == Path::new("-") {
+            true => Box::new(tokio::io::stdin()),
+            false => Box::new(File::open(path).await.map_err(|error| about(path, error))?),
         };
-        Ok(Self::Lines(Lines::of(reader, options.message(Bytes::new()))))
+        Ok(Self::Lines(Lines::of(input, options.message(Bytes::new()))))
     }
 
     /// How many there are, if that is known.
@@ -78,22 +76,21 @@ impl MessageSource {
     }
 }
 
-type Input = Box<dyn AsyncBufRead + Send + Unpin>;
-
 /// The lines of a file, without what ends them. What is marked as UTF-16 becomes UTF-8; everything
 /// else is taken as it is, whatever it means, but for a byte-order mark.
 pub(super) struct Lines {
-    reader: Input,
+    reader: Box<dyn AsyncBufRead + Send + Unpin>,
     /// Each message is like this one, but for its body.
     like: Message,
     /// `None` means that nothing has been read yet.
     encoding: Option<Encoding>,
-    /// Why there is nothing more, when that is yet to be told.
+    /// An error that is reported after the messages that were read before it.
     broken: Option<io::Error>,
 }
 
 impl Lines {
-    fn of(reader: Input, like: Message) -> Self {
+    fn of(input: impl AsyncRead + Send + Unpin + 'static, like: Message) -> Self {
+        let reader = Box::new(BufReader::with_capacity(READ_BYTES, input));
         Self { reader, like, encoding: None, broken: None }
     }
 
@@ -188,7 +185,7 @@ mod tests {
 
     fn lines(text: &[u8]) -> MessageSource {
         let like = Message::new("t", "").with_tag("A");
-        MessageSource::Lines(Lines::of(Box::new(io::Cursor::new(text.to_vec())), like))
+        MessageSource::Lines(Lines::of(io::Cursor::new(text.to_vec()), like))
     }
 
     #[tokio::test]
@@ -245,8 +242,7 @@ mod tests {
     async fn nobody_waits_for_lines_that_are_yet_to_be_typed() {
         let (mut typing, typed) = tokio::io::duplex(100);
         typing.write_all(b"one\ntwo\n\nthr").await.expect("typed");
-        let lines = Lines::of(Box::new(BufReader::new(typed)), Message::new("t", ""));
-        let mut source = MessageSource::Lines(lines);
+        let mut source = MessageSource::Lines(Lines::of(typed, Message::new("t", "")));
         let ready = source.next_ready(9).now_or_never().expect("an empty line holds nothing back");
         assert_eq!(ready.expect("lines").len(), 2);
         typing.write_all(b"ee\nfour\nfive\n").await.expect("typed");

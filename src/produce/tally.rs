@@ -73,7 +73,7 @@ impl Tally {
         }
     }
 
-    /// Counts a message that nobody answers for.
+    /// Counts a one-way message, which gets no answer.
     pub(super) fn handed_over(&mut self) {
         self.sent += 1;
         self.acknowledged = false;
@@ -100,7 +100,7 @@ impl Tally {
         self.latency_ms = LatencyMs {
             p50: millis(self.latencies.percentile(0.5)),
             p99: millis(self.latencies.percentile(0.99)),
-            max: millis(self.latencies.longest()),
+            max: millis(self.latencies.longest),
         };
     }
 
