@@ -5,7 +5,7 @@
 //! | module | contents |
 //! | --- | --- |
 //! | [`replica`] | opens a replica on its disk and starts its tasks; the handle that proposes commands |
-//! | `running` | the handle of a running replica: status, calls, shutdown |
+//! | `running` | the handle of a running replica: status and shutdown |
 //! | `shared` | what all tasks of a replica share |
 //! | [`machine`] | the state machine that the log drives |
 //! | [`config`], [`status`] | the settings of a replica, and its state |

@@ -1,18 +1,14 @@
-//! The handle of a running replica: status, calls to other replicas, shutdown.
+//! The handle of a running replica: status and shutdown.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::leadership;
-use crate::lifecycle;
 use crate::machine::NodeId;
-use crate::peer::calls::{CallError, CallHandler};
-use crate::peer::message::{PeerRequest, PeerResponse};
 use crate::shared::Core;
 use crate::status::types::{Status, StopReason};
 use crate::store::log::LogCounters;
@@ -30,11 +26,6 @@ pub struct RunningReplica {
 }
 
 impl RunningReplica {
-    /// Sets what answers the calls of other replicas. It can be set once.
-    pub fn set_call_handler(&self, handler: Arc<dyn CallHandler>) {
-        self.core.call_handler.set(handler).ok();
-    }
-
     /// The state of this replica.
     #[must_use]
     pub fn status(&self) -> Status {
@@ -51,10 +42,7 @@ impl RunningReplica {
     pub async fn failed(&self) -> StopReason {
         let mut failure = self.core.failure.subscribe();
         let reason = failure.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
-        match reason {
-            Some(reason) => reason,
-            None => std::future::pending().await,
-        }
+        reason.expect("this handle keeps the sender alive")
     }
 
     /// How long an answer of each other member takes, or `None` if the member does not answer.
@@ -73,43 +61,6 @@ impl RunningReplica {
     #[must_use]
     pub fn disk_bytes(&self) -> u64 {
         self.core.store.size_bytes()
-    }
-
-    /// Calls the application on another replica.
-    ///
-    /// # Errors
-    /// See [`CallError`], which tells whether the call may have happened.
-    pub async fn call(
-        &self,
-        to: NodeId,
-        request: Vec<u8>,
-        deadline: Instant,
-    ) -> Result<Vec<u8>, CallError> {
-        let not_sent = |why: String| Err(CallError::NotSent(why));
-        let Some(peer) = self.core.peer(to) else {
-            return not_sent(format!("replica {to} is no member"));
-        };
-        if self.core.status.borrow().leader == Some(to) {
-            // A large call delays the read-index requests on the same connection. So it counts as a
-            // large entry, and rounds that fail meanwhile are retried.
-            self.core.store.log.large_entries().note(request.len());
-        }
-        let request = PeerRequest::Call(Bytes::from(request));
-        match self.core.calls.request(to, &peer, &request, deadline).await? {
-            PeerResponse::Call(answer) => Ok(answer.into()),
-            PeerResponse::Overloaded => not_sent("the other replica is overloaded".into()),
-            PeerResponse::Removed { membership_index } => {
-                if !lifecycle::was_removed_by(&self.core, membership_index) {
-                    return not_sent(lifecycle::NOT_A_MEMBER.into());
-                }
-                if !self.core.status.borrow().removed {
-                    lifecycle::set_removed(&self.core, membership_index).await;
-                }
-                Err(CallError::Removed { membership_index })
-            }
-            PeerResponse::Failed(why) => not_sent(why),
-            _ => Err(CallError::Unknown("the other replica answered something else".into())),
-        }
     }
 
     /// Stops the replica in order: it hands over its leadership, then stops serving peers, and closes its disk.

@@ -1,25 +1,39 @@
 //! Calls to other replicas, many at a time on one connection: read indices and the calls of the application.
+//!
+//! ```text
+//! caller:         RunningReplica::call, or a read-index round ─▶ PeerCalls::request ─▶ send_queued ─▶ exchange
+//! other replica:  serve ─▶ respond ─▶ the application's CallHandler, or the leader's read index
+//! ```
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use std::{io, iter};
 
+use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
-use tokio::sync::{mpsc, oneshot};
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
 use super::dial::Dialer;
 use super::frame::{CallId, Frames, decode, encode};
 use super::hello::Purpose;
 use super::message::{PeerRequest, PeerResponse};
-use crate::lock;
 use crate::machine::NodeId;
+use crate::rounds::{self, ReadError};
+use crate::running::RunningReplica;
+use crate::shared::Core;
 use crate::types::Peer;
+use crate::{failover, lifecycle, lock};
 
 /// The largest number of calls that wait to be sent to one peer, and of those that it works on. Further calls fail at
 /// once. The application should stay below this, because only it knows which calls matter most.
-pub(super) const CALLS_MAX: usize = 10_000;
+const CALLS_MAX: usize = 10_000;
+
+/// This many control requests of a peer are exempt from [`CALLS_MAX`]: read indices, pings, and questions about
+/// the leader. So a burst of writes cannot make a read fail or a member seem silent. A peer has few of them in progress.
+const UNCOUNTED_MAX: usize = 64;
 
 /// How long each round trip of dialling may take.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
@@ -58,6 +72,50 @@ pub trait CallHandler: Send + Sync + 'static {
 
 /// The answer to a call of the application.
 pub type CallFuture = BoxFuture<'static, Vec<u8>>;
+
+impl RunningReplica {
+    /// Sets what answers the calls of other replicas. It can be set once.
+    pub fn set_call_handler(&self, handler: Arc<dyn CallHandler>) {
+        self.core.call_handler.set(handler).ok();
+    }
+
+    /// Calls the application on another replica.
+    ///
+    /// # Errors
+    /// See [`CallError`], which tells whether the call may have happened.
+    pub async fn call(
+        &self,
+        to: NodeId,
+        request: Vec<u8>,
+        deadline: Instant,
+    ) -> Result<Vec<u8>, CallError> {
+        let not_sent = |why: String| Err(CallError::NotSent(why));
+        let Some(peer) = self.core.peer(to) else {
+            return not_sent(format!("replica {to} is no member"));
+        };
+        if self.core.status.borrow().leader == Some(to) {
+            // A large call delays the read-index requests on the same connection. So it counts as a
+            // large entry, and rounds that fail meanwhile are retried.
+            self.core.store.log.large_entries().note(request.len());
+        }
+        let request = PeerRequest::Call(request.into());
+        match self.core.calls.request(to, &peer, &request, deadline).await? {
+            PeerResponse::Call(answer) => Ok(answer.into()),
+            PeerResponse::Overloaded => not_sent("the other replica is overloaded".into()),
+            PeerResponse::Removed { membership_index } => {
+                if !lifecycle::was_removed_by(&self.core, membership_index) {
+                    return not_sent(lifecycle::NOT_A_MEMBER.into());
+                }
+                if !self.core.status.borrow().removed {
+                    lifecycle::set_removed(&self.core, membership_index).await;
+                }
+                Err(CallError::Removed { membership_index })
+            }
+            PeerResponse::Failed(why) => not_sent(why),
+            _ => Err(CallError::Unknown("the other replica answered something else".into())),
+        }
+    }
+}
 
 type ResponseSender = oneshot::Sender<Result<PeerResponse, CallError>>;
 
@@ -112,7 +170,7 @@ impl PeerCalls {
             Some((known, queue)) if known == peer && !queue.is_closed() => queue.clone(),
             _ => {
                 let (queue, calls) = mpsc::channel(CALLS_MAX);
-                tokio::spawn(serve_queue(self.dialer.clone(), to, peer.clone(), calls));
+                tokio::spawn(send_queued(self.dialer.clone(), to, peer.clone(), calls));
                 queues.insert(to, (peer.clone(), queue.clone()));
                 queue
             }
@@ -122,9 +180,9 @@ impl PeerCalls {
 
 /// Sends the calls to one peer until their queue is closed. When the connection breaks, the calls on it fail, and
 /// the next call dials again.
-async fn serve_queue(dialer: Dialer, to: NodeId, peer: Peer, mut calls: mpsc::Receiver<Call>) {
+async fn send_queued(dialer: Dialer, to: NodeId, peer: Peer, mut calls: mpsc::Receiver<Call>) {
     while let Some(first) = calls.recv().await {
-        let dialling = dialer.dial(&peer.peer, to, peer.disk_id, Purpose::Call);
+        let dialling = dialer.dial(to, &peer, Purpose::Call);
         let why = match timeout(ROUND_TRIP_MAX * dialer.round_trips(), dialling).await {
             Ok(Ok(frames)) => {
                 let broken = exchange(frames, first, &mut calls).await;
@@ -135,10 +193,8 @@ async fn serve_queue(dialer: Dialer, to: NodeId, peer: Peer, mut calls: mpsc::Re
             Err(_) => "dialling took too long".to_owned(),
         };
         // The calls that were queued meanwhile fail too, instead of waiting for another attempt.
-        let mut unsent = Some(first);
-        while let Some(call) = unsent {
+        for call in iter::once(first).chain(iter::from_fn(|| calls.try_recv().ok())) {
             call.answer.send(Err(CallError::NotSent(why.clone()))).ok();
-            unsent = calls.try_recv().ok();
         }
     }
 }
@@ -198,4 +254,73 @@ async fn exchange(
 
 async fn send(frames: &mut Frames, id: CallId, encoded: &[u8]) -> io::Result<()> {
     timeout(SILENCE_MAX, frames.send_encoded(id, encoded)).await?
+}
+
+/// Serves the calls of replica `from` until its connection ends. A later request may be answered first.
+pub(super) async fn serve(mut frames: Frames, from: NodeId, core: &Arc<Core>) -> io::Result<()> {
+    let permits = Arc::new(Semaphore::new(CALLS_MAX));
+    let (responses, mut finished) = mpsc::channel::<(CallId, PeerResponse)>(CALLS_MAX);
+    // These requests do no work except waiting. So this task polls them directly, which is cheaper than spawning a task.
+    let mut uncounted = FuturesUnordered::new();
+    loop {
+        let (id, response) = tokio::select! {
+            Some(response) = uncounted.next() => response,
+            Some(response) = finished.recv() => response,
+            received = frames.receive::<PeerRequest>() => {
+                let Some((id, request)) = received? else { return Ok(()) };
+                if !matches!(request, PeerRequest::Call(_)) && uncounted.len() < UNCOUNTED_MAX {
+                    uncounted.push(async move { (id, respond(request, from, core).await) });
+                    continue;
+                }
+                match permits.clone().try_acquire_owned() {
+                    Ok(permit) => {
+                        let (core, responses) = (Arc::clone(core), responses.clone());
+                        core.serving.clone().spawn(async move {
+                            let response = respond(request, from, &core).await;
+                            responses.send((id, response)).await.ok();
+                            drop(permit);
+                        });
+                        continue;
+                    }
+                    Err(_) => (id, PeerResponse::Overloaded),
+                }
+            }
+        };
+        frames.answer(id, &response).await?;
+    }
+}
+
+async fn respond(request: PeerRequest, from: NodeId, core: &Core) -> PeerResponse {
+    let leads = core.leader().is_some_and(|(leader, _)| leader == core.node_id());
+    let (is_member, membership_index) = {
+        let info = core.identity().info();
+        (info.members.iter().any(|member| member.id == from), info.membership_index)
+    };
+    match request {
+        PeerRequest::Ping => PeerResponse::Pong,
+        PeerRequest::LeaderGone { vote } => failover::answer(core, vote).await,
+        // Only the leader may answer `Removed`: a follower may not have received the entry that added the sender.
+        _ if leads && !is_member => PeerResponse::Removed { membership_index },
+        PeerRequest::ReadIndex { .. } if !leads => PeerResponse::NotLeader,
+        PeerRequest::ReadIndex { vote } => {
+            if let Some((index, term)) = rounds::confirmed_by_vote(core, from, vote).await {
+                return PeerResponse::ReadIndex { index, term };
+            }
+            match core.join_next_round(Instant::now() + core.round_timeout()).await {
+                Ok(round) if round.leader == core.node_id() => {
+                    PeerResponse::ReadIndex { index: round.index, term: round.term }
+                }
+                Ok(_) | Err(ReadError::NoLeader | ReadError::LeaderUnreachable(_)) => {
+                    PeerResponse::NotLeader
+                }
+                Err(ReadError::Overloaded) => PeerResponse::Overloaded,
+                Err(_) => PeerResponse::NoQuorum,
+            }
+        }
+        PeerRequest::Call(request) => match core.call_handler.get() {
+            Some(handler) => PeerResponse::Call(handler.handle(from, request.into()).await.into()),
+            None => PeerResponse::Failed("this replica is still starting".into()),
+        },
+        _ => PeerResponse::Failed("not a call".into()),
+    }
 }

@@ -18,7 +18,7 @@ use crate::types::TypeConfig;
 /// How long an empty append is held back. If the next batch has not come by then, the empty append is sent.
 const WAIT_MAX: Duration = Duration::from_millis(1);
 
-type Append = AppendEntriesRequest<TypeConfig>;
+pub(super) type Append = AppendEntriesRequest<TypeConfig>;
 
 /// Says whether commands are waiting to be appended.
 pub(crate) type IsBatchWaiting = Arc<dyn Fn() -> bool + Send + Sync>;

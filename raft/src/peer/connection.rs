@@ -68,11 +68,9 @@ impl Connection {
     async fn open(&mut self, target: &Target) -> Result<(), DialError> {
         if matches!(self.state, LinkState::Closed) {
             let limit = target.silence_max * target.dialer.round_trips();
-            let target = target.clone();
+            let Target { dialer, id, peer, purpose, .. } = target.clone();
             self.state = LinkState::Dialling(AbortOnDropHandle::new(tokio::spawn(async move {
-                let Target { dialer, id, peer, purpose, .. } = target;
-                let dialling = dialer.dial(&peer.peer, id, peer.disk_id, purpose);
-                timeout(limit, dialling).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()))
+                timeout(limit, dialer.dial(id, &peer, purpose)).await.map_err(io::Error::from)?
             })));
         }
         if let LinkState::Dialling(dialling) = &mut self.state {
@@ -99,7 +97,7 @@ impl Connection {
                 Some((id, response)) if id == self.last_id => return Ok(response),
                 // A late response to an earlier request.
                 Some(_) => self.unanswered_since = Some(Instant::now()),
-                None => return Err(io::ErrorKind::ConnectionReset.into()),
+                None => return Err(DialError::Io(io::ErrorKind::ConnectionReset.into())),
             }
         }
     }

@@ -14,6 +14,7 @@ use super::identity::LocalIdentity;
 use super::version::{Announcement, PROTOCOL_VERSION, PROTOCOL_VERSION_MAX, ProcessId};
 use crate::machine::NodeId;
 use crate::network::Network;
+use crate::types::Peer;
 
 /// Why dialling failed.
 #[derive(Debug, thiserror::Error)]
@@ -22,12 +23,6 @@ pub(crate) enum DialError {
     Io(#[from] io::Error),
     #[error("refused by {address}: {refusal}")]
     Refused { address: String, refusal: Refusal },
-}
-
-impl From<io::ErrorKind> for DialError {
-    fn from(kind: io::ErrorKind) -> DialError {
-        DialError::Io(kind.into())
-    }
 }
 
 /// A connection whose handshake has succeeded.
@@ -50,16 +45,16 @@ impl Dialer {
         Dialer { network, identity, addresses: Arc::default() }
     }
 
-    /// Dials a member, which must be on the disk that the membership names. `address` counts if none is known here.
+    /// Dials a member, which must be on the disk that the membership names. The address in `peer` counts if none is
+    /// known here.
     pub(crate) async fn dial(
         &self,
-        address: &str,
         to: NodeId,
-        to_disk: Uuid,
+        peer: &Peer,
         purpose: Purpose,
     ) -> Result<Frames, DialError> {
-        let address = self.current_address(to, address);
-        Ok(self.connect(&address, Some(to), Some(to_disk), purpose).await?.frames)
+        let address = self.current_address(to, &peer.peer);
+        Ok(self.connect(&address, Some(to), Some(peer.disk_id), purpose).await?.frames)
     }
 
     /// Asks which process of replica `to` listens at its address. `None`: a replica of an earlier release does not say.
@@ -128,7 +123,7 @@ impl Dialer {
             Some((_, HelloReply::Refused(refusal))) => {
                 Err(DialError::Refused { address: address.to_owned(), refusal })
             }
-            None => Err(io::ErrorKind::ConnectionReset.into()),
+            None => Err(DialError::Io(io::ErrorKind::ConnectionReset.into())),
         }
     }
 }

@@ -27,6 +27,9 @@ const FRAME_BYTES_MAX: usize = codec::RECORD_BYTES_MAX as usize + 1024;
 /// The size with which [`Framed`] makes its buffers.
 const BUFFER_BYTES: usize = 8 * 1024;
 
+/// A connection is closed if the other replica leaves an answer unread for this time.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The number of a request on its connection. The answer has the same number.
 pub(crate) type CallId = u64;
 
@@ -58,14 +61,9 @@ impl Frames {
         self.send_encoded(id, &encode(message)?).await
     }
 
-    /// Sends one message. Fails with `TimedOut` if the other end does not read it in time.
-    pub(crate) async fn send_within<T: Serialize>(
-        &mut self,
-        limit: Duration,
-        id: CallId,
-        message: &T,
-    ) -> io::Result<()> {
-        timeout(limit, self.send(id, message)).await?
+    /// Sends the answer to a request. Fails with `TimedOut` if the other end does not read it in time.
+    pub(crate) async fn answer<T: Serialize>(&mut self, id: CallId, message: &T) -> io::Result<()> {
+        timeout(ANSWER_TIMEOUT, self.send(id, message)).await?
     }
 
     pub(crate) async fn send_encoded(&mut self, id: CallId, message: &[u8]) -> io::Result<()> {

@@ -263,23 +263,15 @@ mod tests {
 
     #[test]
     fn each_wrong_identity_is_refused() {
-        type Change = fn(&mut Hello);
-        let wrong: [(Change, Refusal); 5] = [
-            (|h| h.cluster_name = "other".into(), Refusal::ClusterName { ours: "names".into() }),
-            (
-                |h| h.cluster = Some(Uuid::from_u128(8)),
-                Refusal::Cluster { ours: Some(Uuid::from_u128(7)) },
-            ),
-            (|h| h.to = Some(3), Refusal::Node { ours: 2 }),
-            (|h| h.to_disk = Some(Uuid::from_u128(23)), Refusal::Disk { ours: Uuid::from_u128(2) }),
-            (
-                |h| h.from_disk = Uuid::from_u128(12),
-                Refusal::SenderDisk { bound: Uuid::from_u128(11) },
-            ),
-        ];
-        for (change, refusal) in wrong {
-            let mut hello = hello();
-            change(&mut hello);
+        let uuid = Uuid::from_u128;
+        let other_name = Hello { cluster_name: "other".into(), ..hello() };
+        for (hello, refusal) in [
+            (other_name, Refusal::ClusterName { ours: "names".into() }),
+            (Hello { cluster: Some(uuid(8)), ..hello() }, Refusal::Cluster { ours: Some(uuid(7)) }),
+            (Hello { to: Some(3), ..hello() }, Refusal::Node { ours: 2 }),
+            (Hello { to_disk: Some(uuid(23)), ..hello() }, Refusal::Disk { ours: uuid(2) }),
+            (Hello { from_disk: uuid(12), ..hello() }, Refusal::SenderDisk { bound: uuid(11) }),
+        ] {
             assert_eq!(judge(&hello, "names", &us()), Verdict::Refuse(refusal));
         }
     }
@@ -308,14 +300,8 @@ mod tests {
 
     #[test]
     fn a_wiped_replica_can_still_ask_who_is_there() {
-        let probe = Hello {
-            cluster: None,
-            from_disk: Uuid::from_u128(1),
-            to: None,
-            to_disk: None,
-            purpose: Purpose::Probe,
-            ..hello()
-        };
+        let wiped = Hello { cluster: None, from_disk: Uuid::from_u128(1), ..hello() };
+        let probe = Hello { to: None, to_disk: None, purpose: Purpose::Probe, ..wiped };
         assert_eq!(judge(&probe, "names", &us()), Verdict::Accept);
     }
 }

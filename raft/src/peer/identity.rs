@@ -34,20 +34,15 @@ impl LocalIdentity {
 
     /// Notes the uuid of the cluster, which the caller has made durable.
     pub(crate) fn set_cluster(&self, cluster: Uuid) {
-        self.change(|info| info.cluster = Some(cluster));
+        self.info.write().unwrap_or_else(PoisonError::into_inner).cluster = Some(cluster);
     }
 
     /// Notes the members of a committed membership, and [`ReplicaInfo::highest_used`].
     pub(crate) fn set_members(&self, index: Index, members: Vec<Member>, highest_used: NodeId) {
-        self.change(|info| {
-            info.was_member |= members.iter().any(|member| member.id == self.node_id);
-            info.membership_index = index;
-            info.highest_used = highest_used;
-            info.members = members;
-        });
-    }
-
-    fn change(&self, change: impl FnOnce(&mut ReplicaInfo)) {
-        change(&mut self.info.write().unwrap_or_else(PoisonError::into_inner));
+        let mut info = self.info.write().unwrap_or_else(PoisonError::into_inner);
+        info.was_member |= members.iter().any(|member| member.id == self.node_id);
+        info.membership_index = index;
+        info.highest_used = highest_used;
+        info.members = members;
     }
 }

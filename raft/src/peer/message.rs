@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::version::PROTOCOL_VERSION;
 use crate::machine::{Index, Term};
 use crate::store::snapshot::SnapshotHeader;
-use crate::types::{Entry, EntryPayload, LogId, SnapshotMeta, TypeConfig, Vote};
+use crate::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 
 /// A request to another replica.
 #[derive(Serialize, Deserialize)]
@@ -89,15 +89,6 @@ pub(crate) enum PeerResponse {
     LeaderGone { last: Option<LogId> },
     /// To `LeaderGone`: this replica does not find the same.
     LeaderNotGone,
-}
-
-/// The bytes of all commands in an append.
-pub(super) fn command_bytes(append: &AppendEntriesRequest<TypeConfig>) -> usize {
-    let bytes = |entry: &Entry| match &entry.payload {
-        EntryPayload::Normal(command) => command.0.len(),
-        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-    };
-    append.entries.iter().map(bytes).sum()
 }
 
 #[cfg(test)]

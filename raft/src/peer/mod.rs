@@ -13,19 +13,17 @@
 //! | [`message`] | requests and responses |
 //! | `addresses` | where each member is dialled |
 //! | [`dial`] | dialling with a handshake |
-//! | [`calls`] | many calls at a time on one connection, for the application and for read indices |
+//! | [`calls`] | both sides of the application's calls and of read-index requests, many at a time |
 //! | `connection` | one call at a time, on a connection that outlives its callers |
-//! | [`rpc`] | openraft's calls |
+//! | [`rpc`] | both sides of openraft's appends, votes and leadership transfers |
 //! | `commit_updates` | leaves out appends that only tell the commit index, when a batch follows |
+//! | `snapshots` | both sides of a snapshot's transfer |
 //! | [`server`] | accepts connections |
-//! | `appends` | serves the connections for the log and for heartbeats |
 //! | `refusals` | logs refused connections |
 
 use std::io;
-use std::time::Duration;
 
 pub(crate) mod addresses;
-mod appends;
 pub(crate) mod calls;
 mod commit_updates;
 mod connection;
@@ -37,10 +35,8 @@ pub(crate) mod message;
 pub(crate) mod refusals;
 pub(crate) mod rpc;
 pub(crate) mod server;
+mod snapshots;
 pub(crate) mod version;
-
-/// A connection is closed if the other replica leaves an answer unread for this time.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn unexpected_request() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "a request that this connection is not for")

@@ -1,4 +1,5 @@
-//! Openraft's calls to a peer, with a connection for each purpose.
+//! Openraft's calls, with a connection for each purpose. A [`PeerClient`] sends appends, votes and leadership transfers,
+//! and [`serve`] answers them on the other replica. [`snapshots`] has both sides of a snapshot's transfer.
 //!
 //! Openraft must not confuse a slow peer with an absent one. So only a connection that was refused or broken is
 //! `Unreachable`, after which openraft waits before it tries again. A deadline that passes is a `Timeout`.
@@ -11,9 +12,9 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::Stream;
 use openraft::alias::SnapshotOf;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
@@ -21,33 +22,32 @@ use openraft::errors::{
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{RPCOption, RPCTypes, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, RaftNetworkFactory};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 
-use super::commit_updates::{self, IsBatchWaiting};
+use super::commit_updates::{self, Append, IsBatchWaiting};
 use super::connection::{Connection, Target};
 use super::dial::{DialError, Dialer};
+use super::frame::Frames;
 use super::hello::Purpose;
-use super::message::{PeerRequest, PeerResponse, command_bytes};
+use super::message::{PeerRequest, PeerResponse};
+use super::version::ProcessId;
+use super::{snapshots, unexpected_request};
 use crate::blocking::{LARGE_BYTES, poll_blocking_if};
-use crate::large;
-use crate::lock;
 use crate::machine::{Index, NodeId};
+use crate::shared::Core;
 use crate::store::snapshot::SnapshotData;
-use crate::types::{Peer, TypeConfig, Vote};
+use crate::types::{Entry, EntryPayload, Peer, TypeConfig, Vote};
+use crate::{large, lock};
 
 /// A connection that has been unused for longer is not taken over.
 const UNUSED_MAX: Duration = Duration::from_secs(2);
 
-/// How long a peer that receives a snapshot may be silent. While it works, it says so regularly. The time is short,
-/// because a connection that a partition has cut must be given up soon.
-const SNAPSHOT_SILENCE: Duration = Duration::from_secs(2);
-
-type RpcError = RPCError<TypeConfig>;
+pub(super) type RpcError = RPCError<TypeConfig>;
 
 /// The log connections of dropped clients, each with the time since which it is unused.
 type UnusedConnections = Mutex<BTreeMap<NodeId, (Peer, Connection, Instant)>>;
@@ -134,13 +134,23 @@ impl Drop for PeerClient {
 }
 
 impl PeerClient {
-    async fn call(
+    pub(super) async fn call(
         &mut self,
         action: RPCTypes,
         request: &PeerRequest,
         within: Duration,
     ) -> Result<PeerResponse, RpcError> {
         let answered = timeout(within, self.connection.call(&self.target, request)).await;
+        self.check(action, answered, within)
+    }
+
+    /// Waits for a further response to the last request.
+    pub(super) async fn next_response(
+        &mut self,
+        action: RPCTypes,
+        within: Duration,
+    ) -> Result<PeerResponse, RpcError> {
+        let answered = timeout(within, self.connection.response()).await;
         self.check(action, answered, within)
     }
 
@@ -183,41 +193,9 @@ impl PeerClient {
         }
     }
 
-    fn unexpected_response(&mut self) -> RpcError {
+    pub(super) fn unexpected_response(&mut self) -> RpcError {
         self.connection.close();
         network_error(&io::Error::new(io::ErrorKind::InvalidData, "a peer answered something else"))
-    }
-
-    async fn send_snapshot(
-        &mut self,
-        vote: Vote,
-        snapshot: SnapshotOf<TypeConfig, SnapshotData>,
-    ) -> Result<SnapshotResponse<TypeConfig>, RpcError> {
-        let action = RPCTypes::InstallSnapshot;
-        let header = snapshot.snapshot.header();
-        let begin = PeerRequest::SnapshotBegin { vote, meta: snapshot.meta, header };
-        self.send_part(&begin).await?;
-        for number in 0..header.chunks {
-            let chunk = snapshot.snapshot.chunk(number).map_err(|error| network_error(&error))?;
-            self.send_part(&PeerRequest::SnapshotChunk(Bytes::from(chunk))).await?;
-        }
-        // The peer verifies and stores the whole snapshot, and answers `Pong` until that is done.
-        let mut response = self.call(action, &PeerRequest::SnapshotEnd, SNAPSHOT_SILENCE).await?;
-        while matches!(response, PeerResponse::Pong) {
-            let answered = timeout(SNAPSHOT_SILENCE, self.connection.response()).await;
-            response = self.check(action, answered, SNAPSHOT_SILENCE)?;
-        }
-        match response {
-            PeerResponse::Snapshot(response) => Ok(response),
-            _ => Err(self.unexpected_response()),
-        }
-    }
-
-    async fn send_part(&mut self, part: &PeerRequest) -> Result<(), RpcError> {
-        match self.call(RPCTypes::InstallSnapshot, part, SNAPSHOT_SILENCE).await? {
-            PeerResponse::Received => Ok(()),
-            _ => Err(self.unexpected_response()),
-        }
     }
 
     /// Notes what the peer has acknowledged, and warns when it lacks some of that. The lost entries are sent again
@@ -251,7 +229,16 @@ impl PeerClient {
     }
 }
 
-fn network_error(error: &io::Error) -> RpcError {
+/// The bytes of all commands in an append.
+fn command_bytes(append: &Append) -> usize {
+    let bytes = |entry: &Entry| match &entry.payload {
+        EntryPayload::Normal(command) => command.0.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    };
+    append.entries.iter().map(bytes).sum()
+}
+
+pub(super) fn network_error(error: &io::Error) -> RpcError {
     RPCError::Network(NetworkError::new(error))
 }
 
@@ -260,7 +247,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
 
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
+        rpc: Append,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
         let bytes = command_bytes(&rpc);
@@ -291,7 +278,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>,
     >
     where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+        S: Stream<Item = Append> + Send + Unpin + 'static,
     {
         let appends = commit_updates::merged(appends, Arc::clone(&self.is_batch_waiting));
         stream_append_sequential(self, appends, option)
@@ -327,17 +314,15 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let within = option.hard_ttl();
-        let sent = tokio::select! {
-            closed = cancel => Err(closed.into()),
-            sent = timeout(within, self.send_snapshot(vote, snapshot)) => match sent {
+        let error = tokio::select! {
+            closed = cancel => closed.into(),
+            sent = timeout(within, snapshots::send(self, vote, snapshot)) => match sent {
                 Ok(sent) => return Ok(sent?),
-                Err(_) => {
-                    Err(StreamingError::Timeout(self.timed_out(RPCTypes::InstallSnapshot, within)))
-                }
+                Err(_) => StreamingError::Timeout(self.timed_out(RPCTypes::InstallSnapshot, within)),
             },
         };
         self.connection.close();
-        sent
+        Err(error)
     }
 
     async fn transfer_leader(
@@ -349,6 +334,72 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         match self.call(RPCTypes::TransferLeader, &request, option.hard_ttl()).await? {
             PeerResponse::Transfer(response) => Ok(response),
             _ => Err(self.unexpected_response()),
+        }
+    }
+}
+
+/// Serves a connection for the log or for heartbeats, one request at a time. `process` is the process at the other end.
+///
+/// If the leader has died, answers cannot be sent. The requests that have arrived are still handled, because the only
+/// other copy of their entries may be on the dead leader's disk.
+pub(super) async fn serve(
+    mut frames: Frames,
+    process: Option<ProcessId>,
+    core: &Core,
+) -> io::Result<()> {
+    let connection = core.contact.connected(process);
+    let raft = &core.raft;
+    let mut answered = Ok(());
+    let mut received_early = None;
+    loop {
+        let received = match received_early.take() {
+            Some(received) => received,
+            None => frames.receive::<PeerRequest>().await,
+        };
+        let Some((id, request)) = received? else { return answered };
+        let response = match request {
+            PeerRequest::Append(append) => {
+                let vote = append.vote;
+                // Openraft answers a heartbeat only when all entries are durable, and a large one may take longer than
+                // an election timeout. The leader then gives up and sends the next heartbeat. That one must reach
+                // openraft, so the earlier one is left without an answer.
+                let large_entries = core.store.log.large_entries();
+                large_entries.note(command_bytes(&append));
+                let may_be_abandoned = append.entries.is_empty() && large_entries.are_in_flight();
+                let appended = tokio::select! {
+                    biased;
+                    appended = raft.append_entries(append) => appended,
+                    next = frames.receive(), if may_be_abandoned => {
+                        if raft.server_metrics().borrow_watched().vote == vote {
+                            connection.heard(vote);
+                        }
+                        received_early = Some(next);
+                        continue;
+                    }
+                };
+                // An append from a deposed leader does not count as contact with the leader.
+                if !matches!(appended, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
+                    connection.heard(vote);
+                }
+                appended.map(PeerResponse::Append)
+            }
+            PeerRequest::Vote(vote) => raft.vote(vote).await.map(PeerResponse::Vote),
+            PeerRequest::PreVote(vote) => raft.pre_vote(vote).await.map(PeerResponse::Vote),
+            PeerRequest::Transfer(transfer) => raft
+                .handle_transfer_leader(transfer)
+                .await
+                .map(PeerResponse::Transfer)
+                .map_err(Into::into),
+            _ => return Err(unexpected_request()),
+        };
+        if answered.is_err() {
+            continue;
+        }
+        let response = response.unwrap_or_else(|error| PeerResponse::Failed(error.to_string()));
+        answered = frames.answer(id, &response).await;
+        if answered.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
+            // The leader is alive, but does not read its answers.
+            return answered;
         }
     }
 }
