@@ -21,8 +21,8 @@ pub(crate) struct LostLeader {
     pub(crate) vote: Vote,
     /// The process that led, if it has told its id.
     pub(crate) process: Option<ProcessId>,
-    /// Distinguishes two losses of the same process.
-    occurrence: u64,
+    /// The connection that ended last. It distinguishes two losses of the same process.
+    connection: u64,
 }
 
 /// What this replica has heard of its leader.
@@ -39,15 +39,8 @@ struct ContactState {
     heard_at: Option<Instant>,
     /// The open connections over which a leader was heard, each with its latest vote.
     leaders: BTreeMap<u64, Vote>,
-    /// The last number given to a connection or to a loss.
-    numbers: u64,
-}
-
-impl ContactState {
-    fn next_number(&mut self) -> u64 {
-        self.numbers += 1;
-        self.numbers
-    }
+    /// The last number given to a connection.
+    last_number: u64,
 }
 
 impl LeaderContact {
@@ -62,7 +55,9 @@ impl LeaderContact {
 
     /// Notes a new connection of this process, over which a leader may be heard.
     pub(crate) fn connected(&self, process: Option<ProcessId>) -> LeaderConnection<'_> {
-        LeaderConnection { contact: self, number: lock(&self.state).next_number(), process }
+        let mut state = lock(&self.state);
+        state.last_number += 1;
+        LeaderConnection { contact: self, number: state.last_number, process }
     }
 
     /// How long ago a leader was heard, or `None` if this process has never heard one.
@@ -116,8 +111,7 @@ impl Drop for LeaderConnection<'_> {
         if state.leaders.values().any(|other| *other >= vote) {
             return;
         }
-        let occurrence = state.next_number();
-        let lost = LostLeader { vote, process: self.process, occurrence };
+        let lost = LostLeader { vote, process: self.process, connection: self.number };
         self.contact.lost.send_replace(Some(lost));
     }
 }

@@ -14,7 +14,7 @@
 
 mod rules;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,11 +26,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use self::rules::{Candidacy, Finding, decide};
 use crate::contact::LostLeader;
-use crate::machine::NodeId;
 use crate::peer::dial::DialError;
 use crate::peer::message::{PeerRequest, PeerResponse};
 use crate::shared::Core;
-use crate::types::{LogId, Peer, State, Vote};
+use crate::types::{LogId, Membership, State, Vote};
 
 /// A process that ends closes its connections before its port. So the port may accept a connection for a moment.
 const REDIAL_INTERVAL: Duration = Duration::from_millis(1);
@@ -52,23 +51,11 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// The log and the members as this replica knows them while it holds a certain vote.
-struct ClusterView {
-    last: Option<LogId>,
-    /// The voters of the effective membership: one set, or two while they are being changed.
-    configs: Vec<BTreeSet<NodeId>>,
-    peers: BTreeMap<NodeId, Peer>,
-}
-
-/// Returns `None` if the replica no longer holds this vote.
-async fn view(core: &Core, vote: Vote) -> Option<ClusterView> {
+/// The last log id and the effective membership, or `None` if the replica no longer holds this vote.
+async fn view(core: &Core, vote: Vote) -> Option<(Option<LogId>, Membership)> {
     let read = move |state: &State| {
         let membership = state.membership_state.effective().membership();
-        (*state.vote_ref() == vote).then(|| ClusterView {
-            last: state.log_ids.last().copied(),
-            configs: membership.get_joint_config().clone(),
-            peers: membership.nodes().map(|(id, peer)| (*id, peer.clone())).collect(),
-        })
+        (*state.vote_ref() == vote).then(|| (state.log_ids.last().copied(), membership.clone()))
     };
     core.read_state(read).await.flatten()
 }
@@ -78,15 +65,15 @@ async fn view(core: &Core, vote: Vote) -> Option<ClusterView> {
 async fn replace(core: &Core, lost: &LostLeader) {
     let me = core.node_id();
     let Finding::Gone(last) = find(core, lost).await else { return };
-    let Some(ClusterView { configs, peers, .. }) = view(core, lost.vote).await else { return };
+    let Some((_, membership)) = view(core, lost.vote).await else { return };
+    let configs = membership.get_joint_config();
     let leader = lost.vote.leader_id.voted_for;
     let mut findings = BTreeMap::from([(me, Finding::Gone(last)), (leader, Finding::NotGone)]);
     let deadline = Instant::now() + core.config.election_timeout_max;
-    let others: BTreeSet<NodeId> = configs.iter().flatten().copied().collect();
-    let mut asked: FuturesUnordered<_> = others
-        .into_iter()
+    let mut asked: FuturesUnordered<_> = membership
+        .voter_ids()
         .filter(|id| !findings.contains_key(id))
-        .filter_map(|id| Some((id, peers.get(&id)?)))
+        .filter_map(|id| Some((id, membership.get_node(&id)?)))
         .map(|(id, peer)| async move {
             let request = PeerRequest::LeaderGone { vote: lost.vote };
             match core.calls.request(id, peer, &request, deadline).await {
@@ -96,15 +83,15 @@ async fn replace(core: &Core, lost: &LostLeader) {
         })
         .collect();
     let candidacy = loop {
-        match decide(me, &configs, &findings, false) {
+        match decide(me, configs, &findings, false) {
             Candidacy::Undecided => {}
             decided => break decided,
         }
-        let has_quorum = decide(me, &configs, &findings, true) == Candidacy::Stand;
+        let has_quorum = decide(me, configs, &findings, true) == Candidacy::Stand;
         let until = if has_quorum { Instant::now() + LATE_ANSWERS } else { deadline };
         match timeout_at(until, asked.next()).await {
             Ok(Some((id, finding))) => findings.insert(id, finding),
-            Ok(None) | Err(_) => break decide(me, &configs, &findings, true),
+            Ok(None) | Err(_) => break decide(me, configs, &findings, true),
         };
     };
     if candidacy != Candidacy::Stand || !core.contact.is_still(lost) {
@@ -147,24 +134,22 @@ pub(crate) async fn answer(core: &Core, vote: Vote) -> PeerResponse {
 
 /// What this replica itself finds about a leader that has closed its connections.
 async fn find(core: &Core, lost: &LostLeader) -> Finding {
-    let leader = lost.vote.leader_id.voted_for;
-    let view_before = view(core, lost.vote).await;
-    let Some(peer) = view_before.and_then(|mut view| view.peers.remove(&leader)) else {
-        return Finding::NotGone;
-    };
-    if !has_ended(core, lost, leader, &peer).await {
+    if !has_ended(core, lost).await {
         return Finding::NotGone;
     }
     // This leader, or a new one, may have been heard meanwhile.
     match view(core, lost.vote).await {
-        Some(ClusterView { last, .. }) if core.contact.is_still(lost) => Finding::Gone(last),
+        Some((last, _)) if core.contact.is_still(lost) => Finding::Gone(last),
         _ => Finding::NotGone,
     }
 }
 
 /// Whether nobody listens at the leader's address, or another process of the leader does. That is a later process,
 /// because two processes cannot use one disk.
-async fn has_ended(core: &Core, lost: &LostLeader, leader: NodeId, peer: &Peer) -> bool {
+async fn has_ended(core: &Core, lost: &LostLeader) -> bool {
+    let leader = lost.vote.leader_id.voted_for;
+    let Some((_, membership)) = view(core, lost.vote).await else { return false };
+    let Some(peer) = membership.get_node(&leader) else { return false };
     let deadline = Instant::now() + core.config.election_timeout_min;
     while core.contact.is_still(lost) {
         let process = core.dialer.process_at(&peer.peer, leader);

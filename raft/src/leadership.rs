@@ -56,10 +56,8 @@ pub(crate) async fn hand_over(core: &Core) {
         let replicated =
             |id: NodeId| metrics.replication.as_ref()?.get(&id)?.as_ref().map(|id| id.index());
         let status = core.status.borrow();
-        let members = status.members.iter().map(|member| (member.role, member.id));
-        let others =
-            members.filter(|(role, id)| *role == MemberRole::Voter && *id != core.node_id());
-        others.map(|(_, id)| id).max_by_key(|id| replicated(*id))
+        let others = status.ids_with(MemberRole::Voter).filter(|id| *id != core.node_id());
+        others.max_by_key(|id| replicated(*id))
     };
     let Some(successor) = successor else { return };
     let deadline = Instant::now() + core.config.election_timeout_max * 2;

@@ -230,7 +230,7 @@ async fn knows_of_removal(
     }
 }
 
-/// Why a replica does not answer that the leader's membership lacks, unless [`was_removed_by`] holds.
+/// What a replica tells its callers when the leader's membership lacks it, and [`was_removed_by`] does not hold.
 pub(crate) const NOT_A_MEMBER: &str =
     "this replica is not a member: its addition is not committed yet, or it was removed";
 

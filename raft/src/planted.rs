@@ -7,8 +7,11 @@
 //! All bugs are in the files called `planted.rs`. Each of these wraps a call, or changes its argument, so the code that
 //! keeps a promise has no condition for tests in it.
 
+use std::num::NonZeroU64;
+use std::sync::LazyLock;
 use std::time::Duration;
 
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::disk::sled::SledOptions;
@@ -93,7 +96,7 @@ bugs! {
 #[inline]
 #[must_use]
 pub fn planted(bug: Bug) -> bool {
-    CAN_PLANT && chosen().bugs.contains(&bug)
+    CAN_PLANT && CHOSEN.bugs.contains(&bug)
 }
 
 /// The identity of an empty data directory. With the bug, all directories of a replica have the same one.
@@ -115,10 +118,9 @@ pub(crate) fn sled_options(options: SledOptions) -> SledOptions {
 /// command were delayed, it would fall behind for ever.
 #[inline]
 pub(crate) fn apply_hold_up() -> Option<Duration> {
-    static STARTED: std::sync::OnceLock<tokio::time::Instant> = std::sync::OnceLock::new();
-    let hold_up = CAN_PLANT.then(chosen)?.apply_hold_up?;
-    let running = STARTED.get_or_init(tokio::time::Instant::now).elapsed();
-    let in_period = running.as_millis() % (hold_up * 2).as_millis();
+    static STARTED: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let hold_up = CAN_PLANT.then(|| CHOSEN.apply_hold_up)??;
+    let in_period = STARTED.elapsed().as_millis() % (hold_up * 2).as_millis();
     hold_up.checked_sub(Duration::from_millis(u64::try_from(in_period).ok()?))
 }
 
@@ -129,22 +131,16 @@ struct Chosen {
     apply_hold_up: Option<Duration>,
 }
 
-fn chosen() -> &'static Chosen {
-    use std::num::NonZeroU64;
-
-    static CHOSEN: std::sync::OnceLock<Chosen> = std::sync::OnceLock::new();
-    CHOSEN.get_or_init(|| {
-        let mut chosen = Chosen::default();
-        let list = std::env::var("SIGNPOST_PLANTED").unwrap_or_default();
-        for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-            let hold_up =
-                name.strip_prefix("slow-apply=").and_then(|ms| ms.parse::<NonZeroU64>().ok());
-            match (Bug::ALL.into_iter().find(|bug| bug.name() == name), hold_up) {
-                (Some(bug), _) => chosen.bugs.push(bug),
-                (None, Some(ms)) => chosen.apply_hold_up = Some(Duration::from_millis(ms.get())),
-                (None, None) => panic!("SIGNPOST_PLANTED: there is no bug {name:?}"),
-            }
+static CHOSEN: LazyLock<Chosen> = LazyLock::new(|| {
+    let mut chosen = Chosen::default();
+    let list = std::env::var("SIGNPOST_PLANTED").unwrap_or_default();
+    for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+        let hold_up = name.strip_prefix("slow-apply=").and_then(|ms| ms.parse::<NonZeroU64>().ok());
+        match (Bug::ALL.into_iter().find(|bug| bug.name() == name), hold_up) {
+            (Some(bug), _) => chosen.bugs.push(bug),
+            (None, Some(ms)) => chosen.apply_hold_up = Some(Duration::from_millis(ms.get())),
+            (None, None) => panic!("SIGNPOST_PLANTED: there is no bug {name:?}"),
         }
-        chosen
-    })
-}
+    }
+    chosen
+});

@@ -91,7 +91,7 @@ impl fmt::Display for Trouble {
                 )
             }
             Trouble::SlowNetwork { round_trip } => {
-                let (heartbeat, min, max) = fitting(*round_trip);
+                let (heartbeat, min, max) = recommended_times(*round_trip);
                 write!(
                     f,
                     "the network between the replicas is slow for their settings: an answer takes \
@@ -112,7 +112,7 @@ impl fmt::Display for Trouble {
 }
 
 /// The heartbeat interval and the election timeout with which a leader keeps its leadership at this round trip.
-fn fitting(round_trip: Duration) -> (Duration, Duration, Duration) {
+fn recommended_times(round_trip: Duration) -> (Duration, Duration, Duration) {
     let steps = u32::try_from(round_trip.as_millis().div_ceil(20)).unwrap_or(u32::MAX);
     let min = Duration::from_millis(100).saturating_mul(steps);
     (min / 5, min, min * 2)
@@ -133,10 +133,7 @@ pub(crate) fn diagnose(
     former: Option<&Trouble>,
 ) -> Option<Trouble> {
     // This replica itself has no round trip, nor have members that were not pinged yet: they count as present.
-    let answer = |voter: &NodeId| match round_trips.get(voter) {
-        Some(answer) => *answer,
-        None => Some(Duration::ZERO),
-    };
+    let answer = |voter: &NodeId| round_trips.get(voter).copied().unwrap_or(Some(Duration::ZERO));
     let was_slow = matches!(former, Some(Trouble::SlowNetwork { .. }));
     // This is how long it takes until a majority has answered.
     let majority = |voters: &BTreeSet<NodeId>| {
@@ -213,7 +210,7 @@ mod tests {
     fn the_recommended_settings_fit() {
         for ms in [1, 60, 109, 120, 200, 1_000, 3_000] {
             let round_trip = Duration::from_millis(ms);
-            let (heartbeat, min, max) = fitting(round_trip);
+            let (heartbeat, min, max) = recommended_times(round_trip);
             assert!(heartbeat * 2 <= min && min < max, "{ms} ms: they do not fit together");
             assert!(round_trip < round_trip_max(min, true), "{ms} ms");
         }

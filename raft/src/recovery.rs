@@ -104,16 +104,9 @@ pub async fn read(disk: Arc<dyn Disk>, machine: impl Machine) -> io::Result<Stop
 /// Why a replica cannot be a member of a new cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PeerProblem {
-    /// It may not have been started yet.
-    #[error("replica {id} does not answer at {address}: {why}")]
-    Silent {
-        /// Its number.
-        id: NodeId,
-        /// Where it was dialled.
-        address: String,
-        /// What happened there.
-        why: String,
-    },
+    /// It does not answer. It may not have been started yet.
+    #[error("{0}")]
+    Silent(String),
     /// Somebody else answers, or it is not empty.
     #[error("{0}")]
     Unfit(String),
@@ -162,7 +155,7 @@ impl NewCluster {
     /// It does not answer, has another number, or is not empty.
     pub async fn add_voter(&mut self, id: NodeId, address: &str) -> Result<(), PeerProblem> {
         let info = self.dialer.probe(address, PROBE_TIMEOUT).await.map_err(|error| {
-            PeerProblem::Silent { id, address: address.to_owned(), why: error.to_string() }
+            PeerProblem::Silent(format!("replica {id} does not answer at {address}: {error}"))
         })?;
         if info.id != id {
             return Err(PeerProblem::Unfit(format!(

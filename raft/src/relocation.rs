@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
+use crate::config::Config;
 use crate::machine::NodeId;
 use crate::peer::hello::ReplicaInfo;
 use crate::running::RunningReplica;
@@ -32,26 +33,21 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a replica may take to say who it is.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Looks for members that have moved.
-pub(crate) async fn find_moved_members(core: Arc<Core>) {
-    loop {
-        let leader = core.status.borrow().leader;
-        find_needed_members(&core, leader).await;
-        sleep(if leader.is_some() { CHECK_INTERVAL } else { SEARCH_INTERVAL }).await;
-    }
-}
-
 /// Looks for the members that this replica needs and that `--peers` has at another address. A follower that knows the
 /// leader needs no other member.
-async fn find_needed_members(core: &Core, leader: Option<NodeId>) {
+pub(crate) async fn find_moved_members(core: Arc<Core>) {
     let this = core.node_id();
-    let is_needed = |id| id != this && leader.is_none_or(|leader| [id, this].contains(&leader));
-    let members = core.latest_members();
-    let searches = members.iter().filter(|member| is_needed(member.id)).filter_map(|member| {
-        let listed = core.config.peers.get(&member.id)?;
-        (*listed != member.peer).then(|| find(core, member, listed))
-    });
-    join_all(searches).await;
+    loop {
+        let leader = core.status.borrow().leader;
+        let is_needed = |id| id != this && leader.is_none_or(|leader| [id, this].contains(&leader));
+        let members = core.latest_members();
+        let searches = members.iter().filter(|member| is_needed(member.id)).filter_map(|member| {
+            let listed = core.config.peers.get(&member.id)?;
+            (*listed != member.peer).then(|| find(&core, member, listed))
+        });
+        join_all(searches).await;
+        sleep(if leader.is_some() { CHECK_INTERVAL } else { SEARCH_INTERVAL }).await;
+    }
 }
 
 impl RunningReplica {
@@ -87,13 +83,9 @@ impl Core {
 
 /// The address of this replica, if the membership has other addresses for it than it was started with. A replica that
 /// `--peers` does not list cannot know that its own address has changed.
-pub(crate) fn moved_to(
-    status: &Status,
-    listed: Option<&String>,
-    http_advertise: &str,
-    remoting_advertise: &str,
-) -> Option<String> {
+pub(crate) fn moved_to(status: &Status, config: &Config) -> Option<String> {
     let member = status.members.iter().find(|member| member.id == status.node_id)?;
+    let listed = config.peers.get(&status.node_id);
     // For this replica "localhost:7876" may be right, but the others know a better address.
     let listed = listed.filter(|listed| !is_local(listed) || is_local(&member.peer));
     let address = listed.unwrap_or(&member.peer);
@@ -102,8 +94,8 @@ pub(crate) fn moved_to(
         None => advertised == known,
     };
     let is_known = *address == member.peer
-        && is_same(http_advertise, &member.http)
-        && is_same(remoting_advertise, &member.remoting);
+        && is_same(&config.http_advertise, &member.http)
+        && is_same(&config.remoting_advertise, &member.remoting);
     (!is_known && !status.removed).then(|| address.clone())
 }
 
@@ -145,7 +137,10 @@ mod tests {
     fn a_replica_has_moved_when_it_was_started_with_another_address() {
         let status = Status { node_id: 1, members: vec![member(1, 1)], ..Status::default() };
         let moved = |listed: Option<&str>, http: &str, remoting: &str| {
-            moved_to(&status, listed.map(ToOwned::to_owned).as_ref(), http, remoting)
+            let mut config = Config::for_tests(1, "names");
+            config.peers.extend(listed.map(|address| (1, address.to_owned())));
+            (config.http_advertise, config.remoting_advertise) = (http.into(), remoting.into());
+            moved_to(&status, &config)
         };
         assert_eq!(moved(Some("h1:7876"), "h1:8876", "h1:9876"), None);
         assert_eq!(moved(None, "0.0.0.0:8876", "[::]:9876"), None, "it was told no address");

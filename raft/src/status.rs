@@ -74,12 +74,7 @@ impl StatusUpdater {
                 ServerState::Follower => Role::Follower,
                 ServerState::Learner | ServerState::Shutdown => Role::Learner,
             };
-            status.moved_to = moved_to(
-                status,
-                core.config.peers.get(&status.node_id),
-                &core.config.http_advertise,
-                &core.config.remoting_advertise,
-            );
+            status.moved_to = moved_to(status, &core.config);
             if status.initialized {
                 status.waiting_for = None;
             }
@@ -168,9 +163,8 @@ impl StatusUpdater {
         let index = status.membership_index;
         // The membership at the start is no change.
         if self.membership.replace(index).is_some_and(|former| former != index) {
-            let with = |role| status.members.iter().filter(move |m| m.role == role).map(|m| m.id);
-            let voters: Vec<NodeId> = with(MemberRole::Voter).collect();
-            let learners: Vec<NodeId> = with(MemberRole::Learner).collect();
+            let voters: Vec<NodeId> = status.ids_with(MemberRole::Voter).collect();
+            let learners: Vec<NodeId> = status.ids_with(MemberRole::Learner).collect();
             tracing::info!(index, ?voters, ?learners, "the members of the cluster have changed");
         }
         let former = std::mem::replace(&mut self.trouble, status.trouble.clone());
