@@ -171,6 +171,31 @@ async fn the_leader_itself_can_be_removed_and_nobody_gets_its_number() {
     assert!(matches!(again, Err(MemberError::Refused(_))), "{again:?}");
 }
 
+/// Adds a learner, kills it when the leader has reached it, and removes it. Returns its disk.
+async fn add_kill_and_remove(
+    cluster: &Cluster,
+    lead: &Node,
+    id: u64,
+    gets_log: bool,
+) -> SimulatedDisk {
+    let (config, listener, address) = cluster.joining(id);
+    let disk = SimulatedDisk::new(id);
+    let new = cluster.open(config, disk.clone(), listener).await.expect("it starts");
+    disk.set_sync_latency((!gets_log).then_some(STUCK));
+    let empty = disk.rows();
+    let has_log = || disk.rows().iter().any(|row| row.0 == Table::Log);
+    let killing = async {
+        until("it is reached", || disk.rows() != empty && has_log() == gets_log).await;
+        drop(new);
+        disk.crash(Loss::Kept)
+    };
+    let (added, disk) = tokio::join!(lead.replica.add_learner(id, address, soon()), killing);
+    added.expect("added");
+    lead.until("it is a member", |status| status.includes(id)).await;
+    lead.replica.remove(id, soon()).await.expect("removed");
+    disk
+}
+
 /// The learner is killed while it is added: when it knows only its cluster, and when it has the uncommitted entry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_learner_that_has_not_seen_its_addition_learns_that_it_was_removed() {
@@ -178,25 +203,35 @@ async fn a_learner_that_has_not_seen_its_addition_learns_that_it_was_removed() {
     let (lead, commit_time) = (&nodes[0], Duration::from_millis(300));
     cluster.disks[&1].set_sync_latency(Some(commit_time..=commit_time));
     for (id, gets_log) in [(2, false), (3, true)] {
-        let (config, listener, address) = cluster.joining(id);
-        let disk = SimulatedDisk::new(id);
-        let new = cluster.open(config, disk.clone(), listener).await.expect("it starts");
-        disk.set_sync_latency((!gets_log).then_some(STUCK));
-        let empty = disk.rows();
-        let has_log = || disk.rows().iter().any(|row| row.0 == Table::Log);
-        let killing = async {
-            until("it is reached", || disk.rows() != empty && has_log() == gets_log).await;
-            drop(new);
-            disk.crash(Loss::Kept)
-        };
-        let (added, disk) = tokio::join!(lead.replica.add_learner(id, address, soon()), killing);
-        added.expect("added");
-        lead.until("it is a member", |status| status.includes(id)).await;
-        lead.replica.remove(id, soon()).await.expect("removed");
-
+        let disk = add_kill_and_remove(&cluster, lead, id, gets_log).await;
         let (config, listener, _) = cluster.joining(id);
         let back = cluster.open(config, disk, listener).await.expect("it starts");
         back.until("it knows", |status| status.role == Role::Removed).await;
         assert_eq!(back.replica.read_index(soon()).await, Err(ReadError::Removed));
     }
+}
+
+/// A leader without a quorum may have been deposed, and does not know whom its successor has added.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn only_a_leader_with_a_quorum_tells_a_learner_that_it_was_removed() {
+    let (mut cluster, mut nodes) = Cluster::of([1, 2]).simulated().await;
+    let lead = take_leader(&mut nodes).await;
+    let disk = add_kill_and_remove(&cluster, &lead, 3, false).await;
+    let follower = nodes[0].id();
+    nodes.remove(0).stop().await;
+    lead.until("it has lost its quorum", |status| status.leader.is_none()).await;
+
+    let (config, listener, _) = cluster.joining(3);
+    let back = cluster.open(config, disk, listener).await.expect("it starts");
+    // It names the cluster only after it has asked the leader whether it was removed.
+    let has_asked = |status: &Status| {
+        status.waiting_for.as_ref().is_some_and(|what| what.contains("to be added to cluster"))
+    };
+    let status = back.until("it has asked", |status| status.removed || has_asked(status)).await;
+    assert!(!status.removed, "no quorum has confirmed the leader that said so");
+    assert_eq!(lead.replica.status().role, Role::Leader, "this test has shown nothing");
+
+    let disk = cluster.disks[&follower].crash(Loss::Kept);
+    let _follower = cluster.start_on(cluster.config(follower), disk).await;
+    back.until("it knows", |status| status.removed).await;
 }
