@@ -2,7 +2,6 @@
 //! acknowledgement.
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use crate::support::cluster::{Cluster, Settings};
@@ -23,7 +22,7 @@ async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader
 
     cluster.terminate(restored).ended().await;
     let (disk, copy) = (cluster.data_dir(restored), cluster.path("copy"));
-    copy_dir(&disk, &copy);
+    assert!(Command::new("cp").arg("-r").args([&disk, &copy]).status().expect("cp").success());
     cluster.start_replica(restored).await;
     // A follower may apply an entry before it has acknowledged it. Without the third replica, the write needs that
     // acknowledgement.
@@ -35,7 +34,7 @@ async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader
 
     cluster.terminate(restored).ended().await;
     fs::remove_dir_all(&disk).expect("removed");
-    copy_dir(&copy, &disk);
+    fs::rename(&copy, &disk).expect("put back");
     cluster.start_replica(restored).await;
     let local = format!("{KEY}?consistency=local");
     cluster.same_everywhere(&local, |seen| seen.text().contains("new")).await;
@@ -46,9 +45,4 @@ async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader
         "a new leader would have sent it everything in any case"
     );
     cluster.until_logged(led.0, "a replica has lost log entries").await;
-}
-
-fn copy_dir(from: &Path, to: &Path) {
-    let copied = Command::new("cp").arg("-r").args([from, to]).status();
-    assert!(copied.expect("cp starts").success());
 }

@@ -4,16 +4,9 @@ use std::collections::BTreeMap;
 
 use signpost_raft::config::Config;
 use signpost_raft::disk::simulated::SimulatedDisk;
-use signpost_raft::machine::NodeId;
 use signpost_raft::members::MemberError;
-use signpost_raft::status::Member;
 
-use crate::cluster::{Cluster, Node, leader, new_port, propose, soon, until_all_read};
-
-fn member(node: &Node, id: NodeId) -> Member {
-    let members = node.replica.status().members;
-    members.into_iter().find(|member| member.id == id).expect("a member")
-}
+use crate::cluster::{Cluster, leader, new_port, propose, soon, until_all_read};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn members_that_have_all_moved_find_each_other_by_their_settings() {
@@ -74,7 +67,8 @@ async fn an_address_alone_proves_nothing() {
         assert!(said.contains(why), "{said}");
         other.stop().await;
     }
-    assert_eq!(member(lead, id).peer, cluster.common.peers[&id]);
+    let member = lead.replica.status().members.into_iter().find(|member| member.id == id);
+    assert_eq!(member.expect("a member").peer, cluster.common.peers[&id]);
     propose(&nodes, "after").await;
     until_all_read(&nodes, &["before", "after"]).await;
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -25,12 +26,12 @@ pub(crate) enum Trouble {
 }
 
 /// The network of one replica. It affects the connections that the replica dials, in both directions.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct TestNetwork {
     one_way: Duration,
     mebibyte: Duration,
     troubles: watch::Sender<BTreeMap<String, Trouble>>,
-    refused: AtomicUsize,
+    refused: Arc<AtomicUsize>,
 }
 
 impl TestNetwork {
@@ -49,79 +50,30 @@ impl TestNetwork {
     pub(crate) fn refused(&self) -> usize {
         self.refused.load(Ordering::Relaxed)
     }
-}
 
-impl Network for TestNetwork {
-    fn dial<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Box<dyn Stream>> {
-        Box::pin(async move {
-            sleep(self.one_way * 2).await;
-            let link = Link {
-                address: address.to_owned(),
-                one_way: self.one_way,
-                mebibyte: self.mebibyte,
-                troubles: self.troubles.subscribe(),
-            };
-            if let Err(refused) = link.clone().wait_until_open().await {
-                self.refused.fetch_add(1, Ordering::Relaxed);
-                return Err(refused);
-            }
-            let (near, far) = duplex(64 * 1024);
-            let (from_near, to_near) = split(far);
-            let (from_peer, to_peer) = split(Tcp.dial(address).await?);
-            tokio::spawn(async move {
-                // The first of them that ends drops the connection with this task.
-                tokio::select! {
-                    ended = link.clone().carry(from_near, to_peer) => ended,
-                    ended = link.clone().carry(from_peer, to_near) => ended,
-                    ended = link.clone().wait_until_refused() => ended,
-                }
-            });
-            Ok(Box::new(near) as Box<dyn Stream>)
-        })
-    }
-}
-
-/// The way to one address.
-#[derive(Clone)]
-struct Link {
-    address: String,
-    one_way: Duration,
-    mebibyte: Duration,
-    troubles: watch::Receiver<BTreeMap<String, Trouble>>,
-}
-
-impl Link {
-    async fn wait_until_open(mut self) -> io::Result<()> {
-        let held = Some(&Trouble::Held);
-        let open = self.troubles.wait_for(|troubles| troubles.get(&self.address) != held);
-        match open.await.map(|troubles| troubles.contains_key(&self.address)) {
-            Ok(false) => Ok(()),
-            Ok(true) | Err(_) => Err(io::ErrorKind::ConnectionRefused.into()),
-        }
-    }
-
-    async fn wait_until_refused(mut self) -> io::Result<()> {
-        let refused = Some(&Trouble::Refused);
-        let refused = self.troubles.wait_for(|troubles| troubles.get(&self.address) == refused);
-        refused.await.map(|_| ()).map_err(io::Error::other)
+    async fn wait_until_open(&self, address: &str) -> io::Result<()> {
+        let mut troubles = self.troubles.subscribe();
+        let open = troubles.wait_for(|troubles| troubles.get(address) != Some(&Trouble::Held));
+        let is_refused = open.await.expect("the sender is alive").contains_key(address);
+        if is_refused { Err(io::ErrorKind::ConnectionRefused.into()) } else { Ok(()) }
     }
 
     /// Carries bytes in one direction until an end closes.
     async fn carry(
-        self,
+        &self,
+        address: &str,
         mut from: impl AsyncRead + Unpin,
         mut to: impl AsyncWrite + Unpin,
     ) -> io::Result<()> {
         let (sent, mut arriving) = mpsc::channel::<(Instant, Vec<u8>)>(1024);
-        let Link { one_way, mebibyte, .. } = self;
         let reading = async move {
             let mut buffer = vec![0; CHUNK_BYTES];
             let mut free_at = Instant::now();
             while let read @ 1.. = from.read(&mut buffer).await? {
-                let taken = mebibyte.mul_f64(read as f64 / 1_048_576.0);
+                let taken = self.mebibyte.mul_f64(read as f64 / 1_048_576.0);
                 free_at = free_at.max(Instant::now() - CATCH_UP) + taken;
                 sleep_until(free_at).await;
-                let chunk = (Instant::now() + one_way, buffer[..read].to_vec());
+                let chunk = (Instant::now() + self.one_way, buffer[..read].to_vec());
                 sent.send(chunk).await.map_err(io::Error::other)?;
             }
             drop(sent);
@@ -130,11 +82,37 @@ impl Link {
         let writing = async {
             while let Some((due, bytes)) = arriving.recv().await {
                 sleep_until(due).await;
-                self.clone().wait_until_open().await?;
+                self.wait_until_open(address).await?;
                 to.write_all(&bytes).await?;
             }
             Ok(())
         };
         tokio::try_join!(reading, writing).map(|_| ())
+    }
+}
+
+impl Network for TestNetwork {
+    fn dial<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Box<dyn Stream>> {
+        Box::pin(async move {
+            sleep(self.one_way * 2).await;
+            if let Err(refused) = self.wait_until_open(address).await {
+                self.refused.fetch_add(1, Ordering::Relaxed);
+                return Err(refused);
+            }
+            let (near, far) = duplex(64 * 1024);
+            let (from_near, to_near) = split(far);
+            let (from_peer, to_peer) = split(Tcp.dial(address).await?);
+            let (network, address) = (self.clone(), address.to_owned());
+            tokio::spawn(async move {
+                let mut troubles = network.troubles.subscribe();
+                // The first of them that ends drops the connection with this task.
+                tokio::select! {
+                    _ = network.carry(&address, from_near, to_peer) => {}
+                    _ = network.carry(&address, from_peer, to_near) => {}
+                    _ = troubles.wait_for(|all| all.get(&address) == Some(&Trouble::Refused)) => {}
+                }
+            });
+            Ok(Box::new(near) as Box<dyn Stream>)
+        })
     }
 }

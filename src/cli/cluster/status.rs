@@ -21,7 +21,7 @@ struct ClusterReport {
     /// The replicas of each cluster, when there are several.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     clusters: BTreeMap<String, Vec<u64>>,
-    /// Those of the leader.
+    /// The alarms that the leader reports.
     alarms: Vec<Alarm>,
 }
 
@@ -88,7 +88,7 @@ impl ReplicaReport {
 }
 
 impl ClusterReport {
-    /// Where those that lead serve HTTP.
+    /// The HTTP addresses of the replicas that say that they lead.
     fn leaders(&self) -> Vec<String> {
         let leads = |one: &&ReplicaReport| one.status().is_some_and(|said| said.role == "leader");
         self.replicas.iter().filter(leads).map(|replica| replica.http.clone()).collect()
@@ -149,7 +149,7 @@ fn report_table(report: &ClusterReport) -> String {
         }
     }
     for Alarm { kind, detail, .. } in &report.alarms {
-        // What the replica has said already.
+        // An alarm is left out if a replica has given the same text as a reason.
         if !report.replicas.iter().any(|replica| replica.reasons.contains(detail)) {
             notes.push_str(&format!("alarm {kind}: {detail}; {}\n", remedy(kind)));
         }
@@ -230,10 +230,11 @@ mod tests {
     }
 
     #[test]
-    fn alarms_are_shown_once_and_with_their_end() {
-        let mut lonely = up(1, "leader", Some(1));
+    fn reasons_and_alarms_are_shown_once_and_an_alarm_says_how_it_ends() {
+        let mut lonely = up(1, "leader", None);
         lonely.reasons.push("no quorum".to_owned());
-        let mut report = judge(vec![lonely]);
+        let mut report = judge(vec![lonely, down("h:2")]);
+        assert!(!report.ok);
         let alarm = |kind: &str, detail: &str| Alarm {
             kind: kind.to_owned(),
             detail: detail.to_owned(),
@@ -244,15 +245,7 @@ mod tests {
         assert!(shown.contains("alarm mass-expiry: 6 of 9; "), "{shown}");
         assert!(shown.contains("`signpost cluster release mass-expiry"), "{shown}");
         assert_eq!(shown.matches("no quorum").count(), 1, "{shown}");
-    }
-
-    #[test]
-    fn what_a_replica_says_is_wrong_is_shown() {
-        let mut lonely = up(1, "leader", None);
-        lonely.reasons.push("no quorum".to_owned());
-        let report = judge(vec![lonely, down("h:2")]);
-        assert!(!report.ok);
-        assert!(report_table(&report).contains("\nh:1: no quorum\n"));
+        assert!(shown.contains("\nh:1: no quorum\n"), "{shown}");
     }
 
     #[test]
