@@ -13,14 +13,9 @@ use crate::mutex::lock;
 /// A lock for each key that is being worked on. Their number is bounded.
 #[derive(Debug)]
 pub(crate) struct KeyedLocks<K> {
-    by_key: Mutex<BTreeMap<K, KeyLock>>,
+    /// Each caller that holds a lock or waits for it has a clone of it.
+    by_key: Mutex<BTreeMap<K, Arc<AsyncMutex<()>>>>,
     places: ConcurrencyLimit,
-}
-
-#[derive(Debug, Default)]
-struct KeyLock {
-    lock: Arc<AsyncMutex<()>>,
-    users: usize,
 }
 
 /// The right to work on a key, until this is dropped.
@@ -44,14 +39,9 @@ impl<K: Ord + Clone> KeyedLocks<K> {
         deadline: Instant,
     ) -> Result<KeyGuard<'a, K>, ServiceError> {
         let permit = self.places.acquire()?;
-        let mutex = {
-            let mut by_key = lock(&self.by_key);
-            let slot = by_key.entry(key.clone()).or_default();
-            slot.users += 1;
-            Arc::clone(&slot.lock)
-        };
-        // From here on dropping `guard` leaves the slot, also if the wait is cancelled.
+        // The guard is made first, so that it outlives the clone if the wait is cancelled, and can remove the lock.
         let mut guard = KeyGuard { locks: self, key, held: None, _permit: permit };
+        let mutex = Arc::clone(lock(&self.by_key).entry(key.clone()).or_default());
         let held = timeout_at(deadline, mutex.lock_owned()).await;
         guard.held = Some(held.map_err(|_| Unavailable::Contended)?);
         Ok(guard)
@@ -62,11 +52,8 @@ impl<K: Ord> Drop for KeyGuard<'_, K> {
     fn drop(&mut self) {
         self.held = None;
         let mut by_key = lock(&self.locks.by_key);
-        if let Some(slot) = by_key.get_mut(self.key) {
-            slot.users -= 1;
-            if slot.users == 0 {
-                by_key.remove(self.key);
-            }
+        if by_key.get(self.key).is_some_and(|mutex| Arc::strong_count(mutex) == 1) {
+            by_key.remove(self.key);
         }
     }
 }
@@ -76,7 +63,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::fake_log::master;
 
     fn soon() -> Instant {
         Instant::now() + Duration::from_millis(100)
@@ -85,23 +71,23 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_broker_waits_for_itself_and_for_nobody_else() {
         let locks = KeyedLocks::new(3, "registrations");
-        let (a, b) = (master("a"), master("b"));
-        let first = locks.lock(&a, soon()).await.expect("free");
-        let other = locks.lock(&b, soon()).await.expect("another broker is free");
-        let late = locks.lock(&a, soon()).await.err().expect("a is taken");
+        let first = locks.lock(&"a", soon()).await.expect("free");
+        let other = locks.lock(&"b", soon()).await.expect("another broker is free");
+        let late = locks.lock(&"a", soon()).await.err().expect("a is taken");
         assert_eq!(late, Unavailable::Contended.into());
         drop(first);
-        let again = locks.lock(&a, soon()).await.expect("free again");
-        drop((again, other));
+        let again = locks.lock(&"a", soon()).await.expect("free again");
+        let mut cancelled = Box::pin(locks.lock(&"a", soon()));
+        assert!(timeout_at(Instant::now(), &mut cancelled).await.is_err());
+        drop((again, other, cancelled));
         assert!(lock(&locks.by_key).is_empty());
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_places_are_bounded() {
         let locks = KeyedLocks::new(1, "registrations");
-        let (a, b) = (master("a"), master("b"));
-        let _first = locks.lock(&a, soon()).await.expect("free");
-        let refused = locks.lock(&b, soon()).await.err().expect("no place is left");
+        let _first = locks.lock(&"a", soon()).await.expect("free");
+        let refused = locks.lock(&"b", soon()).await.err().expect("no place is left");
         assert_eq!(refused.wire().status, 429);
     }
 }
