@@ -37,8 +37,8 @@ use crate::errors::{ServiceError, Unavailable};
 pub(crate) use crate::log::Freshness;
 use crate::log::ReadRounds;
 use crate::machine::{PublishedTables, View};
+use crate::routes::Changes;
 use crate::routes::command::Topic;
-use crate::routes::{Changes, RouteTables};
 
 /// How fresh the tables must be for a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,10 +101,9 @@ pub(crate) struct RouteAnswers {
 pub struct Reads {
     published: Arc<PublishedTables>,
     rounds: Arc<ReadRounds>,
-    index_wait_limit: ConcurrencyLimit,
+    index_waits: ConcurrencyLimit,
     waiters: Arc<Waiters>,
     cache: RouteCache,
-    topics_max: usize,
     call_timeout: std::time::Duration,
     with_order_conf: bool,
     stop: CancellationToken,
@@ -121,13 +120,9 @@ impl Reads {
         Self {
             published,
             rounds,
-            index_wait_limit: ConcurrencyLimit::new(
-                limits.reads_waiting,
-                "reads waiting for an index",
-            ),
+            index_waits: ConcurrencyLimit::new(limits.reads_waiting, "reads waiting for an index"),
             waiters: Arc::new(Waiters::new(limits.waiters, Handle::current())),
             cache: RouteCache::new(limits.answer_cache_bytes, config.order_message_enable),
-            topics_max: limits.topics_per_read,
             call_timeout: config.timings.call_timeout,
             with_order_conf: config.order_message_enable,
             stop,
@@ -148,31 +143,31 @@ impl Reads {
     /// The routes of these topics, all at one index. With a `wait`, it returns when one of them has changed.
     ///
     /// # Errors
-    /// As [`Reads::read`]. Also: too many topics, or too many waiting reads.
+    /// As [`Reads::read`]. Also: too many waiting reads.
     pub(crate) async fn routes(
         &self,
         topics: &[Topic],
         read: &ReadOptions,
         wait: Option<WaitForChange>,
     ) -> Result<RouteAnswers, ServiceError> {
-        if topics.len() > self.topics_max {
-            let expected = format!("at most {} topics", self.topics_max);
-            return Err(ServiceError::invalid("topics", expected));
-        }
         let Some(wait) = wait else {
             let view = self.view(Some(topics), read).await?;
             return Ok(self.answer(topics, &view));
         };
+        let has_changed = |view: &View| {
+            let modified = |topic: &Topic| view.tables.route_modified(topic, self.with_order_conf);
+            topics.iter().any(|topic| modified(topic) > wait.index)
+        };
         let read = ReadOptions { min_index: read.min_index.max(Some(wait.index)), ..*read };
         let view = self.view(Some(topics), &read).await?;
-        if self.modified(topics, &view.tables) > wait.index {
+        if has_changed(&view) {
             return Ok(self.answer(topics, &view));
         }
         drop(view);
         let waiter = self.waiters.listen(topics)?;
         loop {
             let view = self.published.load();
-            if self.modified(topics, &view.tables) > wait.index {
+            if has_changed(&view) {
                 return Ok(self.answer(topics, &view));
             }
             drop(view);
@@ -284,7 +279,7 @@ impl Reads {
         if let Some(min_index) = planted::min_index(read, &self.rounds)
             && self.published.applied() < min_index
         {
-            let _permit = self.index_wait_limit.acquire()?;
+            let _permit = self.index_waits.acquire()?;
             let reached = timeout_at(read.deadline, self.published.wait_for_index(min_index));
             if self.stop.run_until_cancelled(reached).await.ok_or(Unavailable::Stopping)?.is_err() {
                 return Err(Unavailable::Behind { applied: self.applied(), min_index }.into());
@@ -294,11 +289,6 @@ impl Reads {
             Some(topics) => self.published.load_for(topics, index),
             None => self.published.load(),
         })
-    }
-
-    fn modified(&self, topics: &[Topic], tables: &RouteTables) -> Index {
-        let modified = |topic: &Topic| tables.route_modified(topic, self.with_order_conf);
-        topics.iter().map(modified).max().unwrap_or(0)
     }
 
     fn answer(&self, topics: &[Topic], view: &View) -> RouteAnswers {

@@ -12,27 +12,27 @@ use crate::errors::{ServiceError, Unavailable};
 use crate::fake_log::{Rounds, Scene, registration};
 use crate::routes::command::RouteCommand;
 
+type Reading = JoinHandle<Result<RouteAnswers, ServiceError>>;
+
 impl Scene {
     fn put(&self, broker: &str, seq: u64, topics: &[&str]) -> Index {
         self.log.apply(RouteCommand::Register(registration(broker, seq, topics))).index
     }
 
-    fn read(&self, consistency: Consistency, min_index: Option<Index>) -> ReadOptions {
-        ReadOptions { consistency, min_index, deadline: self.deadline() }
+    fn read(&self, consistency: Consistency) -> ReadOptions {
+        ReadOptions { consistency, min_index: None, deadline: self.deadline() }
     }
 
-    async fn route(&self, read: ReadOptions, topic: &str) -> Result<RouteAnswers, ServiceError> {
-        self.service.reads().routes(&[topic.to_owned()], &read, None).await
+    /// Reads the route of "T", in a task of its own.
+    fn route(&self, consistency: Consistency, wait: Option<WaitForChange>) -> Reading {
+        let (service, read) = (Arc::clone(&self.service), self.read(consistency));
+        tokio::spawn(async move { service.reads().routes(&["T".to_owned()], &read, wait).await })
     }
 
-    /// A local read of "T" that waits up to 30 s for a change after `index`.
-    fn wait(&self, index: Index) -> JoinHandle<Result<RouteAnswers, ServiceError>> {
-        let read = self.read(Consistency::Local, None);
-        let wait = WaitForChange { index, until: Instant::now() + Duration::from_secs(30) };
-        let service = Arc::clone(&self.service);
-        tokio::spawn(
-            async move { service.reads().routes(&["T".to_owned()], &read, Some(wait)).await },
-        )
+    /// The same with a wait of up to 30 s for a change after `index`.
+    fn wait(&self, consistency: Consistency, index: Index) -> Reading {
+        let until = Instant::now() + Duration::from_secs(30);
+        self.route(consistency, Some(WaitForChange { index, until }))
     }
 }
 
@@ -45,7 +45,7 @@ async fn a_linearizable_read_sees_what_was_written_before_its_round_ended() {
     let scene = Scene::new();
     scene.log.set_rounds(Rounds::Delay(Duration::from_millis(50)));
     let service = Arc::clone(&scene.service);
-    let read = scene.read(Consistency::Linearizable, None);
+    let read = scene.read(Consistency::Linearizable);
     let reading = tokio::spawn(async move { service.reads().read(&read).await });
     pause().await;
     let index = scene.put("a", 1, &["T"]);
@@ -72,30 +72,22 @@ async fn a_wait_without_a_change_answers_with_the_consistency_asked_for() {
     let scene = Scene::new();
     let index = scene.put("a", 1, &["T"]);
     let begun = Instant::now();
-    let answer = scene.wait(index).await.expect("no panic").expect("as it is");
+    let answer = scene.wait(Consistency::Local, index).await.expect("no panic").expect("as it is");
     assert_eq!(answer.modified, index);
     assert_eq!(begun.elapsed(), Duration::from_secs(30));
 
-    let topics = ["T".to_owned()];
-    let wait = WaitForChange { index, until: Instant::now() + Duration::from_secs(30) };
-    let read = scene.read(Consistency::Linearizable, None);
-    let reading = scene.service.reads().routes(&topics, &read, Some(wait));
-    let (answer, ()) = tokio::join!(reading, async {
-        sleep(Duration::from_secs(20)).await;
-        scene.log.set_rounds(Rounds::Hold);
-    });
-    assert_eq!(
-        answer,
-        Err(Unavailable::NoQuorum.into()),
-        "the answer at the end of the wait needs a quorum, too"
-    );
+    let reading = scene.wait(Consistency::Linearizable, index);
+    sleep(Duration::from_secs(20)).await;
+    scene.log.set_rounds(Rounds::Hold);
+    let answer = reading.await.expect("no panic");
+    assert_eq!(answer, Err(Unavailable::NoQuorum.into()), "the end of the wait needs one, too");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_wait_implies_min_index() {
     let scene = Scene::new();
     let ahead = scene.log.last_index() + 1;
-    let waiting = scene.wait(ahead);
+    let waiting = scene.wait(Consistency::Local, ahead);
     pause().await;
     let changed = scene.put("a", 1, &["T"]);
     assert_eq!(changed, ahead);
@@ -111,8 +103,8 @@ async fn a_wait_implies_min_index() {
 async fn shutdown_cuts_waits() {
     let scene = Scene::new();
     let index = scene.log.last_index();
-    let waiting = scene.wait(index);
-    let behind = scene.wait(index + 9);
+    let waiting = scene.wait(Consistency::Local, index);
+    let behind = scene.wait(Consistency::Local, index + 9);
     pause().await;
     scene.service.shutdown().await;
     let stopping = Err(Unavailable::Stopping.into());
@@ -125,7 +117,7 @@ async fn answers_are_made_once_for_each_change() {
     let scene = Scene::new();
     scene.put("a", 1, &["T"]);
     let json = async || {
-        let answers = scene.route(scene.read(Consistency::Local, None), "T").await.expect("read");
+        let answers = scene.route(Consistency::Local, None).await.expect("no panic").expect("read");
         answers.routes[0].json.clone().expect("exists")
     };
     let (first, second) = (json().await, json().await);
@@ -138,11 +130,11 @@ async fn answers_are_made_once_for_each_change() {
 async fn reads_that_wait_for_a_quorum_are_bounded_and_crowd_out_no_round_of_the_leader() {
     let scene = Scene::with(|config| config.limits.reads_waiting = 1);
     scene.log.set_rounds(Rounds::Hold);
-    let read = scene.read(Consistency::Linearizable, None);
+    let read = scene.read(Consistency::Linearizable);
     let service = Arc::clone(&scene.service);
     let waiting = tokio::spawn(async move { service.reads().read(&read).await });
     pause().await;
-    let refused = scene.route(read, "T").await;
+    let refused = scene.route(Consistency::Linearizable, None).await.expect("no panic");
     assert_eq!(refused.expect_err("one waits").wire().status, 429);
     let soon = Instant::now() + Duration::from_millis(1);
     let own = scene.service.rounds.confirm_without_limit(soon).await;
