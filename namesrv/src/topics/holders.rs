@@ -48,14 +48,9 @@ pub(crate) fn is_listed_by_embedded(
     topic: &str,
     cluster: Option<&str>,
 ) -> bool {
-    let mut is_listed = false;
-    for live in tables.registrations().filter(|live| live.content.get(topic).is_some()) {
-        if cluster.is_some_and(|cluster| live.key.cluster != cluster) {
-            return false;
-        }
-        is_listed |= live.protocol == Protocol::Http;
-    }
-    is_listed
+    let listing = || tables.registrations().filter(|live| live.content.get(topic).is_some());
+    listing().any(|live| live.protocol == Protocol::Http)
+        && cluster.is_none_or(|cluster| listing().all(|live| live.key.cluster == cluster))
 }
 
 /// Names of masters that were registered once and are not now, the latest first.
@@ -68,25 +63,21 @@ impl NameService {
     /// How the master of this name can be told of a change.
     pub(super) async fn reach(&self, tables: &RouteTables, name: &str) -> Reach {
         let Some(master) = tables.live_master(name) else { return Reach::Away };
-        let closed = |why: String| match master.protocol {
-            Protocol::Http => Reach::Asks(why),
-            Protocol::Remoting => Reach::Closed(why),
-        };
         let address = &master.address;
-        let Some(socket) = socket_of(address) else {
-            return closed(format!(
-                "{address} has a host name, and replicas call IP addresses only"
-            ));
-        };
-        if !self.is_one_host(socket.ip()) {
-            return closed(format!("{address} is another host to each replica"));
-        }
-        match self.may_call(master, socket).await {
-            true => Reach::Calls(socket),
-            false => closed(format!(
+        let why = match socket_of(address) {
+            None => format!("{address} has a host name, and replicas call IP addresses only"),
+            Some(socket) if !self.is_one_host(socket.ip()) => {
+                format!("{address} is another host to each replica")
+            }
+            Some(socket) if self.may_call(master, socket).await => return Reach::Calls(socket),
+            Some(_) => format!(
                 "replicas may not call {address}: none of its connections came from there, and \
                  --probe-networks does not name it"
-            )),
+            ),
+        };
+        match master.protocol {
+            Protocol::Http => Reach::Asks(why),
+            Protocol::Remoting => Reach::Closed(why),
         }
     }
 

@@ -45,8 +45,7 @@ pub(crate) struct GroupLag {
 pub(crate) type BrokerLags = Arc<Result<Vec<GroupLag>, String>>;
 
 /// The last answers, by broker name. The lock is held while brokers are asked.
-#[derive(Default)]
-pub(super) struct RecentLags(tokio::sync::Mutex<BTreeMap<String, (Instant, BrokerLags)>>);
+pub(super) type RecentLags = tokio::sync::Mutex<BTreeMap<String, (Instant, BrokerLags)>>;
 
 impl NameService {
     /// What the masters of the first [`BROKERS_MAX`] of these names tell, in the same order.
@@ -59,7 +58,7 @@ impl NameService {
         brokers: &[&str],
         deadline: Instant,
     ) -> Result<Vec<BrokerLags>, ServiceError> {
-        let recent = timeout_at(deadline, self.topics.lags.0.lock()).await;
+        let recent = timeout_at(deadline, self.topics.lags.lock()).await;
         let mut recent = recent.map_err(|_| ServiceError::overloaded("questions to brokers"))?;
         recent.retain(|_, (at, _)| at.elapsed() < KEPT_FOR);
         let brokers = &brokers[..brokers.len().min(BROKERS_MAX)];
@@ -142,17 +141,13 @@ fn read(body: &[u8]) -> Result<Vec<GroupLag>, String> {
                 u64::try_from(of.broker_offset.saturating_sub(of.consumer_offset)).unwrap_or(0)
             };
             let offsets = offset_table.iter().skip(1).step_by(2);
-            lags.push((offsets.map(behind).fold(0, u64::saturating_add), group, &queue.topic));
+            lags.push((offsets.map(behind).fold(0, u64::saturating_add), &**group, &*queue.topic));
         }
     }
     lags.sort_by_key(|(messages, ..)| std::cmp::Reverse(*messages));
-    let kept = lags.into_iter().take(ROWS_MAX);
-    let row = |(messages, group, topic): (u64, &String, &String)| GroupLag {
-        group: cut(group),
-        topic: cut(topic),
-        messages,
-    };
-    Ok(kept.map(row).collect())
+    let row =
+        |(messages, group, topic)| GroupLag { group: cut(group), topic: cut(topic), messages };
+    Ok(lags.into_iter().take(ROWS_MAX).map(row).collect())
 }
 
 /// The keys of `offsetTable` are objects, which is not JSON. This makes `[key,value,…]` of each `{key:value,…}`.

@@ -86,13 +86,8 @@ enum TopicOverride {
 impl Topics {
     pub(crate) fn new(client: Client) -> Self {
         let locks = KeyedLocks::new(CHANGES_MAX, "changes of topics");
-        Self {
-            client,
-            locks,
-            overrides: Mutex::default(),
-            last_registered: Mutex::default(),
-            lags: Default::default(),
-        }
+        let (overrides, last_registered, lags) = Default::default();
+        Self { client, locks, overrides, last_registered, lags }
     }
 
     /// The registration without the topics whose deletion this broker has not confirmed. `can_receive_deletions` says whether the

@@ -66,14 +66,8 @@ mod tests {
     fn what_is_not_named_stays_and_all_that_is_written_can_be_read() {
         let present =
             QueueConfig { read_queues: 4, write_queues: 4, perm: 4, sys_flag: 1, order: true };
-        let read_and_written = |present: Option<&QueueConfig>, read, write| {
-            let change =
-                QueueChange { read_queues: read, write_queues: write, ..QueueChange::default() };
-            let merged = merged(present, &change);
-            (merged.read_queues, merged.write_queues)
-        };
         let (none, some) = (None, Some(&present));
-        for (present, read, write, expected) in [
+        for (present, read_queues, write_queues, expected) in [
             (none, None, None, (16, 16)),
             (none, None, Some(32), (32, 32)),
             (none, None, Some(4), (16, 4)),
@@ -84,7 +78,9 @@ mod tests {
             (some, Some(8), None, (8, 4)),
             (some, Some(2), None, (2, 4)),
         ] {
-            assert_eq!(read_and_written(present, read, write), expected, "{read:?} {write:?}");
+            let change = QueueChange { read_queues, write_queues, ..QueueChange::default() };
+            let merged = merged(present, &change);
+            assert_eq!((merged.read_queues, merged.write_queues), expected, "{change:?}");
         }
         assert_eq!(merged(some, &QueueChange::default()), present);
         let readable = QueueChange { perm: Some(6), order: Some(false), ..QueueChange::default() };

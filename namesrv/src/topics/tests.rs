@@ -10,7 +10,6 @@ use signpost_remoting::{
 };
 use signpost_testkit::wait::until_true;
 use tokio::net::TcpListener;
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::pending::{self, PENDING_TOPICS, is_any};
@@ -47,9 +46,7 @@ impl Handler for Broker {
             }
         }
         if self.key.as_ref().is_some_and(|key| !key.has_signed(&asked)) {
-            let refusal =
-                RemotingCommand::error(response::NO_PERMISSION, "check signature failed.");
-            return Reply::Now(refusal);
+            return Reply::Now(RemotingCommand::error(response::NO_PERMISSION, "wrong signature"));
         }
         if let Some((log, command)) = &self.meanwhile {
             log.begin_term(2, 2);
@@ -82,6 +79,21 @@ impl Scene {
         self.log.apply(RouteCommand::Register(registered(name, 1, address, topics)));
     }
 
+    /// Starts this broker, and has it registered as "a".
+    async fn start(&self, broker: Broker, topics: &[&str]) -> (SocketAddr, Arc<Broker>) {
+        let (address, broker) = listen("127.0.0.1:0", broker).await;
+        self.register_at("a", address, topics);
+        (address, broker)
+    }
+
+    /// Has "a" registered at an address where nobody listens.
+    fn register_unreachable(&self, topics: &[&str]) -> SocketAddr {
+        let address = std::net::TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr());
+        let address = address.expect("a free port");
+        self.register_at("a", address, topics);
+        address
+    }
+
     async fn change(&self, topic: &str, change: TopicChange) -> Result<TopicChanged, ServiceError> {
         self.operator().change_topic(topic.to_owned(), change, self.deadline()).await
     }
@@ -104,14 +116,12 @@ fn put(broker: &str, write_queues: Option<u32>) -> TopicChange {
     TopicChange::Put([(broker.to_owned(), change)].into())
 }
 
-async fn listen(at: &str, broker: Broker) -> (SocketAddr, Arc<Broker>, JoinHandle<()>) {
+async fn listen(at: &str, broker: Broker) -> (SocketAddr, Arc<Broker>) {
     let listener = TcpListener::bind(at).await.expect("a free port");
     let address = listener.local_addr().expect("bound");
-    let broker = Arc::new(broker);
-    let stop = CancellationToken::new();
-    let handler: Arc<dyn Handler> = broker.clone();
-    let serving = serve(listener, handler, ServerLimits::default(), stop);
-    (address, broker, tokio::spawn(serving))
+    let (broker, stop) = (Arc::new(broker), CancellationToken::new());
+    tokio::spawn(serve(listener, broker.clone(), ServerLimits::default(), stop));
+    (address, broker)
 }
 
 fn asked(broker: &Broker) -> Vec<Asked> {
@@ -129,8 +139,7 @@ fn deleted(topic: &str) -> Asked {
 #[tokio::test]
 async fn a_change_is_on_the_brokers_when_it_is_answered() {
     let scene = Scene::on_loopback(|_| ());
-    let (address, broker, _serving) = listen("127.0.0.1:0", Broker::default()).await;
-    scene.register_at("a", address, &[]);
+    let (_, broker) = scene.start(Broker::default(), &[]).await;
     let changed = scene.change("T", put("a", Some(4))).await.expect("made");
     assert_eq!((changed.changed, changed.missing), (1, vec![]));
     assert_eq!(asked(&broker), [created("T", 4)]);
@@ -149,10 +158,7 @@ async fn a_change_is_on_the_brokers_when_it_is_answered() {
 #[tokio::test]
 async fn deleted_stays_deleted_until_the_broker_is_back_and_has_confirmed_it() {
     let scene = Scene::on_loopback(|_| ());
-    let (address, _, serving) = listen("127.0.0.1:0", Broker::default()).await;
-    scene.register_at("a", address, &["T", "U"]);
-    serving.abort();
-    let _ = serving.await;
+    let address = scene.register_unreachable(&["T", "U"]);
     let changed = scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
     assert_eq!(changed.missing.len(), 1, "{changed:?}");
     assert!(changed.missing[0].reason.contains("gets the change when it is back"), "{changed:?}");
@@ -166,7 +172,7 @@ async fn deleted_stays_deleted_until_the_broker_is_back_and_has_confirmed_it() {
         assert!(scene.is_routed("U") && !scene.is_routed("T"), "{incarnation}");
     }
 
-    let (_, broker, _serving) = listen(&address.to_string(), Broker::default()).await;
+    let (_, broker) = listen(&address.to_string(), Broker::default()).await;
     until_true("the broker has deleted it", || !scene.is_pending()).await;
     assert_eq!(asked(&broker), [deleted("T")]);
     let mut register = registered("a", 3, address, &["T", "U"]);
@@ -178,14 +184,11 @@ async fn deleted_stays_deleted_until_the_broker_is_back_and_has_confirmed_it() {
 #[tokio::test]
 async fn a_topic_that_is_made_anew_is_deleted_first_where_it_was_not() {
     let scene = Scene::on_loopback(|_| ());
-    let (address, _, serving) = listen("127.0.0.1:0", Broker::default()).await;
-    scene.register_at("a", address, &["T"]);
-    serving.abort();
-    let _ = serving.await;
+    let address = scene.register_unreachable(&["T"]);
     scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
     let changed = scene.change("T", put("a", Some(8))).await.expect("made in the routes");
     assert_eq!(changed.missing.len(), 1, "{changed:?}");
-    let (_, broker, _serving) = listen(&address.to_string(), Broker::default()).await;
+    let (_, broker) = listen(&address.to_string(), Broker::default()).await;
     until_true("the broker has caught up", || !scene.is_pending()).await;
     assert_eq!(asked(&broker), [deleted("T"), created("T", 8)]);
 }
@@ -193,9 +196,7 @@ async fn a_topic_that_is_made_anew_is_deleted_first_where_it_was_not() {
 #[tokio::test]
 async fn a_refusal_is_told_with_its_reason() {
     let scene = Scene::on_loopback(|_| ());
-    let refuses = Broker { refuses: true, ..Broker::default() };
-    let (address, _broker, _serving) = listen("127.0.0.1:0", refuses).await;
-    scene.register_at("a", address, &[]);
+    scene.start(Broker { refuses: true, ..Broker::default() }, &[]).await;
     let changed = scene.change("T", put("a", None)).await.expect("made in the routes");
     assert!(changed.missing[0].reason.contains("no, thank you"), "{changed:?}");
 }
@@ -207,19 +208,14 @@ async fn a_broker_that_checks_signatures_takes_the_key_for_brokers() {
     std::fs::write(&secrets_key, STANDARD.encode([7; 32])).expect("written");
     let scene = Scene::on_loopback(|config| config.remoting.secrets_key_file = Some(secrets_key));
     scene.log.apply(RouteCommand::SetClusterVersion(2));
-    let key = Some(SigningKey::new("ak", "not-a-real-secret"));
-    let (address, broker, _serving) =
-        listen("127.0.0.1:0", Broker { key, ..Broker::default() }).await;
-    scene.register_at("a", address, &[]);
+    let secret = "not-a-real-secret";
+    let key = Some(SigningKey::new("ak", secret));
+    let (_, broker) = scene.start(Broker { key, ..Broker::default() }, &[]).await;
     let changed = scene.change("T", put("a", None)).await.expect("made in the routes");
     let why = &changed.missing[0].reason;
-    assert!(why.contains("check signature failed") && why.contains("broker-key"), "{why}");
-    let (operator, deadline) = (scene.operator(), scene.deadline());
-    let key = signpost_api::SigningKey {
-        access_key: "ak".into(),
-        secret_key: "not-a-real-secret".into(),
-    };
-    operator.set_brokers_key(Some(key), deadline).await.expect("set");
+    assert!(why.contains("wrong signature") && why.contains("broker-key"), "{why}");
+    let key = signpost_api::SigningKey { access_key: "ak".into(), secret_key: secret.into() };
+    scene.operator().set_brokers_key(Some(key), scene.deadline()).await.expect("set");
     let changed = scene.change("U", put("a", Some(4))).await.expect("made");
     assert_eq!(changed.missing, []);
     assert!(asked(&broker).contains(&created("U", 4)));
@@ -228,8 +224,7 @@ async fn a_broker_that_checks_signatures_takes_the_key_for_brokers() {
 #[tokio::test]
 async fn who_was_away_deletes_it_on_return_and_registrations_by_hand_count_at_once() {
     let scene = Scene::on_loopback(|_| ());
-    let (address, broker, _serving) = listen("127.0.0.1:0", Broker::default()).await;
-    scene.register_at("a", address, &["T"]);
+    let (address, broker) = scene.start(Broker::default(), &["T"]).await;
     for name in ["b", "by-hand"] {
         scene.register_at(name, address, &["T"]);
         scene.log.apply(unregistration(master(name)));
@@ -237,11 +232,9 @@ async fn who_was_away_deletes_it_on_return_and_registrations_by_hand_count_at_on
     let changed = scene.change("T", TopicChange::Delete).await.expect("deleted");
     assert_eq!(changed.missing, [], "of those that are away nobody knows whether they come back");
     assert_eq!(asked(&broker), [deleted("T")]);
-    let by_hand = registration("by-hand", 2, &["T"]);
-    scene.register(by_hand).await.expect("registered");
+    scene.register(registration("by-hand", 2, &["T"])).await.expect("registered");
     assert!(scene.is_routed("T"), "its address cannot be called: what is said of it counts");
-    let back = registered("b", 2, address, &["T"]);
-    scene.register(back).await.expect("registered");
+    scene.register(registered("b", 2, address, &["T"])).await.expect("registered");
     let is_listed = scene.tables().topic("T").is_some_and(|row| row.queue("b").is_some());
     assert!(!is_listed, "a message that it acknowledged now would be deleted");
     until_true("b is told", || asked(&broker) == [deleted("T")]).await;
@@ -252,8 +245,7 @@ async fn who_was_away_deletes_it_on_return_and_registrations_by_hand_count_at_on
 #[tokio::test]
 async fn nobody_has_replicas_call_other_hosts() {
     let scene = Scene::new();
-    let (address, broker, _serving) = listen("127.0.0.1:0", Broker::default()).await;
-    scene.register_at("a", address, &["T"]);
+    let (address, broker) = scene.start(Broker::default(), &["T"]).await;
     for change in [put("a", None), TopicChange::Delete] {
         let changed = scene.change("T", change).await.expect("changed in the routes");
         assert!(changed.missing[0].reason.contains("an embedded broker asks"), "{changed:?}");
@@ -271,21 +263,15 @@ async fn a_leader_that_was_replaced_for_a_while_keeps_the_pending_row_of_the_oth
         let (scene, topic) = (Scene::on_loopback(|_| ()), "T".to_owned());
         let newer = put_kv(PENDING_TOPICS, "T", r#"{"b":{"delete":9}}"#);
         let broker = Broker { meanwhile: Some((scene.log.clone(), newer)), ..Broker::default() };
-        let (address, broker, _serving) = listen("127.0.0.1:0", broker).await;
-        scene.register_at("a", address, &["T"]);
+        let (_, broker) = scene.start(broker, &["T"]).await;
         if is_of_worker {
             scene.log.apply(put_kv(PENDING_TOPICS, "T", r#"{"a":{"delete":1}}"#));
         } else {
             scene.change("T", TopicChange::Delete).await.expect("deleted");
         }
         until_true("a is told", || asked(&broker) == [deleted("T")]).await;
-        scene
-            .service
-            .topics
-            .locks
-            .lock(&topic, scene.deadline())
-            .await
-            .expect("the work has ended");
+        let locks = &scene.service.topics.locks;
+        locks.lock(&topic, scene.deadline()).await.expect("the work has ended");
         assert!(pending::of_topic(&scene.tables(), "T").contains_key("b"), "{is_of_worker}");
     }
 }
@@ -297,8 +283,7 @@ async fn a_deletion_is_not_remembered_after_another_leader_has_made_the_topic_an
         RouteCommand::PutTopic { topic: "T".into(), brokers: [("a".into(), queues())].into() };
     let broker =
         Broker { meanwhile: Some((scene.log.clone(), anew)), refuses: true, ..Broker::default() };
-    let (address, _, _serving) = listen("127.0.0.1:0", broker).await;
-    scene.register_at("a", address, &["T"]);
+    scene.start(broker, &["T"]).await;
     let changed = scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
     assert!(!scene.is_pending(), "the messages of the new topic would be deleted");
     assert!(changed.missing[0].reason.contains("could not be remembered"), "{changed:?}");
@@ -307,7 +292,7 @@ async fn a_deletion_is_not_remembered_after_another_leader_has_made_the_topic_an
 #[tokio::test]
 async fn a_pending_row_that_is_proposed_late_replaces_no_newer_one_and_the_caller_is_told() {
     let scene = Scene::on_loopback(|_| ());
-    let (address, _, _serving) = listen("127.0.0.1:0", Broker::default()).await;
+    let (address, _) = listen("127.0.0.1:0", Broker::default()).await;
     scene.register_at("away", address, &["T"]);
     scene.log.apply(unregistration(master("away")));
     scene.register_at("a", address, &["T"]);
@@ -321,8 +306,6 @@ async fn a_pending_row_that_is_proposed_late_replaces_no_newer_one_and_the_calle
     let (changed, ()) = tokio::join!(scene.change("T", TopicChange::Delete), deciding);
     assert!(pending::of_topic(&scene.tables(), "T").contains_key("b"));
     let missing = &changed.expect("deleted from the routes").missing[0];
-    assert!(
-        missing.broker == "away" && missing.reason.contains("repeat the change"),
-        "{missing:?}"
-    );
+    assert_eq!(missing.broker, "away");
+    assert!(missing.reason.contains("repeat the change"), "{missing:?}");
 }

@@ -2,6 +2,7 @@
 //! registers, and then again and again while it is registered.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,6 @@ use super::holders::Reach;
 use super::locked::LockedTopic;
 use super::pending::{self, PENDING_TOPICS, Todo};
 use super::settings::queues_of;
-use crate::errors::ServiceError;
 use crate::log::Role;
 use crate::routes::command::{BrokerName, RouteCommand, Topic};
 use crate::routes::content::topic_hash;
@@ -25,14 +25,14 @@ use crate::service::NameService;
 /// The pause between two looks at the pending changes.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The first and the longest pause before a broker that does not confirm is told again. The pause doubles each time.
-const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How long one topic at one broker may take.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// How many brokers are told at once.
 const BROKERS_AT_ONCE: usize = 64;
 
 /// When a broker that has not confirmed is told again.
-#[derive(Debug, Clone, Copy)]
 struct Retry {
     since: Instant,
     at: Instant,
@@ -90,7 +90,7 @@ impl NameService {
         let told = due.into_iter().map(|(name, (is_known, topics))| async move {
             for topic in &topics {
                 if let Err(why) = self.tell_pending_topic(topic, &name, is_known).await {
-                    tracing::debug!(broker = %name, topic, why, "a broker does not have a topic's change yet");
+                    tracing::debug!(broker = %name, topic, why = why.to_string(), "a broker does not have a topic's change yet");
                     return (name, false);
                 }
             }
@@ -98,13 +98,11 @@ impl NameService {
         });
         let told: Vec<_> = stream::iter(told).buffer_unordered(BROKERS_AT_ONCE).collect().await;
         for (name, is_done) in told {
-            if is_done {
-                retries.remove(&name);
-                continue;
-            }
-            let before = retries.get(&name).copied();
-            let pause = before.map_or(PAUSE.0, |retry| (retry.pause * 2).min(PAUSE.1));
-            let since = before.map_or(now, |retry| retry.since);
+            let (since, pause) = match retries.remove(&name) {
+                _ if is_done => continue,
+                Some(before) => (before.since, (before.pause * 2).min(PAUSE_MAX)),
+                None => (now, PAUSE_MIN),
+            };
             retries.insert(name, Retry { since, at: Instant::now() + pause, pause });
         }
     }
@@ -116,10 +114,9 @@ impl NameService {
         topic: &Topic,
         name: &BrokerName,
         is_known: bool,
-    ) -> Result<(), String> {
-        let failed = |error: ServiceError| error.to_string();
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let deadline = Instant::now() + DEADLINE;
-        let mut locked = LockedTopic::lock(self, topic, deadline).await.map_err(failed)?;
+        let mut locked = LockedTopic::lock(self, topic, deadline).await?;
         let Some(todo) = locked.left.remove(name) else { return Ok(()) };
         let view = self.published.load();
         let master = view.tables.live_master(name).cloned();
@@ -135,13 +132,9 @@ impl NameService {
                 let is_deleted = !lists && self.topics.is_unlisted(name, topic);
                 is_known && (todo.delete.is_none() || is_deleted)
             };
-            return if is_over {
-                locked.remember().await.map_err(failed)
-            } else {
-                Err(why.clone())
-            };
+            return if is_over { Ok(locked.remember().await?) } else { Err(why.clone().into()) };
         }
-        locked.require_same_term().map_err(failed)?;
+        locked.require_same_term()?;
         // The deletion is removed from the pending row before the topic is created again.
         let Todo { delete, put, .. } = todo;
         if delete.is_some() {
@@ -150,18 +143,18 @@ impl NameService {
             locked.tell_broker(name, &mut left, &reach).await?;
             left.put.clone_from(&put);
             locked.set_left(name, left);
-            locked.remember().await.map_err(failed)?;
+            locked.remember().await?;
         }
         if let Some(TopicPut { queues, .. }) = put {
             // The route has left this broker out while it had the former topic.
             let brokers = [(name.clone(), queues_of(&queues))].into();
             let command = RouteCommand::PutTopic { topic: topic.clone(), brokers };
             let caller = self.own_caller(PENDING_TOPICS);
-            let index = locked.write(&caller, command).await.map_err(failed)?.index;
+            let index = locked.write(&caller, command).await?.index;
             let mut left = Todo { put: Some(TopicPut { index, queues }), ..Todo::default() };
             locked.tell_broker(name, &mut left, &reach).await?;
             locked.set_left(name, left);
-            locked.remember().await.map_err(failed)?;
+            locked.remember().await?;
         }
         tracing::info!(broker = %name, topic, "a broker has caught up with a topic's change");
         Ok(())
