@@ -49,10 +49,7 @@ mod tests {
         let limit = ConcurrencyLimit::new(3, "things");
         let two = limit.acquire_many(2).expect("there is room for two");
         assert_eq!(limit.taken(), 2);
-        assert_eq!(
-            limit.acquire_many(2).expect_err("only one is left"),
-            ServiceError::overloaded("things")
-        );
+        assert_eq!(limit.acquire_many(2).err(), Some(ServiceError::overloaded("things")));
         drop(two);
         let three = limit.acquire_many(3).expect("there is room again");
         drop(three);

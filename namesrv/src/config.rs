@@ -324,12 +324,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn defaults_are_valid() {
+    fn defaults_are_valid_and_each_wrong_setting_is_named() {
         NodeConfig::new(1, "c").validate().expect("the defaults fit together");
-    }
-
-    #[test]
-    fn each_nonsense_names_its_field() {
         type Spoil = fn(&mut NodeConfig);
         let cases: [(&str, Spoil); 9] = [
             ("node-id", |c| c.node_id = 0),

@@ -75,22 +75,16 @@ pub(crate) async fn run(options: &DrainArgs, format: Format) -> Result<u8, Failu
                 let why = format!("{broker} is not drained: `signpost drain` lists those that are");
                 return Err(Failure::failed(why));
             }
-            let index = ended.index;
-            output::answer(format, &ended, || {
-                format!("the drain of {broker} has ended (index {index})\n")
-            })?;
+            let text = || format!("the drain of {broker} has ended (index {})\n", ended.index);
+            output::answer(format, &ended, text)?;
         }
         (Some(broker), Some(duration), Some(reason), false) => {
             let for_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
             let drain = PutDrain { for_ms, reason: reason.clone(), force: options.force };
             let begun = client.drain(broker, &drain).await?.value;
             let (duration, index) = (exact_duration(duration), begun.index);
-            output::answer(format, &begun, || {
-                format!(
-                    "{broker} is drained for {duration} (index {index}); stock producers follow within \
-                     30 s\n"
-                )
-            })?;
+            let text = format!("{broker} is drained for {duration} (index {index})");
+            output::answer(format, &begun, || text + "; stock producers follow within 30 s\n")?;
         }
         _ => {
             return Err(Failure::usage(

@@ -76,7 +76,7 @@ pub(crate) async fn run(options: &TopicArgs, format: Format) -> Result<u8, Failu
     match &options.action {
         TopicAction::Create(create) => run_create(&client, create, format).await?,
         TopicAction::Delete { topic } => {
-            // Deleting what is not there succeeds, and does not tell a slip of the pen from success.
+            // Deleting what is not there succeeds, so the route is read first: it shows a mistyped name.
             let route = client.route(topic, ReadMode::Linearizable).await;
             let is_there = route.map_or(true, |answer| answer.value.is_some());
             let other = if is_there { String::new() } else { other_topic(&client, topic).await };

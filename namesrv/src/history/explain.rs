@@ -58,16 +58,14 @@ pub(crate) fn explain(
         findings.push(of_unknown_topic(tables, topic));
     }
     for (broker, todo) in pending::of_topic(tables, topic) {
-        let detail = match todo.delete {
-            Some(_) if todo.away => {
-                format!(
-                    "{broker} had no master when it was deleted, and is told in case it has the topic"
-                )
+        let what = match (todo.delete, todo.away) {
+            (Some(_), true) => {
+                "had no master when it was deleted, and is told in case it has the topic"
             }
-            Some(_) => format!("{broker} has not confirmed its deletion yet"),
-            None => format!("{broker} has not confirmed its last change yet"),
+            (Some(_), false) => "has not confirmed its deletion yet",
+            (None, _) => "has not confirmed its last change yet",
         };
-        findings.push(finding("unconfirmed", Some(&broker), detail, None));
+        findings.push(finding("unconfirmed", Some(&broker), format!("{broker} {what}"), None));
     }
     findings.truncate(FINDINGS_MAX);
     Explanation { findings, ..explanation }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use signpost_raft::machine::Index;
 use tokio::time::{Instant, timeout};
 
 use super::NameService;
 use super::forwarding::{Reply, mismatch};
-use super::request::{Answer, Request};
+use super::request::Request;
+use crate::answers::Written;
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::Status;
 
@@ -30,12 +30,11 @@ impl NameService {
         let mut status = self.log.watch();
         let mut pause = PAUSE_MIN;
         loop {
-            let moved = match status.wait_for(|status| status.moved_to.is_some()).await {
-                Ok(status) => status.clone(),
-                Err(_) => return,
-            };
-            match self.report_move(&moved).await {
-                Ok(index) => {
+            let moved = status.wait_for(|status| status.moved_to.is_some());
+            let Ok(moved) = moved.await.map(|status| status.clone()) else { return };
+            let reply = self.report_move(&moved).await;
+            match reply.and_then(|answer| answer.try_into().map_err(|other| mismatch(&other))) {
+                Ok(Written { index, .. }) => {
                     pause = PAUSE_MIN;
                     let learnt = status.wait_for(|status| status.membership_index >= index);
                     timeout(MOVE_TIMEOUT, learnt).await.ok();
@@ -60,13 +59,13 @@ impl NameService {
         }
     }
 
-    async fn report_move(self: &Arc<Self>, status: &Status) -> Result<Index, ServiceError> {
+    async fn report_move(self: &Arc<Self>, status: &Status) -> Reply {
         let Status { node_id, leader, members, moved_to, .. } = status;
         let peer = moved_to.clone().unwrap_or_default();
         let request = Request::AddMember { id: *node_id, peer };
         let deadline = Instant::now() + MOVE_TIMEOUT;
         if *leader == Some(*node_id) {
-            return index_of(self.execute_here(None, request, deadline).await);
+            return self.execute_here(None, request, deadline).await;
         }
         // A leader that looks for this replica at its former address is not known here. So all others are asked, and
         // the answer of the one that leads counts.
@@ -78,14 +77,7 @@ impl NameService {
         };
         let mut replies = join_all(asked).await.into_iter().flatten();
         let of_leader = replies.find(|reply| !not_leader(reply));
-        index_of(of_leader.unwrap_or(Err(Unavailable::NoLeader.into())))
-    }
-}
-
-fn index_of(reply: Reply) -> Result<Index, ServiceError> {
-    match reply? {
-        Answer::Written(written) => Ok(written.index),
-        other => Err(mismatch(&other)),
+        of_leader.unwrap_or(Err(Unavailable::NoLeader.into()))
     }
 }
 

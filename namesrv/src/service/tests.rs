@@ -192,10 +192,8 @@ async fn who_holds_connections_hears_of_each_removal_with_cause_and_index() {
 
 #[test]
 fn calls_round_trip_and_other_formats_are_refused() {
-    let envelope = Envelope {
-        remaining_ms: 250,
-        request: Request::DeleteTopic { topic: "t".into(), cluster: None },
-    };
+    let request = Request::DeleteTopic { topic: "t".into(), cluster: None };
+    let envelope = Envelope { remaining_ms: 250, request };
     let mut bytes = encode(&envelope).expect("small");
     assert_eq!(decode::<Envelope>(&bytes).expect("own encoding"), envelope);
     bytes.push(0);

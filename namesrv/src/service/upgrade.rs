@@ -18,7 +18,7 @@ use crate::routes::command::RouteCommand;
 /// The highest version of the cluster that this release supports.
 pub(crate) const SUPPORTED_VERSION: u32 = ACCESS_VERSION;
 
-/// What releases support that cannot read the question.
+/// The version of the releases that cannot read [`Request::SupportedVersion`].
 const FIRST_VERSION: u32 = 1;
 
 /// How long a member has to answer.
@@ -55,20 +55,8 @@ impl NameService {
             return Ok(UpgradeFinished { index: round.index, cluster_version });
         }
         let until = deadline.min(Instant::now() + PATIENCE);
-        let asked = self
-            .other_members()
-            .into_iter()
-            .map(|id| async move { (id, self.supported_version(id, until).await) });
-        let mut reasons = Vec::new();
-        for (id, supported) in join_all(asked).await {
-            match supported {
-                Ok(version) if version >= SUPPORTED_VERSION => {}
-                Ok(_) => reasons.push(format!("replica {id} runs an earlier release")),
-                Err(why) => {
-                    reasons.push(format!("replica {id} does not say what it supports: {why}"))
-                }
-            }
-        }
+        let asked = self.other_members().into_iter().map(|id| self.why_not_upgraded(id, until));
+        let reasons: Vec<String> = join_all(asked).await.into_iter().flatten().collect();
         if !reasons.is_empty() {
             let why = format!("the upgrade is not complete: {}", reasons.join("; "));
             return Err(Unavailable::Refused(why).into());
@@ -82,11 +70,16 @@ impl NameService {
         Ok(UpgradeFinished { index: written.index, cluster_version: SUPPORTED_VERSION })
     }
 
-    /// Asks a member for the highest version that it supports.
-    async fn supported_version(&self, member: NodeId, until: Instant) -> Result<u32, String> {
-        match self.send(member, Request::SupportedVersion, until).await {
+    /// Asks a member for the highest version that it supports. `None` means that this is high enough.
+    async fn why_not_upgraded(&self, id: NodeId, until: Instant) -> Option<String> {
+        let supported = match self.send(id, Request::SupportedVersion, until).await {
             Ok(Err(error)) if error.is_unreadable_call() => Ok(FIRST_VERSION),
             reply => answer_in(reply),
+        };
+        match supported {
+            Ok(SUPPORTED_VERSION..) => None,
+            Ok(_) => Some(format!("replica {id} runs an earlier release")),
+            Err(why) => Some(format!("replica {id} does not say what it supports: {why}")),
         }
     }
 }
