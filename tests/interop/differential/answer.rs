@@ -51,27 +51,9 @@ impl Answer {
         addresses.filter_map(Value::as_str).collect()
     }
 
-    /// Takes a field with such a value out of its body, however deep it is; says whether it was there.
-    pub(crate) fn take_everywhere(&mut self, name: &str, such: fn(&Value) -> bool) -> bool {
-        take_everywhere(&mut self.body.value, name, such)
-    }
-
     /// Takes a field out of its body; says whether it was there.
     pub(crate) fn take(&mut self, name: &str) -> Option<Value> {
         self.body.value.as_object_mut()?.remove(name)
-    }
-}
-
-/// Takes a field with such a value out of all objects; says whether there was any.
-fn take_everywhere(from: &mut Value, name: &str, such: fn(&Value) -> bool) -> bool {
-    let deeper = |taken, value| taken | take_everywhere(value, name, such);
-    match from {
-        Value::Array(list) => list.iter_mut().fold(false, deeper),
-        Value::Object(fields) => {
-            let taken = fields.get(name).is_some_and(such) && fields.remove(name).is_some();
-            fields.values_mut().fold(taken, deeper)
-        }
-        _ => false,
     }
 }
 

@@ -1,15 +1,14 @@
 //! Simulated brokers: what each has, and the requests that it sends.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use signpost_chaos::random::Random;
 use signpost_remoting::body::registration::crc32;
 use signpost_remoting::body::{DataVersion, RegisterBody, TopicConfig, TopicQueueMappingInfo};
-use signpost_remoting::namesrv::{
-    BrokerHeartbeatHeader, BrokerIdentityHeader, RegisterBrokerHeader,
-};
-use signpost_remoting::{Client, ExtFields, HeaderKind, RemotingCommand, request};
+use signpost_remoting::namesrv::{BrokerIdentityHeader, RegisterBrokerHeader};
+use signpost_remoting::{Client, HeaderKind, RemotingCommand, request};
 use signpost_testkit::requests::command;
 
 /// A master and its slaves. They have the same topics, as slaves copy them.
@@ -57,11 +56,9 @@ impl ScriptedMember {
     /// Its process begins to listen where it registers.
     pub(crate) fn listen(&mut self) {
         let port = self.address.rsplit_once(':').expect("it has one").1;
-        let at = format!("127.0.0.1:{port}");
-        let has_it = self.port.as_ref().and_then(|port| port.local_addr().ok());
-        if has_it.is_none_or(|has_it| has_it.to_string() != at) {
-            self.port =
-                Some(TcpListener::bind(&at).unwrap_or_else(|error| panic!("{at}: {error}")));
+        let at: SocketAddr = format!("127.0.0.1:{port}").parse().expect("an address");
+        if self.port.as_ref().and_then(|port| port.local_addr().ok()) != Some(at) {
+            self.port = Some(TcpListener::bind(at).unwrap_or_else(|error| panic!("{at}: {error}")));
         }
     }
 }
@@ -102,15 +99,14 @@ pub(crate) fn changed(config: &TopicConfig) -> TopicConfig {
 }
 
 impl Group {
-    pub(crate) fn new(
+    fn new(
         cluster: &'static str,
         name: &'static str,
         kind: Kind,
         ids: &[u64],
-        port: &mut u16,
         random: &mut Random,
     ) -> Self {
-        let member = |&id| ScriptedMember { id, address: new_address(port), ..Default::default() };
+        let member = |&id| ScriptedMember { id, address: new_address(), ..Default::default() };
         let mut group = Self {
             cluster,
             name,
@@ -140,7 +136,7 @@ impl Group {
 
     /// Nobody else has queues of it.
     fn own_static_topic(&mut self, random: &mut Random) {
-        let topic = self.static_topic();
+        let topic = format!("S-{}", self.name);
         let info = TopicQueueMappingInfo {
             bname: self.name.to_owned(),
             curr_id_map: (0..4).map(|id| (id, id)).collect(),
@@ -151,15 +147,6 @@ impl Group {
         };
         self.mappings.insert(topic.clone(), info);
         self.topics.insert(topic, some_config(random, 0));
-    }
-
-    pub(crate) fn static_topic(&self) -> String {
-        format!("S-{}", self.name)
-    }
-
-    /// Whether a topic is the broker's own, which is never deleted.
-    pub(crate) fn is_own(&self, topic: &str) -> bool {
-        topic == self.name || topic == "TBW102" || topic == self.static_topic()
     }
 
     pub(crate) fn bump(&mut self) {
@@ -263,51 +250,36 @@ impl Group {
         self.request(request::REGISTER_BROKER).with_ext(header.to_ext()).with_body(body)
     }
 
-    fn identity(&self, at: usize) -> ExtFields {
+    /// A request whose fields say which member sends it: 104, 322 or 904.
+    pub(crate) fn request_of(&self, at: usize, code: i32) -> RemotingCommand {
         let header = BrokerIdentityHeader {
             broker_name: self.name.to_owned(),
             broker_addr: self.members[at].address.clone(),
             cluster_name: self.cluster.to_owned(),
             broker_id: self.members[at].id,
         };
-        header.to_ext()
-    }
-
-    pub(crate) fn unregistration(&self, at: usize) -> RemotingCommand {
-        self.request(request::UNREGISTER_BROKER).with_ext(self.identity(at))
+        self.request(code).with_ext(header.to_ext())
     }
 
     pub(crate) fn query(&self, at: usize, data_version: DataVersion) -> RemotingCommand {
         let body = data_version.to_json(self.kind.version);
-        self.request(request::QUERY_DATA_VERSION).with_ext(self.identity(at)).with_body(body)
+        self.request_of(at, request::QUERY_DATA_VERSION).with_body(body)
     }
 
-    pub(crate) fn heartbeat(&self, at: usize) -> RemotingCommand {
-        let header = BrokerHeartbeatHeader {
-            cluster_name: self.cluster.to_owned(),
-            broker_addr: self.members[at].address.clone(),
-            broker_name: self.name.to_owned(),
-            broker_id: Some(self.members[at].id),
-            ..BrokerHeartbeatHeader::default()
-        };
-        self.request(request::BROKER_HEARTBEAT).with_ext(header.to_ext())
-    }
-
-    /// Any request of this group's brokers.
-    pub(crate) fn request(&self, code: i32) -> RemotingCommand {
+    fn request(&self, code: i32) -> RemotingCommand {
         let Kind { version, header, .. } = self.kind;
         RemotingCommand { version, header, ..RemotingCommand::request(code) }
     }
 }
 
 /// An address that nobody has had.
-pub(crate) fn new_address(port: &mut u16) -> String {
-    *port += 1;
-    format!("10.0.0.1:{port}")
+pub(crate) fn new_address() -> String {
+    static PORT: AtomicU16 = AtomicU16::new(10_001);
+    format!("10.0.0.1:{}", PORT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// Who is there, and how they speak: cluster, name, ids.
-pub(crate) fn kinds() -> [(&'static str, &'static str, &'static [u64], Kind); 5] {
+/// One group of each kind. All members are down.
+pub(crate) fn groups(random: &mut Random) -> Vec<Group> {
     let five = Kind {
         version: 479,
         header: HeaderKind::Json,
@@ -326,12 +298,12 @@ pub(crate) fn kinds() -> [(&'static str, &'static str, &'static [u64], Kind); 5]
         zone: Some("Z2"),
         ..four.clone()
     };
-    [
-        ("C1", "four", &[0, 1], four),
-        ("C1", "five", &[0, 1], five),
-        ("C2", "acting", &[0, 1, 2], acting),
-        ("C2", "packed", &[0], packed),
-        ("C3", "filtered", &[0], filtered),
+    vec![
+        Group::new("C1", "four", four, &[0, 1], random),
+        Group::new("C1", "five", five, &[0, 1], random),
+        Group::new("C2", "acting", acting, &[0, 1, 2], random),
+        Group::new("C2", "packed", packed, &[0], random),
+        Group::new("C3", "filtered", filtered, &[0], random),
     ]
 }
 

@@ -127,9 +127,9 @@ pub(crate) const INTENDED: &[Difference] = &[
             let is_former = asked && request.version < STANDARD_JSON_VERSION;
             let is_false = |value: &Value| *value == false;
             is_former
-                && ours.take_everywhere("topicSynFlag", |_| true)
-                    | ours.take_everywhere("enableActingMaster", is_false)
-                    | stock.take_everywhere("enableActingMaster", is_false)
+                && take_everywhere(&mut ours.body.value, "topicSynFlag", |_| true)
+                    | take_everywhere(&mut ours.body.value, "enableActingMaster", is_false)
+                    | take_everywhere(&mut stock.body.value, "enableActingMaster", is_false)
         },
     ),
     Difference::answer(
@@ -202,6 +202,19 @@ pub(crate) const CUT_IS_NO_END: Difference = Difference::scene(
     "a connection that ends after an error takes its broker not away",
     "brokers close connections themselves when a call fails; the lease decides then (promise 3)",
 );
+
+/// Takes a field with such a value out of all objects; says whether there was any.
+fn take_everywhere(from: &mut Value, name: &str, such: fn(&Value) -> bool) -> bool {
+    let deeper = |taken, value| taken | take_everywhere(value, name, such);
+    match from {
+        Value::Array(list) => list.iter_mut().fold(false, deeper),
+        Value::Object(fields) => {
+            let taken = fields.get(name).is_some_and(such) && fields.remove(name).is_some();
+            fields.values_mut().fold(taken, deeper)
+        }
+        _ => false,
+    }
+}
 
 fn clear_remarks(ours: &mut Answer, stock: &mut Answer) -> bool {
     ours.remark.take().is_some() | stock.remark.take().is_some()

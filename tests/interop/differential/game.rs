@@ -1,14 +1,15 @@
-//! The state of a run, and what brokers do in it: [`registrations`], [`lives`]. `tools.rs` has what
+//! The state of a run, and what brokers do in it: [`registrations`], [`lives`]. [`tools`] has what
 //! operators and clients do.
 
 mod lives;
 mod registrations;
+pub(crate) mod tools;
 
 use signpost_chaos::random::Random;
 use signpost_remoting::{Client, ExtFields, RemotingCommand, request, response};
 
 use super::answer::Answer;
-use super::brokers::{Group, kinds};
+use super::brokers::{Group, groups};
 use super::differences::Difference;
 use super::sides::Sides;
 use crate::support::calls::client;
@@ -19,22 +20,15 @@ const DOWN_MAX: usize = 3;
 pub(crate) struct Game {
     pub(crate) sides: Sides,
     pub(crate) random: Random,
-    pub(crate) groups: Vec<Group>,
+    groups: Vec<Group>,
     /// What operators and clients use.
-    pub(crate) tool: Client,
-    /// The last port given to a broker.
-    port: u16,
+    tool: Client,
 }
 
 impl Game {
     /// All groups up.
     pub(crate) async fn begin(sides: Sides, mut random: Random) -> Self {
-        let mut port = 10_000;
-        let groups = kinds().map(|(cluster, name, ids, kind)| {
-            Group::new(cluster, name, kind, ids, &mut port, &mut random)
-        });
-        let groups = groups.into();
-        let mut game = Self { sides, random, groups, tool: client(), port };
+        let mut game = Self { sides, groups: groups(&mut random), random, tool: client() };
         for group in 0..game.groups.len() {
             for at in 0..game.groups[group].members.len() {
                 game.start(group, at).await;
@@ -56,12 +50,7 @@ impl Game {
     }
 
     /// Sends a request on a member's connection, and compares.
-    pub(crate) async fn say(
-        &mut self,
-        group: usize,
-        at: usize,
-        request: RemotingCommand,
-    ) -> Answer {
+    async fn say(&mut self, group: usize, at: usize, request: RemotingCommand) -> Answer {
         let wire = self.groups[group].members[at].wire.as_ref().expect("it is up");
         self.sides.ask(wire, request).await
     }
@@ -98,7 +87,7 @@ impl Game {
     }
 
     /// A member that is down begins, on a connection of its own.
-    pub(crate) async fn start(&mut self, group: usize, at: usize) {
+    async fn start(&mut self, group: usize, at: usize) {
         let alone = self.groups[group].up().is_empty();
         self.groups[group].members[at].listen();
         self.groups[group].members[at].wire = Some(client());
@@ -112,7 +101,7 @@ impl Game {
     }
 
     /// Both answer something else, as they should.
-    pub(crate) async fn differs_in_route(&mut self, difference: &Difference, topic: &str) {
+    async fn differs_in_route(&mut self, difference: &Difference, topic: &str) {
         let request = self.tool_request(request::GET_ROUTEINFO_BY_TOPIC);
         let request = request.with_ext(ExtFields::new().with("topic", topic));
         let (ours, stock) = self.sides.ask_each(&self.tool, request).await;

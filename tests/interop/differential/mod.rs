@@ -21,7 +21,6 @@ mod brokers;
 mod differences;
 mod game;
 mod sides;
-mod tools;
 
 use std::time::Duration;
 
@@ -29,17 +28,13 @@ use signpost_chaos::random::Random;
 use signpost_remoting::request;
 use signpost_testkit::random::number_from;
 
-use self::game::Game;
+use self::game::{Game, tools};
 use self::sides::Sides;
 use crate::support::cluster::Settings;
 use crate::support::stock::servers::name_server;
 use crate::support::stock::{Version, start_cluster};
 
-/// Names the seed of a run.
-const SEED_VARIABLE: &str = "SIGNPOST_DIFFERENTIAL_SEED";
-/// Names how many requests there shall be, at least.
-const REQUESTS_VARIABLE: &str = "SIGNPOST_DIFFERENTIAL_REQUESTS";
-/// If nobody names it.
+/// How many requests a run makes at least, unless the environment says otherwise.
 const REQUESTS: u64 = 6_000;
 /// Requests of each code, at least.
 const EACH: u64 = 100;
@@ -84,9 +79,9 @@ async fn answers_are_those_of_a_stock_name_server() {
     let more = [("orderMessageEnable", "true"), ("supportActingMaster", "true")];
     let _stock = name_server(Version::Five, stock, &home, &more).await;
 
-    let seed = number_from(SEED_VARIABLE).unwrap_or_else(|| u64::from(std::process::id()));
-    let requests = number_from(REQUESTS_VARIABLE).unwrap_or(REQUESTS);
-    eprintln!("{SEED_VARIABLE}={seed}");
+    let seed = number_from("SIGNPOST_DIFFERENTIAL_SEED").unwrap_or(std::process::id().into());
+    let requests = number_from("SIGNPOST_DIFFERENTIAL_REQUESTS").unwrap_or(REQUESTS);
+    eprintln!("SIGNPOST_DIFFERENTIAL_SEED={seed}");
     let sides = Sides::new(cluster.remoting(1), stock);
     let mut game = Game::begin(sides, Random::fork(seed, 0)).await;
     play(&mut game, requests).await;
@@ -99,28 +94,23 @@ async fn answers_are_those_of_a_stock_name_server() {
 /// Steps of all kinds until there are enough requests, then of those that are too few, then until
 /// each intended difference was met.
 async fn play(game: &mut Game, requests: u64) {
-    let mut steps: u64 = 0;
-    loop {
+    let weighted = CODES.map(|(code, weight)| vec![code; weight]).concat();
+    for steps in 1_u64.. {
         let few =
             CODES.iter().find(|(code, _)| *code != NONSENSE && game.sides.count(*code) < EACH);
         let code = match few {
-            _ if game.sides.total() < requests => some_code(&mut game.random),
+            _ if game.sides.total() < requests => *game.random.pick(&weighted),
             Some((code, _)) => *code,
             // A difference that is not met by then is none any more.
             None if game.sides.unmet().is_empty() || game.sides.total() > 4 * requests => return,
-            None => some_code(&mut game.random),
+            None => *game.random.pick(&weighted),
         };
         game.sides.log(format!("-- step {steps}"));
         step(game, code).await;
-        steps += 1;
         if steps.is_multiple_of(LOOK_INTERVAL) {
             game.look_at_all().await;
         }
     }
-}
-
-fn some_code(random: &mut Random) -> i32 {
-    *random.pick(&CODES.map(|(code, weight)| vec![code; weight]).concat())
 }
 
 async fn step(game: &mut Game, code: i32) {

@@ -14,7 +14,7 @@ use super::differences::{Difference, INTENDED};
 /// For an answer; far more than one takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How many of the last requests are told when answers differ.
-const STORY_MAX: usize = 40;
+const RECENT_MAX: usize = 40;
 
 /// Both name servers, and what has been asked of them. A `wire` is the client of a broker or a tool, with one connection
 /// to each.
@@ -24,15 +24,15 @@ pub(crate) struct Sides {
     /// Requests by code.
     counts: BTreeMap<i32, u64>,
     /// The last requests.
-    story: VecDeque<String>,
+    recent: VecDeque<String>,
     /// How often each intended difference was met.
     met: BTreeMap<&'static str, u64>,
 }
 
 impl Sides {
     pub(crate) fn new(ours: SocketAddr, stock: SocketAddr) -> Self {
-        let (counts, story, met) = Default::default();
-        Self { ours: ours.to_string(), stock: stock.to_string(), counts, story, met }
+        let (counts, recent, met) = Default::default();
+        Self { ours: ours.to_string(), stock: stock.to_string(), counts, recent, met }
     }
 
     /// Asks both, and answers what both said.
@@ -43,10 +43,7 @@ impl Sides {
         let (mut ours, mut stock) = self.ask_each(wire, request.clone()).await;
         let said = (ours.clone(), stock.clone());
         for difference in INTENDED {
-            if ours == stock {
-                break;
-            }
-            if (difference.take_out)(&request, &mut ours, &mut stock) {
+            if ours != stock && (difference.take_out)(&request, &mut ours, &mut stock) {
                 self.meet(difference);
             }
         }
@@ -116,10 +113,10 @@ impl Sides {
 
     /// Adds a line to the last requests, which are shown on a failure.
     pub(crate) fn log(&mut self, line: String) {
-        if self.story.len() == STORY_MAX {
-            self.story.pop_front();
+        if self.recent.len() == RECENT_MAX {
+            self.recent.pop_front();
         }
-        self.story.push_back(line);
+        self.recent.push_back(line);
     }
 
     /// What was asked, and which differences were met.
@@ -151,7 +148,7 @@ impl Drop for Sides {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("---- the last of {} requests", self.total());
-            self.story.iter().for_each(|line| eprintln!("{line}"));
+            self.recent.iter().for_each(|line| eprintln!("{line}"));
         }
     }
 }

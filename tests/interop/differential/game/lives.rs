@@ -1,6 +1,7 @@
 //! Brokers that stop, start again, move and take each other's place.
 
-use signpost_remoting::{Client, request, response};
+use signpost_remoting::request::{BROKER_HEARTBEAT, GET_BROKER_CLUSTER_INFO, UNREGISTER_BROKER};
+use signpost_remoting::{Client, response};
 
 use super::super::answer::Answer;
 use super::super::brokers::{Group, members_of, new_address, with};
@@ -28,7 +29,7 @@ impl Game {
     pub(crate) async fn restart(&mut self) {
         let Some((group, at)) = self.some(Group::down) else { return };
         if self.random.percent(30) {
-            self.groups[group].members[at].address = new_address(&mut self.port);
+            self.groups[group].members[at].address = new_address();
         }
         if self.groups[group].up().is_empty() && self.random.percent(50) {
             self.change_some(group, true);
@@ -42,21 +43,21 @@ impl Game {
     }
 
     async fn unregister(&mut self, group: usize, at: usize) {
-        let request = self.groups[group].unregistration(at);
+        let request = self.groups[group].request_of(at, UNREGISTER_BROKER);
         self.say(group, at, request.clone()).await;
         self.gone(group, at).await;
         // Once more: there is nothing left to take away.
         if self.random.percent(30) {
             self.say(group, at, request).await;
             // The stock server unregisters after its answer, which could hit a new registration at the same address.
-            self.groups[group].members[at].address = new_address(&mut self.port);
+            self.groups[group].members[at].address = new_address();
         }
         self.left(group, at);
     }
 
     async fn kill(&mut self, group: usize, at: usize) {
         // The last answer is none that would make the end of the connection doubtful.
-        self.say(group, at, self.groups[group].heartbeat(at)).await;
+        self.say(group, at, self.groups[group].request_of(at, BROKER_HEARTBEAT)).await;
         self.left(group, at);
         self.gone(group, at).await;
     }
@@ -123,7 +124,7 @@ impl Game {
 
     /// The former process unregisters after the new one has registered.
     async fn late_unregistration(&mut self, former: Client, group: usize, at: usize) {
-        self.sides.ask(&former, self.groups[group].unregistration(at)).await;
+        self.sides.ask(&former, self.groups[group].request_of(at, UNREGISTER_BROKER)).await;
         drop(former);
         self.leaves_stock_only(group, at, &LATE_UNREGISTER).await;
         // Changed in all that it lists, for here nothing had gone.
@@ -136,7 +137,7 @@ impl Game {
     /// The same broker from another address: it takes the place, the former one's end says nothing.
     pub(crate) async fn take_over(&mut self) {
         let Some((group, at)) = self.some(Group::up) else { return };
-        self.groups[group].members[at].address = new_address(&mut self.port);
+        self.groups[group].members[at].address = new_address();
         let former = self.groups[group].members[at].wire.take();
         self.start(group, at).await;
         drop(former);
@@ -166,7 +167,7 @@ impl Game {
         let request = of.registration_of(at, one, of.data_version);
         let answer = self.say(group, at, request).await;
         assert_eq!(answer.code, response::SYSTEM_ERROR, "{answer:?}");
-        let info = self.tool_request(request::GET_BROKER_CLUSTER_INFO);
+        let info = self.tool_request(GET_BROKER_CLUSTER_INFO);
         let (ours, stock) = self.sides.ask_each(&self.tool, info).await;
         if self.groups[group].up().len() == 1 {
             assert_ne!(ours.body, stock.body, "nothing is left behind");

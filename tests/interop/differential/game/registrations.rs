@@ -152,7 +152,7 @@ impl Game {
         let master = |of: &Group| of.master().filter(|_| of.data_version.state_version > 0);
         let Some((group, at)) = self.some(master) else { return };
         let of = &mut self.groups[group];
-        let live = std::mem::replace(&mut of.members[at].address, new_address(&mut self.port));
+        let live = std::mem::replace(&mut of.members[at].address, new_address());
         let former = DataVersion { state_version: 1, ..of.data_version };
         let request = of.registration_of(at, of.topics.clone(), former);
         of.members[at].address = live;
@@ -164,9 +164,8 @@ impl Game {
     pub(crate) async fn delete_and_repeat(&mut self) {
         let Some((group, at)) = self.some(Group::contributor) else { return };
         let of = &self.groups[group];
-        let deletable =
-            of.topics.keys().filter(|topic| topic.starts_with('T') && !of.is_own(topic));
-        let deletable: Vec<String> = deletable.cloned().collect();
+        let numbered = (0..TOPICS).map(topic_name);
+        let deletable = Vec::from_iter(numbered.filter(|topic| of.topics.contains_key(topic)));
         if of.members[at].stored != of.data_version || deletable.len() < 3 {
             return;
         }
@@ -184,22 +183,22 @@ impl Game {
     pub(crate) async fn wipe_and_change(&mut self) {
         let Some((group, at)) = self.some(Group::master) else { return };
         let name = self.groups[group].name;
-        let all: Vec<String> = self.groups[group].topics.keys().cloned().collect();
         // A topic that surely has a write permission to lose.
         let own = TopicConfig { perm: 6, ..changed(&self.groups[group].topics[name]) };
         self.groups[group].put(name, own);
         self.groups[group].bump();
         self.register(group, at).await;
         self.ask(request::WIPE_WRITE_PERM_OF_BROKER, &[("brokerName", name)]).await;
-        let other = all.iter().find(|topic| *topic != name).expect("it has two topics").clone();
         let of = &mut self.groups[group];
-        of.topics.insert(other.clone(), changed(&of.topics[&other]));
+        let (_, other) =
+            of.topics.iter_mut().find(|(topic, _)| *topic != name).expect("it has two");
+        *other = changed(other);
         of.bump();
         let request = of.registration(at);
         self.say(group, at, request).await;
         self.differs_in_route(&WIPED_STAYS, name).await;
         // Changed in all topics, it is the same on both again.
-        self.groups[group].touched.extend(all);
+        self.groups[group].touch_all();
         self.groups[group].bump();
         self.register(group, at).await;
         self.sync(group, at).await;
@@ -211,13 +210,14 @@ impl Game {
         let of = &self.groups[group];
         let mut data_version = of.data_version;
         data_version.counter += *self.random.pick(&[0, 0, 1, -1]);
+        let heartbeat = of.request_of(at, request::BROKER_HEARTBEAT);
         let elsewhere = Some("10.0.0.9:1");
         let request = match self.random.below(10) {
             0..5 => of.query(at, data_version),
             5 => with(of.query(at, data_version), "brokerAddr", elsewhere),
-            6 => with(of.heartbeat(at), "brokerAddr", elsewhere),
-            7 => with(of.heartbeat(at), "brokerId", None),
-            _ => of.heartbeat(at),
+            6 => with(heartbeat, "brokerAddr", elsewhere),
+            7 => with(heartbeat, "brokerId", None),
+            _ => heartbeat,
         };
         if self.random.percent(20) {
             self.tell(group, at, request).await;

@@ -4,10 +4,10 @@ use signpost_remoting::body::{QueueData, TopicRouteData};
 use signpost_remoting::{ExtFields, HeaderKind, RemotingCommand, request, response};
 use signpost_testkit::requests::command;
 
-use super::answer::Answer;
-use super::brokers::{TOPICS, flag_of, members_of, topic_name, with};
-use super::differences::ALL_OR_NOTHING;
-use super::game::Game;
+use super::super::answer::Answer;
+use super::super::brokers::{TOPICS, flag_of, members_of, topic_name, with};
+use super::super::differences::ALL_OR_NOTHING;
+use super::Game;
 use crate::support::calls::client;
 
 /// A code that no name server serves.
@@ -24,19 +24,6 @@ impl Game {
         let version = *self.random.pick(&[317, 400, 401, 409, 479]);
         let header = *self.random.pick(&[HeaderKind::Json, HeaderKind::Json, HeaderKind::Binary]);
         RemotingCommand { version, header, ..RemotingCommand::request(code) }
-    }
-
-    /// 105 in some form.
-    pub(crate) fn route_request(&mut self, topic: &str) -> RemotingCommand {
-        let mut ext = ExtFields::new().with("topic", topic);
-        if self.random.percent(20) {
-            ext.insert("acceptStandardJsonOnly", *self.random.pick(&["true", "false", "TRUE"]));
-        }
-        if self.random.percent(15) {
-            ext.insert("__ZONE_MODE", *self.random.pick(&["true", "True", "false"]));
-            ext.insert("__ZONE_NAME", *self.random.pick(&["z1", "z2", " ", "elsewhere"]));
-        }
-        self.tool_request(request::GET_ROUTEINFO_BY_TOPIC).with_ext(ext)
     }
 
     /// Asks both name servers, as a tool or a client does.
@@ -85,13 +72,18 @@ impl Game {
 
     /// 105 of any topic, in any form, one-way even.
     pub(crate) async fn any_route(&mut self) {
-        let number = self.random.below(TOPICS + 8);
         let names = ["TBW102", "five", "acting", "S-acting", "S-five", "filtered", "ä\"/", ""];
-        let topic = match names.get((number as usize).wrapping_sub(TOPICS as usize)) {
-            Some(name) => (*name).to_owned(),
-            None => topic_name(number),
-        };
-        let request = self.route_request(&topic);
+        let topics = Vec::from_iter((0..TOPICS).map(topic_name).chain(names.map(str::to_owned)));
+        let topic = self.random.pick(&topics);
+        let mut ext = ExtFields::new().with("topic", topic);
+        if self.random.percent(20) {
+            ext.insert("acceptStandardJsonOnly", *self.random.pick(&["true", "false", "TRUE"]));
+        }
+        if self.random.percent(15) {
+            ext.insert("__ZONE_MODE", *self.random.pick(&["true", "True", "false"]));
+            ext.insert("__ZONE_NAME", *self.random.pick(&["z1", "z2", " ", "elsewhere"]));
+        }
+        let request = self.tool_request(request::GET_ROUTEINFO_BY_TOPIC).with_ext(ext);
         if self.random.percent(3) {
             self.sides.tell(&self.tool, request).await;
         } else {
