@@ -28,7 +28,7 @@ fn model() -> Model {
 
 fn message(model: &mut Model, is_kept: bool) -> u64 {
     let number = model.number();
-    model.sent(&place(), number, 0, is_kept);
+    model.share(&place()).sent(number, 0, is_kept);
     number
 }
 
@@ -134,12 +134,12 @@ fn a_message_that_nobody_may_read_is_not_lost_but_kept() {
 fn an_unknown_deletion_happens_wholly_or_not_at_all_until_a_quiet_moment_decides_it() {
     let mut model = model();
     model.may_happen(&place(), Event::Deleted);
-    assert_eq!(model.certain(&place()), None);
+    assert_eq!(model.share(&place()).possible(), [None, Some(FOUR)].into());
     assert_eq!(model.judge(&view(None, &[])), []);
     assert_eq!(model.judge(&view(Some(FOUR), &[0, 1])), []);
     assert_eq!(model.judge(&view(Some(FOUR), &[1])), broken(Wrong::Lost(0)));
     model.accept(&view(Some(FOUR), &[0, 1]));
-    assert_eq!(model.certain(&place()), Some(Some(FOUR)));
+    assert_eq!(model.share(&place()).possible(), [Some(FOUR)].into());
     assert_eq!(model.judge(&view(None, &[])), broken(Wrong::Vanished(FOUR)));
 }
 
@@ -161,9 +161,9 @@ fn of_two_calls_at_once_either_may_come_first() {
     let mut model = model();
     let number = message(&mut model, true);
     model.happened(&place(), &[Event::Deleted, Event::Sent(number)]).unwrap();
-    assert_eq!(model.certain(&place()), Some(None), "it was sent before, or refused");
+    assert_eq!(model.share(&place()).possible(), [None].into(), "it was sent before, or refused");
     model.happened(&place(), &[Event::Deleted, Event::Put(FOUR.into())]).unwrap();
-    assert_eq!(model.certain(&place()), None);
+    assert_eq!(model.share(&place()).possible(), [None, Some(FOUR)].into());
     for seen in [view(None, &[]), view(Some(FOUR), &[])] {
         assert_eq!(model.judge(&seen), []);
     }
@@ -209,16 +209,16 @@ fn a_message_may_make_its_topic() {
 #[test]
 fn what_is_not_named_stays_and_new_queues_can_be_read() {
     let mut model = model();
-    let mut put = |wish: Wish| {
-        model.happened(&place(), &[Event::Put(wish)]).unwrap();
-        model.certain(&place()).flatten().expect("it is there")
-    };
     let none = Wish::default();
-    assert_eq!(put(Wish { perm: Some(4), ..none }), Queues { perm: 4, ..FOUR });
-    let more = Queues { read: 6, write: 6, perm: 4 };
-    assert_eq!(put(Wish { write: Some(6), ..none }), more);
-    assert_eq!(put(Wish { write: Some(2), ..none }), Queues { write: 2, ..more });
-    assert_eq!(put(Wish { read: Some(1), ..none }), Queues { read: 1, write: 2, perm: 4 });
+    for (wish, queues) in [
+        (Wish { perm: Some(4), ..none }, Queues { read: 4, write: 4, perm: 4 }),
+        (Wish { write: Some(6), ..none }, Queues { read: 6, write: 6, perm: 4 }),
+        (Wish { write: Some(2), ..none }, Queues { read: 6, write: 2, perm: 4 }),
+        (Wish { read: Some(1), ..none }, Queues { read: 1, write: 2, perm: 4 }),
+    ] {
+        model.happened(&place(), &[Event::Put(wish)]).unwrap();
+        assert_eq!(model.share(&place()).possible(), [Some(queues)].into());
+    }
 }
 
 #[test]

@@ -1,13 +1,10 @@
-//! Who sends messages, and who looks at everything that can be seen of the topics.
+//! Calls and their outcomes, and a look at everything that can be seen of the topics.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use signpost_client::{CallError, ReadMode};
-use signpost_remoting::send::SendHeader;
 use signpost_remoting::{Client, InvokeError, RemotingCommand, request, response};
-use signpost_testkit::requests::{self, send_header};
-use signpost_testkit::wait::PATIENCE;
+use signpost_testkit::requests::command;
 
 use super::brokers::Broker;
 use super::model::{Fault, Table, View, differences};
@@ -16,9 +13,7 @@ use super::share::Queues;
 use crate::support::calls::{ask, messages, refusal};
 use crate::support::cluster::Cluster;
 
-/// How long a call may take while there is trouble: a frozen broker costs each caller so much.
-const TROUBLED_TIMEOUT: Duration = Duration::from_secs(1);
-/// What a message that makes its topic asks for, as Java's producers do.
+/// What a message that makes its topic asks for: `send_header` names four queues, as Java's producers do.
 pub(crate) const MADE: Queues = Queues { read: 4, write: 4, perm: 6 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,51 +33,31 @@ impl Outcome {
     }
 }
 
-/// A client, and how long its calls may take.
+/// Makes calls about one topic. [`super::operators`] has those that change it.
 #[derive(Clone, Copy)]
 pub(crate) struct Caller<'a> {
+    pub(crate) cluster: &'a Cluster,
     pub(crate) client: &'a Client,
+    pub(crate) topic: &'a str,
+    /// How long a call over RocketMQ's protocol may take.
     pub(crate) timeout: Duration,
 }
 
-impl<'a> Caller<'a> {
-    /// In calm times every call must succeed, however slow the disk is.
-    pub(crate) fn new(client: &'a Client, is_calm: bool) -> Self {
-        Self { client, timeout: if is_calm { PATIENCE } else { TROUBLED_TIMEOUT } }
+impl Caller<'_> {
+    pub(crate) async fn call(self, to: &str, asked: RemotingCommand) -> Outcome {
+        match self.client.invoke(to, asked, self.timeout).await {
+            Ok(answer) if answer.code == response::SUCCESS => Outcome::Done,
+            Ok(answer) => Outcome::Failed(refusal(&answer)),
+            Err(InvokeError::NotSent(cause)) => Outcome::Failed(cause.to_string()),
+            Err(InvokeError::Unknown(cause)) => Outcome::Unknown(cause.to_string()),
+        }
     }
 }
 
-/// A call that is answered 0, or not.
-pub(crate) async fn call(caller: Caller<'_>, to: &str, asked: RemotingCommand) -> Outcome {
-    match caller.client.invoke(to, asked, caller.timeout).await {
-        Ok(answer) if answer.code == response::SUCCESS => Outcome::Done,
-        Ok(answer) => Outcome::Failed(refusal(&answer)),
-        Err(InvokeError::NotSent(cause)) => Outcome::Failed(cause.to_string()),
-        Err(InvokeError::Unknown(cause)) => Outcome::Unknown(cause.to_string()),
-    }
-}
-
-/// Sends one message, whose body is its number.
-pub(crate) async fn send(
-    caller: Caller<'_>,
-    broker: SocketAddr,
-    topic: &str,
-    queue: u32,
-    number: u64,
-) -> Outcome {
-    let default_topic_queue_nums = MADE.write.cast_signed();
-    let header = SendHeader { default_topic_queue_nums, ..send_header(topic, queue.cast_signed()) };
-    call(caller, &broker.to_string(), requests::send(&header, number.to_string())).await
-}
-
-/// The broker's own word on a topic; none if it has no such topic.
-async fn queues(
-    client: &Client,
-    broker: SocketAddr,
-    topic: &str,
-) -> Result<Option<Queues>, String> {
-    let asked = requests::command(request::GET_TOPIC_CONFIG, &[("topic", topic), ("lo", "true")]);
-    let answer = ask(client, broker, asked).await?;
+/// The queues of a topic in the broker's own table. `None` means that it has no such topic.
+async fn queues(client: &Client, broker: &Broker, topic: &str) -> Result<Option<Queues>, String> {
+    let asked = command(request::GET_TOPIC_CONFIG, &[("topic", topic), ("lo", "true")]);
+    let answer = ask(client, broker.address, asked).await?;
     match answer.code {
         response::TOPIC_NOT_EXIST => Ok(None),
         response::SUCCESS => serde_json::from_slice(&answer.body).map_err(|why| why.to_string()),
@@ -140,7 +115,7 @@ async fn tables(cluster: &Cluster, brokers: &[Broker], client: &Client) -> Resul
     }
     for broker in brokers {
         for topic in TOPICS {
-            if let Some(queues) = queues(client, broker.address, topic).await? {
+            if let Some(queues) = queues(client, broker, topic).await? {
                 view.brokers.insert((topic.to_owned(), broker.name.clone()), queues);
             }
         }

@@ -14,7 +14,7 @@
 //! | --- | --- |
 //! | [`share`], [`model`] | the checker: what may be true after what callers were told, and what is wrong with what is seen; [`checks`] are its tests |
 //! | [`plan`] | the next step, by chance from a seed |
-//! | [`operators`], [`clients`] | who changes topics; who sends and reads |
+//! | [`operators`], [`clients`] | who changes topics; calls and reads |
 //! | [`brokers`] | our brokers, and their faults |
 //! | [`run`], [`tally`] | takes the steps; counts |
 

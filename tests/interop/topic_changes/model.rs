@@ -74,38 +74,30 @@ impl Model {
         self.next_message - 1
     }
 
-    /// How a topic stands on a broker, if that is certain: `Some(None)` if there is none.
-    pub(crate) fn certain(&self, place: &Place) -> Option<Option<Queues>> {
-        self.shares.get(place).map_or(Some(None), Share::certain)
+    /// All that may be true of a topic on a broker.
+    pub(crate) fn share(&mut self, place: &Place) -> &mut Share {
+        self.shares.entry(place.clone()).or_default()
     }
 
     /// What a broker is told that gets this event late. What a change has not named was filled in when it was made.
     pub(crate) fn as_told_later(&self, place: &Place, event: Event) -> Vec<Event> {
-        match (event, self.shares.get(place)) {
-            (Event::Put(_), Some(share)) => {
-                share.possible().map(|queues| Event::Put(queues.into())).collect()
-            }
-            _ => vec![event],
-        }
-    }
-
-    /// A message was sent to this queue; see [`Share::sent`].
-    pub(crate) fn sent(&mut self, place: &Place, number: u64, queue: u32, is_kept: bool) {
-        self.shares.entry(place.clone()).or_default().sent(number, queue, is_kept);
+        let (Event::Put(_), Some(share)) = (event, self.shares.get(place)) else {
+            return vec![event];
+        };
+        share.possible().into_iter().flatten().map(|queues| Event::Put(queues.into())).collect()
     }
 
     /// These events happened to a topic on a broker, at the same time if there are several.
     pub(crate) fn happened(&mut self, place: &Place, together: &[Event]) -> Result<(), Fault> {
         let since = together.iter().filter_map(Event::message).min().unwrap_or(self.next_message);
-        let share = self.shares.entry(place.clone()).or_default();
-        let happened = share.happened(together, since);
+        let happened = self.share(place).happened(together, since);
         happened.map_err(|wrong| Fault::Broken { place: place.clone(), wrong })
     }
 
     /// The outcome of a call is unknown.
     pub(crate) fn may_happen(&mut self, place: &Place, event: Event) {
         let since = self.next_message;
-        self.shares.entry(place.clone()).or_default().may_happen(event, since);
+        self.share(place).may_happen(event, since);
     }
 
     /// All that is wrong with what is seen.

@@ -14,16 +14,19 @@ use signpost_remoting::body::ClusterInfo;
 use signpost_remoting::{RemotingCommand, request, response};
 use signpost_testkit::requests::command;
 
-use super::clients::{Caller, Outcome, call};
-use super::share::Wish;
+use super::clients::{Caller, Outcome};
+use super::share::{Queues, Wish};
 use crate::support::calls::update_topic;
-use crate::support::cluster::Cluster;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operator {
     Http,
     CommandLine,
     Mqadmin,
+}
+
+impl Operator {
+    pub(crate) const ALL: [Self; 3] = [Self::Http, Self::CommandLine, Self::Mqadmin];
 }
 
 /// What is to be done with a topic.
@@ -40,26 +43,20 @@ pub(crate) enum Change {
 /// What became of it on each broker.
 pub(crate) type Told = BTreeMap<String, Outcome>;
 
-impl Operator {
-    pub(crate) const ALL: [Self; 3] = [Self::Http, Self::CommandLine, Self::Mqadmin];
+/// Brokers that do not have a change yet, and why.
+type Missing = BTreeMap<String, String>;
 
+impl Caller<'_> {
     /// Makes the change. `all`: the names of all brokers.
-    pub(crate) async fn change(
-        self,
-        cluster: &Cluster,
-        caller: Caller<'_>,
-        topic: &str,
-        change: &Change,
-        all: &[String],
-    ) -> Told {
+    pub(crate) async fn change(self, by: Operator, change: &Change, all: &[String]) -> Told {
         let concerned = match change {
             Change::Put { brokers, .. } => brokers,
             Change::Delete | Change::DeleteUnrouted => all,
         };
-        let (outcome, missing) = match self {
-            Self::Http => over_http(cluster, topic, change).await,
-            Self::CommandLine => on_the_command_line(cluster, topic, change).await,
-            Self::Mqadmin => match as_mqadmin(cluster, caller, topic, change, concerned).await {
+        let (outcome, missing) = match by {
+            Operator::Http => self.over_http(change).await,
+            Operator::CommandLine => self.on_the_command_line(change).await,
+            Operator::Mqadmin => match self.like_mqadmin(change, concerned).await {
                 Ok(told) => return told,
                 Err(why) => (Outcome::Failed(why), Missing::new()),
             },
@@ -70,130 +67,115 @@ impl Operator {
         };
         concerned.iter().map(of).collect()
     }
-}
 
-/// Brokers that do not have a change yet, and why.
-type Missing = BTreeMap<String, String>;
-
-/// At one of the replicas that are up.
-async fn over_http(cluster: &Cluster, topic: &str, change: &Change) -> (Outcome, Missing) {
-    let up = cluster.up().into_iter().map(|replica| cluster.http(replica).to_string());
-    let client = NameClient::new(up, Options::default()).expect("one is up");
-    let changed = match change {
-        Change::Put { brokers, wish: Wish { read, write, perm } } => {
-            let settings = TopicSettings {
-                read_queue_nums: *read,
-                write_queue_nums: *write,
-                perm: *perm,
-                ..TopicSettings::default()
-            };
-            let brokers = brokers.iter().map(|broker| (broker.clone(), settings));
-            client.change_topic(topic, brokers.collect()).await
-        }
-        Change::Delete | Change::DeleteUnrouted => client.remove_topic(topic).await,
-    };
-    match changed {
-        Ok(changed) => {
-            let missing = changed.value.missing_brokers.into_iter();
-            (Outcome::Done, missing.map(|of| (of.broker, of.reason)).collect())
-        }
-        Err(CallError::Failed(why)) => (Outcome::Failed(why.to_string()), Missing::new()),
-        Err(CallError::Unknown(why)) => (Outcome::Unknown(why.to_string()), Missing::new()),
-    }
-}
-
-async fn on_the_command_line(
-    cluster: &Cluster,
-    topic: &str,
-    change: &Change,
-) -> (Outcome, Missing) {
-    let line = match change {
-        Change::Delete | Change::DeleteUnrouted => format!("topic delete {topic}"),
-        Change::Put { brokers, wish: Wish { read, write, perm } } => {
-            let mut line = format!("topic create {topic} --brokers {}", brokers.join(","));
-            for (option, value) in [("read-queues", read), ("write-queues", write), ("perm", perm)]
-            {
-                line.extend(value.map(|value| format!(" --{option} {value}")));
+    /// At one of the replicas that are up.
+    async fn over_http(self, change: &Change) -> (Outcome, Missing) {
+        let up = self.cluster.up().into_iter().map(|id| self.cluster.http(id).to_string());
+        let client = NameClient::new(up, Options::default()).expect("one is up");
+        let changed = match change {
+            Change::Put { brokers, wish: Wish { read, write, perm } } => {
+                let settings = TopicSettings {
+                    read_queue_nums: *read,
+                    write_queue_nums: *write,
+                    perm: *perm,
+                    ..TopicSettings::default()
+                };
+                let brokers = brokers.iter().map(|broker| (broker.clone(), settings));
+                client.change_topic(self.topic, brokers.collect()).await
             }
-            line
-        }
-    };
-    let ended = cluster.signpost(&line).await;
-    let outcome = match ended.code {
-        0 => Outcome::Done,
-        1 => Outcome::Failed(ended.stderr),
-        2 => Outcome::Unknown(ended.stderr),
-        _ => panic!("{line}: {ended:?}"),
-    };
-    let missing = ended.stdout.lines();
-    let missing = missing.filter_map(|line| line.strip_prefix("not yet on ")?.split_once(": "));
-    (outcome, missing.map(|(broker, why)| (broker.to_owned(), why.to_owned())).collect())
-}
-
-/// `updateTopic -t TOPIC -b ADDRESS -r N -w N -p PERM` for each of these brokers, or `deleteTopic -t TOPIC -c CLUSTER`,
-/// with all replicas as the name servers. An error means that it has not begun.
-async fn as_mqadmin(
-    cluster: &Cluster,
-    caller: Caller<'_>,
-    topic: &str,
-    change: &Change,
-    brokers: &[String],
-) -> Result<Told, String> {
-    let addresses = masters(cluster, caller).await?;
-    let deletion = |code| command(code, &[("topic", topic)]);
-    let (asked, name_servers) = match change {
-        Change::Put { wish, .. } => {
-            let named = |value: Option<u32>| value.expect("mqadmin names everything");
-            (update_topic(topic, named(wish.read), named(wish.write), named(wish.perm)), Vec::new())
-        }
-        _ if brokers.iter().all(|broker| addresses.contains_key(broker)) => {
-            (deletion(request::DELETE_TOPIC_IN_BROKER), cluster.name_servers())
-        }
-        _ => return Err("a broker is away, and would not be told".to_owned()),
-    };
-    let mut told = Told::new();
-    for broker in brokers {
-        let outcome = match addresses.get(broker) {
-            Some(address) => call(caller, address, asked.clone()).await,
-            None => Outcome::Failed("the name servers do not know it".to_owned()),
+            Change::Delete | Change::DeleteUnrouted => client.remove_topic(self.topic).await,
         };
-        told.insert(broker.clone(), outcome);
-        if !told[broker].is_done() {
-            return Ok(told);
-        }
-    }
-    for server in name_servers.iter().map(ToString::to_string) {
-        let outcome = call(caller, &server, deletion(request::DELETE_TOPIC_IN_NAMESRV)).await;
-        if matches!(outcome, Outcome::Unknown(_)) {
-            // A replica that stands still reads the call later, and deletes what was created meanwhile.
-            told.values_mut().for_each(|told| told.clone_from(&outcome));
-        }
-        if !outcome.is_done() {
-            break;
-        }
-    }
-    Ok(told)
-}
-
-/// GET_BROKER_CLUSTER_INFO (106) at the first name server that answers: the masters' addresses.
-async fn masters(
-    cluster: &Cluster,
-    caller: Caller<'_>,
-) -> Result<BTreeMap<String, String>, String> {
-    let mut why = String::new();
-    for server in cluster.name_servers() {
-        let asked = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
-        match caller.client.invoke(&server.to_string(), asked, caller.timeout).await {
-            Ok(answer) if answer.code == response::SUCCESS => {
-                let info = ClusterInfo::from_json(&answer.body);
-                let brokers = info.map_err(|error| error.to_string())?.broker_addr_table;
-                let masters = brokers.iter().filter_map(|(name, broker)| {
-                    Some((name.clone(), broker.broker_addrs.get(&0)?.clone()))
-                });
-                return Ok(masters.collect());
+        match changed {
+            Ok(changed) => {
+                let missing = changed.value.missing_brokers.into_iter();
+                (Outcome::Done, missing.map(|of| (of.broker, of.reason)).collect())
             }
-            other => why = format!("{other:?}"),
+            Err(CallError::Failed(why)) => (Outcome::Failed(why.to_string()), Missing::new()),
+            Err(CallError::Unknown(why)) => (Outcome::Unknown(why.to_string()), Missing::new()),
         }
     }
-    Err(why)
+
+    async fn on_the_command_line(self, change: &Change) -> (Outcome, Missing) {
+        let line = match change {
+            Change::Delete | Change::DeleteUnrouted => format!("topic delete {}", self.topic),
+            Change::Put { brokers, wish: Wish { read, write, perm } } => {
+                let mut line =
+                    format!("topic create {} --brokers {}", self.topic, brokers.join(","));
+                let options = [("read-queues", read), ("write-queues", write), ("perm", perm)];
+                for (option, value) in options {
+                    line.extend(value.map(|value| format!(" --{option} {value}")));
+                }
+                line
+            }
+        };
+        let ended = self.cluster.signpost(&line).await;
+        let outcome = match ended.code {
+            0 => Outcome::Done,
+            1 => Outcome::Failed(ended.stderr),
+            2 => Outcome::Unknown(ended.stderr),
+            _ => panic!("{line}: {ended:?}"),
+        };
+        let missing = ended.stdout.lines();
+        let missing = missing.filter_map(|line| line.strip_prefix("not yet on ")?.split_once(": "));
+        (outcome, missing.map(|(broker, why)| (broker.to_owned(), why.to_owned())).collect())
+    }
+
+    /// `updateTopic -t TOPIC -b ADDRESS -r N -w N -p PERM` for each of these brokers, or `deleteTopic -t TOPIC -c CLUSTER`,
+    /// with all replicas as the name servers. An error means that it has not begun.
+    async fn like_mqadmin(self, change: &Change, brokers: &[String]) -> Result<Told, String> {
+        let addresses = self.masters().await?;
+        let deletion = |code| command(code, &[("topic", self.topic)]);
+        let (asked, name_servers) = match change {
+            Change::Put { wish, .. } => {
+                let Queues { read, write, perm } = wish.on(None);
+                (update_topic(self.topic, read, write, perm), Vec::new())
+            }
+            _ if brokers.iter().all(|broker| addresses.contains_key(broker)) => {
+                (deletion(request::DELETE_TOPIC_IN_BROKER), self.cluster.name_servers())
+            }
+            _ => return Err("a broker is away, and would not be told".to_owned()),
+        };
+        let mut told = Told::new();
+        for broker in brokers {
+            let outcome = match addresses.get(broker) {
+                Some(address) => self.call(address, asked.clone()).await,
+                None => Outcome::Failed("the name servers do not know it".to_owned()),
+            };
+            told.insert(broker.clone(), outcome);
+            if !told[broker].is_done() {
+                return Ok(told);
+            }
+        }
+        for server in name_servers.iter().map(ToString::to_string) {
+            let outcome = self.call(&server, deletion(request::DELETE_TOPIC_IN_NAMESRV)).await;
+            if matches!(outcome, Outcome::Unknown(_)) {
+                // A replica that stands still reads the call later, and deletes what was created meanwhile.
+                told.values_mut().for_each(|told| told.clone_from(&outcome));
+            }
+            if !outcome.is_done() {
+                break;
+            }
+        }
+        Ok(told)
+    }
+
+    /// GET_BROKER_CLUSTER_INFO (106) at the first name server that answers: the masters' addresses.
+    async fn masters(self) -> Result<BTreeMap<String, String>, String> {
+        let mut why = String::new();
+        for server in self.cluster.name_servers() {
+            let asked = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
+            match self.client.invoke(&server.to_string(), asked, self.timeout).await {
+                Ok(answer) if answer.code == response::SUCCESS => {
+                    let info = ClusterInfo::from_json(&answer.body);
+                    let brokers = info.map_err(|error| error.to_string())?.broker_addr_table;
+                    let masters = brokers.iter().filter_map(|(name, broker)| {
+                        Some((name.clone(), broker.broker_addrs.get(&0)?.clone()))
+                    });
+                    return Ok(masters.collect());
+                }
+                other => why = format!("{other:?}"),
+            }
+        }
+        Err(why)
+    }
 }

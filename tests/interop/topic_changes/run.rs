@@ -6,10 +6,12 @@ use std::time::Duration;
 use signpost_client::{Client as NameClient, ReadMode};
 use signpost_local::retry;
 use signpost_remoting::Client;
+use signpost_testkit::requests::{send, send_header};
+use signpost_testkit::wait::PATIENCE;
 use tokio::time::{Instant, sleep_until};
 
 use super::brokers::{Broker, Trouble};
-use super::clients::{self, Caller, MADE, Outcome, look};
+use super::clients::{Caller, MADE, Outcome, look};
 use super::model::{Fault, Model, Place, View};
 use super::operators::{Change, Operator, Told};
 use super::plan::{self, Step};
@@ -23,6 +25,8 @@ const ROUND: u64 = 40;
 const CALM: u64 = 15;
 /// Within this all must agree once everything is whole again.
 const AGREED_WITHIN: Duration = Duration::from_secs(20);
+/// How long a call may take while there is trouble: a frozen broker costs each caller so much.
+const TROUBLED_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a broker lives without a heartbeat.
 const LEASE: Duration = Duration::from_secs(2);
 
@@ -127,15 +131,14 @@ impl Run {
             Step::Change { topic, by, change, turn } => {
                 let change = self.certain(topic, by, change).await;
                 let way = if let Some(turn) = turn { self.way(topic, turn).await } else { None };
-                let caller = Caller::new(&self.client, self.is_calm);
-                let changing = by.change(&self.cluster, caller, topic, &change, all);
                 let Some(way) = way else {
-                    let told = changing.await;
+                    let told = self.caller(topic).change(by, &change, all).await;
                     self.excuse_by_election(told.values()).await;
                     return self.note_change(topic, by, &change, &told, None);
                 };
                 // The first queue is there, however many there are.
                 let (way, number) = (Way { queue: 0, ..way }, self.model.number());
+                let changing = self.caller(topic).change(by, &change, all);
                 let (told, outcome) = tokio::join!(changing, self.send(topic, way, number));
                 self.excuse_by_election(told.values().chain([&outcome])).await;
                 let event = self.note_send(topic, way, number, &outcome, true);
@@ -198,10 +201,16 @@ impl Run {
         Some(Way { broker, queue: turn % write.max(1), made })
     }
 
+    /// In calm times every call must succeed, however slow the disk is.
+    fn caller<'a>(&'a self, topic: &'a str) -> Caller<'a> {
+        let timeout = if self.is_calm { PATIENCE } else { TROUBLED_TIMEOUT };
+        Caller { cluster: &self.cluster, client: &self.client, topic, timeout }
+    }
+
+    /// Sends one message, whose body is its number.
     async fn send(&self, topic: &str, way: Way, number: u64) -> Outcome {
-        let address = self.brokers[way.broker].address;
-        let caller = Caller::new(&self.client, self.is_calm);
-        clients::send(caller, address, topic, way.queue, number).await
+        let message = send(&send_header(topic, way.queue.cast_signed()), number.to_string());
+        self.caller(topic).call(&self.brokers[way.broker].address.to_string(), message).await
     }
 
     async fn trouble_broker(&mut self, broker: usize, trouble: Trouble) {
@@ -297,17 +306,12 @@ impl Run {
         self.tally.message(outcome);
         let is_kept = outcome.is_done() && is_in_touch;
         if !matches!(outcome, Outcome::Failed(_)) {
-            self.model.sent(&place, number, queue, is_kept);
+            self.model.share(&place).sent(number, queue, is_kept);
         }
-        match (is_kept, made) {
-            (true, Some(made)) => Some(Event::SentOrMade(number, made)),
-            (true, None) => Some(Event::Sent(number)),
-            (false, Some(made)) => {
-                self.model.may_happen(&place, Event::Made(made));
-                None
-            }
-            (false, None) => None,
+        if !is_kept && let Some(made) = made {
+            self.model.may_happen(&place, Event::Made(made));
         }
+        is_kept.then(|| made.map_or(Event::Sent(number), |made| Event::SentOrMade(number, made)))
     }
 
     /// Notes what became of a change, and of a message that was sent at the same time.

@@ -49,8 +49,8 @@ impl Wish {
         self.on(Some(Queues { read: 1, write: 1, perm: 6 })).into()
     }
 
-    /// What comes of it.
-    fn on(self, before: Option<Queues>) -> Queues {
+    /// The queues of a topic after this change.
+    pub(crate) fn on(self, before: Option<Queues>) -> Queues {
         let before = before.unwrap_or(Queues::DEFAULT);
         let write = self.write.unwrap_or(before.write);
         // Nobody shall write where nobody reads, unless that is what was asked for.
@@ -149,7 +149,7 @@ pub(crate) enum Wrong {
 #[derive(Debug, Clone)]
 pub(crate) struct Share {
     /// `None` means that there is no such topic.
-    ways: BTreeSet<Option<Life>>,
+    states: BTreeSet<Option<Life>>,
     /// What may still happen, until the next quiet moment.
     late: BTreeSet<Event>,
     messages: BTreeMap<u64, Message>,
@@ -158,21 +158,14 @@ pub(crate) struct Share {
 impl Default for Share {
     /// There is no such topic.
     fn default() -> Self {
-        Self { ways: [None].into(), late: BTreeSet::new(), messages: BTreeMap::new() }
+        Self { states: [None].into(), late: BTreeSet::new(), messages: BTreeMap::new() }
     }
 }
 
 impl Share {
-    /// How the topic stands, if that is certain: `Some(None)` if there is none.
-    pub(crate) fn certain(&self) -> Option<Option<Queues>> {
-        let mut ways = self.ways.iter().map(|way| way.map(|life| life.queues));
-        let first = ways.next()?;
-        ways.all(|way| way == first).then_some(first)
-    }
-
-    /// All queues that the topic may have now.
-    pub(crate) fn possible(&self) -> impl Iterator<Item = Queues> {
-        self.ways.iter().flatten().map(|life| life.queues)
+    /// All queues that the topic may have now. `None` means that it may not exist.
+    pub(crate) fn possible(&self) -> BTreeSet<Option<Queues>> {
+        self.states.iter().map(|state| state.map(|life| life.queues)).collect()
     }
 
     /// A message was sent to this queue. `is_kept`: it was acknowledged by a broker that knew what the
@@ -190,48 +183,49 @@ impl Share {
         let mut after = BTreeSet::new();
         assert!(together.len() <= 2, "more events have more orders");
         for order in [together.to_vec(), together.iter().rev().copied().collect()] {
-            let (mut ways, mut since) = (self.ways.clone(), since);
+            let (mut states, mut since) = (self.states.clone(), since);
             for event in order {
-                ways = self.with_late(ways, since);
-                ways = ways.into_iter().filter_map(|life| event.on(life, since)).collect();
+                states = self.with_late(states, since);
+                states = states.into_iter().filter_map(|life| event.on(life, since)).collect();
                 since = event.message().map_or(since, |number| number + 1);
             }
-            after.extend(self.with_late(ways, since));
+            after.extend(self.with_late(states, since));
         }
         if after.is_empty() {
             let number = together.iter().find_map(Event::message);
             return Err(Wrong::IntoNothing(number.unwrap_or_default()));
         }
-        self.ways = after;
+        self.states = after;
         Ok(())
     }
 
     /// This event happens now, later or never.
     pub(crate) fn may_happen(&mut self, event: Event, since: u64) {
         self.late.insert(event);
-        self.ways = self.with_late(self.ways.clone(), since);
+        self.states = self.with_late(self.states.clone(), since);
     }
 
     /// All that may come of these, now that late events may happen.
-    fn with_late(&self, mut ways: BTreeSet<Option<Life>>, since: u64) -> BTreeSet<Option<Life>> {
-        let mut open: Vec<Option<Life>> = ways.iter().copied().collect();
+    fn with_late(&self, mut states: BTreeSet<Option<Life>>, since: u64) -> BTreeSet<Option<Life>> {
+        let mut open: Vec<Option<Life>> = states.iter().copied().collect();
         while let Some(life) = open.pop() {
             let next = self.late.iter().filter_map(|event| event.on(life, since));
-            open.extend(next.filter(|next| ways.insert(*next)));
+            open.extend(next.filter(|next| states.insert(*next)));
         }
-        ways
+        states
     }
 
-    /// What is wrong, by the story that explains most of what is seen.
+    /// What is wrong, in the possible state that explains most of what is seen.
     pub(crate) fn wrong(&self, seen: &Seen) -> Vec<Wrong> {
-        let is_other_story =
+        let is_of_existence =
             |wrong: &Wrong| matches!(wrong, Wrong::Returned(_) | Wrong::Vanished(_));
-        let each = self.ways.iter().map(|way| self.wrong_if(*way, seen));
-        each.min_by_key(|wrong| (wrong.iter().any(is_other_story), wrong.len())).unwrap_or_default()
+        let each = self.states.iter().map(|state| self.wrong_if(*state, seen));
+        each.min_by_key(|wrong| (wrong.iter().any(is_of_existence), wrong.len()))
+            .unwrap_or_default()
     }
 
-    fn wrong_if(&self, way: Option<Life>, seen: &Seen) -> Vec<Wrong> {
-        let (life, queues) = match (way, seen.queues) {
+    fn wrong_if(&self, state: Option<Life>, seen: &Seen) -> Vec<Wrong> {
+        let (life, queues) = match (state, seen.queues) {
             (None, None) => return Vec::new(),
             (None, Some(queues)) => return vec![Wrong::Returned(queues)],
             (Some(life), None) => return vec![Wrong::Vanished(life.queues)],
@@ -263,9 +257,9 @@ impl Share {
     /// What is seen, and is not wrong, is true from now on; every call has had its effect, or never will.
     pub(crate) fn accept(&mut self, seen: &Seen) {
         self.late.clear();
-        let fits = |way: &&Option<Life>| self.wrong_if(**way, seen).is_empty();
-        let ways: BTreeSet<Option<Life>> = self.ways.iter().filter(fits).copied().collect();
-        let since = ways.iter().flatten().map(|life| life.since).min().unwrap_or_default();
+        let fits = |state: &&Option<Life>| self.wrong_if(**state, seen).is_empty();
+        let states: BTreeSet<Option<Life>> = self.states.iter().filter(fits).copied().collect();
+        let since = states.iter().flatten().map(|life| life.since).min().unwrap_or_default();
         let read: BTreeSet<u64> = seen.messages.iter().map(|(number, _)| *number).collect();
         self.messages.retain(|number, message| {
             if seen.queues.is_some_and(|queues| !queues.shows(message.queue)) {
@@ -277,6 +271,6 @@ impl Share {
         // What came late belongs to this life, too.
         let first = read.first().copied().unwrap_or(since);
         let earlier = |life: Life| Life { since: life.since.min(first), ..life };
-        self.ways = ways.into_iter().map(|way| way.map(earlier)).collect();
+        self.states = states.into_iter().map(|state| state.map(earlier)).collect();
     }
 }
