@@ -91,7 +91,7 @@ pub(super) fn hash_of<T: Serialize>(value: &T) -> u64 {
 pub struct Difference<'a> {
     /// New or changed topics, with their hashes.
     pub topics: Vec<(&'a str, &'a QueueConfig, u64)>,
-    /// Topics that the broker no longer has.
+    /// Topics that the broker no longer has, sorted.
     pub gone: Vec<Name>,
     /// The new hash of the rest.
     pub rest_hash: u64,
@@ -138,8 +138,8 @@ impl<'a> Difference<'a> {
         let gone = if register.base.is_none() && register.protocol == Protocol::Http {
             unlisted(content.hashes.keys(), register.topics.names(), pace).await
         } else {
-            let listed = |topic: &&Topic| register.topics.contains(topic);
-            known(content, register.gone.iter().filter(|topic| !listed(topic)), pace).await
+            let gone = register.gone.iter().filter(|topic| !register.topics.contains(topic));
+            known(content, gone, pace).await
         };
         let rest_hash = rest_hash_of(register, filter_servers);
         Self { topics, gone, rest_hash, rest_changed: rest_hash != live.rest_hash }
@@ -195,6 +195,7 @@ pub(super) async fn unlisted<'n>(
     unlisted
 }
 
+/// The `topics` that are in `content`, sorted, each once.
 async fn known<'b>(
     content: &Content,
     topics: impl Iterator<Item = &'b Topic>,

@@ -6,27 +6,11 @@ use std::sync::Arc;
 
 use signpost_raft::machine::Index;
 
-use super::command::{QueueConfig, QueueMapping};
 use super::pace::Pace;
 use super::row::{Name, QueueRow, TopicRow, queue_share, topic_share};
 use super::tables::RouteTables;
 
 impl RouteTables {
-    /// Adds a topic that a broker has registered.
-    pub(super) fn register_queue(
-        &mut self,
-        index: Index,
-        topic: &Name,
-        broker: &Name,
-        (queues, mapping): (&QueueConfig, Option<&QueueMapping>),
-        perm_mask: u32,
-    ) {
-        let mut queues = queues.clone();
-        queues.perm &= perm_mask;
-        let mapping = mapping.cloned().map(Arc::new);
-        self.put_queue(index, topic, broker, QueueRow { queues, registered: true, mapping });
-    }
-
     /// Removes a topic that a broker no longer has. Queues that an operator has made stay.
     pub(super) fn unregister_queue(&mut self, index: Index, topic: &Name, broker: &Name) {
         let row = self.topic(topic).and_then(|row| row.queue(broker));
@@ -47,7 +31,7 @@ impl RouteTables {
             self.put_first_queue(index, topic.clone(), broker.clone(), row);
             return true;
         };
-        let place = existing.queues.binary_search_by(|(name, _)| name.cmp(broker));
+        let place = existing.place_of(broker);
         let visible = match place {
             Ok(place) => {
                 let before = &existing.queues[place].1;
@@ -90,9 +74,7 @@ impl RouteTables {
     /// The caller updates the derived index.
     pub(super) fn take_queue(&mut self, index: Index, topic: &Name, broker: &Name) -> bool {
         let Some(existing) = self.topics.get(topic) else { return false };
-        let Ok(place) = existing.queues.binary_search_by(|(name, _)| name.cmp(broker)) else {
-            return false;
-        };
+        let Ok(place) = existing.place_of(broker) else { return false };
         // From here on there must be no second reference to the row. Otherwise each removal would copy the whole
         // list, even if no reader sees the row.
         let is_last = existing.queues.len() == 1;
@@ -100,9 +82,7 @@ impl RouteTables {
         if is_last {
             self.remove_topic(index, topic);
         } else {
-            self.update_topic(index, topic, true, |queues| {
-                queues.remove(place);
-            });
+            self.update_topic(index, topic, true, |queues| drop(queues.remove(place)));
         }
         true
     }

@@ -1,7 +1,8 @@
 //! Applies a registration or a patch that `admission.rs` has admitted.
 //!
 //! The order of steps is that of RocketMQ's `RouteInfoManager.registerBroker` (5.3.3), with the differences that
-//! docs/GUARANTEES.md, "Registrations", describes.
+//! docs/GUARANTEES.md, "Registrations", describes. The broker's address comes first, then its topics. Its own row comes
+//! last, because that holds the digest of the topics.
 
 use std::sync::Arc;
 
@@ -16,16 +17,10 @@ use super::command::{
 use super::content::{Content, Difference, rest_hash_of, topic_hash, unlisted};
 use super::early::EarlyTables;
 use super::pace::Pace;
-use super::row::{BrokerRow, Name, Registration, Slot};
+use super::row::{BrokerRow, Name, QueueRow, Registration, Slot};
 use super::tables::RouteTables;
 use super::topics::WRITE;
 use super::write::stored_name;
-
-/// The topics that a registration adds or changes, and those that it no longer has.
-struct TopicsOfRegistration<'a> {
-    topics: Vec<(Name, &'a QueueConfig, Option<&'a QueueMapping>)>,
-    gone: Vec<Name>,
-}
 
 impl RouteTables {
     pub(super) async fn register(
@@ -34,12 +29,24 @@ impl RouteTables {
         register: &Arc<Register>,
         pace: &mut Pace,
     ) -> RouteOutcome {
-        match self.admit_in_steps(register, pace).await {
-            Admission::Refused(refusal) => RouteOutcome::Refused(refusal),
-            Admission::Unchanged { epoch } => self.registered(&register.key, epoch, false, false),
-            Admission::Change(change) => self.change(index, register, &change, pace).await,
-            Admission::NewEpoch { claim } => self.begin(index, register, claim, pace).await,
-        }
+        let (epoch, new_epoch, changed) = match self.admit_in_steps(register, pace).await {
+            Admission::Refused(refusal) => return RouteOutcome::Refused(refusal),
+            Admission::Unchanged { epoch } => (epoch, false, false),
+            Admission::Change(change) => {
+                let live = self.live.get(&register.key).expect("only a live one is changed");
+                let mut registration = self.registration_of(register, change.claim, live.epoch);
+                registration.content = live.content.clone();
+                self.put_address(index, register, &registration, pace).await;
+                self.change(index, registration, &change, pace).await;
+                (change.base.epoch, false, true)
+            }
+            Admission::NewEpoch { claim } => {
+                self.begin(index, register, claim, pace).await;
+                (index, true, true)
+            }
+        };
+        let master = self.master_of(&register.key);
+        RouteOutcome::Registered { epoch, new_epoch, changed, master }
     }
 
     pub(super) async fn patch(
@@ -48,48 +55,49 @@ impl RouteTables {
         patch: &Patch,
         pace: &mut Pace,
     ) -> RouteOutcome {
-        let change = match self.admit_patch_in_steps(patch, pace).await {
-            Admission::Change(change) => change,
-            Admission::Unchanged { epoch } => {
-                return self.registered(&patch.key, epoch, false, false);
-            }
+        let changed = match self.admit_patch_in_steps(patch, pace).await {
             Admission::Refused(refusal) => return RouteOutcome::Refused(refusal),
+            Admission::Unchanged { .. } => false,
+            Admission::Change(change) => {
+                let live = self.live.get(&patch.key).expect("only a live one is changed");
+                let mut registration = Registration::clone(live);
+                registration.claim = change.claim;
+                registration.data_version = patch.data_version.unwrap_or(live.data_version);
+                self.change(index, registration, &change, pace).await;
+                true
+            }
             Admission::NewEpoch { .. } => unreachable!("a patch never begins a registration"),
         };
-        let live = self.live.get(&patch.key).expect("a patch is admitted to a live registration");
-        let mut registration = Registration::clone(live);
-        registration.claim = change.claim;
-        registration.data_version = patch.data_version.unwrap_or(registration.data_version);
-        self.show_early_change(index, &registration, &change, pace, |tables| {
-            tables.put_live(registration.clone());
-        });
-        let listing = self.update_content(&mut registration, &change, pace).await;
-        self.put_live(registration.clone());
-        self.contribute(index, &registration, listing, pace).await;
-        self.registered(&patch.key, registration.epoch, false, true)
+        let master = self.master_of(&patch.key);
+        RouteOutcome::Registered { epoch: patch.epoch, new_epoch: false, changed, master }
     }
 
-    /// A change of a live registration.
+    /// Changes the content of a live registration. `registration` still has the former content.
     async fn change(
         &mut self,
         index: Index,
-        register: &Register,
+        mut registration: Registration,
         change: &Change<'_>,
         pace: &mut Pace,
-    ) -> RouteOutcome {
-        let live = self.live.get(&register.key).expect("a change is admitted to a live one");
-        let mut registration = self.registration_of(register, change.claim, live.epoch);
-        registration.content = live.content.clone();
-        if self.others_at_address(&registration).next().is_none() {
-            self.show_early_change(index, &registration, change, pace, |tables| {
-                tables.put_registration(index, register, &registration);
+    ) {
+        let Difference { topics, gone, rest_hash, .. } = &change.difference;
+        if let Some(show) = pace.early_publisher(topics.len() + gone.len()) {
+            // This work blocks the thread instead of running in steps, because readers wait for it and steps would take
+            // longer.
+            let (topics, mappings, gone): (TopicList, _, _) = run_blocking(|| {
+                let topics = topics.iter().map(|(topic, queues, _)| (topic, *queues));
+                (topics.collect(), change.mappings.cloned().unwrap_or_default(), gone.clone())
             });
+            let listed =
+                move |topic: &str| Some(queue_row(topics.get(topic)?, mappings.get(topic)));
+            let is_gone = move |topic: &Name| gone.binary_search(topic).is_ok();
+            show(self.early_tables(index, &registration, listed, is_gone));
         }
-        let listing = self.update_content(&mut registration, change, pace).await;
-        self.put_registration(index, register, &registration);
-        self.drop_others_at_address(index, &registration, pace).await;
-        self.contribute(index, &registration, listing, pace).await;
-        self.registered(&register.key, registration.epoch, false, true)
+        registration.rest_hash = *rest_hash;
+        let topics = topics.iter().map(|&(topic, queues, hash)| {
+            (topic, queues, change.mappings.and_then(|mappings| mappings.get(topic)), hash)
+        });
+        self.put_content(index, registration, topics, gone, pace).await;
     }
 
     /// Begins a new epoch, with the whole content.
@@ -99,96 +107,59 @@ impl RouteTables {
         register: &Arc<Register>,
         claim: Claim,
         pace: &mut Pace,
-    ) -> RouteOutcome {
-        self.show_early_begin(index, register, claim, pace);
+    ) {
+        let Register { key, topics, mappings, .. } = &**register;
         let mut registration = self.registration_of(register, claim, index);
-        let mut listing = TopicsOfRegistration { topics: Vec::new(), gone: Vec::new() };
-        for (topic, queues) in register.topics.iter() {
-            pace.row().await;
-            let name = self.topic_name(topic);
-            let mapping = register.mappings.get(topic);
-            registration.content.set(name.clone(), topic_hash(queues, mapping));
-            listing.topics.push((name, queues, mapping));
-        }
-        if register.protocol == Protocol::Http {
-            let all = self.topics_of(&register.key.name);
-            listing.gone = unlisted(all, register.topics.names(), pace).await;
-        }
-        let current = self.filter_servers(&register.key);
-        let filter_servers = register.filter_servers.as_deref().unwrap_or(current);
-        registration.rest_hash = rest_hash_of(register, filter_servers);
-        registration.content_digest = registration.content.digest(registration.rest_hash);
-
-        if let Some(before) = self.live.get(&register.key).cloned() {
+        if let Some(before) = self.live.get(key).cloned() {
             self.note(index, &before, RegistrationEvent::Superseded);
         }
         self.note(index, &registration, RegistrationEvent::Began);
-        self.remove_fence(&register.key);
-        self.put_registration(index, register, &registration);
-        self.drop_others_at_address(index, &registration, pace).await;
-        self.contribute(index, &registration, listing, pace).await;
-        self.registered(&register.key, index, true, true)
-    }
+        self.remove_fence(key);
+        self.put_address(index, register, &registration, pace).await;
 
-    /// Shows early tables to readers, if this new registration takes several steps.
-    fn show_early_begin(&self, index: Index, register: &Arc<Register>, claim: Claim, pace: &Pace) {
-        let topics = register.topics.len().max(self.topics_of_len(&register.key.name));
-        let Some(show) = pace.early_publisher(topics) else { return };
-        let registration = self.registration_of(register, claim, index);
-        if self.others_at_address(&registration).next().is_some() {
-            // Replacing another registration would change a topic twice, which early tables cannot show. It is rare.
-            return;
+        let replaces_topics = register.protocol == Protocol::Http;
+        if let Some(show) = pace.early_publisher(topics.len().max(self.topics_of_len(&key.name))) {
+            let register = Arc::clone(register);
+            let listed = move |topic: &str| {
+                Some(queue_row(register.topics.get(topic)?, register.mappings.get(topic)))
+            };
+            show(self.early_tables(index, &registration, listed, move |_| replaces_topics));
         }
-        let mut tables = self.clone();
-        tables.remove_fence(&register.key);
-        tables.put_registration(index, register, &registration);
-        let perm_mask = tables.queue_permissions(&registration);
-        let (broker, register) = (tables.name(&register.key.name), Arc::clone(register));
-        let change = move |tables: &mut Self, topic: &Name| {
-            let Some(perm_mask) = perm_mask else { return };
-            if let Some(queues) = register.topics.get(topic) {
-                let mapping = register.mappings.get(&**topic);
-                tables.register_queue(index, topic, &broker, (queues, mapping), perm_mask);
-            } else if register.protocol == Protocol::Http {
-                tables.unregister_queue(index, topic, &broker);
-            }
+        let gone = match replaces_topics {
+            true => unlisted(self.topics_of(&key.name), topics.names(), pace).await,
+            false => Vec::new(),
         };
-        show(EarlyTables::new(index, tables, Box::new(change)));
+        registration.rest_hash = rest_hash_of(register, self.filter_servers(key));
+        let topics = topics.iter().map(|(topic, queues)| {
+            let mapping = mappings.get(topic);
+            (topic, queues, mapping, topic_hash(queues, mapping))
+        });
+        self.put_content(index, registration, topics, &gone, pace).await;
     }
 
-    /// Like [`Self::show_early_begin`], but for a change of a live registration. `put` makes the
-    /// command's changes in all tables except that of topics.
-    fn show_early_change(
+    /// Early tables that show what [`Self::put_content`] is about to do. `listed` returns the queues of a new or changed
+    /// topic. `is_gone` says whether the broker no longer has one of the other topics.
+    fn early_tables(
         &self,
         index: Index,
         registration: &Registration,
-        change: &Change<'_>,
-        pace: &Pace,
-        put: impl FnOnce(&mut RouteTables),
-    ) {
-        let Difference { topics, gone, .. } = &change.difference;
-        let Some(show) = pace.early_publisher(topics.len() + gone.len()) else { return };
+        listed: impl Fn(&str) -> Option<QueueRow> + Send + Sync + 'static,
+        is_gone: impl Fn(&Name) -> bool + Send + Sync + 'static,
+    ) -> EarlyTables {
         let mut tables = self.clone();
-        put(&mut tables);
-        let (perm_mask, mut gone) = (tables.queue_permissions(registration), gone.clone());
-        gone.sort_unstable();
-        // This work blocks the thread instead of running in steps, because readers wait for it and steps would take
-        // longer.
-        let (topics, mappings): (TopicList, _) = run_blocking(|| {
-            let topics = topics.iter().map(|(topic, queues, _)| (topic, *queues));
-            (topics.collect(), change.mappings.cloned().unwrap_or_default())
-        });
+        tables.put_live(registration.clone());
+        let perm_mask = tables.queue_permissions(registration);
         let broker = tables.name(&registration.key.name);
         let change = move |tables: &mut Self, topic: &Name| {
             let Some(perm_mask) = perm_mask else { return };
-            if let Some(queues) = topics.get(topic) {
-                let mapping = mappings.get(&**topic);
-                tables.register_queue(index, topic, &broker, (queues, mapping), perm_mask);
-            } else if gone.binary_search(topic).is_ok() {
+            if let Some(mut row) = listed(topic) {
+                row.queues.perm &= perm_mask;
+                tables.put_queue(index, topic, &broker, row);
+            } else if is_gone(topic) {
                 tables.unregister_queue(index, topic, &broker);
             }
         };
-        show(EarlyTables::new(index, tables, Box::new(change)));
+        EarlyTables::new(index, tables, Box::new(change))
     }
 
     /// The registration that this command describes, still without its content.
@@ -211,38 +182,22 @@ impl RouteTables {
         }
     }
 
-    /// Applies the difference to the hashes in `registration`. Returns the topics that have changed or are gone.
-    async fn update_content<'a>(
-        &self,
-        registration: &mut Registration,
-        change: &Change<'a>,
+    /// Sets a broker's address and filter servers.
+    ///
+    /// Removes registrations that have the same name and address but another id or cluster, because only one process can
+    /// listen at an address. (A registration of another *name* at this address stays until its own lease ends.)
+    async fn put_address(
+        &mut self,
+        index: Index,
+        register: &Register,
+        registration: &Registration,
         pace: &mut Pace,
-    ) -> TopicsOfRegistration<'a> {
-        let difference = &change.difference;
-        let mut topics = Vec::with_capacity(difference.topics.len());
-        for (topic, queues, hash) in &difference.topics {
-            pace.row().await;
-            let name = self.topic_name(topic);
-            registration.content.set(name.clone(), *hash);
-            topics.push((name, *queues, change.mappings.and_then(|of| of.get(*topic))));
-        }
-        for topic in &difference.gone {
-            pace.row().await;
-            registration.content.remove(topic);
-        }
-        registration.rest_hash = difference.rest_hash;
-        registration.content_digest = registration.content.digest(difference.rest_hash);
-        TopicsOfRegistration { topics, gone: difference.gone.clone() }
-    }
-
-    /// Puts a registration into all tables except that of topics.
-    fn put_registration(&mut self, index: Index, register: &Register, registration: &Registration) {
-        let filters_changed = match &register.filter_servers {
-            Some(servers) => self.put_filter_servers(&registration.key, servers),
-            None => false,
-        };
-        let name = self.name(&registration.key.name);
-        let cluster = stored_name(&self.clusters, &registration.key.cluster);
+    ) {
+        let Registration { key, address, .. } = registration;
+        let servers = register.filter_servers.as_ref();
+        let filters_changed = servers.is_some_and(|servers| self.put_filter_servers(key, servers));
+        let name = self.name(&key.name);
+        let cluster = stored_name(&self.clusters, &key.cluster);
         let known = self.brokers.get(&name);
         let mut row = BrokerRow {
             cluster: known.map_or(&cluster, |row| &row.cluster).clone(),
@@ -251,57 +206,52 @@ impl RouteTables {
             zone: registration.zone.clone(),
             modified: known.map_or(index, |row| row.modified),
         };
-        let slot = Slot { address: registration.address.clone(), cluster };
-        row.addresses.insert(registration.key.id, slot);
+        row.addresses.insert(key.id, Slot { address: address.clone(), cluster });
         self.put_broker(index, &name, row, filters_changed);
-        self.put_live(registration.clone());
-    }
 
-    /// Live registrations of the same name that this one replaces, because it has their address.
-    fn others_at_address<'t>(
-        &'t self,
-        registration: &'t Registration,
-    ) -> impl Iterator<Item = &'t Arc<Registration>> {
-        self.registrations_of(&registration.key.name)
-            .filter(|other| other.key != registration.key && other.address == registration.address)
-    }
-
-    /// Removes registrations that have the same name and address but another id or cluster, because only one process can
-    /// listen at an address. (A registration of another *name* at this address stays until its own lease ends.)
-    async fn drop_others_at_address(
-        &mut self,
-        index: Index,
-        registration: &Registration,
-        pace: &mut Pace,
-    ) {
-        let others: Vec<Arc<BrokerKey>> =
-            self.others_at_address(registration).map(|other| other.key.clone()).collect();
-        for key in others {
-            let removed = self.remove(index, &key, None, RegistrationEvent::AddressReused);
+        let others = self.registrations_of(&name).filter(|other| other.key != *key);
+        let replaced: Vec<_> = others.filter(|other| other.address == *address).cloned().collect();
+        for other in replaced {
+            let removed = self.remove(index, &other.key, None, RegistrationEvent::AddressReused);
             if let Some((broker, change)) = removed {
                 self.change_queues(index, &broker, change, pace).await;
             }
         }
     }
 
-    /// Puts the broker's queues into its topics, if it contributes any.
-    async fn contribute(
+    /// Puts new or changed topics, with their hashes, into a registration's content, and removes those that are gone. Does
+    /// the same to the broker's queues, if it contributes any. Then stores the registration.
+    async fn put_content<'a>(
         &mut self,
         index: Index,
-        registration: &Registration,
-        listing: TopicsOfRegistration<'_>,
+        mut registration: Registration,
+        topics: impl Iterator<Item = (&'a str, &'a QueueConfig, Option<&'a QueueMapping>, u64)>,
+        gone: &[Name],
         pace: &mut Pace,
     ) {
-        let Some(perm_mask) = self.queue_permissions(registration) else { return };
+        let perm_mask = self.queue_permissions(&registration);
         let broker = self.name(&registration.key.name);
-        for topic in &listing.gone {
+        for topic in gone {
             pace.row().await;
-            self.unregister_queue(index, topic, &broker);
+            registration.content.remove(topic);
+            if perm_mask.is_some() {
+                pace.row().await;
+                self.unregister_queue(index, topic, &broker);
+            }
         }
-        for (topic, queues, mapping) in listing.topics {
+        for (topic, queues, mapping, hash) in topics {
             pace.row().await;
-            self.register_queue(index, &topic, &broker, (queues, mapping), perm_mask);
+            let topic = self.topic_name(topic);
+            registration.content.set(topic.clone(), hash);
+            if let Some(perm_mask) = perm_mask {
+                pace.row().await;
+                let mut row = queue_row(queues, mapping);
+                row.queues.perm &= perm_mask;
+                self.put_queue(index, &topic, &broker, row);
+            }
         }
+        registration.content_digest = registration.content.digest(registration.rest_hash);
+        self.put_live(registration);
     }
 
     /// The permissions that this registration may give its queues. `None` means that it contributes no queues.
@@ -319,21 +269,15 @@ impl RouteTables {
         (registration.protocol == Protocol::Remoting && is_prime).then_some(perm_mask)
     }
 
-    /// The answer to a registration. A slave learns its master.
-    fn registered(
-        &self,
-        key: &BrokerKey,
-        epoch: Index,
-        new_epoch: bool,
-        changed: bool,
-    ) -> RouteOutcome {
-        RouteOutcome::Registered { epoch, new_epoch, changed, master: self.master_of(key) }
-    }
-
     /// The address and HA address of a slave's live master.
     pub(crate) fn master_of(&self, slave: &BrokerKey) -> Option<(String, String)> {
         let routed = || if slave.id == 0 { None } else { self.live_master(&slave.name) };
         let master = self.elected_master_of(slave).or_else(routed)?;
         Some((master.address.to_string(), master.ha_address.to_string()))
     }
+}
+
+/// The row of queues that a broker has registered.
+fn queue_row(queues: &QueueConfig, mapping: Option<&QueueMapping>) -> QueueRow {
+    QueueRow { queues: queues.clone(), registered: true, mapping: mapping.cloned().map(Arc::new) }
 }

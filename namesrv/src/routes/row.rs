@@ -43,8 +43,12 @@ pub struct TopicRow {
 impl TopicRow {
     /// Its queues on this broker.
     pub fn queue(&self, broker: &str) -> Option<&QueueRow> {
-        let place = self.queues.binary_search_by(|(name, _)| (**name).cmp(broker)).ok()?;
-        Some(&self.queues[place].1)
+        Some(&self.queues[self.place_of(broker).ok()?].1)
+    }
+
+    /// Where this broker is in `queues`, or else where it belongs.
+    pub(super) fn place_of(&self, broker: &str) -> Result<usize, usize> {
+        self.queues.binary_search_by(|(name, _)| (**name).cmp(broker))
     }
 }
 
