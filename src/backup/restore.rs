@@ -176,7 +176,7 @@ impl RestorePlan {
             index: backup.header.origin.index,
             replica: self.replica.node_id,
             voters: self.peers.keys().copied().collect(),
-            forgotten_changes: backup.forget_pending_topics(),
+            forgotten_changes: backup.tables.forget_pending_topics(),
             locked_keys,
             former_data: None,
         })

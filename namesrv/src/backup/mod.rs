@@ -168,13 +168,6 @@ impl Backup {
         Ok(Self { header, tables })
     }
 
-    /// Forgets the changes of topics that brokers had not confirmed, and returns these topics. A restored cluster must
-    /// not make them: since the backup such a topic may have been deleted and made anew, and deleting it once more would
-    /// destroy its messages.
-    pub fn forget_pending_topics(&mut self) -> Vec<String> {
-        self.tables.forget_pending_topics()
-    }
-
     /// The signing keys that a replica with this secrets key cannot decrypt. Without a file these are all.
     ///
     /// # Errors

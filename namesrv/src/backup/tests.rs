@@ -74,7 +74,7 @@ fn a_later_version_of_the_cluster_is_refused_whatever_the_header_says() {
 fn pending_changes_of_topics_are_forgotten_and_the_tables_stay_whole() {
     let mut backup = backup_after([put_kv(PENDING_TOPICS, "gone", r#"{"b":{"delete":3}}"#)]);
     assert_eq!(backup.tables.users_kv().collect::<Vec<_>>(), [("n", "k", "v")]);
-    assert_eq!(backup.forget_pending_topics(), ["gone"]);
+    assert_eq!(backup.tables.forget_pending_topics(), ["gone"]);
     let read = Backup::read(&bytes_of(&backup)[..]).expect("the digest fits");
     assert!(read.tables.kv(PENDING_TOPICS, "gone").is_none() && read.tables.kv("n", "k").is_some());
 }

@@ -8,7 +8,6 @@
 #![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use signpost_raft::machine::Index;
 
@@ -102,7 +101,7 @@ impl RouteTables {
         if let Some(refusal) = self.refuse_replaced_master(register) {
             return Admission::Refused(refusal);
         }
-        let live = self.registration(&register.key);
+        let live = self.registration(&register.key).map(|live| &**live);
         let highest = self.highest_claim(&register.key);
         let claim = register.claim.unwrap_or_else(|| implied_claim(register, live, highest));
         if let Some(highest) = highest.filter(|highest| claim.incarnation < highest.incarnation) {
@@ -160,13 +159,12 @@ impl RouteTables {
 
     fn refuse_new_epoch(
         &self,
-        live: Option<&Arc<Registration>>,
+        live: Option<&Registration>,
         register: &Register,
     ) -> Option<Refusal> {
         if register.base.is_some() {
-            return Some(
-                live.map_or(Refusal::NotRegistered, |live| Refusal::Moved { epoch: live.epoch }),
-            );
+            let moved = live.map(|live| Refusal::Moved { epoch: live.epoch });
+            return moved.or(Some(Refusal::NotRegistered));
         }
         if let Some(live) = live {
             let keeps_place = match register.protocol {
@@ -209,7 +207,8 @@ impl RouteTables {
         patch: &'a Patch,
         pace: &mut Pace,
     ) -> Admission<'a> {
-        let live = match self.meant(&patch.key, Some(patch.claim.incarnation), patch.epoch) {
+        let incarnation = Some(patch.claim.incarnation);
+        let live = match self.registration_in_epoch(&patch.key, incarnation, patch.epoch) {
             Ok(live) => live,
             Err(refusal) => return Admission::Refused(refusal),
         };
@@ -252,11 +251,11 @@ impl RouteTables {
         incarnation: Option<u64>,
         epoch: Index,
     ) -> Result<u64, Refusal> {
-        Ok(self.meant(key, incarnation, epoch)?.lease_ttl_ms)
+        Ok(self.registration_in_epoch(key, incarnation, epoch)?.lease_ttl_ms)
     }
 
     /// Returns the live registration if its epoch and any given incarnation match.
-    pub(super) fn meant(
+    pub(super) fn registration_in_epoch(
         &self,
         key: &BrokerKey,
         incarnation: Option<u64>,
@@ -288,7 +287,7 @@ impl RouteTables {
 /// it is the first write of a new process, one above the highest known incarnation.
 fn implied_claim(
     register: &Register,
-    live: Option<&Arc<Registration>>,
+    live: Option<&Registration>,
     highest: Option<Claim>,
 ) -> Claim {
     match live {

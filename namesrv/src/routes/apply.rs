@@ -16,6 +16,9 @@ use super::planted;
 use super::row::Row;
 use super::tables::RouteTables;
 
+/// The rows that every command touches: registration, address, cluster, fence.
+const ROWS_OF_A_COMMAND: usize = 4;
+
 impl RouteTables {
     /// Applies one committed command, whose log index is `index`.
     pub fn apply(&mut self, index: Index, command: RouteCommand) -> RouteOutcome {
@@ -30,7 +33,7 @@ impl RouteTables {
         command: RouteCommand,
         pace: &mut Pace,
     ) -> RouteOutcome {
-        pace.command().await;
+        pace.rows(ROWS_OF_A_COMMAND).await;
         if let Err(refusal) = self.admit_command(&command) {
             return RouteOutcome::Refused(refusal);
         }
@@ -82,7 +85,13 @@ impl RouteTables {
             RouteCommand::DeleteKv { namespace, key, if_index } => {
                 self.set_kv(index, &namespace, &key, None, if_index)
             }
-            RouteCommand::SetClusterVersion(version) => self.raise_cluster_version(version),
+            // The version only rises, so that a delayed duplicate does no harm.
+            RouteCommand::SetClusterVersion(version) => {
+                let (before, after) = (self.cluster_version, self.cluster_version.max(version));
+                self.cluster_version = after;
+                self.replace_in_digest(Some(before), Some(after), Row::ClusterVersion);
+                RouteOutcome::Written { changed: u32::from(after > before) }
+            }
             RouteCommand::ChangeAccess(change) => self.change_access(index, change),
             RouteCommand::ChangeDrain { broker, change } => {
                 caller.map_or(unnamed, |caller| self.change_drain(index, &broker, change, caller))
@@ -93,15 +102,5 @@ impl RouteTables {
             // The outer `By` was removed above. A second one inside it is not allowed.
             RouteCommand::By { .. } => unnamed,
         }
-    }
-
-    /// The version only rises, so that a delayed duplicate does no harm.
-    fn raise_cluster_version(&mut self, version: u32) -> RouteOutcome {
-        if version <= self.cluster_version {
-            return RouteOutcome::Written { changed: 0 };
-        }
-        self.replace_in_digest(Some(self.cluster_version), Some(version), Row::ClusterVersion);
-        self.cluster_version = version;
-        RouteOutcome::Written { changed: 1 }
     }
 }

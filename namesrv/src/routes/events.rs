@@ -102,12 +102,10 @@ impl Summary {
                 };
                 summary(Action::Expired, &expire.key.name, format!("{} {cause}", role(&expire.key)))
             }
-            RouteCommand::SetWritePermission { broker_name, writable: true, .. } => {
-                summary(Action::PermissionRestored, broker_name, "")
-            }
-            RouteCommand::SetWritePermission { broker_name, writable: false, .. } => {
-                summary(Action::PermissionWiped, broker_name, "")
-            }
+            RouteCommand::SetWritePermission { broker_name, writable, .. } => match writable {
+                true => summary(Action::PermissionRestored, broker_name, ""),
+                false => summary(Action::PermissionWiped, broker_name, ""),
+            },
             RouteCommand::PutTopic { topic, brokers } => {
                 let listed = brokers.iter().take(BROKERS_LISTED).map(|(broker, queues)| {
                     let (read, write) = (queues.read_queues, queues.write_queues);
@@ -240,13 +238,10 @@ fn role(key: &BrokerKey) -> String {
 /// A duration for people, in its two largest units: `2 h`, `1 h 59 min`, `45 s`.
 pub(crate) fn span(duration: Duration) -> String {
     let seconds = duration.as_millis().div_ceil(1_000);
-    let (large, small) = match seconds {
+    let (large, small, small_unit) = match seconds {
         0..60 => return format!("{seconds} s"),
-        60..3_600 => ((seconds / 60, "min"), (seconds % 60, "s")),
-        _ => ((seconds / 3_600, "h"), (seconds / 60 % 60, "min")),
+        60..3_600 => (format!("{} min", seconds / 60), seconds % 60, "s"),
+        _ => (format!("{} h", seconds / 3_600), seconds / 60 % 60, "min"),
     };
-    match small {
-        (0, _) => format!("{} {}", large.0, large.1),
-        _ => format!("{} {} {} {}", large.0, large.1, small.0, small.1),
-    }
+    if small == 0 { large } else { format!("{large} {small} {small_unit}") }
 }

@@ -109,7 +109,7 @@ impl History {
         }
     }
 
-    /// Ends the present command. Without a summary it has done nothing worth telling.
+    /// Ends the present command. Without a summary it has done nothing that the history keeps.
     pub(super) fn record(
         &mut self,
         index: Index,

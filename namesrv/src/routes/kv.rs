@@ -76,13 +76,14 @@ impl RouteTables {
     }
 
     /// Forgets the changes of topics that brokers have not confirmed, and returns these topics. This is for tables that
-    /// no log drives yet.
-    pub(crate) fn forget_pending_topics(&mut self) -> Vec<String> {
+    /// come from a backup. A restored cluster must not make these changes: since the backup such a topic may have been
+    /// deleted and made anew, and deleting it once more would destroy its messages.
+    pub fn forget_pending_topics(&mut self) -> Vec<String> {
         let rows = self.kv_namespace_rows(PENDING_TOPICS).into_iter().flatten();
-        let topics: Vec<Name> = rows.map(|(topic, _)| topic.clone()).collect();
+        let topics: Vec<String> = rows.map(|(topic, _)| topic.to_string()).collect();
         for topic in &topics {
             self.set_kv_row(PENDING_TOPICS, topic, None);
         }
-        topics.iter().map(ToString::to_string).collect()
+        topics
     }
 }

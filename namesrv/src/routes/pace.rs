@@ -10,9 +10,6 @@ use super::early::EarlyTables;
 /// How many rows one step touches at most. A row takes 1 to 3 µs of processor time, so a step takes a few milliseconds.
 const ROWS_PER_STEP: usize = 2048;
 
-/// The rows that every command touches: registration, address, cluster, fence.
-const ROWS_OF_A_COMMAND: usize = 4;
-
 pub(super) type ShowEarly = Box<dyn Fn(EarlyTables) + Send + Sync>;
 
 /// Counts rows and pauses after a number of them, also if many commands touch a few rows each.
@@ -49,12 +46,8 @@ impl Pace {
         self.rows(1).await;
     }
 
-    /// Must be called once for each command.
-    pub(super) async fn command(&mut self) {
-        self.rows(ROWS_OF_A_COMMAND).await;
-    }
-
-    async fn rows(&mut self, rows: usize) {
+    /// Must be called before this many rows are touched.
+    pub(super) async fn rows(&mut self, rows: usize) {
         if self.rows >= self.rows_per_step {
             self.rows = 0;
             pause().await;

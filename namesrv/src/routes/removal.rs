@@ -10,7 +10,7 @@ use signpost_raft::machine::Index;
 use super::changes::RegistrationEvent;
 use super::command::{BrokerKey, Claim, Expire, RouteOutcome, Unregister};
 use super::pace::Pace;
-use super::row::{BrokerRow, Name, Registration, Slot};
+use super::row::{BrokerRow, Name, Slot};
 use super::tables::RouteTables;
 use super::topics::BrokerQueuesChange;
 
@@ -44,7 +44,7 @@ impl RouteTables {
         expire: &Expire,
         pace: &mut Pace,
     ) -> RouteOutcome {
-        if let Err(refusal) = self.meant(&expire.key, None, expire.epoch) {
+        if let Err(refusal) = self.registration_in_epoch(&expire.key, None, expire.epoch) {
             return RouteOutcome::Refused(refusal);
         }
         let why = RegistrationEvent::Expired(expire.cause);
@@ -77,23 +77,15 @@ impl RouteTables {
         claim: Option<Claim>,
         why: RegistrationEvent,
     ) -> Option<(Name, BrokerQueuesChange)> {
-        let registration = self.remove_live(key)?;
-        let claim = claim.map_or(registration.claim, |claim| claim.max(registration.claim));
-        self.put_fence(index, registration.key.clone(), claim);
-        let filters_changed = self.put_filter_servers(&registration.key, &[]);
-        self.note(index, &registration, why);
-        self.release_address(index, &registration, filters_changed)
-    }
+        let gone = self.remove_live(key)?;
+        let claim = claim.map_or(gone.claim, |claim| claim.max(gone.claim));
+        self.put_fence(index, gone.key.clone(), claim);
+        let filters_changed = self.put_filter_servers(&gone.key, &[]);
+        self.note(index, &gone, why);
 
-    fn release_address(
-        &mut self,
-        index: Index,
-        gone: &Registration,
-        filters_changed: bool,
-    ) -> Option<(Name, BrokerQueuesChange)> {
-        let (name, id) = (&gone.key.name, gone.key.id);
+        let (name, id) = (&key.name, key.id);
         let (name, row) = self.brokers.get_key_value(name.as_str())?;
-        if row.addresses.get(&id).is_none_or(|slot| *slot.cluster != *gone.key.cluster) {
+        if row.addresses.get(&id).is_none_or(|slot| *slot.cluster != *key.cluster) {
             return None; // This name and id now lead to a broker of another cluster.
         }
         let (name, mut row) = (name.clone(), BrokerRow::clone(row));

@@ -53,10 +53,8 @@ impl RouteTables {
     pub fn sections(&self) -> impl Iterator<Item = Section> + Send + use<> {
         let head = Record::Head { format: FORMAT, digest: self.digest() };
         let records = self.clone().into_rows().flat_map(|row| {
-            let content = match &row {
-                Row::Live(live) => Some(content_records(live)),
-                _ => None,
-            };
+            let content =
+                if let Row::Live(live) = &row { Some(content_records(live)) } else { None };
             std::iter::once(Record::Row(row)).chain(content.into_iter().flatten())
         });
         // Earlier releases cannot read a history.
