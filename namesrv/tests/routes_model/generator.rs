@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use signpost_namesrv::fake_log::by;
 use signpost_namesrv::routes::RouteTables;
 use signpost_namesrv::routes::command::*;
 use signpost_testkit::random::Random;
@@ -37,9 +38,7 @@ impl Generator {
                 proof: self.proof().label().into(),
             },
         };
-        let (role, address) = (AccessRole::Anonymous, None);
-        let caller = Caller { identity, role, address, call: "TEST".into() };
-        RouteCommand::By { caller, time_ms: 0, command: Box::new(command) }
+        by(identity, command)
     }
 
     fn unnamed(&mut self, tables: &RouteTables) -> RouteCommand {
@@ -109,17 +108,14 @@ impl Generator {
 
     fn access_change(&mut self) -> AccessChange {
         match self.random.below(12) {
-            0..3 => {
-                let roles = [AccessRole::Reader, AccessRole::Broker, AccessRole::Admin];
-                AccessChange::PutCredential {
-                    name: self.credential(),
-                    role: roles[self.random.below(3)],
-                    brokers: (0..self.random.below(3))
-                        .map(|_| self.pick(&["c0/a", "c0/*", "*/b", "c1/b"]))
-                        .map(|pattern| pattern.parse().expect("a pattern"))
-                        .collect(),
-                }
-            }
+            0..3 => AccessChange::PutCredential {
+                name: self.credential(),
+                role: self.pick(&[AccessRole::Reader, AccessRole::Broker, AccessRole::Admin]),
+                brokers: (0..self.random.below(3))
+                    .map(|_| self.pick(&["c0/a", "c0/*", "*/b", "c1/b"]))
+                    .map(|pattern| pattern.parse().expect("a pattern"))
+                    .collect(),
+            },
             3 => AccessChange::RemoveCredential { name: self.credential() },
             4..8 => AccessChange::AddProof { credential: self.credential(), proof: self.proof() },
             8 => AccessChange::RemoveProof {
@@ -128,7 +124,7 @@ impl Generator {
             },
             9..11 => {
                 let modes = [AccessMode::Open, AccessMode::Observe, AccessMode::Enforced];
-                let mode = modes[self.random.below(3)];
+                let mode = self.pick(&modes);
                 AccessChange::SetMode {
                     mode: (!self.random.one_in(4)).then_some(mode),
                     anonymous_reads: self.random.one_in(4).then_some(mode == AccessMode::Open),
@@ -162,16 +158,10 @@ impl Generator {
         let key = self.key();
         let claim = self.claim(tables, &key);
         let live = tables.registration(&key);
-        let same_address = live.is_some() && !self.random.one_in(4);
-        let same_rest = live.is_some() && self.random.one_in(2);
-        let address = match live {
-            Some(live) if same_address => live.address.to_string(),
-            _ => self.pick(&ADDRESSES).into(),
-        };
-        let data_version = match live {
-            Some(live) if same_rest => live.data_version,
-            _ => self.data_version(),
-        };
+        let same_address = live.filter(|_| !self.random.one_in(4));
+        let same_rest = live.filter(|_| self.random.one_in(2));
+        let address = same_address.map_or_else(|| self.pick(&ADDRESSES), |live| &*live.address);
+        let data_version = same_rest.map_or_else(|| self.data_version(), |live| live.data_version);
         let base = match (self.random.below(16), live) {
             (0..8, _) | (8..14, None) => None,
             (8..14, Some(live)) => Some(live.base()),
@@ -186,8 +176,8 @@ impl Generator {
                 _ => Protocol::Remoting,
             },
             claim,
-            ha_address: live.filter(|_| same_rest).map_or("ha:1", |live| &live.ha_address).into(),
-            address,
+            ha_address: "ha:1".into(),
+            address: address.into(),
             data_version,
             lease_ttl_ms: if self.random.one_in(10) { 9 } else { 120_000 },
             filter_servers: match self.random.below(6) {
@@ -196,12 +186,12 @@ impl Generator {
                 2 => Some(vec!["fs:1".into(), "fs:2".into()]),
                 _ => None,
             },
-            enable_acting_master: match live {
-                Some(live) if same_rest => live.enable_acting_master,
-                _ => [None, Some(true), Some(false)][self.random.below(3)],
+            enable_acting_master: match same_rest {
+                Some(live) => live.enable_acting_master,
+                _ => self.pick(&[None, Some(true), Some(false)]),
             },
-            zone: match live {
-                Some(live) if same_rest => live.zone.as_deref().map(str::to_owned),
+            zone: match same_rest {
+                Some(live) => live.zone.as_deref().map(str::to_owned),
                 _ => self.random.one_in(5).then(|| "z".into()),
             },
             base,
@@ -260,25 +250,22 @@ impl Generator {
     }
 
     fn key(&mut self) -> BrokerKey {
-        let id = [0, 0, 0, 1, 2][self.random.below(5)];
+        let id = self.pick(&[0, 0, 0, 1, 2]);
         BrokerKey { cluster: self.cluster(), name: self.name(), id }
     }
 
     /// Mostly one that is alive.
     fn live_key(&mut self, tables: &RouteTables) -> BrokerKey {
-        let live: Vec<_> = tables.registrations().map(|live| live.key.clone()).collect();
-        if live.is_empty() || self.random.one_in(5) {
-            return self.key();
-        }
-        (*live[self.random.below(live.len())]).clone()
+        let live: Vec<_> = tables.registrations().map(|live| (*live.key).clone()).collect();
+        if live.is_empty() || self.random.one_in(5) { self.key() } else { self.pick(&live) }
     }
 
     fn below(&mut self, bound: u64) -> u64 {
         self.random.number() % bound
     }
 
-    fn pick<'a>(&mut self, names: &[&'a str]) -> &'a str {
-        names[self.random.below(names.len())]
+    fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices[self.random.below(choices.len())].clone()
     }
 
     fn cluster(&mut self) -> String {
@@ -297,7 +284,7 @@ impl Generator {
         QueueConfig {
             read_queues: 4 * (1 + self.random.below(2) as u32),
             write_queues: 4,
-            perm: [2, 4, 6, 7][self.random.below(4)],
+            perm: self.pick(&[2, 4, 6, 7]),
             sys_flag: 0,
             order: self.random.one_in(8),
         }

@@ -11,11 +11,10 @@ mod generator;
 mod model;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
 
 use generator::{Generator, TOPICS};
 use model::{Entry, Model};
-use signpost_namesrv::routes::command::{Refusal, RouteCommand, RouteOutcome};
+use signpost_namesrv::routes::command::{RouteCommand, RouteOutcome};
 use signpost_namesrv::routes::{Admission, Pace, RouteTables, at_once};
 use signpost_testkit::needs::is_long;
 use signpost_testkit::random::number_from;
@@ -28,7 +27,7 @@ const FEW_SEQUENCES: u64 = 500;
 const FENCES_MAX: usize = 3;
 
 /// How often each kind of outcome came up: a generator that no longer reaches one is a broken test.
-type Tally = BTreeMap<&'static str, u64>;
+type Tally = BTreeMap<String, u64>;
 /// The 18 names that [`kind`] gives, and "narrowed", "early" and "snapshot".
 const KINDS: usize = 21;
 
@@ -67,11 +66,14 @@ fn run(seed: u64, tally: &mut Tally) {
     let mut model = Model::new(FENCES_MAX);
     let mut tables = RouteTables::with_fences_max(FENCES_MAX);
     let mut follower = RouteTables::with_fences_max(FENCES_MAX);
+    let mut count = |kind: &str| *tally.entry(kind.to_owned()).or_default() += 1;
     for index in 1..=STEPS {
         let command = generator.command(&tables);
         let at = format!("ROUTES_SEED={seed}, step {index}: {command:?}");
 
-        check_narrowing(&tables, index, &command, tally, &at);
+        if check_narrowing(&tables, index, &command, &at) {
+            count("narrowed");
+        }
         let expected = model.apply(index, &command);
         let before = tables.clone();
         let outcome = tables.apply(index, command.clone());
@@ -85,8 +87,10 @@ fn run(seed: u64, tally: &mut Tally) {
         if changes_nothing {
             assert_eq!(before.digest(), tables.digest(), "changed all the same, {at}");
         }
-        check_early(&before, &tables, index, &command, tally, &at);
-        *tally.entry(kind(&outcome)).or_default() += 1;
+        if check_early(before, &tables, index, command, &at) {
+            count("early");
+        }
+        count(&kind(&outcome));
         learn_digests(&tables, &mut model, &at);
 
         if index.is_multiple_of(10) {
@@ -98,7 +102,7 @@ fn run(seed: u64, tally: &mut Tally) {
             assert_eq!(restored.digest(), tables.digest(), "{at}");
             compare_rows(&restored, &model, &at);
             follower = restored;
-            *tally.entry("snapshot").or_default() += 1;
+            count("snapshot");
         }
     }
     for tables in [&tables, &follower] {
@@ -107,19 +111,13 @@ fn run(seed: u64, tally: &mut Tally) {
     }
 }
 
-/// What the leader proposes instead of a whole registration must come to the same.
-fn check_narrowing(
-    tables: &RouteTables,
-    index: u64,
-    command: &RouteCommand,
-    tally: &mut Tally,
-    at: &str,
-) {
-    let RouteCommand::Register(register) = command else { return };
-    if register.base.is_some() {
-        return;
-    }
-    let Admission::Change(change) = tables.admit(register) else { return };
+/// The difference that the leader proposes instead of a whole registration must have the same result. Returns whether
+/// there is such a difference.
+fn check_narrowing(tables: &RouteTables, index: u64, command: &RouteCommand, at: &str) -> bool {
+    let RouteCommand::Register(register) = command else { return false };
+    let (None, Admission::Change(change)) = (register.base, tables.admit(register)) else {
+        return false;
+    };
     let narrow = change.to_difference(register);
     assert!(narrow.topics.len() <= register.topics.len());
     let (mut whole_tables, mut narrow_tables) = (tables.clone(), tables.clone());
@@ -127,29 +125,25 @@ fn check_narrowing(
     let outcome = narrow_tables.apply(index, RouteCommand::Register(narrow));
     assert_eq!(outcome, whole, "narrowed, {at}");
     assert_eq!(narrow_tables.digest(), whole_tables.digest(), "narrowed, {at}");
-    *tally.entry("narrowed").or_default() += 1;
+    true
 }
 
-/// What readers are shown before a command is applied must be what they see afterwards.
+/// What readers are shown before a command is applied must be what they see afterwards. Returns whether early
+/// tables were shown.
 fn check_early(
-    before: &RouteTables,
+    mut tables: RouteTables,
     after: &RouteTables,
     index: u64,
-    command: &RouteCommand,
-    tally: &mut Tally,
+    command: RouteCommand,
     at: &str,
-) {
-    let shown = Arc::new(Mutex::new(None));
-    let reader = Arc::clone(&shown);
+) -> bool {
+    let (show, shown) = std::sync::mpsc::sync_channel(1);
     // Each topic is a step of its own.
-    let mut pace = Pace::new(0).with_early_tables(move |early| {
-        assert!(reader.lock().expect("no panic").replace(early).is_none(), "shown twice");
-    });
-    let mut tables = before.clone();
-    at_once(tables.apply_in_steps(index, command.clone(), &mut pace));
+    let mut pace =
+        Pace::new(0).with_early_tables(move |early| show.try_send(early).expect("shown only once"));
+    at_once(tables.apply_in_steps(index, command, &mut pace));
     assert_eq!(tables.digest(), after.digest(), "in steps, {at}");
-    let Some(early) = shown.lock().expect("no panic").take() else { return };
-    *tally.entry("early").or_default() += 1;
+    let Ok(early) = shown.try_recv() else { return false };
     assert_eq!(early.index(), index, "{at}");
     let all = early.with_topics(TOPICS);
     for topic in TOPICS {
@@ -174,12 +168,13 @@ fn check_early(
     assert_eq!(Vec::from_iter(none.brokers()), Vec::from_iter(after.brokers()), "early, {at}");
     assert_eq!(clusters_of(&none), clusters_of(after), "early clusters, {at}");
     assert_eq!(all.fences_len(), after.fences_len(), "early fences, {at}");
+    true
 }
 
 /// Content digests stand for contents one to one; the model judges bases by that.
 fn learn_digests(tables: &RouteTables, model: &mut Model, at: &str) {
     for live in tables.registrations() {
-        let content = model.whole_content(&live.key).unwrap_or_else(|| panic!("{at}"));
+        let content = model.live.get(&*live.key).unwrap_or_else(|| panic!("{at}")).content();
         let known = model.digests.entry(live.content_digest).or_insert_with(|| content.clone());
         assert_eq!(*known, content, "one digest for two contents, {at}");
     }
@@ -214,11 +209,10 @@ fn compare_rows(tables: &RouteTables, model: &Model, at: &str) {
         assert_eq!(*live.ha_address, expected.ha_address, "{key:?}, {at}");
         assert_eq!(live.data_version, expected.version, "{key:?}, {at}");
         assert_eq!(live.lease_ttl_ms, expected.ttl_ms, "{key:?}, {at}");
+        assert_eq!(tables.filter_servers(key), expected.filters, "{key:?}, {at}");
         let listed: Vec<&str> = live.content.iter().map(|(topic, _)| &**topic).collect();
         let expected: Vec<&str> = expected.topics.keys().map(|topic| &**topic).collect();
         assert_eq!(listed, expected, "content of {key:?}, {at}");
-        let filters = model.filters.get(key).map_or(&[][..], |servers| servers);
-        assert_eq!(tables.filter_servers(key), filters, "{key:?}, {at}");
     }
 
     let mut clusters: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -266,8 +260,8 @@ fn clusters_of(tables: &RouteTables) -> BTreeMap<String, Vec<String>> {
     clusters.map(|(of, names)| (of.to_string(), names.map(ToString::to_string).collect())).collect()
 }
 
-fn kind(outcome: &RouteOutcome) -> &'static str {
-    match outcome {
+fn kind(outcome: &RouteOutcome) -> String {
+    let kind = match outcome {
         RouteOutcome::Registered { new_epoch: true, .. } => "begun",
         RouteOutcome::Registered { changed: true, .. } => "changed",
         RouteOutcome::Registered { .. } => "retried",
@@ -275,19 +269,10 @@ fn kind(outcome: &RouteOutcome) -> &'static str {
         RouteOutcome::Unregistered { removed: false } => "already gone",
         RouteOutcome::Expired => "expired",
         RouteOutcome::Written { .. } => "written",
-        RouteOutcome::Refused(refusal) => match refusal {
-            Refusal::Group { .. } => unreachable!("groups have a test of their own"),
-            Refusal::Superseded { .. } => "superseded",
-            Refusal::LiveElsewhere { .. } => "live elsewhere",
-            Refusal::Stale { .. } => "stale",
-            Refusal::Moved { .. } => "moved",
-            Refusal::NotRegistered => "not registered",
-            Refusal::NameInOtherCluster { .. } => "in other cluster",
-            Refusal::UnknownBroker { .. } => "unknown broker",
-            Refusal::IndexMismatch { .. } => "index mismatch",
-            Refusal::ClusterVersion { .. } => "cluster version",
-            Refusal::Denied(_) => "denied",
-            Refusal::Access(_) => "access conflict",
-        },
-    }
+        RouteOutcome::Refused(refusal) => {
+            // This is the name of the variant.
+            return format!("{refusal:?}").chars().take_while(char::is_ascii_alphabetic).collect();
+        }
+    };
+    kind.to_owned()
 }

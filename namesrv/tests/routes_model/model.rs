@@ -11,7 +11,9 @@ use signpost_namesrv::routes::command::*;
 
 pub(crate) use self::access::Entry;
 
-/// Everything that a broker last registered, but its filter servers.
+type Topics = BTreeMap<String, QueueConfig>;
+
+/// Everything that a broker last registered.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Living {
     pub claim: Claim,
@@ -23,14 +25,22 @@ pub(crate) struct Living {
     pub protocol: Protocol,
     pub acting: Option<bool>,
     pub zone: Option<String>,
-    pub topics: BTreeMap<String, QueueConfig>,
+    pub filters: Vec<String>,
+    pub topics: Topics,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+impl Living {
+    /// What a content digest stands for: everything except claim and epoch.
+    pub(crate) fn content(&self) -> Self {
+        Self { claim: Claim { incarnation: 0, seq: 0 }, epoch: 0, ..self.clone() }
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Broker {
     pub cluster: String,
-    /// id → (address, owner's cluster)
-    pub addresses: BTreeMap<u64, (String, String)>,
+    /// id → the registration whose address routes name
+    pub routed: BTreeMap<u64, BrokerKey>,
     pub acting: bool,
     pub zone: Option<String>,
 }
@@ -38,11 +48,8 @@ pub(crate) struct Broker {
 /// (what clients see, listed by the broker)
 pub(crate) type Queues = BTreeMap<String, (QueueConfig, bool)>;
 
-/// (addresses, filter servers, drained)
-type SeenBroker = (Broker, Vec<Vec<String>>, bool);
-
-/// A registration's content as a digest stands for it: without claim and epoch.
-pub(crate) type WholeContent = (Living, Vec<String>);
+/// (the broker name's row, each address with its filter servers, drained)
+type SeenBroker = (Broker, Vec<(String, Vec<String>)>, bool);
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Model {
@@ -50,7 +57,6 @@ pub(crate) struct Model {
     pub topics: BTreeMap<String, Queues>,
     pub brokers: BTreeMap<String, Broker>,
     pub live: BTreeMap<BrokerKey, Living>,
-    pub filters: BTreeMap<BrokerKey, Vec<String>>,
     pub kv: BTreeMap<String, BTreeMap<String, (String, u64)>>,
     pub fences: BTreeMap<BrokerKey, (Claim, u64)>,
     pub access: access::Access,
@@ -61,7 +67,7 @@ pub(crate) struct Model {
     pub broker_modified: BTreeMap<String, u64>,
     pub deleted: BTreeMap<String, u64>,
     /// Which contents the digests seen so far stand for.
-    pub digests: BTreeMap<u64, WholeContent>,
+    pub digests: BTreeMap<u64, Living>,
     pub fences_max: usize,
 }
 
@@ -74,6 +80,7 @@ impl Model {
     pub(crate) fn apply(&mut self, index: u64, command: &RouteCommand) -> RouteOutcome {
         let (topics, brokers, kv) = (self.topics.clone(), self.seen_brokers(), self.kv.clone());
         let outcome = self.act(index, command);
+        self.topics.retain(|_, queues| !queues.is_empty());
         let visible = |queues: &Queues| -> BTreeMap<String, QueueConfig> {
             queues.iter().map(|(broker, (config, _))| (broker.clone(), config.clone())).collect()
         };
@@ -88,13 +95,11 @@ impl Model {
             self.order_modified.remove(topic);
             self.deleted.insert(topic.clone(), index);
         }
-        let now = self.seen_brokers();
-        for (name, seen) in &now {
-            if brokers.get(name) != Some(seen) {
-                self.broker_modified.insert(name.clone(), index);
+        for (name, seen) in self.seen_brokers() {
+            if brokers.get(&name) != Some(&seen) {
+                self.broker_modified.insert(name, index);
             }
         }
-        self.broker_modified.retain(|name, _| now.contains_key(name));
         let none = BTreeMap::new();
         let before = kv.get("ORDER_TOPIC_CONFIG").unwrap_or(&none);
         let after = self.kv.get("ORDER_TOPIC_CONFIG").unwrap_or(&none);
@@ -109,11 +114,9 @@ impl Model {
     /// What clients can tell of each broker name.
     fn seen_brokers(&self) -> BTreeMap<String, SeenBroker> {
         let seen = |(name, broker): (&String, &Broker)| {
-            let filters = broker.addresses.iter().map(|(id, (_, cluster))| {
-                let key = BrokerKey { cluster: cluster.clone(), name: name.clone(), id: *id };
-                self.filters.get(&key).cloned().unwrap_or_default()
-            });
-            (name.clone(), (broker.clone(), filters.collect(), self.drains.contains_key(name)))
+            let routed = broker.routed.values().map(|key| &self.live[key]);
+            let addresses = routed.map(|live| (live.address.clone(), live.filters.clone()));
+            (name.clone(), (broker.clone(), addresses.collect(), self.drains.contains_key(name)))
         };
         self.brokers.iter().map(seen).collect()
     }
@@ -137,10 +140,7 @@ impl Model {
                 }
             }
             RouteCommand::SetWritePermission { cluster, broker_name, writable } => {
-                let is_there = |cluster: &String| {
-                    self.live.keys().any(|key| key.name == *broker_name && key.cluster == *cluster)
-                };
-                if cluster.as_ref().is_some_and(|cluster| !is_there(cluster)) {
+                if cluster.as_ref().is_some_and(|of| !self.is_in_cluster(of, broker_name)) {
                     let broker_name = broker_name.clone();
                     return RouteOutcome::Refused(Refusal::UnknownBroker { broker_name });
                 }
@@ -214,17 +214,11 @@ impl Model {
     }
 
     fn delete_topic(&mut self, topic: &str, cluster: Option<&String>) -> RouteOutcome {
-        let Some(queues) = self.topics.get_mut(topic) else {
-            return RouteOutcome::Written { changed: 0 };
-        };
+        let mut queues = self.topics.remove(topic).unwrap_or_default();
         let before = queues.len();
-        let live = &self.live;
-        let is_in = |name: &String, cluster: &String| {
-            live.keys().any(|key| key.name == *name && key.cluster == *cluster)
-        };
-        queues.retain(|name, _| cluster.is_some_and(|cluster| !is_in(name, cluster)));
+        queues.retain(|name, _| cluster.is_some_and(|cluster| !self.is_in_cluster(cluster, name)));
         let changed = (before - queues.len()) as u32;
-        self.topics.retain(|_, queues| !queues.is_empty());
+        self.topics.insert(topic.to_owned(), queues);
         RouteOutcome::Written { changed }
     }
 
@@ -251,23 +245,12 @@ impl Model {
     }
 
     fn highest(&self, key: &BrokerKey) -> Option<Claim> {
-        match self.live.get(key) {
-            Some(live) => Some(live.claim),
-            None => self.fences.get(key).map(|fence| fence.0),
-        }
+        let live = self.live.get(key).map(|live| live.claim);
+        live.or(self.fences.get(key).map(|fence| fence.0))
     }
 
-    pub(crate) fn whole_content(&self, key: &BrokerKey) -> Option<WholeContent> {
-        let mut living = self.live.get(key)?.clone();
-        living.claim = Claim { incarnation: 0, seq: 0 };
-        living.epoch = 0;
-        Some((living, self.filters.get(key).cloned().unwrap_or_default()))
-    }
-
-    fn base_holds(&self, key: &BrokerKey, base: Base) -> bool {
-        let live = &self.live[key];
-        base.epoch == live.epoch
-            && self.digests.get(&base.content_digest) == self.whole_content(key).as_ref()
+    fn is_in_cluster(&self, cluster: &str, name: &str) -> bool {
+        self.live.keys().any(|key| key.name == name && key.cluster == cluster)
     }
 
     /// The route as JSON, and its `modified`.
@@ -284,11 +267,11 @@ impl Model {
             let broker = &self.brokers[name];
             modified = modified.max(self.broker_modified[name]);
             let mut addresses = json!({});
-            for (id, (address, cluster)) in &broker.addresses {
-                addresses[id.to_string()] = json!(address);
-                let key = BrokerKey { cluster: cluster.clone(), name: name.clone(), id: *id };
-                if let Some(servers) = self.filters.get(&key) {
-                    filters[address] = json!(servers);
+            for (id, key) in &broker.routed {
+                let live = &self.live[key];
+                addresses[id.to_string()] = json!(live.address);
+                if !live.filters.is_empty() {
+                    filters[&live.address] = json!(live.filters);
                 }
             }
             let mut data = json!({

@@ -52,11 +52,9 @@ impl Access {
                 let entry = Entry { role: *role, brokers: brokers.clone(), proofs };
                 self.credentials.insert(name.clone(), entry);
             }
-            AccessChange::RemoveCredential { name } => {
-                self.credentials.remove(name);
-            }
+            AccessChange::RemoveCredential { name } => drop(self.credentials.remove(name)),
             AccessChange::AddProof { credential, proof } => {
-                let Some(entry) = self.credentials.get(credential) else {
+                let Some(entry) = self.credentials.get_mut(credential) else {
                     let name = credential.clone();
                     return conflict(AccessConflict::UnknownCredential { name });
                 };
@@ -80,7 +78,6 @@ impl Access {
                     }
                     None => {}
                 }
-                let entry = self.credentials.get_mut(credential).expect("found above");
                 entry.proofs.insert(label, (proof.clone(), index));
             }
             AccessChange::RemoveProof { credential, label } => {

@@ -5,18 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use signpost_namesrv::fake_log::queues;
 use signpost_namesrv::routes::command::*;
 
-use super::{Broker, Living, Model};
+use super::{Living, Model, Topics};
 
 impl Model {
     fn ok(&self, key: &BrokerKey, new_epoch: bool, changed: bool) -> RouteOutcome {
-        let mut master = None;
-        if key.id != 0
-            && let Some((_, cluster)) = self.brokers[&key.name].addresses.get(&0)
-        {
-            let key = BrokerKey { cluster: cluster.clone(), name: key.name.clone(), id: 0 };
-            let live = &self.live[&key];
-            master = Some((live.address.clone(), live.ha_address.clone()));
-        }
+        let master = self.brokers[&key.name].routed.get(&0).filter(|_| key.id != 0);
+        let master = master.map(|key| &self.live[key]);
+        let master = master.map(|live| (live.address.clone(), live.ha_address.clone()));
         RouteOutcome::Registered { epoch: self.live[key].epoch, new_epoch, changed, master }
     }
 
@@ -34,6 +29,7 @@ impl Model {
             return refused(Refusal::Superseded { highest });
         }
         let is_same_process = highest.is_some_and(|h| h.incarnation == claim.incarnation);
+        let filters_before = live.as_ref().map(|live| live.filters.clone());
         let mut after = Living {
             claim,
             epoch: index,
@@ -44,10 +40,9 @@ impl Model {
             protocol: r.protocol,
             acting: r.enable_acting_master,
             zone: r.zone.clone(),
+            filters: r.filter_servers.clone().or(filters_before).unwrap_or_default(),
             topics: r.topics.iter().map(|(topic, of)| (topic.to_owned(), of.clone())).collect(),
         };
-        let filters_before = self.filters.get(&r.key).cloned().unwrap_or_default();
-        let filters = r.filter_servers.clone().unwrap_or(filters_before.clone());
         match live {
             Some(live) if is_same_process => {
                 after.epoch = live.epoch;
@@ -62,15 +57,17 @@ impl Model {
                         }
                     }
                 }
-                let like_before = Living { claim: live.claim, ..after.clone() };
-                let is_same = like_before == live && filters == filters_before;
+                let is_same = after.content() == live.content();
                 if claim.seq == live.claim.seq && is_same {
                     return self.ok(&r.key, false, false);
                 }
                 if claim.seq <= live.claim.seq {
                     return refused(Refusal::Stale { highest: live.claim });
                 }
-                if r.base.is_some_and(|base| !self.base_holds(&r.key, base)) {
+                if let Some(base) = r.base
+                    && (base.epoch != live.epoch
+                        || self.digests.get(&base.content_digest) != Some(&live.content()))
+                {
                     return refused(Refusal::Moved { epoch: live.epoch });
                 }
                 let (old, new) = (live.version, r.data_version);
@@ -126,7 +123,7 @@ impl Model {
                     }
                 } else if r.topics.len() == 1 {
                     let broker = self.brokers.get(&r.key.name);
-                    if !broker.is_some_and(|broker| broker.addresses.contains_key(&r.key.id)) {
+                    if !broker.is_some_and(|broker| broker.routed.contains_key(&r.key.id)) {
                         return refused(Refusal::NotRegistered);
                     }
                 }
@@ -145,27 +142,14 @@ impl Model {
         }
     }
 
-    fn store_registration(
-        &mut self,
-        index: u64,
-        r: &Register,
-        after: Living,
-        before: &BTreeMap<String, QueueConfig>,
-    ) {
-        match &r.filter_servers {
-            Some(servers) if servers.is_empty() => drop(self.filters.remove(&r.key)),
-            Some(servers) => drop(self.filters.insert(r.key.clone(), servers.clone())),
-            None => {}
+    fn store_registration(&mut self, index: u64, r: &Register, after: Living, before: &Topics) {
+        let broker = self.brokers.entry(r.key.name.clone()).or_default();
+        if broker.routed.is_empty() {
+            broker.cluster = r.key.cluster.clone();
         }
-        let broker = self.brokers.entry(r.key.name.clone()).or_insert(Broker {
-            cluster: r.key.cluster.clone(),
-            addresses: BTreeMap::new(),
-            acting: false,
-            zone: None,
-        });
         broker.acting = r.enable_acting_master == Some(true);
         broker.zone = r.zone.clone();
-        broker.addresses.insert(r.key.id, (r.address.clone(), r.key.cluster.clone()));
+        broker.routed.insert(r.key.id, r.key.clone());
         self.live.insert(r.key.clone(), after.clone());
         for (key, other) in self.live.clone() {
             if key != r.key && key.name == r.key.name && other.address == r.address {
@@ -176,13 +160,8 @@ impl Model {
     }
 
     /// Brings the step from `before` to what is registered now into the topic table.
-    fn contribute(
-        &mut self,
-        key: &BrokerKey,
-        after: &Living,
-        before: &BTreeMap<String, QueueConfig>,
-    ) {
-        let ids: Vec<u64> = self.brokers[&key.name].addresses.keys().copied().collect();
+    fn contribute(&mut self, key: &BrokerKey, after: &Living, before: &Topics) {
+        let ids: Vec<u64> = self.brokers[&key.name].routed.keys().copied().collect();
         let is_prime =
             after.protocol == Protocol::Remoting && after.acting.is_some() && ids[0] == key.id;
         if key.id != 0 && !is_prime {
@@ -205,7 +184,6 @@ impl Model {
                 _ => {}
             }
         }
-        self.topics.retain(|_, queues| !queues.is_empty());
     }
 
     pub(super) fn patch(&mut self, p: &Patch) -> RouteOutcome {
@@ -214,12 +192,8 @@ impl Model {
         if let Some(highest) = highest.filter(|h| p.claim.incarnation < h.incarnation) {
             return refused(Refusal::Superseded { highest });
         }
-        let Some(live) = self.live.get(&p.key).cloned() else {
-            return refused(Refusal::NotRegistered);
-        };
-        if p.claim.incarnation > live.claim.incarnation {
-            return refused(Refusal::NotRegistered);
-        }
+        let live = self.live.get(&p.key).filter(|of| of.claim.incarnation == p.claim.incarnation);
+        let Some(live) = live.cloned() else { return refused(Refusal::NotRegistered) };
         if p.epoch != live.epoch {
             return refused(Refusal::Moved { epoch: live.epoch });
         }
@@ -245,17 +219,12 @@ impl Model {
 
     pub(super) fn unregister(&mut self, index: u64, u: &Unregister) -> RouteOutcome {
         let Some(live) = self.live.get(&u.key) else {
-            let known = self.fences.get(&u.key).map(|fence| fence.0);
-            if let Some(claim) = u.claim
-                && known.is_none_or(|known| known < claim)
-            {
+            if let Some(claim) = u.claim.filter(|claim| self.highest(&u.key) < Some(*claim)) {
                 self.fence(&u.key, claim, index);
             }
             return RouteOutcome::Unregistered { removed: false };
         };
-        if let Some(claim) = u.claim
-            && claim.incarnation < live.claim.incarnation
-        {
+        if u.claim.is_some_and(|claim| claim.incarnation < live.claim.incarnation) {
             return RouteOutcome::Refused(Refusal::Superseded { highest: live.claim });
         }
         if u.epoch.is_some_and(|epoch| epoch != live.epoch) {
@@ -279,24 +248,22 @@ impl Model {
 
     pub(super) fn remove(&mut self, index: u64, key: &BrokerKey, claim: Option<Claim>) {
         let gone = self.live.remove(key).unwrap();
-        self.filters.remove(key);
         self.fence(key, claim.unwrap_or(gone.claim).max(gone.claim), index);
         let broker = self.brokers.get_mut(&key.name).unwrap();
-        if broker.addresses[&key.id].1 != key.cluster {
+        if broker.routed[&key.id] != *key {
             return;
         }
-        broker.addresses.remove(&key.id);
+        broker.routed.remove(&key.id);
         let twins = self.live.iter().filter(|(k, _)| k.name == key.name && k.id == key.id);
-        if let Some((twin, live)) = twins.max_by_key(|(_, live)| live.epoch) {
-            broker.addresses.insert(key.id, (live.address.clone(), twin.cluster.clone()));
+        if let Some((twin, _)) = twins.max_by_key(|(_, live)| live.epoch) {
+            broker.routed.insert(key.id, twin.clone());
         }
-        if broker.addresses.is_empty() {
+        if broker.routed.is_empty() {
             self.brokers.remove(&key.name);
             for queues in self.topics.values_mut() {
                 queues.remove(&key.name);
             }
-            self.topics.retain(|_, queues| !queues.is_empty());
-        } else if broker.acting && !broker.addresses.contains_key(&0) {
+        } else if broker.acting && !broker.routed.contains_key(&0) {
             self.set_writable(&key.name, false);
         }
     }
