@@ -68,8 +68,8 @@ fn a_broker_is_registered_only_by_whoever_may_speak_for_it() {
     let of_a = || credential("broker-a");
     let register = |name: &str| RouteCommand::Register(broker(name, 0, &["T"]));
     let foreign = |cluster: &str, name: &str| Denial::Broker {
-        cluster: Some(cluster.to_owned()),
-        name: name.to_owned(),
+        cluster: Some(cluster.into()),
+        name: name.into(),
     };
     assert!(matches!(log.apply(by(of_a(), register("a"))), RouteOutcome::Registered { .. }));
     assert_eq!(denied(&mut log, of_a(), register("b")), foreign("C", "b"));
@@ -78,19 +78,15 @@ fn a_broker_is_registered_only_by_whoever_may_speak_for_it() {
     assert_eq!(denied(&mut log, Identity::Anonymous, register("a")), anonymous);
 
     // Brokers list their topics without their cluster. The name then stands for all brokers that have it.
-    let put_topic = |name: &str| {
-        let brokers = [(name.to_owned(), queues(4))].into();
-        RouteCommand::PutTopic { topic: "U".into(), brokers }
-    };
-    assert_eq!(log.apply(by(of_a(), put_topic("a"))), WRITTEN);
+    assert_eq!(log.apply(by(of_a(), put_topic("U", "a"))), WRITTEN);
     // Only brokers that speak RocketMQ's protocol may have the name of a broker in another cluster.
     let mut namesake = broker("a", 1, &["T", "U"]);
     (namesake.protocol, namesake.claim) = (Protocol::Remoting, None);
     namesake.key.cluster = "D".into();
     log.apply(by(OPERATOR, RouteCommand::Register(namesake)));
-    assert_eq!(denied(&mut log, of_a(), put_topic("a")), foreign("D", "a"));
+    assert_eq!(denied(&mut log, of_a(), put_topic("U", "a")), foreign("D", "a"));
     let nobody = Denial::Broker { cluster: None, name: "b".into() };
-    assert_eq!(denied(&mut log, of_a(), put_topic("b")), nobody);
+    assert_eq!(denied(&mut log, of_a(), put_topic("U", "b")), nobody);
 }
 
 #[test]
@@ -111,8 +107,7 @@ fn only_leases_end_without_a_caller_once_the_rules_are_enforced() {
 
 #[test]
 fn access_control_that_is_taken_back_leaves_no_row() {
-    let mut log = Log::default();
-    log.begin(&broker("a", 0, &["T"]));
+    let mut log = Log::of(&broker("a", 0, &["T"]));
     log.apply(RouteCommand::SetClusterVersion(2));
     let digest = log.tables.digest();
     let name = || "x".to_owned();

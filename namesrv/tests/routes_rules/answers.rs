@@ -21,9 +21,9 @@ fn a_change_of_a_broker_is_one_of_all_its_routes_and_of_no_other() {
     assert_eq!((log.route("T").modified, log.route("V").modified), (3, 2));
     log.change(&with_claim(&broker("a", 1, &["X"]), 1, 2));
     assert_eq!(touched(&mut log, false), [""; 0], "a slave's topics are nobody's route");
-    log.expire(&key("a", 0), 1);
+    log.apply(expiry(key("a", 0), 1));
     assert_eq!(touched(&mut log, false), ["T", "U"]);
-    log.expire(&key("a", 1), 3);
+    log.apply(expiry(key("a", 1), 3));
     assert_eq!(touched(&mut log, false), ["T", "U"], "their deletion");
     let put = put_kv("ORDER_TOPIC_CONFIG", "V", "b:4");
     log.apply(put.clone());
@@ -61,13 +61,13 @@ fn a_static_topics_mapping_lives_with_its_queues() {
     log.repeat(&with(1, 6));
     log.change(&with(2, 6));
     assert_eq!((stored(&log), log.route("T").modified), (Some(6), log.index));
-    log.wipe("a", false);
+    log.apply(set_writable("a", false));
     assert_eq!(stored(&log), Some(6), "an operator's change leaves it");
     let mut restored = RouteTables::new();
     restored.restore(log.index, &mut log.tables.sections()).expect("a good snapshot");
     assert_eq!(restored.digest(), log.tables.digest());
     assert_eq!(restored.route("T", false), log.tables.route("T", false));
-    log.delete_topic("T");
-    log.put_topic("T", "a");
+    log.apply(delete_topic("T"));
+    log.apply(put_topic("T", "a"));
     assert_eq!(stored(&log), None);
 }

@@ -33,10 +33,10 @@ impl Log {
         self.apply(RouteCommand::Register(register.clone()))
     }
 
-    /// Registers, and answers the new epoch.
-    pub(crate) fn begin(&mut self, register: &Register) -> u64 {
+    /// Registers, which must begin a new epoch.
+    pub(crate) fn begin(&mut self, register: &Register) {
         match self.register(register) {
-            RouteOutcome::Registered { epoch, new_epoch: true, changed: true, .. } => epoch,
+            RouteOutcome::Registered { new_epoch: true, changed: true, .. } => {}
             other => panic!("no new epoch: {other:?}"),
         }
     }
@@ -80,31 +80,21 @@ impl Log {
         assert_eq!(outcome, RouteOutcome::Written { changed: 1 });
     }
 
-    pub(crate) fn unregister(&mut self, key: &BrokerKey) -> RouteOutcome {
-        self.apply(unregistration(key.clone()))
-    }
-
-    pub(crate) fn expire(&mut self, key: &BrokerKey, epoch: u64) -> RouteOutcome {
-        self.apply(expiry(key.clone(), epoch))
-    }
-
-    pub(crate) fn wipe(&mut self, name: &str, writable: bool) -> RouteOutcome {
-        let broker_name = name.to_owned();
-        self.apply(RouteCommand::SetWritePermission { cluster: None, broker_name, writable })
-    }
-
-    pub(crate) fn delete_topic(&mut self, topic: &str) -> RouteOutcome {
-        self.apply(RouteCommand::DeleteTopic { topic: topic.into(), cluster: None })
-    }
-
-    pub(crate) fn put_topic(&mut self, topic: &str, broker: &str) -> RouteOutcome {
-        let brokers = [(broker.to_owned(), queues(4))].into();
-        self.apply(RouteCommand::PutTopic { topic: topic.into(), brokers })
-    }
-
     pub(crate) fn route(&self, topic: &str) -> RouteView {
         self.tables.route(topic, false).unwrap_or_else(|| panic!("no route of {topic}"))
     }
+}
+
+pub(crate) fn set_writable(name: &str, writable: bool) -> RouteCommand {
+    RouteCommand::SetWritePermission { cluster: None, broker_name: name.into(), writable }
+}
+
+pub(crate) fn delete_topic(topic: &str) -> RouteCommand {
+    RouteCommand::DeleteTopic { topic: topic.into(), cluster: None }
+}
+
+pub(crate) fn put_topic(topic: &str, broker: &str) -> RouteCommand {
+    RouteCommand::PutTopic { topic: topic.into(), brokers: [(broker.into(), queues(4))].into() }
 }
 
 pub(crate) fn key(name: &str, id: u64) -> BrokerKey {

@@ -8,11 +8,6 @@ use signpost_namesrv::routes::{Pace, RouteTables, TopicRow, hashes};
 
 use crate::build::*;
 
-fn large(name: &str, topics: usize) -> Register {
-    let topics = (0..topics).map(|n| (format!("a-topic-with-a-usual-name-{n}"), queues(8)));
-    Register { topics: topics.collect(), ..broker(name, 0, &[]) }
-}
-
 /// The rows of a step. Fewer than usual, because the bound is the same for any number.
 const STEP: usize = 64;
 
@@ -25,37 +20,30 @@ const HASHES_MAX: usize = 5 * (STEP + 8);
 #[test]
 fn no_step_of_a_long_command_touches_more_rows_than_its_bound() {
     let mut tables = RouteTables::new();
+    let topics = || (0..MANY).map(|number| format!("topic-{number}"));
     let whole = |name: &str, seq: u64, write_queues: u32| {
-        let mut register = large(name, MANY);
-        register.claim = Some(claim(1, seq));
-        let changed = QueueConfig { write_queues, ..queues(8) };
-        register.topics = register.topics.names().map(|topic| (topic, &changed)).collect();
-        RouteCommand::Register(register)
+        let queues = QueueConfig { write_queues, ..queues(8) };
+        let topics = topics().map(|topic| (topic, &queues)).collect();
+        RouteCommand::Register(Register { topics, ..with_claim(&broker(name, 0, &[]), 1, seq) })
     };
     let named = |number: usize| format!("broker-{number:05}");
-    let many_brokers = || (0..MANY).map(|number| (named(number), queues(8)));
-    let shared = "a-topic-with-a-usual-name-0".to_owned();
-    let wipe = |writable| {
-        let broker_name = "a".to_owned();
-        RouteCommand::SetWritePermission { cluster: None, broker_name, writable }
-    };
-    let topics = large("a", MANY).topics.names().map(|topic| (topic.to_owned(), None)).collect();
+    let topics = topics().map(|topic| (topic, None)).collect();
     let patch =
         Patch { key: key("a", 0), claim: claim(1, 9), epoch: 1, data_version: None, topics };
     let mut commands = vec![
         ("a registration of new topics", whole("a", 1, 8)),
         ("a registration of known topics", whole("b", 1, 8)),
         ("a change of all topics", whole("b", 2, 9)),
-        ("a closed broker", wipe(false)),
-        ("an opened broker", wipe(true)),
+        ("a closed broker", set_writable("a", false)),
+        ("an opened broker", set_writable("a", true)),
         ("a patch that deletes all topics", RouteCommand::Patch(patch)),
         ("the end of all topics", unregistration(key("b", 0))),
     ];
     let small = |number| RouteCommand::Register(broker(&named(number), 0, &[]));
     commands.extend((0..MANY).map(|number| ("one of many brokers", small(number))));
-    let put = RouteCommand::PutTopic { topic: shared.clone(), brokers: many_brokers().collect() };
-    let delete = RouteCommand::DeleteTopic { topic: shared, cluster: None };
-    commands.extend([("a topic on many brokers", put), ("the end of that topic", delete)]);
+    let brokers = (0..MANY).map(|number| (named(number), queues(8))).collect();
+    let put = RouteCommand::PutTopic { topic: "topic-0".into(), brokers };
+    commands.extend([("a topic on many brokers", put), ("its deletion", delete_topic("topic-0"))]);
     // One pace for all: many small commands are as long as a large one.
     let mut pace = Pace::new(STEP);
     let mut since_pause = 0;
@@ -82,28 +70,25 @@ fn no_step_of_a_long_command_touches_more_rows_than_its_bound() {
 #[test]
 fn only_the_first_change_after_a_publication_copies_the_list_of_a_topics_brokers() {
     let mut log = Log::default();
-    let mut begin = |name: &str| log.begin(&broker(name, 0, &["shared"]));
-    let epochs: Vec<u64> = ["a", "b", "c", "d", "e", "f"].map(&mut begin).into();
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        log.begin(&broker(name, 0, &["shared"]));
+    }
     let place = |log: &Log| Arc::as_ptr(log.tables.topic("shared").expect("it is there"));
     let published = log.tables.clone();
     let before = place(&log);
-    log.wipe("a", false);
+    log.apply(set_writable("a", false));
     let copied: *const TopicRow = place(&log);
     assert_ne!(before, copied, "what readers see has changed");
-    type Step = fn(&mut Log, &[u64]) -> RouteOutcome;
-    let steps: [(&str, Step); 6] = [
-        ("an unregistration", |log, _| log.unregister(&key("b", 0))),
-        ("an expiry", |log, epochs| log.expire(&key("c", 0), epochs[2])),
-        ("a wiped permission", |log, _| log.wipe("d", false)),
-        ("a topic changed by hand", |log, _| log.put_topic("shared", "d")),
-        ("a registration", |log, _| log.register(&broker("g", 0, &["shared"]))),
-        ("an order configuration", |log, _| {
-            log.apply(put_kv("ORDER_TOPIC_CONFIG", "shared", "d:4"))
-        }),
-    ];
-    for (what, step) in steps {
+    for (what, command) in [
+        ("an unregistration", unregistration(key("b", 0))),
+        ("an expiry", expiry(key("c", 0), 3)),
+        ("a wiped permission", set_writable("d", false)),
+        ("a topic changed by hand", put_topic("shared", "d")),
+        ("a registration", RouteCommand::Register(broker("g", 0, &["shared"]))),
+        ("an order configuration", put_kv("ORDER_TOPIC_CONFIG", "shared", "d:4")),
+    ] {
         let digest = log.tables.digest();
-        step(&mut log, &epochs);
+        log.apply(command);
         assert_ne!(log.tables.digest(), digest, "{what} changed nothing");
         assert_eq!(place(&log), copied, "{what} copied the list once more");
     }

@@ -8,6 +8,8 @@ use crate::build::*;
 
 /// The latest write of the broker that lives, or has lived.
 const HIGHEST: Claim = Claim { incarnation: 5, seq: 3 };
+const SUPERSEDED: RouteOutcome = RouteOutcome::Refused(Refusal::Superseded { highest: HIGHEST });
+const STALE: RouteOutcome = RouteOutcome::Refused(Refusal::Stale { highest: HIGHEST });
 
 fn put(incarnation: u64, seq: u64, topic: &str) -> Register {
     with_claim(&broker("a", 0, &[topic]), incarnation, seq)
@@ -25,14 +27,6 @@ fn registered(epoch: u64, new_epoch: bool, changed: bool) -> RouteOutcome {
     RouteOutcome::Registered { epoch, new_epoch, changed, master: None }
 }
 
-fn superseded() -> RouteOutcome {
-    RouteOutcome::Refused(Refusal::Superseded { highest: HIGHEST })
-}
-
-fn stale() -> RouteOutcome {
-    RouteOutcome::Refused(Refusal::Stale { highest: HIGHEST })
-}
-
 /// The rows of the table in "Registrations", and the sentences after it about registrations by hand.
 #[test]
 fn a_registration_of_a_live_broker_is_what_the_documentation_says() {
@@ -44,10 +38,10 @@ fn a_registration_of_a_live_broker_is_what_the_documentation_says() {
     of_other_cluster.key.cluster = "D".into();
     let in_other_cluster = Refusal::NameInOtherCluster { cluster: "C".into() };
     for (register, expected) in [
-        (put(4, 9, "T"), superseded()),
-        (put(5, 2, "T"), stale()),
+        (put(4, 9, "T"), SUPERSEDED),
+        (put(5, 2, "T"), STALE),
         (put(5, 3, "T"), unchanged()),
-        (put(5, 3, "U"), stale()),
+        (put(5, 3, "U"), STALE),
         (put(5, 4, "U"), changed()),
         (put(5, 4, "T"), changed()),
         (elsewhere(put(5, 4, "T")), changed()),
@@ -68,15 +62,15 @@ fn a_registration_of_a_live_broker_is_what_the_documentation_says() {
 fn a_registration_of_a_removed_broker_is_what_the_documentation_says() {
     let new_epoch = || registered(3, true, true);
     for (register, expected) in [
-        (put(4, 9, "T"), superseded()),
-        (put(5, 2, "T"), stale()),
+        (put(4, 9, "T"), SUPERSEDED),
+        (put(5, 2, "T"), STALE),
         (put(5, 3, "T"), RouteOutcome::Refused(Refusal::NotRegistered)),
         (put(5, 4, "T"), new_epoch()),
         (elsewhere(put(6, 1, "T")), new_epoch()),
         (by_hand("T"), new_epoch()),
     ] {
         let mut log = Log::of(&put(5, 3, "T"));
-        log.expire(&key("a", 0), 1);
+        log.apply(expiry(key("a", 0), 1));
         assert_eq!(log.register(&register), expected, "{register:?}");
     }
 }
@@ -124,7 +118,7 @@ fn a_heartbeat_renews_only_the_registration_it_means() {
     assert_eq!(admit(&log, None, 7), Err(Refusal::Moved { epoch: 1 }));
     assert_eq!(admit(&log, Some(1), 1), Err(superseded.clone()));
     assert_eq!(admit(&log, Some(3), 1), Err(Refusal::NotRegistered));
-    log.expire(&key("a", 0), 1);
+    log.apply(expiry(key("a", 0), 1));
     assert_eq!(admit(&log, Some(2), 1), Err(Refusal::NotRegistered));
     assert_eq!(admit(&log, None, 1), Err(Refusal::NotRegistered));
     assert_eq!(admit(&log, Some(1), 1), Err(superseded), "a former process, though none is live");

@@ -1,11 +1,9 @@
 //! What the released version 1d7afd9 has stored, three replicas killed with -9, opens unchanged: the same log makes
 //! the same tables, digest and all, or an old and a new replica could not stand in one cluster.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use serde_json::Value;
 use signpost_namesrv::config::NodeConfig;
@@ -16,7 +14,6 @@ use signpost_raft::disk::sled::SledDisk;
 use signpost_raft::network::{Network, NetworkFuture, Stream};
 use signpost_raft::replica::Replica;
 use tokio::net::TcpListener;
-use uuid::Uuid;
 
 fn released() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/routes_rules/released")
@@ -35,27 +32,6 @@ impl Network for Nowhere {
     }
 }
 
-fn config(node_id: u64) -> Config {
-    Config {
-        node_id,
-        cluster_name: "signpost-local".into(),
-        peers: (1..=3).map(|id| (id, format!("replica-{id}:1"))).collect::<BTreeMap<_, _>>(),
-        http_advertise: "here:2".into(),
-        remoting_advertise: "here:3".into(),
-        join: false,
-        election_timeout_min: Duration::from_millis(150),
-        election_timeout_max: Duration::from_millis(250),
-        heartbeat_interval: Duration::from_millis(50),
-        snapshot_every_entries: 10_000,
-        log_keep_entries: 1_000,
-        log_bytes_max: 1 << 28,
-        proposals_max: 16,
-        seed: node_id,
-        fresh_disk_id: Uuid::new_v4(),
-        journal: None,
-    }
-}
-
 /// The tables that a replica finds on its disk.
 async fn opened(node_id: u64) -> (RouteTables, u64) {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -67,10 +43,10 @@ async fn opened(node_id: u64) -> (RouteTables, u64) {
     let settings = NodeConfig::new(node_id, "signpost-local");
     let (assembly, machine) = Assembly::new(settings).expect("valid settings");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let replica =
-        Replica::open(config(node_id), disk, Arc::new(Nowhere), Box::new(listener), machine)
-            .await
-            .expect("it opens");
+    let peers = (1..=3).map(|id| (id, format!("replica-{id}:1"))).collect();
+    let config = Config { peers, ..Config::for_tests(node_id, "signpost-local") };
+    let replica = Replica::open(config, disk, Arc::new(Nowhere), Box::new(listener), machine);
+    let replica = replica.await.expect("it opens");
     let service = assembly.start_on(&replica);
     let view = service.reads().view_unchecked();
     service.shutdown().await;

@@ -12,7 +12,7 @@ fn unregister(name: &str, claim: Option<Claim>, epoch: Option<u64>) -> RouteComm
 #[test]
 fn a_late_unregister_with_an_old_epoch_removes_nothing() {
     let mut log = Log::of(&broker("a", 0, &["T"]));
-    log.unregister(&key("a", 0));
+    log.apply(unregistration(key("a", 0)));
     log.begin(&with_claim(&broker("a", 0, &["T"]), 1, 2));
     let moved = Refusal::Moved { epoch: 3 };
     assert_eq!(log.refused(unregister("a", Some(claim(1, 9)), Some(1))), moved);
@@ -51,6 +51,6 @@ fn an_expiry_of_an_old_epoch_is_refused() {
     let mut log = Log::of(&broker("a", 0, &["T"]));
     log.begin(&with_claim(&broker("a", 0, &["T"]), 2, 1));
     assert_eq!(log.refused(expiry(key("a", 0), 1)), Refusal::Moved { epoch: 2 });
-    assert_eq!(log.expire(&key("a", 0), 2), RouteOutcome::Expired);
+    assert_eq!(log.apply(expiry(key("a", 0), 2)), RouteOutcome::Expired);
     assert_eq!(log.refused(expiry(key("a", 0), 2)), Refusal::NotRegistered);
 }

@@ -15,9 +15,9 @@ fn full() -> Log {
         log.begin(&Register { filter_servers, ..broker(name, 0, &topics) });
         log.begin(&broker(name, 1, &topics[..300]));
     }
-    log.delete_topic("topic-7");
-    log.wipe("b", false);
-    log.unregister(&key("b", 1));
+    log.apply(delete_topic("topic-7"));
+    log.apply(set_writable("b", false));
+    log.apply(unregistration(key("b", 1)));
     log.apply(put_kv("ORDER_TOPIC_CONFIG", "topic-9", "a:4"));
     log.apply(RouteCommand::SetClusterVersion(2));
     let (name, role) = ("broker-a".to_owned(), AccessRole::Broker);
@@ -64,8 +64,8 @@ fn sections_are_bounded() {
 fn a_frozen_snapshot_does_not_see_later_commands() {
     let mut log = full();
     let (digest, sections) = (log.tables.digest(), log.tables.sections());
-    log.unregister(&key("a", 0));
-    log.unregister(&key("b", 0));
+    log.apply(unregistration(key("a", 0)));
+    log.apply(unregistration(key("b", 0)));
     assert_eq!(restore(sections.collect()).expect("a good snapshot").digest(), digest);
 }
 
