@@ -4,7 +4,7 @@
 //! extents nor the drive's cache: what `flush` has acknowledged does not survive a power cut. And a
 //! flush of a single row wakes all the threads of sled's pool. So rows become durable in a separate
 //! write-ahead log ([`wal`]), with one write and one `fdatasync` for each sync. They are served
-//! from memory ([`overlay`]) until they are flushed into sled, thousands at a time. After each
+//! from memory ([`Overlay`]) until they are flushed into sled, thousands at a time. After each
 //! flush, sled's data file gets an `fdatasync` through a second descriptor, which syncs all writes
 //! to that file. Opening replays the log into sled.
 //!
@@ -16,47 +16,34 @@
 //! during its disk access, and that all databases of a process share.
 
 mod database;
-mod errors;
-mod leftovers;
-mod overlay;
+mod open;
 mod wal;
 
-use std::fs::{self, File};
+use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
+use std::iter::once;
 use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
-use itertools::EitherOrBoth::{Both, Left, Right};
+use itertools::EitherOrBoth::{self, Both, Left, Right};
 use itertools::{Itertools as _, merge_join_by};
 use tokio::task::spawn_blocking;
 
 use self::database::Sled;
-pub use self::errors::DiskOpenError;
-use self::errors::{open_error, panic_text};
-use self::overlay::{Overlay, Tables};
-use self::wal::{Wal, WalFile};
+use self::open::panic_text;
+pub use self::open::{DiskOpenError, SledOptions};
+use self::wal::Wal;
 use super::mark::MarkFile;
 use super::{Disk, DiskFuture, KeyRange, Row, Table, check_mark, check_value, copy_of};
 use crate::blocking::run_blocking;
-use crate::{lock, planted};
+use crate::lock;
 
-/// See [`SledOptions::flush_bytes`]. Small log entries take less space than this between two snapshots, so most of them
-/// are purged before they reach sled. A file of the write-ahead log must be able to hold five times this size.
-const FLUSH_BYTES: u64 = 12 * 1024 * 1024;
-const FLUSH_BYTES_MIN: u64 = 1024 * 1024;
-/// How long opening waits for the directory's lock. A process that was killed holds it until the system has cleared it
-/// away, and sled's threads hold it for a moment after a disk was dropped.
-const LOCK_WAIT: Duration = Duration::from_secs(2);
 /// Changes stay in memory until the next sync. When they reach this size, they are written
 /// immediately, without a sync.
 const UNWRITTEN_BYTES_MAX: usize = 256 * 1024;
-
-/// The file that keeps the mark.
-const MARK_FILE: &str = "synced";
 
 /// A [`Disk`] in a directory, kept by sled.
 #[derive(Debug)]
@@ -65,73 +52,13 @@ pub struct SledDisk {
     mark: MarkFile,
 }
 
-/// How a [`SledDisk`] writes; tests leave out a synchronisation to show that it is needed.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy)]
-pub struct SledOptions {
-    /// Synchronises the write-ahead log, at each sync.
-    pub wal: bool,
-    /// Synchronises sled's data file, before the log is written over.
-    pub sled: bool,
-    /// Bytes of the write-ahead log after which its rows are flushed into sled. Writers wait for sled when
-    /// the log has four times as many, and the flush before is still going on.
-    pub flush_bytes: u64,
-}
-
 impl SledDisk {
-    /// Opens the directory, which is created if need be. `cache_bytes` bounds sled's page cache; with less than 32 MiB, rows
-    /// also go into sled sooner.
-    /// Blocks for as long as sled recovers, and for up to two seconds while another has the directory.
-    ///
-    /// # Errors
-    /// When another process has it open, when it is damaged, and when the system refuses. The
-    /// error says what to do; nothing is wiped.
-    pub fn open(dir: &Path, cache_bytes: u64) -> Result<SledDisk, DiskOpenError> {
-        let flush_bytes = (cache_bytes / 8 * 3).clamp(FLUSH_BYTES_MIN, FLUSH_BYTES);
-        SledDisk::open_with(dir, cache_bytes, SledOptions { wal: true, sled: true, flush_bytes })
-    }
-
-    /// Like [`SledDisk::open`], but with other options. The power-cut test flushes often, and shows that it would notice
-    /// a missing `fdatasync`.
-    ///
-    /// # Errors
-    /// As [`SledDisk::open`].
-    #[doc(hidden)]
-    pub fn open_with(
-        dir: &Path,
-        cache_bytes: u64,
-        options: SledOptions,
-    ) -> Result<SledDisk, DiskOpenError> {
-        let options = planted::sled_options(options);
-        let refused = |source| DiskOpenError::Io { dir: dir.to_owned(), source };
-        fs::create_dir_all(dir).map_err(refused)?;
-        if !leftovers::clear(dir, LOCK_WAIT).map_err(|error| open_error(dir, error))? {
-            return Err(DiskOpenError::InUse { dir: dir.to_owned() });
-        }
-        let mark = MarkFile::open(&dir.join(MARK_FILE)).map_err(|error| open_error(dir, error))?;
-        // On a thread of its own: sled panics on some damage, and a panic must not pass for a crash
-        // of the replica.
-        let opening = std::thread::Builder::new().name("sled-open".to_owned()).spawn({
-            let dir = dir.to_owned();
-            move || {
-                SledDiskRows::open(&dir, cache_bytes, options)
-                    .map_err(|error| open_error(&dir, error))
-            }
-        });
-        match opening.map_err(refused)?.join() {
-            Ok(rows) => Ok(SledDisk { rows: Arc::new(rows?), mark }),
-            Err(panic) => {
-                let detail = panic_text(panic.as_ref());
-                Err(DiskOpenError::Damaged { dir: dir.to_owned(), detail })
-            }
-        }
-    }
-
     fn change(&self, table: Table, key: &[u8], value: Option<&[u8]>) -> io::Result<()> {
         self.rows.check()?;
         let unwritten = {
             let mut overlay = lock(&self.rows.overlay);
-            overlay.change(table, key, value);
+            overlay.current_bytes += wal::add(&mut overlay.unwritten, table, key, value);
+            overlay.current.insert((table, key.to_vec()), value.map(<[u8]>::to_vec));
             overlay.unwritten.len()
         };
         // Removals and `Meta` records never start this write, which may wait for sled. They are
@@ -153,9 +80,11 @@ impl Drop for SledDisk {
 
 impl Disk for SledDisk {
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        let row = (table, key.to_vec());
         // The overlay is read first, so that a row that is flushed meanwhile is still found in sled.
-        if let Some(value) = lock(&self.rows.overlay).get(table, key) {
-            return Ok(value);
+        if let Some(value) = lock(&self.rows.overlay).generations().find_map(|rows| rows.get(&row))
+        {
+            return Ok(value.clone());
         }
         Ok(self.rows.sled.tree(table).get(key)?.map(|value| value.to_vec()))
     }
@@ -180,18 +109,14 @@ impl Disk for SledDisk {
         let tree = self.rows.sled.tree(table);
         let mut end = Bound::Included(key.to_vec());
         loop {
-            let over = lock(&self.rows.overlay).last(table, end.as_ref());
-            let under = tree.range((Bound::Unbounded, end)).next_back().transpose()?;
-            match (over, under) {
-                (Some((key, _)), Some((other, value))) if other[..] > key[..] => {
-                    return Ok(Some((other.to_vec(), value.to_vec())));
-                }
-                (Some((key, Some(value))), _) => return Ok(Some((key, value))),
-                // Removed, though sled may have it still.
-                (Some((key, None)), _) => end = Bound::Excluded(key),
-                (None, under) => {
-                    return Ok(under.map(|(key, value)| (key.to_vec(), value.to_vec())));
-                }
+            let changed = lock(&self.rows.overlay).last(table, end.clone());
+            let stored = tree.range((Bound::Unbounded, end)).next_back().transpose()?;
+            let stored_key = stored.as_ref().map(|(key, _)| &key[..]);
+            match changed.filter(|(key, _)| Some(&key[..]) >= stored_key) {
+                Some((key, Some(value))) => return Ok(Some((key, value))),
+                // The row was removed, although sled may still have it.
+                Some((key, None)) => end = Bound::Excluded(key),
+                None => return Ok(stored.map(|(key, value)| (key.to_vec(), value.to_vec()))),
             }
         }
     }
@@ -207,9 +132,8 @@ impl Disk for SledDisk {
 
     fn sync(&self) -> DiskFuture<()> {
         let rows = Arc::clone(&self.rows);
-        Box::pin(async {
-            spawn_blocking(move || rows.write_out()?.sync()).await.map_err(io::Error::other)?
-        })
+        let sync = move || rows.write_out()?.map_or(Ok(()), |file| file.sync_data());
+        Box::pin(async { spawn_blocking(sync).await.map_err(io::Error::other)? })
     }
 
     /// Whether the next flush is due although the last one has not ended.
@@ -258,24 +182,6 @@ struct SledDiskRows {
 }
 
 impl SledDiskRows {
-    /// Opens sled, which locks the directory, and puts the log's rows into it.
-    fn open(dir: &Path, cache_bytes: u64, options: SledOptions) -> sled::Result<SledDiskRows> {
-        let sled = Sled::open(dir, cache_bytes, options.sled)?;
-        let (mut wal, changes) = Wal::open(dir, options.wal)?;
-        sled.change_durably(Tables::from_iter(changes).changes())?;
-        sync_directory(dir)?;
-        wal.clear()?;
-        Ok(SledDiskRows {
-            sled,
-            wal: Mutex::new(wal),
-            overlay: Mutex::default(),
-            flushed: Condvar::new(),
-            flushing: Mutex::default(),
-            flush_bytes: options.flush_bytes,
-            failure: OnceLock::new(),
-        })
-    }
-
     fn check(&self) -> io::Result<()> {
         self.failure.get().map_or(Ok(()), |failure| Err(copy_of(failure)))
     }
@@ -285,7 +191,7 @@ impl SledDiskRows {
     ///
     /// After a failure nothing more is written, because the log would lack the changes that failed. The check is made
     /// under the log's lock, so that it also stops a writer that was already waiting.
-    fn write_out(self: &Arc<Self>) -> io::Result<WalFile> {
+    fn write_out(self: &Arc<Self>) -> io::Result<Option<Arc<File>>> {
         let mut wal = lock(&self.wal);
         self.check()?;
         self.append(&mut wal).inspect_err(|error| {
@@ -293,7 +199,7 @@ impl SledDiskRows {
         })
     }
 
-    fn append(self: &Arc<Self>, wal: &mut Wal) -> io::Result<WalFile> {
+    fn append(self: &Arc<Self>, wal: &mut Wal) -> io::Result<Option<Arc<File>>> {
         let rotates = {
             let mut overlay = lock(&self.overlay);
             while wal.bytes() >= 4 * self.flush_bytes && overlay.flushing.is_some() {
@@ -303,12 +209,13 @@ impl SledDiskRows {
             let bytes = wal.stage(&mut overlay.unwritten);
             let rotates = bytes >= self.flush_bytes && overlay.flushing.is_none();
             if rotates {
-                overlay.rotate();
+                overlay.flushing = Some(Arc::new(std::mem::take(&mut overlay.current)));
+                overlay.current_bytes = 0;
             }
             rotates
         };
         wal.append()?;
-        let file = wal.file();
+        let file = wal.file_to_sync();
         if rotates {
             // First the log must be durable, because sled changes the order of writes.
             wal.rotate()?;
@@ -338,28 +245,61 @@ impl SledDiskRows {
 
     /// Moves the rows of the former generation into sled.
     fn flush(&self) -> io::Result<()> {
-        let Some(tables) = lock(&self.overlay).flushing.clone() else { return Ok(()) };
-        self.sled.change_durably(tables.changes())?;
+        let Some(rows) = lock(&self.overlay).flushing.clone() else { return Ok(()) };
+        self.sled.change_durably(&rows)?;
         lock(&self.overlay).flushing = None;
         Ok(())
     }
 }
 
-/// Synchronises every file in `dir`, `dir` itself, and the directory that names it: without that a
-/// power cut can take a new database away as a whole, however well its rows were synchronised.
-fn sync_directory(dir: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            for inner in fs::read_dir(&path)? {
-                File::open(inner?.path())?.sync_all()?;
-            }
-        }
-        File::open(path)?.sync_all()?;
+/// The last change of each row, by table and key. `None` means that the row was removed.
+type ChangedRows = BTreeMap<(Table, Vec<u8>), Option<Vec<u8>>>;
+
+/// The key of a row, and its value unless it was removed.
+type ChangedRow = (Vec<u8>, Option<Vec<u8>>);
+
+/// The changes that sled does not have yet. They hide sled's rows with the same keys.
+#[derive(Debug, Default)]
+struct Overlay {
+    /// The rows of the write-ahead log's current generation.
+    current: ChangedRows,
+    /// Their bytes in the write-ahead log.
+    current_bytes: u64,
+    /// The rows of the previous generation, while they are flushed into sled.
+    flushing: Option<Arc<ChangedRows>>,
+    /// Changes that are not in the write-ahead log yet, encoded for it.
+    unwritten: Vec<u8>,
+}
+
+impl Overlay {
+    /// The rows of both generations, the newer one first.
+    fn generations(&self) -> impl Iterator<Item = &ChangedRows> {
+        once(&self.current).chain(self.flushing.as_deref())
     }
-    let dir = dir.canonicalize()?;
-    File::open(&dir)?.sync_all()?;
-    dir.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+
+    /// Up to `limit` rows of `keys`, in order, and the removed ones among them.
+    fn range(&self, table: Table, keys: &KeyRange, limit: usize) -> Vec<ChangedRow> {
+        let keys = (table, keys.start().clone())..=(table, keys.end().clone());
+        let newer = self.current.range(keys.clone());
+        let older = self.flushing.iter().flat_map(|older| older.range(keys.clone()));
+        let mut rows = merge_join_by(newer, older, |(key, _), (other, _)| key.cmp(other));
+        let (mut found, mut present) = (Vec::new(), 0);
+        while present < limit
+            && let Some(((_, key), value)) = rows.next().map(EitherOrBoth::into_left)
+        {
+            present += usize::from(value.is_some());
+            found.push((key.clone(), value.clone()));
+        }
+        found
+    }
+
+    /// The last row here whose key is within `end`, removed or not.
+    fn last(&self, table: Table, end: Bound<Vec<u8>>) -> Option<ChangedRow> {
+        let keys = (Bound::Included((table, Vec::new())), end.map(|key| (table, key)));
+        let last_rows = self.generations().filter_map(|rows| rows.range(keys.clone()).next_back());
+        let last = last_rows.reduce(|newer, older| if older.0 > newer.0 { older } else { newer });
+        last.map(|((_, key), value)| (key.clone(), value.clone()))
+    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+use super::ChangedRows;
 use crate::disk::{Table, VALUE_BYTES_MAX};
 
 /// The unit in which sled writes. A page that has more than a quarter of it would go into a file of
@@ -18,10 +19,6 @@ const _: () = assert!(24 * (VALUE_BYTES_MAX + 256) < SEGMENT_BYTES / 4);
 const STEP_ROWS: usize = 128;
 const STEP_BYTES: usize = SEGMENT_BYTES / 16;
 
-/// A row's table, key and new value. Without a value the row is removed.
-pub(super) type RowChange<'r> = (Table, &'r [u8], Option<&'r [u8]>);
-
-/// sled's own part.
 #[derive(Debug)]
 pub(super) struct Sled {
     pub(super) database: sled::Db,
@@ -56,7 +53,12 @@ impl Sled {
         &self.trees[table as usize]
     }
 
-    pub(super) fn change(&self, (table, key, value): RowChange<'_>) -> sled::Result<()> {
+    pub(super) fn change(
+        &self,
+        table: Table,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> sled::Result<()> {
         match value {
             Some(value) => self.tree(table).insert(key, value)?,
             None => self.tree(table).remove(key)?,
@@ -72,25 +74,22 @@ impl Sled {
     ///   segment free while a thread is pinned that was pinned before. So this thread is, from the first change to the sync.
     /// - A new segment says that the one before is complete: after a power cut sled would believe that, and read what is
     ///   not there. So a step is so small that sled begins one new segment at most.
-    pub(super) fn change_durably<'r>(
-        &self,
-        changes: impl Iterator<Item = RowChange<'r>>,
-    ) -> sled::Result<()> {
+    pub(super) fn change_durably(&self, changes: &ChangedRows) -> sled::Result<()> {
         // Most log entries are purged before they come here. Their removals would fill step after step with nothing.
-        let matters = |(table, key, value): &RowChange<'_>| {
+        let changes = changes.iter().filter(|((table, key), value)| {
             value.is_some() || self.tree(*table).contains_key(key).unwrap_or(true)
-        };
-        let mut changes = changes.filter(matters).peekable();
+        });
+        let mut changes = changes.peekable();
         loop {
             let _pinned = sled::pin();
             let (mut rows, mut bytes) = (0, 0);
             while rows < STEP_ROWS
                 && bytes < STEP_BYTES
-                && let Some((table, key, value)) = changes.next()
+                && let Some(((table, key), value)) = changes.next()
             {
-                self.change((table, key, value))?;
+                self.change(*table, key, value.as_deref())?;
                 rows += 1;
-                bytes += key.len() + value.map_or(0, <[u8]>::len);
+                bytes += key.len() + value.as_ref().map_or(0, Vec::len);
             }
             self.sync()?;
             if changes.peek().is_none() {

@@ -1,7 +1,8 @@
-use std::collections::BTreeMap;
+use std::fs;
 
 use signpost_testkit::random::Random;
 
+use super::open::LOCK_WAIT;
 use super::*;
 use crate::disk::VALUE_BYTES_MAX;
 
@@ -12,11 +13,7 @@ async fn what_was_synced_is_there_after_opening_again() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("made/by/open");
     let disk = SledDisk::open(&path, CACHE_BYTES).expect("a fresh directory opens");
-    disk.put(Table::Log, b"b", b"2").expect("written");
-    disk.put(Table::Log, b"a", b"1").expect("written");
-    disk.put(Table::Meta, b"a", b"other table").expect("written");
-    disk.put(Table::Log, b"c", b"3").expect("written");
-    disk.remove(Table::Log, b"c").expect("removed");
+    disk.put(Table::Meta, b"a", b"value").expect("written");
     disk.sync().await.expect("synced");
     assert_eq!(disk.mark(), None);
     disk.put_mark(b"mark").expect("put");
@@ -24,20 +21,8 @@ async fn what_was_synced_is_there_after_opening_again() {
     drop(disk);
 
     let disk = SledDisk::open(&path, CACHE_BYTES).expect("opens again");
-    let keys = b"a".to_vec()..=b"z".to_vec();
-    let rows = disk.range(Table::Log, keys.clone(), 10).expect("read");
-    assert_eq!(
-        rows,
-        [(b"a".to_vec(), b"1".to_vec()), (b"b".to_vec(), b"2".to_vec())],
-        "ordered by key, without what was removed"
-    );
-    assert_eq!(disk.range(Table::Log, keys, 1).expect("read").len(), 1, "the limit holds");
-    for (key, last) in [(b"z", Some(b"b")), (b"b", Some(b"b")), (b"a", Some(b"a")), (b"A", None)] {
-        let found = disk.last_until(Table::Log, key).expect("read").map(|(key, _)| key);
-        assert_eq!(found, last.map(|key| key.to_vec()), "the last row until {key:?}");
-    }
     assert_eq!(disk.mark(), Some(b"mark".to_vec()));
-    assert_eq!(disk.get(Table::Meta, b"a").expect("read"), Some(b"other table".to_vec()));
+    assert_eq!(disk.get(Table::Meta, b"a").expect("read"), Some(b"value".to_vec()));
     assert_eq!(disk.get(Table::Chunk, b"a").expect("read"), None);
     assert!(disk.size_bytes() > 0);
 }
@@ -68,7 +53,7 @@ impl Model {
         }
     }
 
-    /// Asks the disk this and that.
+    /// Compares one random read of each kind with the model.
     fn compare(&mut self, disk: &SledDisk) {
         let (table, key) = self.place();
         let rows = &self.tables[table];
@@ -106,7 +91,7 @@ async fn rows_are_the_same_before_during_and_after_a_flush_into_sled() {
         disk.sync().await.expect("synced");
         flushed += usize::from(lock(&disk.rows.flushing).is_some());
     }
-    assert!(flushed > 2, "rows were flushed in {flushed} of six lives only");
+    assert!(flushed > 2, "rows were flushed in {flushed} of six openings only");
     let disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");
     for (table, rows) in TABLES.iter().zip(model.tables) {
         let found = disk.range(*table, vec![]..=vec![0xff; 9], usize::MAX).expect("read");
@@ -142,7 +127,7 @@ fn an_opening_waits_for_a_lock_that_outlives_its_disk() {
 #[tokio::test]
 async fn a_replay_leaves_the_last_change_of_each_row() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let lives: [&[(&str, Option<&str>)]; 2] = [
+    let openings: [&[(&str, Option<&str>)]; 2] = [
         &[("removed later", Some("1")), ("put again", Some("1"))],
         &[
             ("removed later", None),
@@ -152,7 +137,7 @@ async fn a_replay_leaves_the_last_change_of_each_row() {
             ("never in sled", None),
         ],
     ];
-    for changes in lives {
+    for changes in openings {
         let disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");
         for (key, value) in changes {
             disk.change(Table::Log, key.as_bytes(), value.map(str::as_bytes)).expect("written");
@@ -162,6 +147,9 @@ async fn a_replay_leaves_the_last_change_of_each_row() {
     let disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");
     let rows = disk.range(Table::Log, vec![]..=vec![0xff], 10).expect("read");
     assert_eq!(rows, [(b"put again".to_vec(), b"2".to_vec())]);
+    for (key, last) in [("z", rows.first()), ("put again", rows.first()), ("p", None)] {
+        assert_eq!(disk.last_until(Table::Log, key.as_bytes()).expect("read").as_ref(), last);
+    }
 }
 
 #[tokio::test]
@@ -185,8 +173,8 @@ fn no_page_of_the_largest_rows_leaves_the_synchronised_file() {
     let value = vec![7; VALUE_BYTES_MAX];
     let key = |number: u64| number.to_be_bytes();
     let sled = &disk.rows.sled;
-    let put = |number| sled.change((Table::Log, &key(number), Some(&value))).expect("written");
-    let remove = |number| sled.change((Table::Log, &key(number), None)).expect("removed");
+    let put = |number| sled.change(Table::Log, &key(number), Some(&value)).expect("written");
+    let remove = |number| sled.change(Table::Log, &key(number), None).expect("removed");
     // Appended and swept from the left, as a log is.
     (0..200).for_each(put);
     (0..190).for_each(remove);

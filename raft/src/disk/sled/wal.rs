@@ -75,9 +75,7 @@ impl Wal {
         for (file, name) in files.iter().zip(FILES) {
             let bytes = file.metadata()?.len();
             if bytes > FILE_BYTES_MAX {
-                return Err(invalid_data(format_args!(
-                    "{name} has {bytes} bytes, which nobody wrote"
-                )));
+                return Err(invalid_data(format!("{name} has {bytes} bytes, which nobody wrote")));
             }
             found.extend(Generation::read(&std::fs::read(dir.join(name))?)?);
         }
@@ -96,17 +94,15 @@ impl Wal {
         let (generation, number) = found.last().map_or((0, 0), |last| (last.generation, last.end));
         let changes = found.into_iter().flat_map(|generation| generation.changes).collect();
         let record = vec![0; HEADER_BYTES];
-        Ok((
-            Wal { files, lengths: [0; 2], generation, number, bytes: 0, record, fdatasync },
-            changes,
-        ))
+        let wal = Wal { files, lengths: [0; 2], generation, number, bytes: 0, record, fdatasync };
+        Ok((wal, changes))
     }
 
     /// Empties both files, once what they hold is durable elsewhere.
     pub(super) fn clear(&mut self) -> io::Result<()> {
         // The older file is emptied first. If a crash left only that file, its replay would undo newer changes.
         for generation in [self.generation + 1, self.generation] {
-            let file = self.file_of(generation);
+            let file = &self.files[place_of(generation)];
             file.set_len(0)?;
             file.sync_all()?;
         }
@@ -122,7 +118,7 @@ impl Wal {
         self.bytes + (self.record.len() - HEADER_BYTES) as u64
     }
 
-    /// Writes the staged changes, if there are any, as one record. Durable once [`Wal::file`] is synchronised.
+    /// Writes the staged changes, if there are any, as one record. A sync of [`Wal::file_to_sync`] makes it durable.
     pub(super) fn append(&mut self) -> io::Result<()> {
         if self.record.len() == HEADER_BYTES { Ok(()) } else { self.write() }
     }
@@ -160,22 +156,18 @@ impl Wal {
         self.lengths.iter().sum()
     }
 
-    /// The file that is written now.
-    pub(super) fn file(&self) -> WalFile {
-        WalFile { file: Arc::clone(self.file_of(self.generation)), fdatasync: self.fdatasync }
+    /// The file that is written now. It can be synced while others use the log. `None` only in tests that leave the sync out.
+    pub(super) fn file_to_sync(&self) -> Option<Arc<File>> {
+        self.fdatasync.then(|| Arc::clone(&self.files[place_of(self.generation)]))
     }
 
     /// Ends and syncs this generation, and switches to the other file. That file's rows must already be durable in sled.
     pub(super) fn rotate(&mut self) -> io::Result<()> {
         self.write()?;
-        self.file().sync()?;
+        self.file_to_sync().map_or(Ok(()), |file| file.sync_data())?;
         self.generation += 1;
         self.bytes = 0;
         Ok(())
-    }
-
-    fn file_of(&self, generation: u64) -> &Arc<File> {
-        &self.files[place_of(generation)]
     }
 }
 
@@ -184,31 +176,19 @@ fn place_of(generation: u64) -> usize {
     usize::from(generation % 2 == 1)
 }
 
-/// The log's file, which can be synced while others use the log.
-#[derive(Debug)]
-pub(super) struct WalFile {
-    file: Arc<File>,
-    fdatasync: bool,
-}
-
-impl WalFile {
-    /// Makes durable what was written to it before this call.
-    pub(super) fn sync(&self) -> io::Result<()> {
-        if self.fdatasync { self.file.sync_data() } else { Ok(()) }
-    }
-}
-
-/// Adds a change to those of a record.
-pub(super) fn add(changes: &mut Vec<u8>, table: Table, key: &[u8], value: Option<&[u8]>) {
+/// Adds a change to those of a record, and returns its size.
+pub(super) fn add(changes: &mut Vec<u8>, table: Table, key: &[u8], value: Option<&[u8]>) -> u64 {
     let key_bytes = u16::try_from(key.len()).expect("keys are short");
     let value_bytes =
         value.map_or(REMOVED, |value| u32::try_from(value.len()).expect("the disk bounds values"));
-    changes.reserve(CHANGE_BYTES + key.len() + value.map_or(0, <[u8]>::len));
+    let bytes = CHANGE_BYTES + key.len() + value.map_or(0, <[u8]>::len);
+    changes.reserve(bytes);
     changes.push(table as u8);
     changes.extend(key_bytes.to_le_bytes());
     changes.extend(value_bytes.to_le_bytes());
     changes.extend(key);
     changes.extend(value.unwrap_or_default());
+    bytes as u64
 }
 
 /// A generation, as a file holds it.

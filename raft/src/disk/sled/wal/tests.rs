@@ -71,7 +71,7 @@ fn what_is_left_of_a_longer_generation_is_not_taken_for_a_newer_one() {
 }
 
 #[test]
-fn a_torn_record_over_a_generation_that_is_in_sled_is_of_no_account() {
+fn a_torn_record_over_a_generation_that_is_in_sled_is_ignored() {
     let (dir, mut wal) = rotated_twice();
     let path = dir.path().join(FILES[0]);
     let former = std::fs::read(&path).expect("read");

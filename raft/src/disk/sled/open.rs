@@ -1,0 +1,263 @@
+//! Opens a data directory, or says why that is not possible and what to do then.
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Condvar, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use rustix::fs::{FlockOperation, flock};
+
+use super::{ChangedRows, MarkFile, Sled, SledDisk, SledDiskRows, Wal};
+use crate::planted;
+
+/// See [`SledOptions::flush_bytes`]. Small log entries take less space than this between two snapshots, so most of them
+/// are purged before they reach sled. A file of the write-ahead log must be able to hold five times this size.
+const FLUSH_BYTES: u64 = 12 * 1024 * 1024;
+const FLUSH_BYTES_MIN: u64 = 1024 * 1024;
+/// How long opening waits for the directory's lock. A process that was killed holds it until the system has cleared it
+/// away, and sled's threads hold it for a moment after a disk was dropped.
+pub(super) const LOCK_WAIT: Duration = Duration::from_secs(2);
+const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The file that keeps the mark.
+const MARK_FILE: &str = "synced";
+const DATA_FILE: &str = "db";
+const SETTINGS_FILE: &str = "conf";
+
+/// How a [`SledDisk`] writes; tests leave out a synchronisation to show that it is needed.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct SledOptions {
+    /// Synchronises the write-ahead log, at each sync.
+    pub wal: bool,
+    /// Synchronises sled's data file, before the log is written over.
+    pub sled: bool,
+    /// Bytes of the write-ahead log after which its rows are flushed into sled. Writers wait for sled when
+    /// the log has four times as many, and the flush before is still going on.
+    pub flush_bytes: u64,
+}
+
+impl SledDisk {
+    /// Opens the directory, which is created if need be. `cache_bytes` bounds sled's page cache; with less than 32 MiB, rows
+    /// also go into sled sooner.
+    /// Blocks for as long as sled recovers, and for up to two seconds while another has the directory.
+    ///
+    /// # Errors
+    /// When another process has it open, when it is damaged, and when the system refuses. The
+    /// error says what to do; nothing is wiped.
+    pub fn open(dir: &Path, cache_bytes: u64) -> Result<SledDisk, DiskOpenError> {
+        let flush_bytes = (cache_bytes / 8 * 3).clamp(FLUSH_BYTES_MIN, FLUSH_BYTES);
+        SledDisk::open_with(dir, cache_bytes, SledOptions { wal: true, sled: true, flush_bytes })
+    }
+
+    /// Like [`SledDisk::open`], but with other options. The power-cut test flushes often, and shows that it would notice
+    /// a missing `fdatasync`.
+    ///
+    /// # Errors
+    /// As [`SledDisk::open`].
+    #[doc(hidden)]
+    pub fn open_with(
+        dir: &Path,
+        cache_bytes: u64,
+        options: SledOptions,
+    ) -> Result<SledDisk, DiskOpenError> {
+        let options = planted::sled_options(options);
+        let refused = |source| DiskOpenError::Io { dir: dir.to_owned(), source };
+        fs::create_dir_all(dir).map_err(refused)?;
+        if !clear_leftovers(dir, LOCK_WAIT).map_err(|error| open_error(dir, error))? {
+            return Err(DiskOpenError::InUse { dir: dir.to_owned() });
+        }
+        let mark = MarkFile::open(&dir.join(MARK_FILE)).map_err(|error| open_error(dir, error))?;
+        // On a thread of its own: sled panics on some damage, and a panic must not pass for a crash
+        // of the replica.
+        let opening = std::thread::Builder::new().name("sled-open".to_owned()).spawn({
+            let dir = dir.to_owned();
+            move || SledDiskRows::open(&dir, cache_bytes, options)
+        });
+        let opened = opening.map_err(refused)?.join().map_err(|panic| DiskOpenError::Damaged {
+            dir: dir.to_owned(),
+            detail: panic_text(panic.as_ref()),
+        })?;
+        Ok(SledDisk { rows: Arc::new(opened.map_err(|error| open_error(dir, error))?), mark })
+    }
+}
+
+impl SledDiskRows {
+    /// Opens sled, which locks the directory, and puts the log's rows into it.
+    fn open(dir: &Path, cache_bytes: u64, options: SledOptions) -> sled::Result<SledDiskRows> {
+        let sled = Sled::open(dir, cache_bytes, options.sled)?;
+        let (mut wal, changes) = Wal::open(dir, options.wal)?;
+        // A later change of a row replaces an earlier one.
+        let mut rows = ChangedRows::new();
+        rows.extend(changes.into_iter().map(|(table, key, value)| ((table, key), value)));
+        sled.change_durably(&rows)?;
+        sync_directory(dir)?;
+        wal.clear()?;
+        Ok(SledDiskRows {
+            sled,
+            wal: Mutex::new(wal),
+            overlay: Mutex::default(),
+            flushed: Condvar::new(),
+            flushing: Mutex::default(),
+            flush_bytes: options.flush_bytes,
+            failure: OnceLock::new(),
+        })
+    }
+}
+
+/// Synchronises every file in `dir`, `dir` itself, and the directory that names it: without that a
+/// power cut can take a new database away as a whole, however well its rows were synchronised.
+fn sync_directory(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            for inner in fs::read_dir(&path)? {
+                File::open(inner?.path())?.sync_all()?;
+            }
+        }
+        File::open(path)?.sync_all()?;
+    }
+    let dir = dir.canonicalize()?;
+    File::open(&dir)?.sync_all()?;
+    dir.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+}
+
+/// Why a data directory could not be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum DiskOpenError {
+    /// Another process has it open.
+    #[error(
+        "the data directory {} is in use by another process; stop that process first, or give \
+         this one a directory of its own with --data-dir",
+        dir.display()
+    )]
+    InUse {
+        /// The data directory.
+        dir: PathBuf,
+    },
+    /// What is in it cannot be read as a database.
+    #[error(
+        "the data directory {} cannot be opened, its contents are damaged: {detail}. Move \
+         the directory aside and keep it; then remove this replica from the cluster and add a new \
+         one under a new node id, with an empty directory. Do not start it again under its old id: \
+         it may have acknowledged writes and votes that it no longer knows",
+        dir.display()
+    )]
+    Damaged {
+        /// The data directory.
+        dir: PathBuf,
+        /// What the database said.
+        detail: String,
+    },
+    /// The operating system refused.
+    #[error("the data directory {} cannot be opened: {source}", dir.display())]
+    Io {
+        /// The data directory.
+        dir: PathBuf,
+        /// What it said.
+        source: io::Error,
+    },
+}
+
+fn open_error(dir: &Path, error: impl Into<sled::Error>) -> DiskOpenError {
+    let dir = dir.to_owned();
+    match error.into() {
+        sled::Error::Io(source) if source.to_string().contains("could not acquire lock") => {
+            DiskOpenError::InUse { dir }
+        }
+        sled::Error::Io(source) if source.kind() == io::ErrorKind::InvalidData => {
+            DiskOpenError::Damaged { dir, detail: source.to_string() }
+        }
+        sled::Error::Io(source) => DiskOpenError::Io { dir, source },
+        error => DiskOpenError::Damaged { dir, detail: error.to_string() },
+    }
+}
+
+pub(super) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    let text = panic.downcast_ref::<&str>().copied().or(formatted);
+    format!("sled panicked: {}", text.unwrap_or("without a message"))
+}
+
+/// Removes what sled leaves behind when a full disk or the end of the process interrupts its opening. Returns `false`
+/// if somebody else still has the directory open after `wait`.
+///
+/// sled writes a snapshot of its page table to `snap.N.generating`, syncs it, and renames it to `snap.N`. The next
+/// opening would take an unfinished one for the latest snapshot, and its missing end for damage. The settings in
+/// `conf`, which sled writes before there is any data, can be unfinished too.
+fn clear_leftovers(dir: &Path, wait: Duration) -> io::Result<bool> {
+    let Some(data) = found(OpenOptions::new().read(true).write(true).open(dir.join(DATA_FILE)))?
+    else {
+        found(fs::remove_file(dir.join(SETTINGS_FILE)))?;
+        return Ok(true);
+    };
+    let deadline = Instant::now() + wait;
+    while !lock(&data)? {
+        if Instant::now() >= deadline {
+            return Ok(false);
+        }
+        std::thread::sleep(LOOK_INTERVAL);
+    }
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with("snap.") && name.ends_with(".generating") {
+            tracing::info!(file = %entry.path().display(), "removed what an earlier start left behind");
+            fs::remove_file(entry.path())?;
+        }
+    }
+    // Closing would not do: a child that another thread is starting shares the file, and so the lock, for a moment.
+    flock(&data, FlockOperation::Unlock)?;
+    Ok(true)
+}
+
+/// Takes the lock that sled will take, if it can be had.
+fn lock(data: &File) -> io::Result<bool> {
+    match flock(data, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(true),
+        Err(rustix::io::Errno::WOULDBLOCK) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn found<T>(done: io::Result<T>) -> io::Result<Option<T>> {
+    match done {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        done => done.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(dir: &Path) -> Vec<std::ffi::OsString> {
+        let entries = fs::read_dir(dir).expect("readable");
+        itertools::sorted(entries.map(|entry| entry.expect("readable").file_name())).collect()
+    }
+
+    #[test]
+    fn only_what_nobody_uses_is_cleared_away() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        for name in ["conf", "db", "snap.0A", "snap.0B.generating", "wal-0"] {
+            fs::write(dir.path().join(name), "x").expect("written");
+        }
+        let other = File::open(dir.path().join("db")).expect("it is there");
+        assert!(lock(&other).expect("free"));
+        assert!(!clear_leftovers(dir.path(), Duration::ZERO).expect("nothing to say"));
+        assert_eq!(names(dir.path()).len(), 5, "another process has it open");
+        drop(other);
+        assert!(clear_leftovers(dir.path(), Duration::from_secs(10)).expect("cleared"));
+        assert_eq!(names(dir.path()), ["conf", "db", "snap.0A", "wal-0"]);
+    }
+
+    #[test]
+    fn settings_without_data_are_cleared_away() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        assert!(clear_leftovers(dir.path(), Duration::ZERO).expect("there is nothing"));
+        fs::write(dir.path().join("conf"), "cut sh").expect("written");
+        assert!(clear_leftovers(dir.path(), Duration::ZERO).expect("cleared"));
+        assert_eq!(names(dir.path()), [""; 0]);
+    }
+}
