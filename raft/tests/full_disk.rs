@@ -15,6 +15,7 @@ use std::process::Command;
 use signpost_raft::disk::sled::{DiskOpenError, SledDisk, SledOptions};
 use signpost_raft::disk::{Disk, Table, VALUE_BYTES_MAX, is_transient};
 use signpost_testkit::needs::{Need, skipped};
+use signpost_testkit::power_cut::writes_before;
 use signpost_testkit::small_disk;
 
 const CACHE_BYTES: u64 = 16 << 20;
@@ -40,11 +41,6 @@ fn write(number: u64) -> (Vec<u8>, Vec<u8>) {
     (key, (0..bytes).map(|at| (at * 7 + number) as u8).collect())
 }
 
-/// Writes up to the `number`th acknowledgement after write `from`.
-fn writes_until(from: u64, number: u64) -> u64 {
-    (1..=number).fold(from, |writes, number| writes + 1 + number * 7 % 12)
-}
-
 /// The process whose files may not grow. It writes until it cannot, and leaves behind how often it
 /// had an acknowledgement.
 #[tokio::test]
@@ -60,7 +56,7 @@ async fn child() {
     };
     let mut written = from;
     let mut acknowledge = async |number| -> io::Result<()> {
-        while written < writes_until(from, number) {
+        while written < from + writes_before(number) {
             let (key, value) = write(written);
             disk.put(Table::Log, &key, &value)?;
             written += 1;
@@ -150,8 +146,8 @@ fn a_directory_whose_disk_was_full_opens_again_and_has_lost_nothing() {
             };
             *places.entry(place).or_default() += 1;
             println!("seed {seed}, round {round}: {kibibytes} KiB, full {place}");
-            let acknowledged = writes_until(writes, acknowledgements);
-            let attempted = writes_until(writes, acknowledgements + 1);
+            let acknowledged = writes + writes_before(acknowledgements);
+            let attempted = writes + writes_before(acknowledgements + 1);
             writes = written(dir.path(), acknowledged, attempted);
         }
     }

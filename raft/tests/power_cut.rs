@@ -9,7 +9,7 @@ use std::path::Path;
 use signpost_raft::disk::sled::{SledDisk, SledOptions};
 use signpost_raft::disk::{Disk, Table, VALUE_BYTES_MAX};
 use signpost_testkit::needs::{self, Need};
-use signpost_testkit::power_cut::{Watched, all_over, failures};
+use signpost_testkit::power_cut::{Watched, all_over, failures, writes_before};
 
 const CACHE_BYTES: u64 = 16 << 20;
 const CUTS: u64 = 60;
@@ -32,11 +32,6 @@ fn write(number: u64) -> (Vec<u8>, Option<Vec<u8>>) {
     let bytes = if number % 200 < 40 { VALUE_BYTES_MAX as u64 } else { 10 + (number * 37 % 900) };
     let value = (0..bytes).map(|at| (at * 7 + number) as u8).collect();
     (number.to_be_bytes().to_vec(), Some(value))
-}
-
-/// Writes that are made before the `number`th acknowledgement.
-fn writes_before(number: u64) -> u64 {
-    (1..=number).map(|number| 1 + number * 7 % 12).sum()
 }
 
 fn open(dir: &Path, options: SledOptions) -> Result<SledDisk, String> {

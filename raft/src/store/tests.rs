@@ -3,8 +3,6 @@
 // Seeds and counts belong into a test's output.
 #![allow(clippy::print_stdout)]
 
-mod crash;
-mod damage;
 mod damaged_file;
 mod faults;
 mod log;

@@ -17,7 +17,7 @@ use signpost_raft::disk::sled::{DiskOpenError, SledDisk};
 use signpost_raft::network::Tcp;
 use signpost_raft::replica::Replica;
 use signpost_testkit::needs::{self, Need};
-use signpost_testkit::power_cut::{Watched, all_over, failures};
+use signpost_testkit::power_cut::{Watched, all_over, failures, writes_before};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -41,11 +41,6 @@ struct LoneReplica {
 fn row(number: u64) -> String {
     let bytes = if number % 50 < 3 { 100_000 } else { 10 + (number * 37 % 900) as usize };
     format!("{number} {}", "x".repeat(bytes))
-}
-
-/// Rows that are stored before the `number`th acknowledgement.
-fn rows_before(number: u64) -> u64 {
-    (1..=number).map(|number| 1 + number * 7 % 12).sum()
 }
 
 impl LoneReplica {
@@ -96,7 +91,7 @@ async fn child() {
         let LoneReplica { replica, .. } =
             LoneReplica::open(&watched.data_dir()).await.expect("it opens");
         for number in half * ACKNOWLEDGEMENTS / 2..(half + 1) * ACKNOWLEDGEMENTS / 2 {
-            let rows = rows_before(number)..rows_before(number + 1);
+            let rows = writes_before(number)..writes_before(number + 1);
             let deadline = Instant::now() + DEADLINE;
             let stored = rows.map(|number| replica.propose(row(number), deadline));
             try_join_all(stored).await.expect("stored");
@@ -113,8 +108,8 @@ fn check(image: &Path, acknowledgements: u64) -> Result<(), String> {
     let words = published.lock().expect("nobody panics").words.clone();
     runtime.block_on(replica.shutdown());
     let found: BTreeSet<String> = words.into_values().collect();
-    let attempted: Vec<String> = (0..rows_before(acknowledgements + 1)).map(row).collect();
-    let acknowledged = rows_before(acknowledgements) as usize;
+    let attempted: Vec<String> = (0..writes_before(acknowledgements + 1)).map(row).collect();
+    let acknowledged = writes_before(acknowledgements) as usize;
     let lost = attempted[..acknowledged].iter().filter(|row| !found.contains(*row)).count();
     match (lost, found.iter().filter(|row| !attempted.contains(row)).count()) {
         (0, 0) => Ok(()),

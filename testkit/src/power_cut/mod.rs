@@ -8,7 +8,7 @@
 mod record;
 mod replay;
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -17,6 +17,9 @@ use crate::random::Random;
 
 /// Tells the watched process where to write.
 const DIR: &str = "SIGNPOST_POWER_CUT_DIR";
+/// The names of the data directory and of the file of acknowledgements there.
+const DATA: &str = "data";
+const ACKNOWLEDGED: &str = "acknowledged";
 
 /// The process that is watched: a test named `child` of the calling program, which is ignored otherwise.
 #[derive(Debug)]
@@ -29,14 +32,13 @@ impl Watched {
     /// This process.
     pub fn here() -> Self {
         let dir = PathBuf::from(std::env::var_os(DIR).expect("`failures` starts this process"));
-        let acknowledged = acknowledged(&dir);
-        let acknowledged = OpenOptions::new().append(true).create(true).open(acknowledged);
+        let acknowledged = File::options().append(true).create(true).open(dir.join(ACKNOWLEDGED));
         Self { dir, acknowledged: acknowledged.expect("it can be made") }
     }
 
     /// Where its data must be. Of other files nothing is replayed.
     pub fn data_dir(&self) -> PathBuf {
-        data(&self.dir)
+        self.dir.join(DATA)
     }
 
     /// Acknowledges what was written last: no power cut from here on may lose it.
@@ -45,12 +47,9 @@ impl Watched {
     }
 }
 
-fn data(dir: &Path) -> PathBuf {
-    dir.join("data")
-}
-
-fn acknowledged(dir: &Path) -> PathBuf {
-    dir.join("acknowledged")
+/// How many writes a load makes before its `number`th acknowledgement: 1 to 12 for each acknowledgement.
+pub fn writes_before(number: u64) -> u64 {
+    (1..=number).map(|number| 1 + number * 7 % 12).sum()
 }
 
 /// Where to cut so many times, all over a record with so many acknowledgements: after which of them.
@@ -71,7 +70,7 @@ pub fn failures(
     let events = record::record(&root, &[(DIR, root.as_os_str()), (variable, value.as_ref())]);
     let mut failures = Vec::new();
     for (seed, acknowledgements) in (0..).zip(acknowledgements) {
-        let mut replay = Replay::new(&data(&root), &acknowledged(&root));
+        let mut replay = Replay::new(&root.join(DATA), &root.join(ACKNOWLEDGED));
         let mut random = Random::new(seed);
         replay.run(&events, acknowledgements, &mut random);
         let image = root.join(format!("image-{seed}"));

@@ -38,11 +38,10 @@ async fn found_on(disk: SimulatedDisk) -> Vec<Entry> {
 
 #[tokio::test(start_paused = true)]
 async fn entries_of_any_size_come_back_from_tail_and_disk() {
-    let (disk, mut store) = toy::fresh().await;
     let sizes = [0, 1, 16_000, 16_330, 16_384, 32_768, 1_000_000, 3];
     let written: Vec<_> =
         sizes.iter().zip(0..).map(|(bytes, index)| entry(1, index, *bytes)).collect();
-    append(&mut store.log, written.clone()).await.expect("appended");
+    let (disk, store) = holding(written.clone()).await;
     assert_eq!(toy::read_all(&store.log).await.expect("read"), written);
     assert!(disk.rows().iter().all(|row| row.2.len() <= VALUE_BYTES_MAX), "rows are small");
 
@@ -55,10 +54,9 @@ async fn entries_of_any_size_come_back_from_tail_and_disk() {
 
 #[tokio::test(start_paused = true)]
 async fn reads_that_span_disk_and_tail_have_no_hole_and_bounded_steps() {
-    let (_, mut store) = toy::fresh().await;
     // More than the tail holds, by count.
     let count = 10_000;
-    append(&mut store.log, entries(0..count, 300)).await.expect("appended");
+    let (_, mut store) = holding(entries(0..count, 300)).await;
     let read = store.log.try_get_log_entries(1_000..9_500).await.expect("read");
     assert!((1_000..9_500).eq(read.iter().map(|entry| entry.log_id.index)));
     for start in [0, 1_500, 1_800, 5_000] {
@@ -200,8 +198,7 @@ async fn what_one_sync_makes_durable_is_one_row_and_can_be_cut_in_its_midst() {
     let rows = || count_rows(&disk, Table::Log);
     let written = entries(0..20, 100);
     for entry in &written[..19] {
-        let (flushed, _) = TypeConfig::oneshot();
-        store.log.append([entry.clone()], IOFlushed::signal(flushed)).await.expect("noted");
+        store.log.append([entry.clone()], IOFlushed::noop()).await.expect("noted");
     }
     append(&mut store.log, vec![written[19].clone()]).await.expect("appended");
     assert!(rows() <= 2, "{} rows for 20 entries", rows());

@@ -18,11 +18,11 @@ use crate::types::{Entry, LogId, Vote};
 /// What a store holds.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Held {
-    vote: Option<Vote>,
+    pub(super) vote: Option<Vote>,
     pub(super) entries: BTreeMap<Index, Entry>,
     purged: Option<LogId>,
     /// The current snapshot, and the digest of its tables.
-    snapshot: Option<(LogId, u128)>,
+    pub(super) snapshot: Option<(LogId, u128)>,
 }
 
 impl Held {
@@ -99,8 +99,9 @@ impl Script {
     async fn step(&mut self) -> io::Result<()> {
         match self.random(20) {
             0..=9 => {
-                let count = 1 + self.random(5);
-                let entries = self.new_entries(count);
+                let first = self.attempted.last() + 1;
+                let indices = first..=first + self.random(5);
+                let entries = indices.map(|index| self.new_entry(index)).collect();
                 self.append(entries).await
             }
             10..=11 => self.vote().await,
@@ -116,15 +117,10 @@ impl Script {
         self.acknowledgements.push((self.disk.steps(), self.attempted.clone()));
     }
 
-    fn new_entries(&mut self, count: u64) -> Vec<Entry> {
-        let first = self.attempted.last() + 1;
-        (first..first + count)
-            .map(|index| {
-                // Every tenth takes several rows.
-                let bytes = if self.random(10) == 0 { 20_000 + self.random(90_000) } else { 20 };
-                toy::entry(self.term, index, bytes as usize)
-            })
-            .collect()
+    fn new_entry(&mut self, index: Index) -> Entry {
+        // Every tenth takes several rows.
+        let bytes = if self.random(10) == 0 { 20_000 + self.random(90_000) } else { 20 };
+        toy::entry(self.term, index, bytes as usize)
     }
 
     async fn append(&mut self, entries: Vec<Entry>) -> io::Result<()> {
@@ -148,9 +144,8 @@ impl Script {
         let applied = index_of(self.machine.applied_state().await?.0);
         let span = self.attempted.last().saturating_sub(applied);
         let kept = applied + self.random(span + 1);
-        let Some(kept) = self.attempted.entries.get(&kept).map(|entry| entry.log_id) else {
-            return Ok(());
-        };
+        let Some(entry) = self.attempted.entries.get(&kept) else { return Ok(()) };
+        let kept = entry.log_id;
         self.attempted.entries.retain(|index, _| *index <= kept.index);
         self.store.log.truncate_after(Some(kept)).await?;
         self.acknowledge();
@@ -182,10 +177,8 @@ impl Script {
             return Ok(());
         }
         let upto = first + self.random(snapshot.index - first + 1);
-        let Some(upto) = self.attempted.entries.get(&upto).map(|entry| entry.log_id) else {
-            return Ok(());
-        };
-        self.purge_upto(upto).await
+        let Some(entry) = self.attempted.entries.get(&upto) else { return Ok(()) };
+        self.purge_upto(entry.log_id).await
     }
 
     async fn purge_upto(&mut self, upto: LogId) -> io::Result<()> {
@@ -233,7 +226,9 @@ pub(super) async fn reopen(disk: SimulatedDisk) -> io::Result<(Store, Held)> {
     let mut log = store.log.clone();
     held.vote = log.read_vote().await?;
     held.purged = log.get_log_state().await?.last_purged_log_id;
-    held.entries = toy::read_all(&log).await?.into_iter().map(|e| (e.log_id.index, e)).collect();
+    for entry in toy::read_all(&log).await? {
+        assert_eq!(held.entries.insert(entry.log_id.index, entry), None, "it was read twice");
+    }
     Ok((store, held))
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine, StorageHelper};
 use signpost_testkit::wait::until_true;
 
+use super::script::reopen;
 use super::toy::{self, Cells, append, apply, count_rows, entry};
 use crate::codec;
 use crate::disk::Table;
@@ -95,11 +96,8 @@ async fn a_replica_that_stops_while_a_snapshot_becomes_current_opens_again() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     store.close().await.expect("closed");
 
-    let store = toy::open(disk.crash(Loss::Lost)).await.expect("opens");
-    let (mut found, _) = toy::machine(&store);
-    let (meta, data) = store.snapshots.current().expect("its pointer is durable");
-    found.install_snapshot(&meta, data).await.expect("its chunks are there");
-    assert_eq!(found.machine.digest(), tables);
+    let (_, found) = reopen(disk.crash(Loss::Lost)).await.expect("its chunks are there");
+    assert_eq!(found.snapshot, Some((log_id(1, 99), tables)), "its pointer is durable");
 }
 
 #[tokio::test(start_paused = true)]
@@ -111,31 +109,23 @@ async fn a_snapshot_travels_as_header_and_chunks() {
         codec::decode(&codec::encode(&sent.header()).expect("small")).expect("the same");
 
     let (disk, other) = toy::fresh().await;
-    let mut writer = other.snapshots.begin();
-    for number in 0..header.chunks {
-        writer.put(&sent.chunk(number).expect("read")).expect("written");
-    }
-    let received = writer.finish_received(header).await.expect("it is what was announced");
+    let receive = async |chunks: &[Vec<u8>]| {
+        let mut writer = other.snapshots.begin();
+        chunks.iter().for_each(|chunk| writer.put(chunk).expect("written"));
+        writer.finish_received(header).await
+    };
+    let chunks = Vec::from_iter((0..header.chunks).map(|number| sent.chunk(number).expect("read")));
+    let received = receive(&chunks).await.expect("it is what was announced");
     let (mut follower, published) = toy::machine(&other);
     follower.install_snapshot(&built.meta, received).await.expect("installed");
     assert_eq!(lock(&published).1, 99);
     assert_eq!(follower.machine.digest(), machine.machine.digest());
 
-    // Less, other, or more than was announced.
-    for wrong in 0..3 {
-        let mut writer = other.snapshots.begin();
-        for number in 0..header.chunks - u32::from(wrong == 0) {
-            let mut chunk = sent.chunk(number).expect("read");
-            if wrong == 1 && number == 3 {
-                chunk[77] ^= 1;
-            }
-            writer.put(&chunk).expect("written");
-        }
-        if wrong == 2 {
-            writer.put(&[0]).expect("written");
-        }
-        assert!(writer.finish_received(header).await.is_err(), "wrong in way {wrong}");
-    }
+    let mut changed = chunks.clone();
+    changed[3][77] ^= 1;
+    assert!(receive(&chunks[..chunks.len() - 1]).await.is_err(), "less than was announced");
+    assert!(receive(&changed).await.is_err(), "other bytes");
+    assert!(receive(&[chunks, vec![vec![0]]].concat()).await.is_err(), "more");
     let mut writer = other.snapshots.begin();
     assert!(writer.put(&[]).is_err(), "an empty chunk");
     assert!(writer.put(&vec![0; CHUNK_BYTES_MAX + 1]).is_err(), "a large chunk");
