@@ -38,7 +38,7 @@ struct DiskState {
     capacity_bytes: Option<u64>,
     failing_write: Option<u64>,
     failing_sync: Option<u64>,
-    /// Writes and syncs that failed because they were to.
+    /// Writes and syncs that failed because a test asked for it.
     failures: u64,
     sync_latency: Option<RangeInclusive<Duration>>,
     history: Option<Vec<Step>>,
@@ -164,7 +164,7 @@ impl SimulatedDisk {
         state.capacity_bytes = None;
     }
 
-    /// The number of writes and syncs that failed because they were to, or for want of room.
+    /// The number of writes and syncs that failed because a test asked for it, or because the disk was full.
     #[must_use]
     pub fn failures(&self) -> u64 {
         self.state().failures
@@ -255,10 +255,8 @@ impl DiskState {
         let used_bytes = self.used_bytes - freed_bytes + added_bytes;
         if added_bytes > 0 && self.capacity_bytes.is_some_and(|capacity| used_bytes > capacity) {
             self.failures += 1;
-            return Err(io::Error::new(
-                io::ErrorKind::StorageFull,
-                "no space left on device (simulated)",
-            ));
+            let text = "no space left on device (simulated)";
+            return Err(io::Error::new(io::ErrorKind::StorageFull, text));
         }
         self.used_bytes = used_bytes;
         self.writes += 1;
@@ -273,14 +271,6 @@ impl DiskState {
         let later = usize::try_from(self.writes - upto).unwrap_or(usize::MAX);
         let done = self.unsynced.len().saturating_sub(later);
         self.unsynced.drain(..done).collect()
-    }
-
-    /// Makes the first `upto` writes durable.
-    fn synced(&mut self, upto: u64) {
-        for write in self.take_unsynced(upto) {
-            perform(&mut self.durable, &write);
-        }
-        self.record(|| Step::Synced(upto));
     }
 }
 
@@ -337,14 +327,15 @@ impl Disk for SimulatedDisk {
             }
             let mut state = disk.state();
             state.check()?;
+            let covered = state.take_unsynced(upto);
             // A disk that was healed meanwhile does what it should.
             if state.failing_sync == Some(number) {
                 state.failures += 1;
-                // As a failed writeback does: readable still, but no later sync will save it.
-                drop(state.take_unsynced(upto));
+                // As after a failed writeback, the rows can still be read, but no later sync saves them.
                 return Err(io::Error::other("input/output error on a sync (simulated)"));
             }
-            state.synced(upto);
+            covered.iter().for_each(|write| perform(&mut state.durable, write));
+            state.record(|| Step::Synced(upto));
             Ok(())
         })
     }

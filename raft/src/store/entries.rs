@@ -19,11 +19,12 @@ use std::io;
 use bytes::Buf as _;
 
 use super::record::{
-    BODY_BYTES_MAX, checked_body, end_key, head_key, number_at, part_at, part_key, with_checksum,
+    BODY_BYTES_MAX, checked_body, end_key, head_key, number_at, part_key, with_checksum,
 };
-use super::{convert, damaged};
+use super::sweeper::remove_step;
+use super::{damaged, record};
 use crate::codec::RECORD_BYTES_MAX;
-use crate::disk::{Disk, Row, Table};
+use crate::disk::{Disk, KeyRange, Row, Table, read_page};
 use crate::machine::Index;
 use crate::types::Entry;
 
@@ -43,7 +44,7 @@ pub(super) fn put(disk: &dyn Disk, entries: &[Entry]) -> io::Result<u64> {
     for entry in entries {
         let before = run.len();
         run.extend([0; LENGTH_BYTES]);
-        convert::encode_entry(entry, &mut run)?;
+        record::encode_entry(entry, &mut run)?;
         let entry_bytes = run.len() - before - LENGTH_BYTES;
         let length = u32::try_from(entry_bytes).map_err(io::Error::other)?;
         run[before..before + LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());
@@ -92,7 +93,11 @@ pub(super) fn last_key_before(disk: &dyn Disk, index: Index) -> io::Result<Optio
 pub(super) fn truncate_step(disk: &dyn Disk, end: Index) -> io::Result<bool> {
     let Some(first) = run_start(disk, Index::MAX)? else { return Ok(true) };
     if first >= end {
-        remove(disk, first)?;
+        // The head has the lowest key, so it is removed first.
+        let mut left = Some(head_key(first)..=end_key(first));
+        while let Some(keys) = left {
+            left = remove_step(disk, Table::Log, keys)?;
+        }
         return Ok(false);
     }
     let mut kept = Vec::new();
@@ -107,19 +112,6 @@ pub(super) fn truncate_step(disk: &dyn Disk, end: Index) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Removes a run, its head first.
-fn remove(disk: &dyn Disk, index: Index) -> io::Result<()> {
-    loop {
-        let rows = disk.range(Table::Log, head_key(index)..=end_key(index), PAGE_ROWS)?;
-        for (key, _) in &rows {
-            disk.remove(Table::Log, key)?;
-        }
-        if rows.len() < PAGE_ROWS {
-            return Ok(());
-        }
-    }
-}
-
 /// The entries on the disk within a range, in order, each verified.
 pub(super) struct Entries<'a> {
     disk: &'a dyn Disk,
@@ -127,9 +119,9 @@ pub(super) struct Entries<'a> {
     last: Index,
     /// What is left of the run that was read last.
     run: VecDeque<(Entry, u64)>,
-    next: Vec<u8>,
     page: VecDeque<Row>,
-    exhausted: bool,
+    /// The keys after this page. `None` means that it is the last page.
+    unread: Option<KeyRange>,
     /// Keys of the parts without a head that were passed so far.
     pub(super) orphans: Vec<Vec<u8>>,
 }
@@ -137,16 +129,10 @@ pub(super) struct Entries<'a> {
 impl<'a> Entries<'a> {
     /// Those with `first ≤ index ≤ last`.
     pub(super) fn new(disk: &'a dyn Disk, first: Index, last: Index) -> io::Result<Entries<'a>> {
-        Ok(Entries {
-            disk,
-            first,
-            last,
-            run: VecDeque::new(),
-            next: head_key(run_start(disk, first)?.unwrap_or(first)),
-            page: VecDeque::new(),
-            exhausted: first > last,
-            orphans: Vec::new(),
-        })
+        let start = run_start(disk, first)?.unwrap_or(first);
+        let unread = (first <= last).then(|| head_key(start)..=end_key(last));
+        let (run, page, orphans) = Default::default();
+        Ok(Entries { disk, first, last, run, page, unread, orphans })
     }
 
     /// The next entry and the bytes that it takes.
@@ -174,58 +160,43 @@ impl<'a> Entries<'a> {
     }
 
     fn read_run(&mut self, first: Index, key: &[u8], value: &[u8]) -> io::Result<()> {
+        let wrong = |what: &str| damaged(Table::Log, key, what);
         let body = checked_body(Table::Log, key, value)?;
-        let Some((head, piece)) = body.split_first_chunk::<HEAD_BYTES>() else {
-            return Err(damaged(Table::Log, key, "it is too short"));
-        };
-        let mut head = &head[..];
+        let (mut head, piece) =
+            body.split_at_checked(HEAD_BYTES).ok_or_else(|| wrong("it is too short"))?;
         let (parts, checksum) = (head.get_u32_le(), head.get_u32_le());
         if parts > PARTS_MAX {
-            return Err(damaged(Table::Log, key, format!("it claims {parts} parts")));
+            return Err(wrong(&format!("it claims {parts} parts")));
         }
         let mut whole = Cow::Borrowed(piece);
         for part in 1..=parts {
-            let row = self.row()?;
-            match &row {
-                Some((key, value))
-                    if number_at(key) == Some(first) && part_at(key) == Some(part) =>
-                {
-                    whole.to_mut().extend_from_slice(checked_body(Table::Log, key, value)?);
-                }
-                _ => return Err(damaged(Table::Log, key, format!("part {part} is missing"))),
-            }
+            let row = self.row()?.filter(|(key, _)| key.starts_with(&part_key(first, part)));
+            let (key, value) = row.ok_or_else(|| wrong(&format!("part {part} is missing")))?;
+            whole.to_mut().extend_from_slice(checked_body(Table::Log, &key, &value)?);
         }
         if crc32fast::hash(&whole) != checksum {
-            return Err(damaged(Table::Log, key, "its parts do not belong together"));
+            return Err(wrong("its parts do not belong together"));
         }
-        let mut rest = &*whole;
-        for index in first.. {
-            if rest.is_empty() {
-                break;
-            }
-            let (encoded, behind) = split_entry(rest)
-                .ok_or_else(|| damaged(Table::Log, key, format!("entry {index} is cut short")))?;
-            let entry =
-                convert::decode_entry(encoded).map_err(|error| damaged(Table::Log, key, error))?;
+        let (mut rest, mut index) = (&*whole, first);
+        while !rest.is_empty() {
+            let (encoded, behind) =
+                split_entry(rest).ok_or_else(|| wrong(&format!("entry {index} is cut short")))?;
+            let entry = record::decode_entry(encoded).map_err(|error| wrong(&error))?;
             if entry.log_id.index != index {
-                let what = format!("it holds entry {} as {index}", entry.log_id.index);
-                return Err(damaged(Table::Log, key, what));
+                return Err(wrong(&format!("it holds entry {} as {index}", entry.log_id.index)));
             }
             self.run.push_back((entry, encoded.len() as u64));
-            rest = behind;
+            (rest, index) = (behind, index + 1);
         }
         Ok(())
     }
 
     fn row(&mut self) -> io::Result<Option<Row>> {
-        if self.page.is_empty() && !self.exhausted {
-            let keys = self.next.clone()..=end_key(self.last);
-            let page = self.disk.range(Table::Log, keys, PAGE_ROWS)?;
-            self.exhausted = page.len() < PAGE_ROWS;
-            if let Some((key, _)) = page.last() {
-                self.next = [key, &[0][..]].concat();
-            }
-            self.page = page.into();
+        if self.page.is_empty()
+            && let Some(keys) = self.unread.clone()
+        {
+            let (page, unread) = read_page(self.disk, Table::Log, keys, PAGE_ROWS)?;
+            (self.page, self.unread) = (page.into(), unread);
         }
         Ok(self.page.pop_front())
     }

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot};
+use openraft::type_config::TypeConfigExt as _;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use super::log::RaftLog;
 use super::mark::Mark;
 use crate::disk::{Disk, copy_of};
-use crate::types::IoFlushed;
+use crate::types::{IoFlushed, TypeConfig};
 
 /// How long a write may stay unsynced if nobody waits for it. A crash may lose such writes. After the restart, local
 /// reads may then go back in time by this much, until the replica hears from the leader.
@@ -24,13 +25,17 @@ const LAZY_SYNC: Duration = Duration::from_millis(10);
 /// process loses no mark that was written.
 const MARK_SYNC: Duration = Duration::from_millis(100);
 
-enum FlushRequest {
-    Append(IoFlushed),
-    Wait(oneshot::Sender<io::Result<()>>),
-    Mark(oneshot::Sender<io::Result<()>>),
-    Lazily,
-    Close(oneshot::Sender<io::Result<()>>),
+/// How much a request asks for. Each level includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum FlushLevel {
+    Lazy,
+    Sync,
+    SyncAndMark,
+    Close,
 }
+
+/// What is asked for, and who is told the result.
+type FlushRequest = (FlushLevel, IoFlushed);
 
 /// Requests syncs. All clones share one task, which ends when the last clone is dropped.
 #[derive(Clone)]
@@ -49,42 +54,40 @@ impl Flusher {
 
     /// Completes `appended` once everything that was written before this call is durable, or has failed.
     pub(super) fn complete(&self, appended: IoFlushed) {
-        if let Err(mpsc::error::SendError(FlushRequest::Append(appended))) =
-            self.requests.send(FlushRequest::Append(appended))
-        {
-            appended.io_completed(Err(stopped()));
-        }
+        self.request(FlushLevel::Sync, appended);
     }
 
     /// Waits until everything that was written before this call is durable.
     pub(super) async fn sync(&self) -> io::Result<()> {
-        self.wait(FlushRequest::Wait).await
+        self.wait(FlushLevel::Sync).await
     }
 
     /// Like [`Self::sync`], but also waits until the mark is durable.
     pub(super) async fn sync_and_mark(&self) -> io::Result<()> {
-        self.wait(FlushRequest::Mark).await
+        self.wait(FlushLevel::SyncAndMark).await
     }
 
     /// Requests a sync within [`LAZY_SYNC`] of everything that was written before this call. It does not wait for the
     /// sync.
     pub(super) fn sync_lazily(&self) {
-        // If the task has stopped, those who wait for a sync get the error. Nobody waits here.
-        let _ = self.requests.send(FlushRequest::Lazily);
+        self.request(FlushLevel::Lazy, IoFlushed::noop());
     }
 
     /// Makes everything durable, the mark too, and ends the task. Later requests fail because the store is closed.
     pub(super) async fn close(&self) -> io::Result<()> {
-        self.wait(FlushRequest::Close).await
+        self.wait(FlushLevel::Close).await
     }
 
-    async fn wait(
-        &self,
-        request: impl FnOnce(oneshot::Sender<io::Result<()>>) -> FlushRequest,
-    ) -> io::Result<()> {
-        let (answer, answered) = oneshot::channel();
-        self.requests.send(request(answer)).map_err(|_| stopped())?;
+    async fn wait(&self, level: FlushLevel) -> io::Result<()> {
+        let (answer, answered) = TypeConfig::oneshot();
+        self.request(level, IoFlushed::signal(answer));
         answered.await.map_err(|_| stopped())?
+    }
+
+    fn request(&self, level: FlushLevel, waiter: IoFlushed) {
+        if let Err(mpsc::error::SendError((_, waiter))) = self.requests.send((level, waiter)) {
+            waiter.io_completed(Err(stopped()));
+        }
     }
 
     /// Whether nothing is synced any more: the store was closed, or the task has panicked.
@@ -152,16 +155,13 @@ async fn flush(mut state: FlushState, mut received: mpsc::UnboundedReceiver<Flus
             },
         };
         let Some(first) = first else { break };
-        let mut waiting = Vec::new();
-        let (mut marking, mut closing) = (false, false);
-        for request in once(first).chain(from_fn(|| received.try_recv().ok())) {
-            closing |= matches!(request, FlushRequest::Close(_));
-            marking |= matches!(request, FlushRequest::Close(_) | FlushRequest::Mark(_));
-            match request {
-                FlushRequest::Lazily => {
-                    state.sync_at.get_or_insert_with(|| Instant::now() + LAZY_SYNC);
-                }
-                request => waiting.push(request),
+        let (mut waiting, mut highest) = (Vec::new(), FlushLevel::Lazy);
+        for (level, waiter) in once(first).chain(from_fn(|| received.try_recv().ok())) {
+            highest = highest.max(level);
+            if level == FlushLevel::Lazy {
+                state.sync_at.get_or_insert_with(|| Instant::now() + LAZY_SYNC);
+            } else {
+                waiting.push(waiter);
             }
         }
         if waiting.is_empty() {
@@ -169,23 +169,13 @@ async fn flush(mut state: FlushState, mut received: mpsc::UnboundedReceiver<Flus
         }
         // All these requests were sent after their writes. So this sync covers them.
         let mut result = state.sync().await;
-        if marking && result.is_ok() {
+        if highest >= FlushLevel::SyncAndMark && result.is_ok() {
             result = state.sync_mark().await;
         }
-        for request in waiting {
-            let result = result.as_ref().copied().map_err(copy_of);
-            match request {
-                FlushRequest::Append(appended) => appended.io_completed(result),
-                // Whoever stopped waiting does not need the answer.
-                FlushRequest::Wait(answer)
-                | FlushRequest::Mark(answer)
-                | FlushRequest::Close(answer) => {
-                    drop(answer.send(result));
-                }
-                FlushRequest::Lazily => {}
-            }
+        for waiter in waiting {
+            waiter.io_completed(result.as_ref().copied().map_err(copy_of));
         }
-        if closing {
+        if highest == FlushLevel::Close {
             return;
         }
         // Under load a request is always waiting, so the timeout above never fires. The syncs that are due run here.

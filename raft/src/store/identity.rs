@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::fail_stop::FailStopDisk;
 use super::flusher::Flusher;
 use super::lock;
 use super::record::{Meta, get_meta, put_meta};
+use crate::disk::FailStopDisk;
 use crate::machine::{Index, NodeId};
 
 /// The identity of a data directory.

@@ -1,5 +1,8 @@
 //! openraft's log storage: entries, vote, and how far the log is committed and purged.
 //!
+//! An entry becomes durable on this path: [`LogStore::put_entries`], the [`Flusher`]'s task, [`RaftLog::write_out`],
+//! [`entries::put`], and the disk's `put` and `sync`.
+//!
 //! An appended entry can be read at once, from memory. When the next sync begins, all entries that
 //! wait are written together, in one row if they fit. Waiting entries are also written before a
 //! vote, a purge or a truncation, so that the disk keeps the order of the calls.
@@ -7,7 +10,6 @@
 //! Writing a large entry may take longer than an election timeout. So the contents are not locked
 //! meanwhile, and openraft's task, which also sends and receives the heartbeats, goes on.
 
-mod open;
 mod reading;
 mod tail;
 
@@ -19,16 +21,14 @@ use openraft::OptionalSend;
 use openraft::storage::RaftLogStorage;
 
 use self::tail::Tail;
-use super::convert::{DiskLogId, DiskVote};
-use super::fail_stop::FailStopDisk;
 use super::flusher::Flusher;
 use super::mark::Mark;
-use super::record::{Meta, end_key, head_key, put_meta};
+use super::record::{DiskLogId, DiskVote, Meta, end_key, head_key, put_meta};
 use super::sweeper::Sweeper;
 use super::{entries, index_of, lock};
 use crate::blocking::{LARGE_BYTES, run_blocking, run_blocking_if};
 use crate::codec::RECORD_BYTES_MAX;
-use crate::disk::{Disk as _, Table};
+use crate::disk::{Disk as _, FailStopDisk, Table};
 use crate::large::LargeEntries;
 use crate::machine::Index;
 use crate::types::{Entry, IoFlushed, LogId, LogState, TypeConfig, Vote};
@@ -94,21 +94,6 @@ impl RaftLog {
         lock(&self.contents)
     }
 
-    /// Appends an entry that follows the last one. This never waits for the disk.
-    fn append(&self, entry: Entry) {
-        let mut contents = self.contents();
-        if contents.last.is_none() {
-            contents.first = entry.log_id.index;
-        }
-        contents.last = Some(entry.log_id);
-        let bytes = tail::entry_bytes(&entry);
-        self.large_entries.note(bytes as usize);
-        contents.unwritten_bytes += bytes;
-        contents.unwritten.push(entry.clone());
-        let unwritten = contents.unwritten.len();
-        contents.tail.push(entry, unwritten);
-    }
-
     /// Writes all entries that wait, and returns what the disk will hold after a sync.
     pub(super) fn write_out(&self) -> io::Result<Mark> {
         let _writing =
@@ -161,10 +146,11 @@ impl LogStore {
         Ok(())
     }
 
-    /// Appends entries, which the next sync makes durable.
+    /// Appends entries, which the next sync makes durable. This never waits for the disk.
     pub(super) fn put_entries(&self, entries: impl IntoIterator<Item = Entry>) -> io::Result<()> {
         for entry in entries {
-            let last = self.log.contents().last;
+            let mut contents = self.log.contents();
+            let last = contents.last;
             if last.is_some_and(|last| entry.log_id.index != last.index + 1 || entry.log_id <= last)
             {
                 return Err(refused(format!(
@@ -172,7 +158,16 @@ impl LogStore {
                     entry.log_id
                 )));
             }
-            self.log.append(entry);
+            if last.is_none() {
+                contents.first = entry.log_id.index;
+            }
+            contents.last = Some(entry.log_id);
+            let bytes = tail::entry_bytes(&entry);
+            self.log.large_entries.note(bytes as usize);
+            contents.unwritten_bytes += bytes;
+            contents.unwritten.push(entry.clone());
+            let unwritten = contents.unwritten.len();
+            contents.tail.push(entry, unwritten);
         }
         Ok(())
     }
@@ -187,7 +182,7 @@ impl LogStore {
             Some(end_key(purged.index))
         };
         if let Some(upto) = upto {
-            self.sweeper.remove(Table::Log, head_key(0), upto);
+            self.sweeper.remove(Table::Log, head_key(0)..=upto);
         }
         Ok(())
     }
@@ -274,7 +269,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.log.write_out()?;
         {
             let mut contents = self.log.contents();
-            contents.tail.truncate(first);
+            contents.tail.remove(first, Index::MAX);
             contents.last = kept.or(contents.purged);
         }
         // First the mark is lowered and synced, because the disk will hold less.
@@ -309,7 +304,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let mut contents = self.log.contents();
             contents.purged = Some(upto);
             contents.first = contents.first.max(upto.index + 1);
-            contents.tail.purge(upto.index);
+            contents.tail.remove(0, upto.index + 1);
             contents.last = contents.last.max(Some(upto));
         }
         self.sweep_purged()

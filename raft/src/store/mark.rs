@@ -13,10 +13,7 @@
 use std::cmp::Ordering;
 use std::io;
 
-use serde::{Deserialize, Serialize};
-
-use super::convert::{DiskLogId, DiskVote};
-use super::record::{checked_body, with_checksum};
+use super::record::{DiskLogId, DiskVote, checked_body, with_checksum};
 use super::{damaged, untrusted};
 use crate::codec;
 use crate::disk::{Disk, MARK_BYTES_MAX, Table};
@@ -34,21 +31,15 @@ pub(super) struct Mark {
     pub(super) committed: Option<LogId>,
 }
 
-#[derive(Serialize, Deserialize)]
-struct DiskMark {
-    vote: Option<DiskVote>,
-    last: Option<DiskLogId>,
-    committed: Option<DiskLogId>,
-}
+/// The fields of a [`Mark`] as they are stored.
+type DiskMark = (Option<DiskVote>, Option<DiskLogId>, Option<DiskLogId>);
 
 impl Mark {
     /// Writes the disk's mark.
     pub(super) fn put(&self, disk: &dyn Disk) -> io::Result<()> {
-        let mark = DiskMark {
-            vote: self.vote.as_ref().map(Into::into),
-            last: self.last.as_ref().map(Into::into),
-            committed: self.committed.as_ref().map(Into::into),
-        };
+        let stored = |log_id: Option<LogId>| log_id.as_ref().map(DiskLogId::from);
+        let vote = self.vote.as_ref().map(DiskVote::from);
+        let mark: DiskMark = (vote, stored(self.last), stored(self.committed));
         let body = codec::encode(&mark).map_err(io::Error::other)?;
         debug_assert!(body.len() + 5 <= MARK_BYTES_MAX);
         disk.put_mark(&with_checksum(Table::Meta, KEY, &[&body]))
@@ -58,13 +49,10 @@ impl Mark {
     pub(super) fn get(disk: &dyn Disk) -> io::Result<Mark> {
         let Some(value) = disk.mark() else { return Ok(Mark::default()) };
         let body = checked_body(Table::Meta, KEY, &value)?;
-        let mark: DiskMark =
+        let (vote, last, committed): DiskMark =
             codec::decode(body).map_err(|error| damaged(Table::Meta, KEY, error))?;
-        Ok(Mark {
-            vote: mark.vote.map(Into::into),
-            last: mark.last.map(Into::into),
-            committed: mark.committed.map(Into::into),
-        })
+        let (last, committed) = (last.map(LogId::from), committed.map(LogId::from));
+        Ok(Mark { vote: vote.map(Vote::from), last, committed })
     }
 
     /// Checks that the tables, which hold `held`, lack nothing that this mark names.

@@ -2,9 +2,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`record`] | the frame around every record: version and checksum |
-//! | [`convert`] | the types that are written to disk, and conversions from and to openraft's |
-//! | [`fail_stop`] | after the first failure of a disk, all further writes fail |
+//! | [`record`] | the stored format: keys, the frame with version and checksum, the types of the bodies |
 //! | [`flusher`] | group commit: one sync for all that wait |
 //! | [`sweeper`] | removes what is obsolete, in small steps |
 //! | [`entries`] | log entries as rows |
@@ -19,9 +17,7 @@
 //! After a crash the disk holds a prefix of what was written ([`crate::disk`]). The order of all writes here relies on
 //! that promise, and on no stronger one.
 
-mod convert;
 mod entries;
-mod fail_stop;
 mod flusher;
 pub(crate) mod identity;
 pub mod journal;
@@ -38,11 +34,10 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::disk::{Disk, Table, invalid_data};
+use crate::disk::{Disk, FailStopDisk, Table, invalid_data};
 use crate::lock;
 use crate::types::LogId;
 
-use fail_stop::FailStopDisk;
 use flusher::Flusher;
 use identity::IdentityStore;
 use log::{LogStore, RaftLog};
@@ -73,9 +68,9 @@ impl Store {
     pub(crate) async fn open(disk: Arc<dyn Disk>, fresh_disk_id: Uuid) -> io::Result<Store> {
         let disk = Arc::new(FailStopDisk::new(disk));
         // Before anything is written or removed: the disk must hold what its mark says.
-        let log = Arc::new(RaftLog::open(&disk)?);
+        let log = Arc::new(RaftLog::open(Arc::clone(&disk))?);
         let flusher = Flusher::start(Arc::clone(&log));
-        let sweeper = Sweeper::start(Arc::clone(&disk));
+        let sweeper = Sweeper::start(disk.clone());
         let snapshots = SnapshotStore::open(&disk, &flusher, &sweeper)?;
         log.check_against_snapshot(snapshots.last_log_id())?;
         let log = LogStore::new(log, flusher.clone(), sweeper)?;

@@ -1,4 +1,5 @@
-//! Snapshots: a machine's sections as a stream, cut into chunks that are rows of the disk.
+//! Snapshots: a machine's sections as a stream, cut into chunks that are rows of the disk. In the stream each
+//! section follows its length (4 bytes, little-endian).
 //!
 //! A snapshot is written under a number of its own, made durable, and only then pointed to by the
 //! one record that says which snapshot is the current one. What is not pointed to is removed: when
@@ -8,29 +9,25 @@
 //! them by number ([`SnapshotData::chunk`]), the receiver puts them on its own disk one by one
 //! ([`SnapshotWriter`]). Neither ever holds more than one in memory.
 
-mod stream;
-
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::{Buf as _, BytesMut};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::convert::DiskSnapshotMeta;
-use super::fail_stop::FailStopDisk;
 use super::flusher::Flusher;
 use super::record::{
-    BODY_BYTES_MAX, Meta, checked_body, end_key, get_meta, head_key, number_at, part_key, put_meta,
-    with_checksum,
+    BODY_BYTES_MAX, DiskSnapshotMeta, Meta, checked_body, end_key, get_meta, head_key, number_at,
+    part_key, put_meta, with_checksum,
 };
 use super::sweeper::Sweeper;
 use super::{damaged, lock};
-use crate::disk::{Disk, Table, invalid_data};
+use crate::disk::{Disk, FailStopDisk, Table, invalid_data};
 use crate::machine::Section;
 use crate::types::{LogId, SnapshotMeta};
-pub(crate) use stream::Sections;
 
 /// The largest chunk.
 pub(crate) const CHUNK_BYTES_MAX: usize = BODY_BYTES_MAX;
@@ -58,6 +55,22 @@ pub(crate) struct SnapshotHeader {
     pub(crate) tables_digest: u128,
 }
 
+/// Counts and hashes the chunks that were written or read so far.
+#[derive(Default)]
+struct ChunkTotals {
+    count: u32,
+    bytes: u64,
+    hasher: Xxh3Default,
+}
+
+impl ChunkTotals {
+    fn add(&mut self, chunk: &[u8]) {
+        self.count += 1;
+        self.bytes += chunk.len() as u64;
+        self.hasher.update(chunk);
+    }
+}
+
 /// A snapshot's rows. They are removed when this is dropped, unless they belong to the current
 /// snapshot.
 struct Chunks {
@@ -82,7 +95,7 @@ impl Chunks {
 impl Drop for Chunks {
     fn drop(&mut self) {
         if self.obsolete.load(Ordering::Relaxed) {
-            self.sweeper.remove(Table::Chunk, head_key(self.number), end_key(self.number));
+            self.sweeper.remove(Table::Chunk, head_key(self.number)..=end_key(self.number));
         }
     }
 }
@@ -113,7 +126,8 @@ impl SnapshotData {
 
     /// Its sections, for [`Machine::restore`](crate::machine::Machine::restore).
     pub(crate) fn sections(&self) -> Sections {
-        Sections::new(self.clone())
+        let (read, pending) = Default::default();
+        Sections { data: self.clone(), read, pending, error: None }
     }
 }
 
@@ -121,9 +135,7 @@ impl SnapshotData {
 pub(crate) struct SnapshotWriter {
     chunks: Arc<Chunks>,
     flusher: Flusher,
-    count: u32,
-    bytes: u64,
-    hasher: Xxh3Default,
+    written: ChunkTotals,
 }
 
 impl SnapshotWriter {
@@ -132,31 +144,26 @@ impl SnapshotWriter {
     /// # Errors
     /// `InvalidData` when it is empty or too large, or the whole is; otherwise what the disk says.
     pub(crate) fn put(&mut self, chunk: &[u8]) -> io::Result<()> {
-        let bytes = self.bytes + chunk.len() as u64;
+        let bytes = self.written.bytes + chunk.len() as u64;
         if chunk.is_empty() || chunk.len() > CHUNK_BYTES_MAX || bytes > SNAPSHOT_BYTES_MAX {
             return Err(invalid_data(format!(
                 "a snapshot's chunk has 1 to {CHUNK_BYTES_MAX} bytes and all together at most \
                      {SNAPSHOT_BYTES_MAX}; this one has {}, after {}",
                 chunk.len(),
-                self.bytes
+                self.written.bytes
             )));
         }
-        let key = part_key(self.chunks.number, self.count);
+        let key = part_key(self.chunks.number, self.written.count);
         self.chunks.disk.put(Table::Chunk, &key, &with_checksum(Table::Chunk, &key, &[chunk]))?;
-        self.hasher.update(chunk);
-        self.count += 1;
-        self.bytes = bytes;
+        self.written.add(chunk);
         Ok(())
     }
 
     /// Ends a snapshot that was built here; durable when it returns.
     async fn finish(self, tables_digest: u128) -> io::Result<SnapshotData> {
-        let header = SnapshotHeader {
-            chunks: self.count,
-            bytes: self.bytes,
-            stream_digest: self.hasher.digest128(),
-            tables_digest,
-        };
+        let ChunkTotals { count: chunks, bytes, hasher } = self.written;
+        let stream_digest = hasher.digest128();
+        let header = SnapshotHeader { chunks, bytes, stream_digest, tables_digest };
         self.flusher.sync().await?;
         Ok(SnapshotData { header, chunks: self.chunks })
     }
@@ -197,7 +204,7 @@ pub(crate) struct SnapshotStore {
 }
 
 impl SnapshotStore {
-    /// Opens the snapshots of a disk, and has removed what is not current.
+    /// Opens the snapshots of a disk, and asks the sweeper to remove all but the current one.
     pub(super) fn open(
         disk: &Arc<FailStopDisk>,
         flusher: &Flusher,
@@ -209,21 +216,18 @@ impl SnapshotStore {
         let number = pointer.as_ref().map(|pointer| pointer.number);
         if let Some(last) = last {
             let before = number.unwrap_or(0);
-            sweeper.remove(Table::Chunk, head_key(0), head_key(before));
+            sweeper.remove(Table::Chunk, head_key(0)..=head_key(before));
             let after = number.map_or(0, |number| number + 1);
-            sweeper.remove(Table::Chunk, head_key(after), end_key(last));
+            sweeper.remove(Table::Chunk, head_key(after)..=end_key(last));
         }
-        let current = match pointer {
-            None => None,
-            Some(CurrentSnapshot { number, meta, header }) => {
-                let meta = meta
-                    .into_meta()
-                    .map_err(|what| damaged(Table::Meta, Meta::Snapshot.key(), what))?;
-                let chunks = Chunks::new(disk, sweeper, number);
-                chunks.set_obsolete(false);
-                Some((meta, SnapshotData { header, chunks }))
-            }
-        };
+        let mut current = None;
+        if let Some(CurrentSnapshot { number, meta, header }) = pointer {
+            let wrong = |what: String| damaged(Table::Meta, Meta::Snapshot.key(), what);
+            let meta = meta.into_meta().map_err(wrong)?;
+            let chunks = Chunks::new(disk, sweeper, number);
+            chunks.set_obsolete(false);
+            current = Some((meta, SnapshotData { header, chunks }));
+        }
         Ok(Arc::new(SnapshotStore {
             disk: Arc::clone(disk),
             flusher: flusher.clone(),
@@ -236,15 +240,9 @@ impl SnapshotStore {
 
     /// Begins a new snapshot.
     pub(crate) fn begin(&self) -> SnapshotWriter {
-        let Self { disk, flusher, sweeper, next_number, .. } = self;
-        let number = next_number.fetch_add(1, Ordering::Relaxed);
-        SnapshotWriter {
-            chunks: Chunks::new(disk, sweeper, number),
-            flusher: flusher.clone(),
-            count: 0,
-            bytes: 0,
-            hasher: Xxh3Default::new(),
-        }
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        let chunks = Chunks::new(&self.disk, &self.sweeper, number);
+        SnapshotWriter { chunks, flusher: self.flusher.clone(), written: ChunkTotals::default() }
     }
 
     /// The current snapshot.
@@ -257,7 +255,7 @@ impl SnapshotStore {
         lock(&self.current).as_ref().and_then(|(meta, _)| meta.last_log_id)
     }
 
-    /// Writes a machine's sections as a new snapshot, leaving others their turn after each chunk.
+    /// Writes a machine's sections as a new snapshot, and lets other tasks run after each chunk.
     pub(crate) async fn build(
         &self,
         sections: impl Iterator<Item = Section> + Send,
@@ -265,7 +263,7 @@ impl SnapshotStore {
     ) -> io::Result<SnapshotData> {
         let (mut writer, mut pending) = (self.begin(), Vec::new());
         for section in sections {
-            stream::add(&mut pending, &section)?;
+            add_section(&mut pending, &section)?;
             for chunk in pending.chunks_exact(CHUNK_BYTES_MAX) {
                 writer.put(chunk)?;
                 if self.disk.is_behind() {
@@ -297,9 +295,8 @@ impl SnapshotStore {
             if Arc::ptr_eq(&data.chunks.disk, disk) { data } else { self.copy(data).await? };
         let pointer =
             CurrentSnapshot { number: data.chunks.number, meta: meta.into(), header: data.header };
-        // From here on the pointer may be found on the disk, also when this is given up in the middle
-        // (a replica that stops): its chunks must stay. Should it not be there, the next opening
-        // removes them.
+        // From here on the pointer may be on the disk, even if the replica stops and cancels this call. So the chunks
+        // must stay. If the pointer is lost, the next opening removes them.
         data.chunks.set_obsolete(false);
         put_meta(&**disk, Meta::Snapshot, &pointer)?;
         flusher.sync().await?;
@@ -317,4 +314,92 @@ impl SnapshotStore {
         }
         writer.finish_received(data.header).await
     }
+}
+
+fn add_section(stream: &mut Vec<u8>, section: &[u8]) -> io::Result<()> {
+    let length = u32::try_from(section.len()).unwrap_or(u32::MAX);
+    if section.len() > SECTION_BYTES_MAX {
+        return Err(io::Error::other(format!(
+            "the machine froze a section of {length} bytes; {SECTION_BYTES_MAX} are allowed"
+        )));
+    }
+    stream.extend(length.to_le_bytes());
+    stream.extend_from_slice(section);
+    Ok(())
+}
+
+/// The sections of a snapshot, one at a time. It ends early when something is wrong;
+/// [`Sections::verify`] tells.
+pub(crate) struct Sections {
+    data: SnapshotData,
+    read: ChunkTotals,
+    pending: BytesMut,
+    error: Option<io::Error>,
+}
+
+impl Sections {
+    /// Checks that the stream is the one that was written. Call this after the last section, and
+    /// before the restored tables are published.
+    ///
+    /// # Errors
+    /// `InvalidData` when it is not; what the disk says when it failed.
+    pub(crate) fn verify(mut self) -> io::Result<()> {
+        while self.next().is_some() {}
+        if let Some(error) = self.error {
+            return Err(error);
+        }
+        let header = self.data.header();
+        let (bytes, digest) = (self.read.bytes, self.read.hasher.digest128());
+        if bytes != header.bytes || digest != header.stream_digest {
+            return Err(wrong(format!(
+                "its {bytes} bytes have the digest {digest:032x}, it was written with {} and {:032x}",
+                header.bytes, header.stream_digest
+            )));
+        }
+        Ok(())
+    }
+
+    fn next_section(&mut self) -> io::Result<Option<Section>> {
+        if self.pending.is_empty() && self.read.count == self.data.header().chunks {
+            return Ok(None);
+        }
+        self.fill(size_of::<u32>())?;
+        let length = self.pending.get_u32_le() as usize;
+        if length > SECTION_BYTES_MAX {
+            return Err(wrong(format!("a section claims {length} bytes")));
+        }
+        self.fill(length)?;
+        Ok(Some(self.pending.split_to(length).to_vec()))
+    }
+
+    /// Reads chunks until so many bytes are pending.
+    fn fill(&mut self, bytes: usize) -> io::Result<()> {
+        while self.pending.len() < bytes {
+            if self.read.count == self.data.header().chunks {
+                return Err(wrong("it ends within a section".to_owned()));
+            }
+            let chunk = self.data.chunk(self.read.count)?;
+            self.read.add(&chunk);
+            self.pending.extend_from_slice(&chunk);
+        }
+        Ok(())
+    }
+}
+
+impl Iterator for Sections {
+    type Item = Section;
+
+    fn next(&mut self) -> Option<Section> {
+        if self.error.is_some() {
+            return None;
+        }
+        self.next_section().unwrap_or_else(|error| {
+            self.error = Some(error);
+            None
+        })
+    }
+}
+
+fn wrong(what: String) -> io::Error {
+    invalid_data(format!("the snapshot is damaged: {what}"))
 }

@@ -8,36 +8,32 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use tokio::sync::mpsc;
 
-use super::fail_stop::FailStopDisk;
 use crate::blocking::{on_blocking_thread, run_blocking};
-use crate::disk::{Disk, Table};
+use crate::disk::{Disk, KeyRange, Table, read_page};
 
 /// Rows that are removed before others get their turn.
 const STEP_ROWS: usize = 32;
-
-/// A table, and the first and the last key of the rows to remove.
-type Sweep = (Table, Vec<u8>, Vec<u8>);
 
 /// Takes what is to be removed. Clones share one task, which ends with the last of them.
 #[derive(Clone)]
 pub(super) struct Sweeper {
     // Unbounded, because each item stands for a whole purge or snapshot: there are few.
-    sweeps: mpsc::UnboundedSender<Sweep>,
+    sweeps: mpsc::UnboundedSender<(Table, KeyRange)>,
     removal: Arc<RwLock<()>>,
 }
 
 impl Sweeper {
-    pub(super) fn start(disk: Arc<FailStopDisk>) -> Sweeper {
+    pub(super) fn start(disk: Arc<dyn Disk>) -> Sweeper {
         let (sweeps, received) = mpsc::unbounded_channel();
         let removal = Arc::new(RwLock::new(()));
         tokio::spawn(sweep(disk, received, Arc::clone(&removal)));
         Sweeper { sweeps, removal }
     }
 
-    /// Has the rows of `table` from `first` to `last` removed, in order.
-    pub(super) fn remove(&self, table: Table, first: Vec<u8>, last: Vec<u8>) {
+    /// Asks the task to remove these rows, in order.
+    pub(super) fn remove(&self, table: Table, keys: KeyRange) {
         // A sweeper that has stopped leaves the work to the next opening.
-        let _ = self.sweeps.send((table, first, last));
+        let _ = self.sweeps.send((table, keys));
     }
 
     /// Whether nothing is removed any more: the disk has failed, or a removal has panicked.
@@ -58,18 +54,18 @@ impl Sweeper {
 }
 
 async fn sweep(
-    disk: Arc<FailStopDisk>,
-    mut received: mpsc::UnboundedReceiver<Sweep>,
+    disk: Arc<dyn Disk>,
+    mut received: mpsc::UnboundedReceiver<(Table, KeyRange)>,
     removal: Arc<RwLock<()>>,
 ) {
-    while let Some((table, first, last)) = received.recv().await {
-        let mut next = Some(first);
-        while let Some(first) = next {
-            let (disk, removal, last) = (Arc::clone(&disk), Arc::clone(&removal), last.clone());
+    while let Some((table, keys)) = received.recv().await {
+        let mut next = Some(keys);
+        while let Some(keys) = next {
+            let (disk, removal) = (Arc::clone(&disk), Arc::clone(&removal));
             // This may wait for a reader of a large entry, and for sled.
             let removed = on_blocking_thread(move || {
                 let _removing = removal.write().unwrap_or_else(PoisonError::into_inner);
-                remove_step(&disk, table, first, last)
+                remove_step(&*disk, table, keys)
             });
             // The replica stops when this task has ended, and the next opening does this again.
             let Ok(Ok(left)) = removed.await else { return };
@@ -79,20 +75,18 @@ async fn sweep(
     }
 }
 
-/// Removes the first rows from `first` to `last`; returns where the others begin, if there are any. A disk may keep
+/// Removes the first rows of `keys`, and returns the keys of the others, if there are any. A disk may keep
 /// removed rows for a while: steps that all began at the same row would pass over those of all steps before.
-fn remove_step(
-    disk: &FailStopDisk,
+pub(super) fn remove_step(
+    disk: &dyn Disk,
     table: Table,
-    first: Vec<u8>,
-    last: Vec<u8>,
-) -> io::Result<Option<Vec<u8>>> {
-    let mut rows = disk.range(table, first..=last, STEP_ROWS)?;
+    keys: KeyRange,
+) -> io::Result<Option<KeyRange>> {
+    let (rows, rest) = read_page(disk, table, keys, STEP_ROWS)?;
     for (key, _) in &rows {
         disk.remove(table, key)?;
     }
-    let full = rows.len() == STEP_ROWS;
-    Ok(rows.pop().filter(|_| full).map(|(key, _)| [&key[..], &[0]].concat()))
+    Ok(rest)
 }
 
 #[cfg(test)]
@@ -108,15 +102,15 @@ mod tests {
     }
 
     /// A disk with so many rows in the log, and as many chunks.
-    fn filled(rows: usize) -> Arc<FailStopDisk> {
-        let disk = FailStopDisk::new(Arc::new(SimulatedDisk::new(1)));
+    fn filled(rows: usize) -> Arc<dyn Disk> {
+        let disk = SimulatedDisk::new(1);
         for (row, table) in itertools::iproduct!(0..rows, [Table::Log, Table::Chunk]) {
             disk.put(table, &key(row), b"row").expect("there is room");
         }
         Arc::new(disk)
     }
 
-    fn rows(disk: &FailStopDisk, table: Table) -> Vec<Vec<u8>> {
+    fn rows(disk: &Arc<dyn Disk>, table: Table) -> Vec<Vec<u8>> {
         let rows = disk.range(table, key(0)..=key(usize::MAX), usize::MAX);
         rows.expect("the disk is well").into_iter().map(|(key, _)| key).collect()
     }
@@ -126,9 +120,9 @@ mod tests {
         let all = 4 * STEP_ROWS;
         let disk = filled(all);
         let sweeper = Sweeper::start(Arc::clone(&disk));
-        sweeper.remove(Table::Log, key(0), key(3 * STEP_ROWS));
-        sweeper.remove(Table::Log, key(all - 2), key(all - 2));
-        sweeper.remove(Table::Chunk, key(5), key(5 + STEP_ROWS));
+        sweeper.remove(Table::Log, key(0)..=key(3 * STEP_ROWS));
+        sweeper.remove(Table::Log, key(all - 2)..=key(all - 2));
+        sweeper.remove(Table::Chunk, key(5)..=key(5 + STEP_ROWS));
         // It ends what it was given before.
         drop(sweeper);
         let log: Vec<_> = (3 * STEP_ROWS + 1..all).filter(|row| *row != all - 2).map(key).collect();
@@ -143,7 +137,7 @@ mod tests {
         let disk = filled(all);
         let watching = tokio::spawn(async move {
             let worker = std::thread::current().id();
-            Sweeper::start(Arc::clone(&disk)).remove(Table::Log, key(0), key(all));
+            Sweeper::start(Arc::clone(&disk)).remove(Table::Log, key(0)..=key(all));
             while disk.get(Table::Log, &key(all - 1)).expect("the disk is well").is_some() {
                 tokio::task::yield_now().await;
                 assert_eq!(std::thread::current().id(), worker);
@@ -156,17 +150,14 @@ mod tests {
     fn each_step_begins_behind_the_one_before() {
         let disk = filled(3 * STEP_ROWS);
         let last_swept = 2 * STEP_ROWS + 4;
-        let mut next = Some(key(0));
-        for step in 0..3 {
-            let left =
-                remove_step(&disk, Table::Log, next.expect("rows are left"), key(last_swept));
+        let mut next = Some(key(0)..=key(last_swept));
+        for step in 1..=3 {
+            let left = remove_step(&*disk, Table::Log, next.expect("rows are left"));
             next = left.expect("the disk is well");
-            let behind = key(((step + 1) * STEP_ROWS).min(last_swept + 1));
+            let behind = key((step * STEP_ROWS).min(last_swept + 1));
             assert_eq!(rows(&disk, Table::Log)[0], behind);
-            assert!(
-                next.as_ref().is_none_or(|next| next[..] > key((step + 1) * STEP_ROWS - 1)[..])
-            );
-            assert_eq!(next.is_none(), step == 2);
+            assert!(next.as_ref().is_none_or(|next| *next.start() > key(step * STEP_ROWS - 1)));
+            assert_eq!(next.is_none(), step == 3);
         }
     }
 }

@@ -47,8 +47,8 @@ impl Marks {
         self.put.clear();
     }
 
-    /// What a crash leaves: whatever makes life hardest beside such a loss of rows. Marks are not
-    /// ordered with them.
+    /// What a crash leaves: the worst mark for this loss of rows. Writes of marks have no order
+    /// relative to those of rows.
     pub(super) fn survivor(self, loss: Loss, chance: u64) -> Option<Vec<u8>> {
         let chosen = match loss {
             Loss::Lost => self.put.len(),
