@@ -1,5 +1,5 @@
-//! Brokers that register names: the replicas dial the host that their connections come from, where they
-//! were found to listen. Who ends is gone at once; whatever else ends a connection says nothing about them.
+//! Brokers that register host names. A replica dials the host that their connections come from, if they were found to
+//! listen there. Followers do not know the port unless the test replicates the registration.
 
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ async fn one_open_connection_of_an_earlier_epoch_keeps_it_too() {
     let (scene, mut wires) = with_broker().await;
     // Reconnected to replica 2 alone: an epoch that only this connection has renewed.
     wires.close(2);
-    drop(scene.broker_at(&[2], &stock()).await);
+    scene.kill(scene.broker_at(&[2], &stock()).await);
     sleep(Duration::from_secs(20)).await;
     assert!(scene.is_alive("a"), "it repeats itself to the others any time now");
     wires.register_ok(&stock()).await;
@@ -79,7 +79,7 @@ async fn one_open_connection_of_an_earlier_epoch_keeps_it_too() {
 #[tokio::test(start_paused = true)]
 async fn who_comes_back_within_the_grace_stays() {
     let scene = ClusterScene::new();
-    drop(registered(&scene).await);
+    scene.kill(registered(&scene).await);
     sleep(GRACE / 2).await;
     let _wires = scene.broker_at(&[3], &stock()).await;
     scene.lives_on().await;
@@ -88,7 +88,7 @@ async fn who_comes_back_within_the_grace_stays() {
 #[tokio::test(start_paused = true)]
 async fn who_is_about_to_come_back_stays() {
     let scene = ClusterScene::new();
-    drop(registered(&scene).await);
+    scene.kill(registered(&scene).await);
     // Its registration has arrived, and is not answered before the grace has passed.
     let mut wire = scene.replica(3).connect();
     scene.replica(3).log.set_status(|status| status.leader = None);
@@ -132,7 +132,8 @@ async fn a_replica_that_shuts_down_reports_no_lost_brokers() {
     let (scene, wires) = with_broker().await;
     scene.replica(2).stop.cancel();
     sleep(Duration::from_millis(100)).await;
-    drop(wires);
+    // Only the leader has the address and is refused there, so it matters who has closed each connection.
+    scene.kill(wires);
     stays(&scene).await;
 }
 
