@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
-use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -15,8 +14,8 @@ use crate::routes::command::BrokerKey;
 /// A broker that was removed lately.
 #[derive(Debug)]
 struct RecentRemoval {
-    at: Instant,
-    ttl: Duration,
+    /// It counts for one ttl, until this time.
+    until: Instant,
     /// Whether it counts as expired. False if it unregistered or was deposed, or another broker took its address.
     is_expiry: bool,
 }
@@ -96,8 +95,7 @@ impl Brake {
 
     /// Records that a broker was removed. It counts as missing only if `is_expiry` is true.
     pub(super) fn removed(&mut self, lease: EndedLease, is_expiry: bool, now: Instant) {
-        let EndedLease { key, ttl } = lease;
-        self.removed.insert(key, RecentRemoval { at: now, ttl, is_expiry });
+        self.removed.insert(lease.key, RecentRemoval { until: now + lease.ttl, is_expiry });
     }
 
     /// Records that a broker has registered, so that its earlier removal no longer counts.
@@ -119,7 +117,7 @@ impl Brake {
 
     /// Forgets the brokers that were removed more than their ttl ago.
     pub(super) fn forget_old_removals(&mut self, now: Instant) {
-        self.removed.retain(|_, removal| removal.at + removal.ttl > now);
+        self.removed.retain(|_, removal| removal.until > now);
     }
 
     /// Counts the missing brokers.
@@ -135,7 +133,8 @@ impl Brake {
     /// Decides whether brokers may be removed.
     pub(super) fn judge(&mut self, leases: &Leases, now: Instant) -> BrakeVerdict {
         let count = self.count(leases, now);
-        let exceeded = self.is_exceeded_by(count);
+        let exceeded = count.missing >= self.config.missing_min
+            && count.missing as f64 > self.config.share * count.registered as f64;
         match self.state {
             BrakeState::Armed if exceeded => {
                 self.state = BrakeState::Holding { since: now };
@@ -164,10 +163,6 @@ impl Brake {
             self.state = BrakeState::Released;
         }
         held
-    }
-
-    fn is_exceeded_by(&self, MissingShare { missing, registered }: MissingShare) -> bool {
-        missing as f64 > self.config.share * registered as f64 && missing >= self.config.missing_min
     }
 }
 

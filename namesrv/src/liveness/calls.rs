@@ -70,13 +70,12 @@ impl NameService {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use signpost_remoting::server::SecuredListener;
     use signpost_remoting::{
-        Connection, Handler, RemotingCommand, Reply, ServerLimits, request, response, serve,
+        Connection, RemotingCommand, Reply, ServerLimits, request, response, serve,
     };
     use signpost_testkit::certificates::TestAuthority;
+    use signpost_testkit::wait::PATIENCE;
     use signpost_tls::PortSecurity;
     use tokio::net::TcpListener;
     use tokio_util::sync::CancellationToken;
@@ -84,28 +83,23 @@ mod tests {
     use super::*;
     use crate::config::NodeConfig;
 
-    /// A broker that answers with the names in the caller's certificate.
-    struct Broker;
-
-    impl Handler for Broker {
-        fn request(&self, connection: &Connection, _request: RemotingCommand) -> Reply {
-            let names = connection.tls().names().join(" ");
-            Reply::Now(RemotingCommand::response(response::SUCCESS).with_body(names))
-        }
-    }
-
+    /// Starts a broker that answers with the names in the caller's certificate.
     async fn listen(security: PortSecurity) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound").to_string();
         let listener = SecuredListener::new(listener, security);
         let (limits, never) = (ServerLimits::default(), CancellationToken::new());
-        tokio::spawn(serve(listener, Arc::new(Broker), limits, never));
+        let answer = |connection: &Connection, _: RemotingCommand| {
+            let names = connection.tls().names().join(" ");
+            Reply::Now(RemotingCommand::response(response::SUCCESS).with_body(names))
+        };
+        tokio::spawn(serve(listener, Arc::new(answer), limits, never));
         address
     }
 
     async fn call(liveness: &Liveness, address: &str) -> (i32, String) {
         let command = RemotingCommand::request(request::DELETE_TOPIC_IN_BROKER);
-        let answer = liveness.client().invoke(address, command, Duration::from_secs(10)).await;
+        let answer = liveness.client().invoke(address, command, PATIENCE).await;
         let answer = answer.expect("an answer");
         (answer.code, String::from_utf8(answer.body.to_vec()).expect("text"))
     }

@@ -128,7 +128,10 @@ impl ConnectionTable {
         let history = self.brokers.entry(key.clone()).or_default();
         history.open.insert(id);
         let connection = self.connections.entry(id).or_insert_with(|| {
-            self.origins.open(id, host, now);
+            // A presence says nothing about a load balancer before port 9876.
+            if id < FIRST_PRESENCE {
+                self.origins.open(id, host, now);
+            }
             BrokerConnection { host, opened: now, brokers: BTreeMap::new() }
         });
         if let Some(broker) = connection.brokers.get_mut(key) {
@@ -147,21 +150,10 @@ impl ConnectionTable {
         history.latest
     }
 
-    /// Records a presence of this broker from this host. Returns the number under which it counts as a connection.
-    pub(crate) fn add_presence(
-        &mut self,
-        host: IpAddr,
-        key: &BrokerKey,
-        address: &str,
-        now: Instant,
-    ) -> ConnectionId {
-        let id = FIRST_PRESENCE + self.presences;
+    /// The number under which a new presence counts as a connection.
+    pub(crate) fn next_presence(&mut self) -> ConnectionId {
         self.presences += 1;
-        // It stays out of the origins: it says nothing about a load balancer before port 9876.
-        let connection = BrokerConnection { host, opened: now, brokers: BTreeMap::new() };
-        self.connections.insert(id, connection);
-        self.arrived(id, host, key, address, now);
-        id
+        FIRST_PRESENCE + self.presences
     }
 
     /// Records an acknowledged renewal. Returns true if its connection has ended meanwhile, so that the leader must be

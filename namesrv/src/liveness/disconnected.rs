@@ -70,25 +70,25 @@ impl Disconnected {
         if self.grace.is_zero() {
             return;
         }
-        let known = self.brokers.get_mut(key);
-        let is_asked_about = known.as_ref().is_some_and(|of| of.is_asked_about);
-        match known {
-            Some(of) if of.epoch == epoch && (is_asked_about || of.found_gone.is_some()) => {
-                (of.told, of.closed) = (now, now);
+        let due = now + self.grace;
+        match self.brokers.get_mut(key) {
+            Some(entry) if entry.epoch == epoch => {
+                (entry.told, entry.closed) = (now, now);
+                if !entry.is_asked_about && entry.found_gone.is_none() {
+                    entry.due_before.get_or_insert(entry.due);
+                    entry.due = due;
+                }
             }
-            known => {
-                let known = known.filter(|of| of.epoch == epoch).copied();
-                let due_before = known.map(|of| of.due_before.unwrap_or(of.due));
-                let (told, due, found_gone) = (now, now + self.grace, None);
+            former => {
                 let entry = DisconnectedBroker {
-                    first_due: known.map_or(due, |of| of.first_due),
                     epoch,
-                    told,
+                    told: now,
                     closed: now,
                     due,
-                    due_before,
-                    is_asked_about,
-                    found_gone,
+                    first_due: due,
+                    due_before: None,
+                    is_asked_about: former.is_some_and(|former| former.is_asked_about),
+                    found_gone: None,
                 };
                 self.brokers.insert(key.clone(), entry);
             }
@@ -218,11 +218,16 @@ mod tests {
     const EPOCH: Index = 50;
     const GRACE: Duration = Duration::from_secs(1);
 
+    /// The leader is told of these brokers at the returned time.
+    fn reported<'n>(names: impl IntoIterator<Item = &'n str>) -> (Disconnected, Instant) {
+        let (mut lost, start) = (Disconnected::new(GRACE), Instant::now());
+        names.into_iter().for_each(|name| lost.add(&master(name), EPOCH, start));
+        (lost, start)
+    }
+
     #[test]
     fn nobody_is_due_before_the_grace_of_its_last_lost_connection() {
-        let mut lost = Disconnected::new(GRACE);
-        let start = Instant::now();
-        lost.add(&master("a"), EPOCH, start);
+        let (mut lost, start) = reported(["a"]);
         lost.add(&master("b"), EPOCH, start + GRACE / 2);
         assert_eq!(lost.next_due(), Some(start + GRACE));
         lost.add(&master("a"), EPOCH, start + GRACE * 3 / 4);
@@ -257,9 +262,7 @@ mod tests {
 
     #[test]
     fn a_replica_that_falls_silent_gives_nobody_more_time() {
-        let mut lost = Disconnected::new(GRACE);
-        let start = Instant::now();
-        lost.add(&master("a"), EPOCH, start);
+        let (mut lost, start) = reported(["a"]);
         let asked = start + GRACE / 4;
         for name in ["a", "b"] {
             lost.add_indirect(&master(name), EPOCH, start + GRACE / 2);
@@ -274,12 +277,9 @@ mod tests {
 
     #[test]
     fn a_late_report_gives_more_time_only_to_a_broker_that_may_be_alive() {
-        let mut lost = Disconnected::new(GRACE);
-        let start = Instant::now();
+        let (mut lost, start) = reported(["gone", "alive"]);
         let (asked, late) = (start + GRACE, start + GRACE * 11 / 10);
         let [gone, alive] = [master("gone"), master("alive")];
-        lost.add(&gone, EPOCH, start);
-        lost.add(&alive, EPOCH, start);
         lost.take(9, asked);
         lost.add(&gone, EPOCH, late);
         lost.add(&alive, EPOCH, late);
@@ -320,10 +320,8 @@ mod tests {
 
     #[test]
     fn many_are_asked_about_one_after_the_other() {
-        let mut lost = Disconnected::new(GRACE);
-        let start = Instant::now();
         let names: Vec<String> = (0..5_000).map(|number| format!("b{number}")).collect();
-        names.iter().for_each(|name| lost.add(&master(name), EPOCH, start));
+        let (mut lost, start) = reported(names.iter().map(String::as_str));
         let asked = start + GRACE;
         assert_eq!(lost.take(4_000, asked).len(), 4_000);
         names.iter().for_each(|name| lost.retry_undecided(&master(name), asked));
@@ -333,9 +331,7 @@ mod tests {
 
     #[test]
     fn what_was_told_during_the_question_or_of_a_later_registration_stays() {
-        let mut lost = Disconnected::new(GRACE);
-        let start = Instant::now();
-        lost.add(&master("a"), EPOCH, start);
+        let (mut lost, start) = reported(["a"]);
         lost.take(9, start);
         lost.add(&master("a"), EPOCH + 1, start);
         assert_eq!(lost.take(9, start), [], "one question at a time");
@@ -352,8 +348,7 @@ mod tests {
 
     #[test]
     fn a_new_term_begins_with_nobody_and_without_a_grace_nothing_is_kept() {
-        let mut lost = Disconnected::new(GRACE);
-        let start = Instant::now();
+        let (mut lost, start) = reported([]);
         lost.set_term(1);
         lost.add(&master("a"), EPOCH, start);
         lost.set_term(1);

@@ -42,33 +42,24 @@ impl NameService {
     /// Asks about disconnected brokers while this replica leads.
     pub(crate) async fn run_inquiries(self: Arc<Self>) {
         loop {
-            self.inquiry_due().await;
-            if self.log.status().role != Role::Leader {
-                // The replicas report to the new leader.
-                self.liveness.disconnected().clear();
-                continue;
-            }
-            // This runs on a task of its own, so that hosts which do not answer delay no other inquiry.
-            let brokers = self.liveness.disconnected().take(BROKERS_MAX, Instant::now());
-            let this = Arc::clone(&self);
-            self.spawn(async move { this.inquire(brokers).await });
-        }
-    }
-
-    async fn inquiry_due(&self) {
-        loop {
             let woken = self.liveness.wake_inquiry.notified();
             let due = self.liveness.disconnected().next_due();
             match due {
-                Some(due) if due <= Instant::now() => return,
-                Some(due) => timeout_at(due, woken).await.unwrap_or(()),
                 None => woken.await,
+                Some(due) if due > Instant::now() => timeout_at(due, woken).await.unwrap_or(()),
+                Some(_) if self.log.status().role == Role::Leader => {
+                    // This runs on a task of its own, so that hosts which do not answer delay no other inquiry.
+                    let brokers = self.liveness.disconnected().take(BROKERS_MAX, Instant::now());
+                    self.spawn(Arc::clone(&self).inquire(brokers));
+                }
+                // The replicas report to the new leader.
+                Some(_) => self.liveness.disconnected().clear(),
             }
         }
     }
 
     /// Asks about these brokers, and ends the leases of those that are gone.
-    async fn inquire(&self, brokers: Vec<(BrokerKey, Index)>) {
+    async fn inquire(self: Arc<Self>, brokers: Vec<(BrokerKey, Index)>) {
         // The read-index round starts before any member is asked. Only leases that were last renewed before the round
         // can end, so a broker that renews during the inquiry keeps its lease.
         let round = self.rounds.confirm_without_limit(Instant::now() + ROUND_TIMEOUT).await;
@@ -261,10 +252,7 @@ impl Suspect {
             match observation.state? {
                 ConnectionState::NoConnection { .. } => {}
                 ConnectionState::Open => return None,
-                ConnectionState::ClosedByBroker { .. }
-                | ConnectionState::ClosedOtherwise { .. } => {
-                    last = last.max(Some(*self.closed.get(replica)?));
-                }
+                _closed => last = last.max(Some(*self.closed.get(replica)?)),
             }
         }
         last

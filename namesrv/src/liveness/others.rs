@@ -69,11 +69,6 @@ impl OtherReplica {
 }
 
 impl OtherReplicas {
-    /// The replicas that have answered once.
-    pub(crate) fn ids(&self) -> Vec<NodeId> {
-        self.replicas.keys().copied().collect()
-    }
-
     /// Whether this replica answers now.
     pub(crate) fn answers(&self, replica: NodeId) -> bool {
         self.replicas.get(&replica).is_some_and(|of| !of.is_silent)
@@ -84,29 +79,23 @@ impl OtherReplicas {
         self.replicas.get(&replica).map(|of| of.known).unwrap_or_default()
     }
 
-    /// Records the answer of a replica.
-    pub(crate) fn record_answer(
-        &mut self,
-        replica: NodeId,
-        Connected { upto, brokers }: Connected,
-    ) {
-        let of = self.replicas.entry(replica).or_default();
-        if of.known.process != upto.process {
-            self.unreported.extend(of.brokers.keys().cloned());
+    /// Records the answers to one round of questions. A replica without an answer is silent, or no longer a member.
+    pub(crate) fn record_answers(&mut self, answers: BTreeMap<NodeId, Connected>) {
+        for (replica, of) in &mut self.replicas {
+            if !of.is_silent && !answers.contains_key(replica) {
+                of.is_silent = true;
+                self.unreported.extend(of.brokers.keys().cloned());
+            }
         }
-        (of.known, of.is_silent) = (upto, false);
-        for ConnectedBroker { key, epoch, listen_host } in brokers {
-            of.brokers.insert(key, KnownBroker { epoch, listen_host, process: upto.process });
-        }
-    }
-
-    /// Records that a replica does not answer, or is no longer a member.
-    pub(crate) fn silent(&mut self, replica: NodeId) {
-        if let Some(of) = self.replicas.get_mut(&replica)
-            && !of.is_silent
-        {
-            of.is_silent = true;
-            self.unreported.extend(of.brokers.keys().cloned());
+        for (replica, Connected { upto, brokers }) in answers {
+            let of = self.replicas.entry(replica).or_default();
+            if of.known.process != upto.process {
+                self.unreported.extend(of.brokers.keys().cloned());
+            }
+            (of.known, of.is_silent) = (upto, false);
+            for ConnectedBroker { key, epoch, listen_host } in brokers {
+                of.brokers.insert(key, KnownBroker { epoch, listen_host, process: upto.process });
+            }
         }
     }
 
@@ -204,16 +193,14 @@ mod tests {
     fn who_was_connected_to_a_replica_is_reported_when_that_ends_or_is_another_process() {
         for is_restarted in [true, false] {
             let mut others = OtherReplicas::default();
-            others.record_answer(2, connected(7, &["both", "two"]));
-            others.record_answer(3, connected(8, &["both"]));
+            let third = (3, connected(8, &["both"]));
+            others.record_answers([(2, connected(7, &["both", "two"])), third.clone()].into());
             assert!(!others.has_unreported());
-            let lose = |others: &mut OtherReplicas| match is_restarted {
-                true => others.record_answer(2, connected(9, &[])),
-                false => others.silent(2),
-            };
-            lose(&mut others);
+            let mut answers = BTreeMap::from([third]);
+            answers.extend(is_restarted.then(|| (2, connected(9, &[]))));
+            others.record_answers(answers.clone());
             assert_eq!(unreported(&mut others), ["both", "two"]);
-            lose(&mut others);
+            others.record_answers(answers);
             assert!(!others.has_unreported(), "once");
             others.report_all();
             assert_eq!(unreported(&mut others), ["both", "two"], "a new leader is told, too");
@@ -230,11 +217,11 @@ mod tests {
     #[test]
     fn who_has_come_back_or_is_here_is_not_reported() {
         let mut others = OtherReplicas::default();
-        others.record_answer(2, connected(7, &["a", "b"]));
-        others.silent(2);
-        others.record_answer(2, connected(7, &[]));
+        others.record_answers([(2, connected(7, &["a", "b"]))].into());
+        others.record_answers([].into());
+        others.record_answers([(2, connected(7, &[]))].into());
         assert_eq!(unreported(&mut others), [""; 0], "the same process: it had only been slow");
-        others.record_answer(2, connected(8, &["a"]));
+        others.record_answers([(2, connected(8, &["a"]))].into());
         assert_eq!(others.take_unreported(9, |key| *key.name == *"b"), []);
         assert_eq!(others.cursor(2), ChangeCursor { process: 8, change: 1 });
         others.sweep(|_, _| false);

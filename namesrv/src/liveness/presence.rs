@@ -56,7 +56,8 @@ impl NameService {
     ) -> Result<bool, ServiceError> {
         let address = self.address_of(key, epoch).await?;
         let Some(host) = host else { return Ok(false) };
-        let id = self.liveness.connections().add_presence(host, key, &address, Instant::now());
+        let id = self.liveness.connections().next_presence();
+        self.liveness.connections().arrived(id, host, key, &address, Instant::now());
         let request = OpenRequest { service: Arc::clone(self), id };
         let is_reachable = self.find_port(id, (key, epoch), &address, host).await;
         self.stop.run_until_cancelled(sleep_until(until)).await.ok_or(Unavailable::Stopping)?;
@@ -88,9 +89,7 @@ impl NameService {
         let may_dial = |at: &SocketAddr| at.ip() == host || self.liveness.may_dial(key, at.ip());
         let registered = socket_of(address).filter(may_dial);
         let socket = registered.or_else(|| Some(SocketAddr::new(host, port_of(address)?)));
-        let Some(socket) = socket.filter(|at| self.is_one_host(at.ip())) else {
-            return false;
-        };
+        let Some(socket) = socket.filter(|at| self.is_one_host(at.ip())) else { return false };
         let mut dialled = Dialled::Unanswered;
         for _ in 0..DIALS_MAX {
             if dialled == Dialled::Unanswered {

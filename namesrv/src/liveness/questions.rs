@@ -109,36 +109,27 @@ impl NameService {
     pub(crate) async fn follow_connections(self: Arc<Self>) {
         loop {
             sleep(INTERVAL).await;
-            let others = self.other_members();
             let deadline = Instant::now() + ANSWER_TIMEOUT;
-            let asked = others.iter().map(|id| self.ask_connected(*id, deadline));
-            let answers = join_all(asked).await;
+            let asked = self.other_members().into_iter().map(|id| self.ask_connected(id, deadline));
+            let answers = join_all(asked).await.into_iter().flatten().collect();
             let mut known = self.liveness.others();
-            for removed in known.ids().into_iter().filter(|id| !others.contains(id)) {
-                known.silent(removed);
-            }
-            for (id, answer) in others.into_iter().zip(answers) {
-                match answer {
-                    Some(connected) => known.record_answer(id, connected),
-                    None => known.silent(id),
-                }
-            }
+            known.record_answers(answers);
             if known.has_unreported() {
                 self.liveness.tell_leader();
             }
         }
     }
 
-    async fn ask_connected(&self, member: NodeId, deadline: Instant) -> Option<Connected> {
+    async fn ask_connected(&self, id: NodeId, deadline: Instant) -> Option<(NodeId, Connected)> {
         let (cursor, answers) = {
             let others = self.liveness.others();
-            (others.cursor(member), others.answers(member))
+            (others.cursor(id), others.answers(id))
         };
         // A replica of the first release cannot read the question.
-        if !answers && !self.ask_connection_states(member, &[], deadline).await?.1 {
+        if !answers && !self.ask_connection_states(id, &[], deadline).await?.1 {
             return None;
         }
-        self.ask(member, Request::Connected(cursor), deadline).await
+        Some((id, self.ask(id, Request::Connected(cursor), deadline).await?))
     }
 
     /// The brokers that have connected to this replica after this cursor.

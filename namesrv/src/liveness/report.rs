@@ -41,8 +41,7 @@ impl NameService {
                 let status = status.borrow_and_update();
                 (status.term, status.leader)
             };
-            if told != Some(leadership) {
-                told = Some(leadership);
+            if told.replace(leadership) != Some(leadership) {
                 self.liveness.connections().report_all();
                 self.liveness.others().report_all();
             }

@@ -40,7 +40,7 @@ async fn a_retry_renews_the_lease_and_needs_a_quorum() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_higher_seq_always_writes_and_only_what_differs() {
+async fn a_higher_seq_always_writes_what_differs_and_a_lower_one_writes_nothing() {
     let scene = Scene::new();
     let first = scene.register(registration("a", 1, &["A", "B", "C"])).await.expect("registered");
     let second = scene.register(registration("a", 2, &["A", "B", "C"])).await.expect("changed");
@@ -53,6 +53,10 @@ async fn a_higher_seq_always_writes_and_only_what_differs() {
     assert_eq!(proposed.topics.names().collect::<Vec<_>>(), ["D"]);
     assert_eq!(proposed.gone, ["B"]);
     assert_eq!(proposed.base.map(|base| base.epoch), Some(first.epoch));
+
+    let (index, highest) = (scene.log.last_index(), Claim { incarnation: 1, seq: 3 });
+    let stale = scene.register(registration("a", 2, &["A", "D", "C"])).await;
+    assert_eq!((stale, scene.log.last_index()), (Err(ServiceError::Stale { highest }), index));
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,17 +111,6 @@ async fn a_retry_after_the_removal_is_refused_and_a_later_write_begins_anew() {
     assert_eq!(retry, Err(ServiceError::Expired));
     let anew = scene.register(registration("a", 2, &["T"])).await.expect("registered");
     assert!(anew.epoch > first.epoch);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_refused_registration_writes_nothing() {
-    let scene = Scene::new();
-    scene.register(registration("a", 7, &["T"])).await.expect("registered");
-    let index = scene.log.last_index();
-    let highest = Claim { incarnation: 1, seq: 7 };
-    let stale = scene.register(registration("a", 6, &["T"])).await;
-    assert_eq!(stale, Err(ServiceError::Stale { highest }));
-    assert_eq!(scene.log.last_index(), index);
 }
 
 #[tokio::test(start_paused = true)]

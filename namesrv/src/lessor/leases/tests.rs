@@ -8,11 +8,12 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// A table of term 1 whose run of rounds began at the instant.
-fn table() -> (Leases, Instant) {
+/// A table of term 1 in which these brokers got a lease for epoch 7 at the returned time.
+fn table(brokers: &[&str]) -> (Leases, Instant) {
     let start = Instant::now();
     let mut leases = Leases::new(TOLERATED_GAP);
     assert_eq!(leases.confirm(1, start, start), RoundEffect::NewTerm);
+    brokers.iter().for_each(|name| leases.grant(&master(name), 7, TTL, start));
     (leases, start)
 }
 
@@ -24,8 +25,7 @@ fn overdue_twice(leases: &mut Leases, now: Instant) -> Vec<(BrokerKey, Index)> {
 
 #[test]
 fn the_run_is_measured_from_a_rounds_start_to_the_next_ones_end() {
-    let (mut leases, start) = table();
-    leases.grant(&master("a"), 7, TTL, start);
+    let (mut leases, start) = table(&["a"]);
     let quarter = TTL / 4;
     assert_eq!(leases.confirm(1, start + quarter, start + quarter), RoundEffect::Continued);
     // It began in time and ended late: what lay between is unknown.
@@ -38,25 +38,20 @@ fn the_run_is_measured_from_a_rounds_start_to_the_next_ones_end() {
 
 #[test]
 fn each_lease_breaks_at_a_quarter_of_its_own_ttl_but_never_below_an_election() {
-    let (mut leases, start) = table();
-    leases.grant(&master("long"), 1, TTL, start);
+    let (mut leases, start) = table(&["long"]);
     leases.grant(&master("short"), 2, seconds(4), start);
     leases.grant(&master("tiny"), 3, Duration::from_millis(100), start);
     let gap = TOLERATED_GAP;
     assert_eq!(leases.confirm(1, start + gap, start + gap), RoundEffect::Continued);
     let later = start + gap + seconds(2);
     assert_eq!(leases.confirm(1, later, later), RoundEffect::AfterLongGap { extended: 2 });
-    assert_eq!(
-        overdue_twice(&mut leases, later + seconds(3)).len(),
-        1,
-        "tiny has had its ttl, short has not"
-    );
+    let overdue = overdue_twice(&mut leases, later + seconds(3));
+    assert_eq!(overdue, [(master("tiny"), 3)], "short has not had its ttl");
 }
 
 #[test]
 fn rounds_may_come_in_any_order_and_old_terms_say_nothing() {
-    let (mut leases, start) = table();
-    leases.grant(&master("a"), 7, TTL, start);
+    let (mut leases, start) = table(&["a"]);
     let late = start + seconds(20);
     assert_eq!(leases.confirm(1, late, late), RoundEffect::Continued);
     assert_eq!(leases.confirm(1, start + seconds(1), late), RoundEffect::Continued);
@@ -68,8 +63,7 @@ fn rounds_may_come_in_any_order_and_old_terms_say_nothing() {
 
 #[test]
 fn an_undecided_lease_is_decided_only_by_a_round_begun_later() {
-    let (mut leases, start) = table();
-    leases.grant(&master("a"), 7, TTL, start);
+    let (mut leases, start) = table(&["a"]);
     leases.mark_expiring(&master("a"), 7, None);
     let hidden = start + seconds(2);
     leases.mark_expiry_unknown(&master("a"), 7, hidden);
@@ -81,14 +75,12 @@ fn an_undecided_lease_is_decided_only_by_a_round_begun_later() {
 
 #[test]
 fn reconciling_grants_what_is_missing_and_ends_what_is_gone() {
-    let (mut leases, start) = table();
-    leases.grant(&master("gone"), 1, TTL, start);
+    let (mut leases, start) = table(&["gone"]);
     leases.grant(&master("same"), 2, TTL, start);
     leases.grant(&master("other-ttl"), 3, TTL, start);
     leases.grant(&master("newer"), 9, TTL, start);
     let now = start + TTL + seconds(1);
-    let (same, other, newer, new) =
-        (master("same"), master("other-ttl"), master("newer"), master("new"));
+    let [same, other, newer, new] = ["same", "other-ttl", "newer", "new"].map(master);
     let alive = [
         (&same, 2, TTL),
         (&other, 3, 2 * TTL),
@@ -106,8 +98,7 @@ fn reconciling_grants_what_is_missing_and_ends_what_is_gone() {
 
 #[test]
 fn a_later_epoch_replaces_a_lease_and_an_earlier_one_does_not() {
-    let (mut leases, start) = table();
-    leases.grant(&master("a"), 7, TTL, start);
+    let (mut leases, start) = table(&["a"]);
     leases.mark_expiring(&master("a"), 7, None);
     leases.grant(&master("a"), 9, TTL, start);
     assert!(leases.renew(&master("a"), 9, TTL, start));
@@ -120,9 +111,7 @@ fn a_later_epoch_replaces_a_lease_and_an_earlier_one_does_not() {
 
 #[test]
 fn a_broker_whose_process_is_gone_is_missing_at_once_until_it_renews() {
-    let (mut leases, start) = table();
-    leases.grant(&master("a"), 7, TTL, start);
-    leases.grant(&master("b"), 7, TTL, start);
+    let (mut leases, start) = table(&["a", "b"]);
     assert_eq!(leases.missing(start), 0);
     leases.set_process_ended(&master("b"), 6, true);
     leases.set_process_ended(&master("c"), 7, true);
@@ -141,8 +130,7 @@ fn a_broker_whose_process_is_gone_is_missing_at_once_until_it_renews() {
 
 #[test]
 fn a_lease_renewed_after_the_question_was_asked_does_not_end() {
-    let (mut leases, start) = table();
-    leases.grant(&master("a"), 7, TTL, start);
+    let (mut leases, start) = table(&["a"]);
     leases.renew(&master("a"), 7, TTL, start + seconds(5));
     assert!(!leases.mark_expiring(&master("a"), 7, Some(start + seconds(4))));
     assert!(leases.renew(&master("a"), 7, TTL, start + seconds(5)));
