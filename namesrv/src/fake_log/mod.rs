@@ -4,18 +4,21 @@
 #![expect(missing_docs, reason = "only tests use this")]
 
 mod groups;
-mod log;
 mod samples;
 #[cfg(test)]
 mod scene;
+pub mod stock_broker;
 
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use signpost_raft::machine::{Index, Machine, NodeId, Term};
 use signpost_raft::replica::CallHandler;
 use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::{Instant, sleep, timeout_at};
 
 #[cfg(test)]
 pub(crate) use self::samples::status;
@@ -23,7 +26,10 @@ pub use self::samples::{by, expiry, master, put_kv, queues, registration, unregi
 #[cfg(test)]
 pub(crate) use self::scene::Scene;
 use crate::config::NodeConfig;
-use crate::log::{Applied, Log, ProposeError, ReadError, Role, Status};
+use crate::log::{
+    AdminFuture, Applied, CallError, Log, Member, MemberError, MemberRole, ProposeError,
+    ProposeFuture, ReadError, Role, Round, RoundFuture, Status,
+};
 use crate::machine::RouteMachine;
 use crate::mutex::lock;
 use crate::node::Assembly;
@@ -67,12 +73,7 @@ pub enum Calls {
     LoseAnswer,
 }
 
-type ProposedOutcome = Result<Applied<RouteOutcome>, ProposeError>;
-
-struct HeldProposal {
-    command: RouteCommand,
-    reply: oneshot::Sender<ProposedOutcome>,
-}
+type HeldProposal = (RouteCommand, oneshot::Sender<Result<Applied<RouteOutcome>, ProposeError>>);
 
 struct State {
     machine: RouteMachine,
@@ -213,13 +214,13 @@ impl FakeLog {
         if self.held() <= place {
             return false;
         }
-        let held = self.lock().held.remove(place);
+        let (command, reply) = self.lock().held.remove(place);
         let outcome = match decision {
-            Decision::Apply => Ok(self.apply(held.command)),
+            Decision::Apply => Ok(self.apply(command)),
             Decision::Fail(error) => Err(error),
         };
         // The proposer may have given up.
-        held.reply.send(outcome).ok();
+        reply.send(outcome).ok();
         true
     }
 
@@ -235,5 +236,151 @@ impl FakeLog {
     /// The digest of the tables.
     pub fn digest(&self) -> u128 {
         self.lock().machine.digest()
+    }
+
+    async fn confirm(&self, deadline: Instant) -> Result<Round, ReadError> {
+        let started = Instant::now();
+        if self.status.borrow().removed {
+            return Err(ReadError::Removed);
+        }
+        self.status.borrow().leader.ok_or(ReadError::NoLeader)?;
+        loop {
+            let changed = self.changed.notified();
+            let rounds = self.lock().rounds;
+            match rounds {
+                Rounds::Confirm => break,
+                Rounds::Fail(error) => return Err(error),
+                Rounds::Delay(delay) => {
+                    timeout_at(deadline, sleep(delay)).await.map_err(|_| ReadError::NoQuorum)?;
+                    break;
+                }
+                Rounds::Hold => {
+                    timeout_at(deadline, changed).await.map_err(|_| ReadError::NoQuorum)?
+                }
+            }
+        }
+        let status = self.status.borrow();
+        let leader = status.leader.ok_or(ReadError::NoLeader)?;
+        let index = self.lock().last_index;
+        Ok(Round { index, term: status.term, leader, started, ended: Instant::now() })
+    }
+
+    /// A change of the membership is an entry in the log.
+    fn change_members(&self, change: impl FnOnce(&mut Vec<Member>)) -> AdminFuture<'_> {
+        self.status.send_modify(|status| change(&mut status.members));
+        Box::pin(ready(Ok(self.append_blank())))
+    }
+}
+
+impl Log for FakeLog {
+    fn propose(
+        &self,
+        command: RouteCommand,
+        term: Option<Term>,
+        deadline: Instant,
+    ) -> ProposeFuture<'_> {
+        if term.is_some_and(|term| term != self.status.borrow().term) {
+            return Box::pin(async { Err(ProposeError::NotLeader { leader: None }) });
+        }
+        if self.held() >= self.proposals_max {
+            return Box::pin(async { Err(ProposeError::Overloaded) });
+        }
+        let proposed = self.propose_until_known(command);
+        let late = |_| Err(ProposeError::Unknown);
+        Box::pin(async move { timeout_at(deadline, proposed).await.unwrap_or_else(late) })
+    }
+
+    fn propose_until_known(&self, command: RouteCommand) -> ProposeFuture<'_> {
+        let leader = self.status.borrow().leader;
+        if leader != Some(self.status.borrow().node_id) {
+            return Box::pin(ready(Err(ProposeError::NotLeader { leader })));
+        }
+        self.lock().proposed.push(command.clone());
+        let proposals = self.lock().proposals;
+        let outcome = match proposals {
+            Proposals::Apply => Ok(self.apply(command)),
+            Proposals::Hold => {
+                let (reply, decided) = oneshot::channel();
+                self.lock().held.push((command, reply));
+                return Box::pin(async { decided.await.unwrap_or(Err(ProposeError::Unknown)) });
+            }
+            Proposals::Overload => Err(ProposeError::Overloaded),
+            Proposals::ApplyAndForget => {
+                self.apply(command);
+                Err(ProposeError::Unknown)
+            }
+        };
+        Box::pin(ready(outcome))
+    }
+
+    fn read_index<'a>(
+        &'a self,
+        deadline: Instant,
+        _: Option<&watch::Sender<Index>>,
+    ) -> RoundFuture<'a> {
+        Box::pin(self.confirm(deadline))
+    }
+
+    fn status(&self) -> Status {
+        self.status.borrow().clone()
+    }
+
+    fn watch(&self) -> watch::Receiver<Status> {
+        self.status.subscribe()
+    }
+
+    fn round_trips(&self) -> BTreeMap<NodeId, Option<Duration>> {
+        BTreeMap::from([(2, Some(Duration::from_millis(1))), (3, None)])
+    }
+
+    fn call(
+        &self,
+        to: NodeId,
+        request: Vec<u8>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<u8>, CallError>> {
+        let from = self.status.borrow().node_id;
+        let state = self.lock();
+        let (calls, peer) = (state.calls, state.peers.get(&to).or(state.peer.as_ref()).cloned());
+        Box::pin(async move {
+            let unreachable = || CallError::NotSent("connection refused".into());
+            let peer = peer.filter(|_| calls != Calls::Refuse).ok_or_else(unreachable)?;
+            let answer = timeout_at(deadline, peer.handle(from, request)).await;
+            match (calls, answer) {
+                (Calls::Deliver, Ok(answer)) => Ok(answer),
+                _ => Err(CallError::Unknown("connection lost".into())),
+            }
+        })
+    }
+
+    fn add_learner(&self, id: NodeId, peer: String, _deadline: Instant) -> AdminFuture<'_> {
+        let learner = samples::member(id, &format!("http-{id}:8876"));
+        let learner = Member { role: MemberRole::Learner, peer, ..learner };
+        self.change_members(|members| members.push(learner))
+    }
+
+    fn promote(&self, id: NodeId, _deadline: Instant) -> AdminFuture<'_> {
+        match self.status().members.iter().position(|member| member.id == id) {
+            Some(place) => self.change_members(|members| members[place].role = MemberRole::Voter),
+            None => Box::pin(ready(Err(MemberError::Refused(format!("no member {id}"))))),
+        }
+    }
+
+    fn remove(&self, id: NodeId, _deadline: Instant) -> AdminFuture<'_> {
+        self.change_members(|members| members.retain(|member| member.id != id))
+    }
+
+    fn look_for<'a>(&'a self, _id: NodeId, _peer: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
+
+    fn transfer(&self, to: NodeId, _deadline: Instant) -> BoxFuture<'_, Result<(), MemberError>> {
+        let term = self.status.borrow().term + 1;
+        self.begin_term(term, to);
+        Box::pin(async { Ok(()) })
+    }
+
+    fn snapshot(&self, _deadline: Instant) -> AdminFuture<'_> {
+        Box::pin(ready(Ok(self.last_index())))
     }
 }

@@ -34,12 +34,9 @@ impl ClusterInfoCache {
     /// Requests that arrive while an answer is written wait for it, which is faster than writing it again.
     fn answer(&self, tables: &RouteTables, is_legacy: bool) -> Bytes {
         let mut written = lock(&self.0);
-        let of_now = written.take().filter(|written| tables.has_only(&written.of));
-        let written = written.insert(of_now.unwrap_or_else(|| CachedAnswers {
-            of: tables.known_brokers(),
-            answers: [None, None],
-        }));
-        let answer = &mut written.answers[usize::from(is_legacy)];
+        written.take_if(|written| !tables.has_only(&written.of));
+        let unwritten = || CachedAnswers { of: tables.known_brokers(), answers: [None, None] };
+        let answer = &mut written.get_or_insert_with(unwritten).answers[usize::from(is_legacy)];
         answer.get_or_insert_with(|| write(tables, is_legacy).into()).clone()
     }
 }

@@ -14,7 +14,7 @@ use signpost_remoting::connection::ConnectionLimits;
 use signpost_remoting::server::{self, Listener, SecuredListener};
 use signpost_remoting::{FrameLimits, ServerLimits};
 use signpost_tls::PortSecurity;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpSocket;
 use tokio_util::sync::CancellationToken;
 
 use super::Gateway;
@@ -68,10 +68,13 @@ pub async fn serve_secured(
     security: PortSecurity,
     shutdown: CancellationToken,
 ) -> io::Result<()> {
-    if has_data(&service, &shutdown).await {
+    let mut status = service.log.watch();
+    let decided = status.wait_for(|status| status.initialized || status.removed || status.stopped);
+    let has_data =
+        async { decided.await.is_ok_and(|status| status.initialized && !status.removed) };
+    if shutdown.run_until_cancelled(has_data).await == Some(true) {
         let address = reserved.local_addr()?;
-        let listener: TcpListener = reserved.0.listen(BACKLOG)?;
-        let listener = SecuredListener::new(listener, security);
+        let listener = SecuredListener::new(reserved.0.listen(BACKLOG)?, security);
         shutdown.run_until_cancelled(service.first_catch_up.wait()).await;
         tracing::info!(remoting = %address, "serving RocketMQ's protocol");
         serve_on(service, listener, shutdown).await;
@@ -104,14 +107,6 @@ pub async fn serve_on<L: Listener>(
         () = serving => {}
         () = removal => {}
     }
-}
-
-/// Waits until the replica has data. `false` means that it stops or is removed before.
-async fn has_data(service: &NameService, shutdown: &CancellationToken) -> bool {
-    let mut status = service.log.watch();
-    let decided = status.wait_for(|status| status.initialized || status.removed || status.stopped);
-    let decided = shutdown.run_until_cancelled(decided).await;
-    matches!(decided, Some(Ok(status)) if status.initialized && !status.removed)
 }
 
 /// The limits of the server. The largest frames are registrations.

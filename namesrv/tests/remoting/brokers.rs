@@ -5,69 +5,39 @@ use std::io::Write as _;
 
 use flate2::Compression;
 use flate2::write::ZlibEncoder;
+use signpost_namesrv::fake_log::stock_broker::{Stock, stock};
+use signpost_remoting::body::DataVersion;
 use signpost_remoting::body::registration::crc32;
-use signpost_remoting::body::{DataVersion, RegisterBody, TopicConfig};
-use signpost_remoting::namesrv::{BrokerIdentityHeader, RegisterBrokerHeader};
 use signpost_remoting::{HeaderKind, RemotingCommand};
 
 use crate::replica::{NEW, Replica, json, look_up, request, text};
 
-fn header(id: u64) -> RegisterBrokerHeader {
-    RegisterBrokerHeader {
-        broker_name: "a".into(),
-        broker_addr: format!("a-{id}:10911"),
-        cluster_name: "C".into(),
-        ha_server_addr: format!("a-{id}:10912"),
-        broker_id: id,
-        ..RegisterBrokerHeader::default()
-    }
-}
-
-fn version(counter: i64) -> DataVersion {
-    DataVersion { counter, timestamp_ms: 1_795_359_846_892, state_version: 0 }
-}
-
-fn body(counter: i64) -> RegisterBody {
-    let topics = ["T", "U"].map(|topic| (topic.to_owned(), TopicConfig::default()));
-    let topics = topics.into_iter().collect();
-    RegisterBody { topics, data_version: version(counter), ..RegisterBody::default() }
-}
-
-fn register(header: &RegisterBrokerHeader, body: Vec<u8>) -> RemotingCommand {
-    RemotingCommand::request(103).with_ext(header.to_ext()).with_body(body)
-}
-
-fn query(id: u64, version: DataVersion) -> RemotingCommand {
-    let RegisterBrokerHeader { broker_name, broker_addr, cluster_name, broker_id, .. } = header(id);
-    let header = BrokerIdentityHeader { broker_name, broker_addr, cluster_name, broker_id };
-    RemotingCommand::request(322).with_ext(header.to_ext()).with_body(version.to_json(NEW))
+/// Asks whether the data version of this broker has changed. The header is that of an unregistration.
+fn query(broker: &Stock) -> RemotingCommand {
+    let version = broker.body.data_version.to_json(NEW);
+    RemotingCommand::request(322).with_ext(broker.unregistration().ext).with_body(version)
 }
 
 #[tokio::test]
 async fn a_registration_in_every_shape() {
-    let compressed = RegisterBrokerHeader { compressed: true, ..header(0) };
-    let checked = |header: RegisterBrokerHeader, body: &[u8]| RegisterBrokerHeader {
-        body_crc32: crc32(body),
-        ..header
-    };
-    let topics = body(1);
-    for peer_version in [37, 317, 409, 479] {
-        let plain = topics.encode_json(peer_version);
-        let packed = topics.encode_compressed(peer_version);
+    for version in [37, 317, 409, 479] {
+        let mut broker = Stock { version, ..stock() };
+        let plain = broker.body.encode_json(version);
+        let packed = broker.body.encode_compressed(version);
         let shapes = [
-            (header(0), plain.clone()),
-            (checked(header(0), &plain), plain.clone()),
-            (compressed.clone(), packed.clone()),
-            (checked(compressed.clone(), &packed), packed.clone()),
-            (header(0), packed), // As 5.0.0 to 5.3.3 write it.
+            (&plain, false, 0),
+            (&plain, false, crc32(&plain)),
+            (&packed, true, 0),
+            (&packed, true, crc32(&packed)),
+            (&packed, false, 0), // As 5.0.0 to 5.3.3 write it.
         ];
-        for (at, (header, body)) in shapes.into_iter().enumerate() {
-            for kind in [HeaderKind::Json, HeaderKind::Binary] {
+        for (at, (body, compressed, checksum)) in shapes.into_iter().enumerate() {
+            (broker.header.compressed, broker.header.body_crc32) = (compressed, checksum);
+            for header in [HeaderKind::Json, HeaderKind::Binary] {
                 let replica = Replica::start().await;
-                let request = register(&header, body.clone());
-                let request = RemotingCommand { version: peer_version, header: kind, ..request };
-                let answer = replica.ask(request).await;
-                assert_eq!(answer.code, 0, "shape {at} of {peer_version}: {answer:?}");
+                let request = broker.registration_of(body.clone().into());
+                let answer = replica.ask(RemotingCommand { header, ..request }).await;
+                assert_eq!(answer.code, 0, "shape {at} of {version}: {answer:?}");
                 assert_eq!(replica.ask(look_up("U", NEW)).await.code, 0, "shape {at}");
             }
         }
@@ -79,12 +49,11 @@ async fn the_order_configuration_comes_with_the_answer_unless_switched_off() {
     for switched_on in [true, false] {
         let replica =
             Replica::start_with(|config| config.remoting.return_order_conf = switched_on).await;
-        let topics = body(1).encode_json(NEW);
         let mut peer = replica.dial().await;
-        assert_eq!(peer.ask(register(&header(0), topics.clone())).await.body.len(), 0);
+        assert_eq!(peer.ask(stock().registration()).await.body.len(), 0);
         let namespace = ("namespace", "ORDER_TOPIC_CONFIG");
         peer.ask(request(100, &[namespace, ("key", "T"), ("value", "a:4")])).await;
-        let answer = peer.ask(register(&header(0), topics)).await;
+        let answer = peer.ask(stock().registration()).await;
         let expected = if switched_on { r#"{"table":{"T":"a:4"}}"# } else { "" };
         assert_eq!((answer.code, text(&answer)), (0, expected));
     }
@@ -93,24 +62,27 @@ async fn the_order_configuration_comes_with_the_answer_unless_switched_off() {
 #[tokio::test]
 async fn a_data_version_is_compared_and_unknown_brokers_shall_register() {
     let replica = Replica::start().await;
-    let mut peer = replica.dial().await;
-    let unknown = peer.ask(query(0, version(1))).await;
+    let (mut peer, mut broker) = (replica.dial().await, stock());
+    broker.body.data_version.timestamp_ms = 1_795_359_846_892;
+    let unknown = peer.ask(query(&broker)).await;
     assert_eq!((unknown.code, unknown.ext.get("changed")), (0, Some("true")));
     assert!(unknown.body.is_empty());
-    peer.ask(register(&header(0), body(1).encode_json(NEW))).await;
+    peer.ask(broker.registration()).await;
     let log = replica.log.last_index();
-    let same = peer.ask(query(0, version(1))).await;
+    let same = peer.ask(query(&broker)).await;
     assert_eq!((same.code, same.ext.get("changed")), (0, Some("false")));
     assert_eq!(text(&same), r#"{"counter":1,"timestamp":1795359846892}"#);
-    let moved = peer.ask(query(0, version(2))).await;
+    let known = broker.body.data_version;
+    let next = DataVersion { counter: 2, ..known };
+    let moved = peer.ask(query(&broker).with_body(next.to_json(NEW))).await;
     assert_eq!(moved.ext.get("changed"), Some("true"));
-    assert_eq!(DataVersion::from_json(&moved.body), Ok(version(1)), "what is known here");
-    let five = RemotingCommand { version: 479, ..query(0, version(1)) };
+    assert_eq!(DataVersion::from_json(&moved.body), Ok(known), "what is known here");
+    let five = RemotingCommand { version: 479, ..query(&broker) };
     assert!(text(&peer.ask(five).await).contains("stateVersion"));
-    let elsewhere = RemotingCommand { ext: query(7, version(1)).ext, ..query(0, version(1)) };
+    let elsewhere = query(&broker.clone().at("a-7:10911").with_id(7));
     assert_eq!(peer.ask(elsewhere).await.ext.get("changed"), Some("true"));
-    assert_eq!(peer.ask(query(0, version(1)).with_body("nonsense")).await.code, 1);
-    let bodiless = peer.ask(query(0, version(1)).with_body("")).await;
+    assert_eq!(peer.ask(query(&broker).with_body("nonsense")).await.code, 1);
+    let bodiless = peer.ask(query(&broker).with_body("")).await;
     assert_eq!((bodiless.code, bodiless.ext.get("changed")), (0, Some("true")));
     assert_eq!(peer.ask(request(322, &[("brokerName", "a")])).await.code, 1);
     assert_eq!(replica.log.last_index(), log, "a renewal is not a log entry");
@@ -121,25 +93,22 @@ async fn a_data_version_is_compared_and_unknown_brokers_shall_register() {
 async fn a_member_of_a_dledger_group_without_a_leader_is_known_and_serves_nobody() {
     let replica = Replica::start().await;
     let mut peer = replica.dial().await;
-    let waiting = header(-1_i64 as u64);
-    let sent = register(&waiting, body(1).encode_json(NEW));
+    let waiting = stock().with_id(-1_i64 as u64);
+    let sent = waiting.registration();
     assert_eq!(sent.ext.get("brokerId"), Some("-1"));
     for _ in 0..2 {
         assert_eq!(peer.ask(sent.clone()).await.code, 0);
     }
-    assert_eq!(peer.ask(query(u64::MAX, version(1))).await.ext.get("changed"), Some("false"));
+    assert_eq!(peer.ask(query(&waiting)).await.ext.get("changed"), Some("false"));
     let clusters = replica.ask(request(106, &[])).await;
-    let address = &waiting.broker_addr;
-    assert!(text(&clusters).contains(&format!(r#"{{-1:"{address}"}}"#)), "{}", text(&clusters));
+    assert!(text(&clusters).contains(r#"{-1:"a:10911"}"#), "{}", text(&clusters));
     let members = replica.ask(request(901, &[("clusterName", "C"), ("brokerName", "a")])).await;
-    assert!(text(&members).contains(&format!(r#"{{-1:"{address}"}}"#)), "{}", text(&members));
+    assert!(text(&members).contains(r#"{-1:"a:10911"}"#), "{}", text(&members));
     assert_eq!(replica.ask(look_up("T", NEW)).await.code, 17);
     // Its leader is elected.
-    let mut master = header(0);
-    master.broker_addr.clone_from(address);
-    assert_eq!(peer.ask(register(&master, body(2).encode_json(NEW))).await.code, 0);
+    assert_eq!(peer.ask(stock().and("V").registration()).await.code, 0);
     let route = json(&replica.ask(look_up("T", NEW)).await);
-    assert_eq!(route["brokerDatas"][0]["brokerAddrs"], serde_json::json!({"0": address}));
+    assert_eq!(route["brokerDatas"][0]["brokerAddrs"], serde_json::json!({"0": "a:10911"}));
 }
 
 #[tokio::test]
@@ -155,7 +124,7 @@ async fn others_are_answered_while_a_registration_is_inflated() {
     // This thread may get no processor time during one attempt.
     for _ in 0..5 {
         let mut sender = replica.dial().await;
-        sender.send(register(&header(0), bomb.clone())).await;
+        sender.send(stock().registration_of(bomb.clone().into())).await;
         let mut other = replica.dial().await;
         let mut answers = 0;
         let refused = loop {
@@ -184,8 +153,8 @@ async fn a_broker_registers_although_clients_have_taken_all_places() {
     let mut brokers = Vec::new();
     for id in 0..3 {
         let mut broker = replica.dial().await;
-        let topics = body(1).encode_json(NEW);
-        assert_eq!(broker.ask(register(&header(id), topics)).await.code, 0);
+        let registration = stock().at(&format!("a-{id}:10911")).with_id(id).registration();
+        assert_eq!(broker.ask(registration).await.code, 0);
         brokers.push(broker);
     }
     for mut client in idle {

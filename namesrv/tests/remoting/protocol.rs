@@ -6,7 +6,6 @@ use signpost_testkit::logs::listen;
 use signpost_testkit::nonsense;
 use signpost_testkit::random::Random;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::replica::{DEADLINE, NEW, Replica, look_up, remark, request};
@@ -32,16 +31,13 @@ async fn large_bodies_are_for_registrations_only() {
     })
     .await;
     let mut peer = replica.dial().await;
-    let body = |bytes: usize| vec![b' '; bytes];
-    let refused = peer.ask(request(217, &[("topic", "T")]).with_body(body(1_001))).await;
+    let refused = peer.ask(request(217, &[("topic", "T")]).with_body(vec![b' '; 1_001])).await;
     assert!(remark(refused, 1).contains("limit of 1000"));
     // The connection lives on; a frame that is larger than any registration ends it, unread.
     assert_eq!(peer.ask(request(106, &[])).await.code, 0);
-    let mut stream = TcpStream::connect(replica.address).await.expect("it listens");
+    let mut stream = replica.dial().await.frames.into_inner();
     stream.write_u32(3_000_000).await.expect("sent");
-    let mut rest = Vec::new();
-    let read = timeout(DEADLINE, stream.read_to_end(&mut rest)).await.expect("it is closed");
-    assert!(read.is_err() || rest.is_empty(), "{rest:?}");
+    timeout(DEADLINE, stream.read_u8()).await.expect("it is closed").expect_err("no answer");
     assert_eq!(peer.ask(request(106, &[])).await.code, 0, "and nobody else's");
 }
 
@@ -103,8 +99,6 @@ async fn nonsense_is_answered_and_harms_nobody() {
     }
     assert_eq!(replica.ask(look_up("T", NEW)).await.body, before.body);
     let view = replica.service.reads().view_unchecked();
-    for (topic, _) in view.tables.topics() {
-        assert!(topic.len() <= 255, "an endless name got in");
-    }
+    assert!(view.tables.topics().all(|(topic, _)| topic.len() <= 255), "an endless name got in");
     assert!(view.tables.brokers().all(|(name, _)| name.len() <= 255));
 }

@@ -41,10 +41,10 @@ struct OpenConnection<C> {
 
 /// The requests of one broker on one connection.
 #[derive(Debug, Default)]
-struct BrokerRequests {
+pub(super) struct BrokerRequests {
     /// The epoch that an earlier connection had renewed last when this one was opened. None after the first
     /// registration on this connection.
-    former: Option<Index>,
+    pub(super) former: Option<Index>,
     /// The registrations that the leader has found unchanged.
     repeats: BTreeSet<RegistrationHash>,
     /// The epoch and the content digest at which it has found that.
@@ -109,47 +109,6 @@ impl<C: Clone> ConnectionRequests<C> {
         Ok(brokers.entry(key.clone()).or_insert(new).next_ticket())
     }
 
-    /// Like [`Self::arrive`], for a request that has no effect without earlier ones on this connection.
-    pub(super) fn arrive_again(&mut self, id: u64, key: &BrokerKey) -> Option<QueueTicket> {
-        Some(self.broker(id, key)?.next_ticket())
-    }
-
-    /// The epoch and the content digest at which the leader found this registration unchanged.
-    pub(super) fn repeat(
-        &mut self,
-        id: u64,
-        key: &BrokerKey,
-        hash: RegistrationHash,
-    ) -> Option<(Index, u64)> {
-        self.broker(id, key).filter(|broker| broker.repeats.contains(&hash))?.unchanged_at
-    }
-
-    /// The epoch that earlier connections had renewed last; see `NameService::register_on_leader`.
-    pub(super) fn former(&mut self, id: u64, key: &BrokerKey) -> Option<Index> {
-        self.broker(id, key)?.former
-    }
-
-    /// Records a successful registration. If the leader found it unchanged, `unchanged` holds its hash and the digest
-    /// of the registered content.
-    pub(super) fn registered(
-        &mut self,
-        id: u64,
-        key: &BrokerKey,
-        epoch: Index,
-        unchanged: Option<(RegistrationHash, u64)>,
-    ) {
-        let Some(broker) = self.broker(id, key) else { return };
-        broker.former = None;
-        let unchanged_at = unchanged.map(|(_, content_digest)| (epoch, content_digest));
-        if broker.unchanged_at != unchanged_at {
-            broker.unchanged_at = unchanged_at;
-            broker.repeats.clear();
-        }
-        if broker.repeats.len() < REPEATS_MAX {
-            broker.repeats.extend(unchanged.map(|(hash, _)| hash));
-        }
-    }
-
     /// Records that this broker has unregistered on this connection.
     pub(super) fn leave(&mut self, id: u64, key: &BrokerKey) {
         if let Some(open) = self.connections.get_mut(&id) {
@@ -167,13 +126,33 @@ impl<C: Clone> ConnectionRequests<C> {
         Some(self.connections.get(&id)?.connection.clone())
     }
 
-    fn broker(&mut self, id: u64, key: &BrokerKey) -> Option<&mut BrokerRequests> {
+    /// The requests of this broker, if it has sent one on this connection and that is still open.
+    pub(super) fn broker(&mut self, id: u64, key: &BrokerKey) -> Option<&mut BrokerRequests> {
         self.connections.get_mut(&id)?.brokers.get_mut(key)
     }
 }
 
 impl BrokerRequests {
-    fn next_ticket(&mut self) -> QueueTicket {
+    /// The epoch and the content digest at which the leader found this registration unchanged.
+    pub(super) fn repeat(&self, hash: RegistrationHash) -> Option<(Index, u64)> {
+        self.unchanged_at.filter(|_| self.repeats.contains(&hash))
+    }
+
+    /// Records a successful registration. If the leader found it unchanged, `unchanged` holds its hash and the digest
+    /// of the registered content.
+    pub(super) fn registered(&mut self, epoch: Index, unchanged: Option<(RegistrationHash, u64)>) {
+        self.former = None;
+        let unchanged_at = unchanged.map(|(_, content_digest)| (epoch, content_digest));
+        if self.unchanged_at != unchanged_at {
+            self.unchanged_at = unchanged_at;
+            self.repeats.clear();
+        }
+        if self.repeats.len() < REPEATS_MAX {
+            self.repeats.extend(unchanged.map(|(hash, _)| hash));
+        }
+    }
+
+    pub(super) fn next_ticket(&mut self) -> QueueTicket {
         let (done, last) = oneshot::channel();
         QueueTicket { before: self.last.replace(Predecessor(last)), done: Some(done) }
     }
@@ -235,23 +214,20 @@ mod tests {
     use super::*;
     use crate::fake_log::master as key;
 
-    fn arrive(
-        requests: &mut ConnectionRequests<u64>,
-        id: u64,
-        former: Option<Index>,
-    ) -> QueueTicket {
-        requests.arrive(id, &id, &key("a"), || former).expect("few brokers")
+    /// Records a request of broker `a` on this connection, and returns all that it has sent there.
+    fn arrive(requests: &mut ConnectionRequests<u64>, id: u64) -> &mut BrokerRequests {
+        drop(requests.arrive(id, &id, &key("a"), || None).expect("few brokers"));
+        requests.broker(id, &key("a")).expect("it has arrived")
     }
 
     #[test]
     fn a_new_connection_knows_what_former_ones_renewed_until_a_registration_is_acknowledged() {
         let mut requests = ConnectionRequests::new();
-        for former in [Some(50), None, None] {
-            drop(arrive(&mut requests, 1, former));
-            assert_eq!(requests.former(1, &key("a")), Some(50));
-        }
-        requests.registered(1, &key("a"), 60, None);
-        assert_eq!(requests.former(1, &key("a")), None);
+        drop(requests.arrive(1, &1, &key("a"), || Some(50)).expect("few brokers"));
+        let broker = arrive(&mut requests, 1);
+        assert_eq!(broker.former, Some(50));
+        broker.registered(60, None);
+        assert_eq!(broker.former, None);
         assert_eq!(requests.connection(1), Some(1));
         requests.end(1);
         assert_eq!(requests.connection(1), None);
@@ -260,24 +236,21 @@ mod tests {
     #[test]
     fn repeats_are_known_by_their_bytes_epoch_and_digest() {
         let mut requests = ConnectionRequests::new();
-        let repeat =
-            |requests: &mut ConnectionRequests<u64>, hash| requests.repeat(1, &key("a"), hash);
-        drop(arrive(&mut requests, 1, None));
-        requests.registered(1, &key("a"), 50, Some((7, 77)));
-        assert_eq!(repeat(&mut requests, 7), Some((50, 77)));
-        assert_eq!(repeat(&mut requests, 8), None);
+        let broker = arrive(&mut requests, 1);
+        broker.registered(50, Some((7, 77)));
+        assert_eq!(broker.repeat(7), Some((50, 77)));
+        assert_eq!(broker.repeat(8), None);
         // The other part of a split registration, of the same content.
-        requests.registered(1, &key("a"), 50, Some((8, 77)));
-        assert_eq!([7, 8].map(|hash| repeat(&mut requests, hash)), [Some((50, 77)); 2]);
+        broker.registered(50, Some((8, 77)));
+        assert_eq!([7, 8].map(|hash| broker.repeat(hash)), [Some((50, 77)); 2]);
         // The content has moved on.
-        requests.registered(1, &key("a"), 50, Some((8, 78)));
-        assert_eq!((repeat(&mut requests, 7), repeat(&mut requests, 8)), (None, Some((50, 78))));
+        broker.registered(50, Some((8, 78)));
+        assert_eq!((broker.repeat(7), broker.repeat(8)), (None, Some((50, 78))));
         // Something was written: what it made of the content is not known yet.
-        requests.registered(1, &key("a"), 50, None);
-        assert_eq!(repeat(&mut requests, 8), None);
+        broker.registered(50, None);
+        assert_eq!(broker.repeat(8), None);
         // Another connection starts from nothing.
-        drop(arrive(&mut requests, 2, None));
-        assert_eq!(requests.repeat(2, &key("a"), 8), None);
+        assert_eq!(arrive(&mut requests, 2).repeat(8), None);
     }
 
     #[test]
@@ -295,9 +268,9 @@ mod tests {
     #[test]
     fn requests_of_one_broker_take_turns_even_if_some_are_dropped_while_they_wait() {
         let mut requests = ConnectionRequests::new();
-        let [mut first, mut second, third] = [(); 3].map(|()| arrive(&mut requests, 1, None));
-        let mut last = requests.arrive_again(1, &key("a")).expect("known");
-        assert!(requests.arrive_again(2, &key("a")).is_none(), "another connection");
+        let queue = |()| requests.arrive(1, &1, &key("a"), || None).expect("few brokers");
+        let [mut first, mut second, third, mut last] = [(); 4].map(queue);
+        assert!(requests.broker(2, &key("a")).is_none(), "another connection");
         assert_eq!(first.wait().now_or_never(), Some(()));
         assert_eq!(second.wait().now_or_never(), None);
         drop((third, second));

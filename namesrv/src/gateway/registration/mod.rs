@@ -7,7 +7,7 @@
 //! | `parsing` | from header and body to the command of the log; how many are parsed at once, and on which threads |
 //! | `connections` | which requests have arrived on which connection |
 //! | `renewals` | heartbeats, data versions (322) and repeated registrations: sent to the leader, many in one call |
-//! | `watch` | reports lost connections to the leader, and closes those of expired brokers |
+//! | `watch` | closes the connections of expired brokers |
 //!
 //! A broker sends its whole registration to every replica every 30 s. The first one on a connection is parsed here and
 //! compared at the leader. If the leader finds it unchanged, this replica keeps its hash, with the epoch and the
@@ -36,7 +36,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use xxhash_rust::xxh3::Xxh3;
 
-use self::connections::{ConnectionRequests, QueueTicket, RegistrationHash};
+use self::connections::{BrokerRequests, ConnectionRequests, QueueTicket, RegistrationHash};
 use self::parsing::{ParsePermit, RegistrationDecoder, register_of};
 pub(super) use self::parsing::{check_address, key_of};
 use self::renewals::QueuedRenewal;
@@ -94,7 +94,7 @@ pub(super) fn unregister(
     let header = BrokerIdentityHeader::from_ext(&request.ext)?;
     let key = key_of(&header.cluster_name, &header.broker_name, header.broker_id)?;
     let (registrations, id) = (Arc::clone(&shared.registrations), connection.id());
-    let mut ticket = registrations.requests().arrive_again(id, &key);
+    let mut ticket = registrations.requests().broker(id, &key).map(BrokerRequests::next_ticket);
     // This runs on a task of its own, because the broker may close the connection at once.
     let task = tokio::spawn(async move {
         if let Some(ticket) = &mut ticket {
@@ -129,7 +129,10 @@ impl Registrations {
             repeated: AtomicU64::new(0),
             compared: AtomicU64::new(0),
         });
-        watch::spawn(&registrations);
+        // These two also serve the presences of brokers that register over HTTP.
+        service.spawn(Arc::clone(service).report_disconnected());
+        service.spawn(Arc::clone(service).follow_connections());
+        service.spawn(watch::follow(Arc::clone(&registrations), service.registration_changes()));
         registrations
     }
 
@@ -143,7 +146,7 @@ impl Registrations {
         let deadline = self.deadline();
         let PendingRegistration { connection, caller, key, hash, .. } = &pending;
         // The same bytes as before on this connection are not parsed.
-        let repeat = self.requests().repeat(*connection, key, *hash);
+        let repeat = self.requests().broker(*connection, key).and_then(|of| of.repeat(*hash));
         if let Some((epoch, digest)) = repeat {
             let renewal = StockRenewal { key: key.clone(), epoch, content_digest: Some(digest) };
             match self.renew(*connection, caller, renewal, deadline).await {
@@ -184,7 +187,7 @@ impl Registrations {
             let read = timeout_at(deadline, self.read(&pending, &permit)).await;
             let register =
                 read.unwrap_or_else(|_| Err(ServiceError::overloaded("registrations").into()))?;
-            let former = self.requests().former(*connection, key);
+            let former = self.requests().broker(*connection, key).and_then(|of| of.former);
             let registering = caller.register_stock(register, former, deadline);
             Ok(poll_blocking_if(permit.is_large, registering).await?)
         });
@@ -192,7 +195,9 @@ impl Registrations {
             Ok(compared) => {
                 let unchanged = compared.content_digest.map(|digest| (*hash, digest));
                 let (epoch, address) = (compared.registered.epoch, &header.broker_addr);
-                self.requests().registered(*connection, key, epoch, unchanged);
+                if let Some(broker) = self.requests().broker(*connection, key) {
+                    broker.registered(epoch, unchanged);
+                }
                 let (liveness, now) = (&self.service.liveness, Instant::now());
                 let has_ended =
                     liveness.connections().registered(*connection, key, address, epoch, now);
@@ -239,14 +244,9 @@ impl Registrations {
     fn registered(&self, master: Option<(String, String)>) -> RemotingCommand {
         let (master_addr, ha_server_addr) = master.unzip();
         let header = RegisterBrokerResponseHeader { ha_server_addr, master_addr };
-        let answer = done().with_ext(header.to_ext());
-        if !self.service.config().remoting.return_order_conf {
-            return answer;
-        }
-        match kv::table(&self.service.reads().view_unchecked().tables, ORDER_TOPIC_CONFIG) {
-            Some(body) => answer.with_body(body),
-            None => answer,
-        }
+        let table = || kv::table(&self.service.reads().view_unchecked().tables, ORDER_TOPIC_CONFIG);
+        let order_conf = self.service.config().remoting.return_order_conf.then(table).flatten();
+        done().with_ext(header.to_ext()).with_body(order_conf.unwrap_or_default())
     }
 
     async fn unregister_own(
@@ -280,18 +280,15 @@ impl Registrations {
                 if let Some(master_epoch) = master_epoch {
                     self.service.hand_over(&key.name, address, master_epoch).await;
                 }
-                Ok(())
             }
             // Another process has registered as this broker since, and must stay registered.
-            Err(ServiceError::Moved { epoch: live }) => {
-                tracing::info!(
-                    broker = %key.name, cluster = %key.cluster, id = key.id, epoch, live,
-                    "ignored a late unregistration: the broker has a newer registration"
-                );
-                Ok(())
-            }
-            Err(error) => Err(error),
+            Err(ServiceError::Moved { epoch: live }) => tracing::info!(
+                broker = %key.name, cluster = %key.cluster, id = key.id, epoch, live,
+                "ignored a late unregistration: the broker has a newer registration"
+            ),
+            Err(error) => return Err(error),
         }
+        Ok(())
     }
 
     fn deadline(&self) -> Instant {

@@ -226,7 +226,7 @@ fn permits_for(bytes: usize) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gateway::stock_broker::stock;
+    use crate::fake_log::stock_broker::stock;
 
     fn convert(
         header: &RegisterBrokerHeader,

@@ -1,8 +1,4 @@
-//! Three background tasks:
-//! - `report_disconnected` tells the leader which brokers have lost their connections. That includes the presences of
-//!   brokers that register over HTTP.
-//! - `follow_connections` asks the other replicas which brokers have connections or presences there.
-//! - `follow` closes the connections of expired brokers, so that those which are alive register again.
+//! Closes the connections of expired brokers, so that those which are alive register again.
 
 use std::sync::Arc;
 
@@ -15,41 +11,29 @@ use crate::liveness::connections::LiveBroker;
 use crate::routes::command::{BrokerKey, ExpiryCause, Protocol};
 use crate::routes::{RegistrationChange, RegistrationEvent};
 
-/// Starts the tasks, which end with the service.
-pub(super) fn spawn(registrations: &Arc<Registrations>) {
-    let service = &registrations.service;
-    service.spawn(Arc::clone(service).report_disconnected());
-    service.spawn(Arc::clone(service).follow_connections());
-    service.spawn(follow(Arc::clone(registrations), service.registration_changes()));
-}
-
 /// Closes the connections of registrations that have expired, and removes what is known of registrations that
 /// have ended.
-async fn follow(registrations: Arc<Registrations>, mut changes: Receiver<RegistrationChange>) {
+pub(super) async fn follow(
+    registrations: Arc<Registrations>,
+    mut changes: Receiver<RegistrationChange>,
+) {
     let service = &registrations.service;
     loop {
         match changes.recv().await {
-            Ok(change) => match change.what {
-                RegistrationEvent::Began => {
-                    // An HTTP registration inherits no connection. Its first one is the broker's presence request.
-                    let view = service.reads().view_unchecked();
-                    if LiveBroker::stock(&view.tables, &change.key).is_some() {
-                        let mut known = service.liveness.connections();
-                        known.epoch_began(&change.key, change.epoch, &change.address);
-                    }
+            Ok(began) if matches!(began.what, RegistrationEvent::Began) => {
+                let RegistrationChange { key, epoch, address, .. } = began;
+                // An HTTP registration inherits no connection. Its first one is the broker's presence request.
+                if LiveBroker::stock(&service.reads().view_unchecked().tables, &key).is_some() {
+                    service.liveness.connections().epoch_began(&key, epoch, &address);
                 }
-                RegistrationEvent::Expired(cause) => {
-                    service.liveness.others().forget(&change.key, change.epoch);
-                    close(&registrations, &change.key, change.epoch, cause);
+            }
+            Ok(RegistrationChange { what: end, key, epoch, .. }) => {
+                service.liveness.others().forget(&key, epoch);
+                match end {
+                    RegistrationEvent::Expired(cause) => close(&registrations, &key, epoch, cause),
+                    _ => service.liveness.connections().forget(&key, epoch),
                 }
-                RegistrationEvent::Superseded
-                | RegistrationEvent::Unregistered
-                | RegistrationEvent::Deposed
-                | RegistrationEvent::AddressReused => {
-                    service.liveness.others().forget(&change.key, change.epoch);
-                    service.liveness.connections().forget(&change.key, change.epoch);
-                }
-            },
+            }
             Err(RecvError::Lagged(missed)) => {
                 tracing::debug!(missed, "too many registrations changed at once: looking at all");
                 let view = service.reads().view_unchecked();

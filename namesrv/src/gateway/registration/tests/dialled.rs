@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::scene::{ClusterScene, HOST, Port, Wires};
 use crate::errors::Unavailable;
+use crate::fake_log::stock_broker::{self, Stock};
 use crate::fake_log::{Rounds, master};
-use crate::gateway::stock_broker::{self, Stock};
 use crate::liveness::evidence::ConnectionState;
 use crate::service::PeerCallHandler;
 use crate::service::forwarding::{Envelope, Reply, decode, encode};
@@ -55,8 +55,7 @@ async fn stays_until_its_port_refuses(scene: &ClusterScene, within: Duration) {
 
 #[tokio::test(start_paused = true)]
 async fn a_killed_broker_is_gone_whatever_replicas_it_knew_and_whichever_is_down() {
-    let connected: [&[NodeId]; 6] = [&[1, 2, 3], &[1, 2], &[2, 3], &[1], &[2], &[3]];
-    for connected in connected {
+    for connected in [&[1, 2, 3][..], &[1, 2], &[2, 3], &[1], &[2], &[3]] {
         for down in [None, Some(2), Some(3)] {
             let (scene, mut wires) = with_broker_at(connected).await;
             // The other replicas have heard of its connections.
@@ -141,7 +140,7 @@ async fn a_heartbeat_that_comes_together_with_the_end_of_its_connection_keeps_no
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_went_from_replica_to_replica_is_gone_when_the_last_one_is_down() {
     let scene = ClusterScene::new();
-    // As a load balancer has it.
+    // A load balancer sends each new connection to another replica.
     for id in [1, 3] {
         let wires = scene.listening(&[id], &stock()).await;
         sleep(Duration::from_secs(2)).await;
@@ -206,9 +205,7 @@ async fn whatever_renews_it_after_the_first_question_keeps_it() {
     drop(wires);
     sleep(Duration::from_millis(1_050)).await;
     assert!(!scene.hosts.dialled().is_empty(), "it is being asked about");
-    let mut wire = scene.replica(3).connect();
-    wire.ask_ok(stock().heartbeat()).await;
-    drop(wire);
+    scene.replica(3).connect().ask_ok(stock().heartbeat()).await;
     sleep(Duration::from_millis(800)).await;
     assert!(scene.is_alive("a"));
 }
@@ -229,8 +226,7 @@ async fn nobody_can_have_another_host_dialled() {
 /// That one replica has dialled the host of the connections allows the others to dial that host, and no other.
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_registers_another_host_is_dialled_only_where_it_came_from() {
-    let connected: [&[NodeId]; 3] = [&[1, 2, 3], &[1], &[2]];
-    for connected in connected {
+    for connected in [&[1, 2, 3][..], &[1], &[2]] {
         let scene = ClusterScene::new();
         let wires = scene.listening(connected, &at("192.0.2.2")).await;
         scene.kill(wires);
@@ -358,7 +354,7 @@ async fn replicas_of_the_earlier_release_are_asked_what_they_can_read() {
 #[tokio::test(start_paused = true)]
 async fn who_has_lost_all_its_connections_can_take_itself_away_on_a_new_one() {
     let (scene, wires) = with_broker_at(&[1, 2, 3]).await;
-    // While it has one, a stranger on a new connection may be its forerunner, who is late.
+    // While it has one, a request on a new connection may be a late one of its previous process.
     scene.replica(2).connect().unregister_ok(&stock()).await;
     assert!(scene.is_alive("a"));
     drop(wires);

@@ -9,27 +9,23 @@ use signpost_testkit::random::{Random, number_from};
 use tokio::time::sleep;
 
 use super::scene::{ClusterScene, with_stock};
+use crate::fake_log::stock_broker::stock;
 use crate::fake_log::{expiry, master, unregistration};
-use crate::gateway::stock_broker::stock;
 
 #[tokio::test(start_paused = true)]
 async fn a_new_process_begins_one_new_epoch_whichever_replica_hears_of_it_first() {
     for first in 1..=3 {
-        let (scene, stock, former) = with_stock().await;
+        let (scene, stock, _former) = with_stock().await;
         let epoch = scene.epoch("a").expect("alive");
-        let mut wires = Vec::new();
-        for turn in 0..3 {
-            let id = (first - 1 + turn) % 3 + 1;
-            wires.push(scene.broker_at(&[id], &stock).await);
+        let mut wires = scene.connect(&[1, 2, 3]);
+        for id in [first, first % 3 + 1, (first + 1) % 3 + 1] {
+            wires.to(id).register_ok(&stock).await;
             assert!(scene.epoch("a").expect("alive") > epoch, "begun by the first");
         }
         let begun = scene.epoch("a");
-        for wire in &mut wires {
-            wire.register_ok(&stock).await;
-        }
+        wires.register_ok(&stock).await;
         assert_eq!(scene.epoch("a"), begun, "the others joined it");
         assert_eq!(scene.proposed().len(), 2);
-        drop(former);
     }
 }
 
@@ -47,9 +43,7 @@ async fn an_unregistration_takes_away_what_its_connection_registered() {
     let (scene, stock, mut wires) = with_stock().await;
     wires.to(2).unregister_ok(&stock).await;
     assert!(!scene.is_alive("a"));
-    for wire in wires.each() {
-        wire.unregister_ok(&stock).await;
-    }
+    wires.ask_ok(&stock.unregistration()).await;
     assert_eq!(scene.proposed().len(), 4, "idempotent at each replica");
     // The same process may come back on the same connection.
     wires.to(2).register_ok(&stock).await;
@@ -134,7 +128,7 @@ async fn an_unregistration_waits_for_the_registration_before_it() {
     assert!(!scene.is_alive("a"));
 }
 
-/// What the former process and the scanner still have to say, and the new process has.
+/// A late action of the former process or the scanner, or a registration of the new process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     LateRepeat(NodeId),
@@ -159,47 +153,34 @@ fn in_a_thousand_random_orders_a_live_broker_is_never_missing() {
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn races(seed: u64, rounds: std::ops::Range<u64>) {
     for round in rounds {
-        let mut rng = Random::new(seed.wrapping_add(round));
-        race(&mut rng).await.unwrap_or_else(|why| panic!("RACE_SEED={seed}, round {round}: {why}"));
+        race(seed, round).await;
     }
 }
 
-async fn race(rng: &mut Random) -> Result<(), String> {
+async fn race(seed: u64, round: u64) {
+    let mut rng = Random::new(seed.wrapping_add(round));
     let (scene, stock, mut former) = with_stock().await;
     let epoch = scene.epoch("a").expect("alive");
     let mut fresh = Vec::new();
     let mut steps = vec![Step::LateExpiry];
     for id in 1..=3 {
         steps.extend([Step::Register(id), Step::LateUnregister(id)]);
-        if rng.one_in(2) {
-            steps.push(Step::LateRepeat(id));
-        }
-        if rng.one_in(2) {
-            steps.push(Step::LateClose(id));
-        }
+        steps.extend(rng.one_in(2).then_some(Step::LateRepeat(id)));
+        steps.extend(rng.one_in(2).then_some(Step::LateClose(id)));
     }
     for last in (1..steps.len()).rev() {
         steps.swap(last, rng.below(last + 1));
     }
     for (done, step) in steps.iter().enumerate() {
         match *step {
-            Step::LateRepeat(id) => {
-                if let Some(wire) = former.0.get_mut(&id) {
-                    wire.try_ask(stock.registration()).await;
-                }
-            }
-            Step::LateUnregister(id) => {
-                if let Some(wire) = former.0.get_mut(&id) {
-                    wire.try_ask(stock.unregistration()).await;
-                }
-            }
+            Step::LateRepeat(id) | Step::LateUnregister(id) if !former.0.contains_key(&id) => {}
+            Step::LateRepeat(id) => drop(former.to(id).try_ask(stock.registration()).await),
+            Step::LateUnregister(id) => drop(former.to(id).try_ask(stock.unregistration()).await),
             Step::LateClose(id) => former.close(id),
             Step::LateExpiry => drop(scene.leader().log.apply(expiry(master("a"), epoch))),
             Step::Register(id) => fresh.push(scene.broker_at(&[id], &stock).await),
         }
-        if !fresh.is_empty() && !scene.is_alive("a") {
-            return Err(format!("missing after step {done} of {steps:?}"));
-        }
+        let is_missing = !fresh.is_empty() && !scene.is_alive("a");
+        assert!(!is_missing, "RACE_SEED={seed}, round {round}: after step {done} of {steps:?}");
     }
-    Ok(())
 }

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use signpost_testkit::random::number_from;
 use tokio::time::{sleep, timeout};
 
-use super::scene::{ClusterScene, Wires};
+use super::scene::ClusterScene;
+use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{Decision, Proposals, Rounds};
-use crate::gateway::stock_broker::{Stock, stock};
 
 /// Topics of each broker, unless the environment says otherwise: 5,000 are compared in the same way, and take minutes
 /// without optimisation.
@@ -26,10 +26,8 @@ async fn two_hundred_brokers_that_repeat_themselves_to_three_replicas_write_noth
     let mut brokers = Vec::new();
     for number in 0..200 {
         let registration = Stock::new(&format!("b{number:03}"), &[]).registration_of(body.clone());
-        let mut wires = Wires((1..=3).map(|id| (id, scene.replica(id).connect())).collect());
-        for wire in wires.each() {
-            wire.ask_ok(registration.clone()).await;
-        }
+        let mut wires = scene.connect(&[1, 2, 3]);
+        wires.ask_ok(&registration).await;
         brokers.push((registration, wires));
     }
     let log = &scene.leader().log;
@@ -37,9 +35,7 @@ async fn two_hundred_brokers_that_repeat_themselves_to_three_replicas_write_noth
     for _ in 0..3 {
         sleep(Duration::from_secs(30)).await;
         for (registration, wires) in &mut brokers {
-            for wire in wires.each() {
-                wire.ask_ok(registration.clone()).await;
-            }
+            wires.ask_ok(registration).await;
         }
     }
     assert_eq!(log.last_index(), index, "the log has grown");
@@ -62,9 +58,8 @@ async fn repeats_that_wait_for_the_leader_share_its_rounds() {
     let mut wires = Vec::new();
     for stock in &stocks {
         let mut wire = scene.replica(2).connect();
-        for _ in 0..2 {
-            wire.register_ok(stock).await;
-        }
+        wire.register_ok(stock).await;
+        wire.register_ok(stock).await;
         wires.push(wire);
     }
     scene.leader().log.set_rounds(Rounds::Delay(Duration::from_millis(20)));

@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 use super::scene::{ClusterScene, HOST, Port};
 use crate::answers::TopicChange;
 use crate::errors::ServiceError;
+use crate::fake_log::stock_broker::stock;
 use crate::fake_log::{master, registration};
-use crate::gateway::stock_broker::stock;
 use crate::routes::command::{Claim, Register};
 
 const SOON: Duration = Duration::from_millis(1_500);
@@ -89,23 +89,17 @@ async fn a_first_dial_that_is_lost_is_made_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_ends_removes_no_broker_whose_port_does_not_refuse() {
-    for port in [Port::Accepts, Port::Silent] {
+async fn a_request_that_ends_removes_no_broker_whose_port_does_not_refuse_or_always_has() {
+    use Port::{Accepts, Refuses, Silent};
+    for (before, after) in [(Accepts, Accepts), (Accepts, Silent), (Refuses, Refuses)] {
         let scene = ClusterScene::new();
-        let presence = present(&scene, 2, register(&scene, 1, HOST).await).await;
-        scene.hosts.set(port);
+        let epoch = register(&scene, 1, HOST).await;
+        scene.hosts.set(before);
+        let presence = present(&scene, 2, epoch).await;
+        scene.hosts.set(after);
         presence.abort();
         scene.lives_on().await;
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_firewall_that_has_always_rejected_removes_nobody() {
-    let scene = ClusterScene::new();
-    let epoch = register(&scene, 1, HOST).await;
-    scene.hosts.set(Port::Refuses);
-    present(&scene, 2, epoch).await.abort();
-    scene.lives_on().await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,8 +9,8 @@ use signpost_remoting::response;
 use tokio::time::sleep;
 
 use super::scene::{ClusterScene, with_stock};
+use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{Proposals, Rounds, master};
-use crate::gateway::stock_broker::{Stock, stock};
 use crate::service::PeerCallHandler;
 
 #[tokio::test(start_paused = true)]
@@ -168,14 +168,12 @@ async fn a_registration_over_the_bound_is_refused_before_it_is_read() {
 #[tokio::test(start_paused = true)]
 async fn a_later_master_keeps_its_place_and_the_other_is_answered_success() {
     let scene = ClusterScene::new();
-    let mut holder = stock();
-    holder.version = 479;
+    let mut holder = Stock { version: 479, ..stock() };
     holder.body.data_version.state_version = 3;
     scene.broker(&holder).await;
     let mut claimant = holder.at("elsewhere:10911");
     claimant.body.data_version.state_version = 2;
-    let mut wire = scene.replica(2).connect();
-    let answer = wire.register_ok(&claimant).await;
+    let answer = scene.replica(2).connect().register_ok(&claimant).await;
     assert!(answer.ext.is_empty());
     let view = scene.view();
     let live = view.tables.registration(&master("a")).expect("alive");
@@ -228,8 +226,7 @@ async fn a_heartbeat_renews_and_one_of_nobody_is_answered_too() {
 #[tokio::test(start_paused = true)]
 async fn static_topics_are_stored_and_told() {
     let scene = ClusterScene::new();
-    let mut stock = Stock::new("a", &["S", "U"]);
-    stock.version = 479;
+    let mut stock = Stock { version: 479, ..Stock::new("a", &["S", "U"]) };
     let info = TopicQueueMappingInfo {
         bname: "a".into(),
         curr_id_map: [(0, 0), (1, 1)].into(),

@@ -12,7 +12,7 @@ use signpost_raft::machine::{Index, NodeId};
 use signpost_raft::network::{Network, NetworkFuture, Stream};
 use signpost_raft::replica::{CallFuture, CallHandler};
 use signpost_remoting::server::Listener;
-use signpost_remoting::{FrameCodec, FrameLimits, RemotingCommand, ServerLimits, response, serve};
+use signpost_remoting::{FrameCodec, RemotingCommand, ServerLimits, response, serve};
 use signpost_testkit::lock;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;
@@ -22,9 +22,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::super::Registrations;
 use crate::config::NodeConfig;
+use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{FakeLog, master};
 use crate::gateway::Gateway;
-use crate::gateway::stock_broker::{Stock, stock};
 use crate::liveness::connections::ConnectionTable;
 use crate::machine::View;
 use crate::routes::command::RouteCommand;
@@ -131,9 +131,7 @@ impl Replica {
         let gateway = Arc::new(Gateway::new(Arc::clone(&service)));
         let registrations = Arc::clone(&gateway.0.registrations);
         let (arrivals, incoming) = mpsc::unbounded_channel();
-        let stop = CancellationToken::new();
-        let mut limits = ServerLimits::default();
-        limits.connection.frame = frame_limits();
+        let (limits, stop) = (ServerLimits::default(), CancellationToken::new());
         tokio::spawn(serve(Arrivals(incoming), gateway, limits, stop.clone()));
         Self { log, service, registrations, arrivals, stop }
     }
@@ -155,7 +153,7 @@ impl Replica {
     pub(super) fn connect(&self) -> Wire {
         let (near, far) = duplex(PIPE_BYTES);
         self.arrivals.send(far).expect("the server accepts it");
-        Wire(Framed::new(near, FrameCodec::new(frame_limits())))
+        Wire(Framed::new(near, FrameCodec::default()))
     }
 }
 
@@ -250,13 +248,13 @@ impl ClusterScene {
     }
 
     pub(super) async fn broker_at(&self, replicas: &[NodeId], broker: &Stock) -> Wires {
-        let mut wires = BTreeMap::new();
-        for id in replicas {
-            let mut wire = self.replica(*id).connect();
-            wire.register_ok(broker).await;
-            wires.insert(*id, wire);
-        }
-        Wires(wires)
+        let mut wires = self.connect(replicas);
+        wires.register_ok(broker).await;
+        wires
+    }
+
+    pub(super) fn connect(&self, replicas: &[NodeId]) -> Wires {
+        Wires(replicas.iter().map(|id| (*id, self.replica(*id).connect())).collect())
     }
 
     /// Like [`Self::broker_at`], and the followers' tables have it too.
@@ -314,10 +312,6 @@ pub(super) async fn with_stock() -> (ClusterScene, Stock, Wires) {
     let scene = ClusterScene::new();
     let wires = scene.broker(&stock()).await;
     (scene, stock(), wires)
-}
-
-fn frame_limits() -> FrameLimits {
-    FrameLimits { max_frame_bytes: 65 * 1024 * 1024, ..FrameLimits::default() }
 }
 
 /// One connection of a broker. Dropped, it is closed by the broker.
@@ -391,10 +385,14 @@ impl Wires {
         }
     }
 
-    /// Registers on one after the other.
-    pub(super) async fn register_ok(&mut self, broker: &Stock) {
+    /// Asks on one after the other.
+    pub(super) async fn ask_ok(&mut self, command: &RemotingCommand) {
         for wire in self.each() {
-            wire.register_ok(broker).await;
+            wire.ask_ok(command.clone()).await;
         }
+    }
+
+    pub(super) async fn register_ok(&mut self, broker: &Stock) {
+        self.ask_ok(&broker.registration()).await;
     }
 }
