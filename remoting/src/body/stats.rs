@@ -83,14 +83,6 @@ impl GroupProgress {
         let tps = json::standard(&self.consume_tps);
         object_of([("consumeTps", tps), ("offsetTable", by_queue(&self.queues))])
     }
-
-    /// The number of messages that the group has not consumed yet, and how many of them it has pulled.
-    fn behind(&self) -> (i64, i64) {
-        self.queues.values().fold((0, 0), |(behind, pulled), queue| {
-            let Progress { broker_offset, consumer_offset, pull_offset, .. } = queue;
-            (behind + broker_offset - consumer_offset, pulled + pull_offset - consumer_offset)
-        })
-    }
 }
 
 /// The answer to 202: the queues of a topic, and how many messages a second have arrived lately.
@@ -105,8 +97,11 @@ pub fn broker_consume_stats(
     broker_addr: &str,
     groups: &BTreeMap<String, Vec<GroupProgress>>,
 ) -> Vec<u8> {
-    let behind = groups.values().flatten().map(GroupProgress::behind);
-    let (total, pulled) = behind.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
+    // Clients may store any offset, so the sums could overflow.
+    let unconsumed_before = |end: fn(&Progress) -> i64| {
+        let queues = groups.values().flatten().flat_map(|group| group.queues.values());
+        queues.map(|one| end(one).saturating_sub(one.consumer_offset)).fold(0, i64::saturating_add)
+    };
     let list = |entries: Vec<Vec<u8>>| [b"[", &*entries.join(&b','), b"]"].concat();
     let groups = groups.iter().map(|(group, topics)| {
         object_of([(&**group, list(topics.iter().map(GroupProgress::to_json).collect()))])
@@ -114,8 +109,8 @@ pub fn broker_consume_stats(
     object_of([
         ("brokerAddr", json::standard(broker_addr)),
         ("consumeStatsList", list(groups.collect())),
-        ("totalDiff", json::standard(&total)),
-        ("totalInflightDiff", json::standard(&pulled)),
+        ("totalDiff", json::standard(&unconsumed_before(|one| one.broker_offset))),
+        ("totalInflightDiff", json::standard(&unconsumed_before(|one| one.pull_offset))),
     ])
 }
 
@@ -199,6 +194,15 @@ mod tests {
         assert!(text.starts_with(begin), "{text}");
         let end = r#""pullOffset":5}}}]},{"h":[]}],"totalDiff":14,"totalInflightDiff":6}"#;
         assert!(text.ends_with(end), "{text}");
+    }
+
+    #[test]
+    fn huge_stored_offsets_do_not_overflow_the_sums() {
+        let progress = Progress { consumer_offset: i64::MAX, ..Progress::default() };
+        let queues = [(QueueRef::default(), progress)].into();
+        let groups = [("g".to_owned(), vec![GroupProgress { consume_tps: 0.0, queues }; 2])];
+        let text = String::from_utf8(broker_consume_stats("a:1", &groups.into())).unwrap();
+        assert!(text.contains(&format!(r#""totalDiff":{},"#, i64::MIN)), "{text}");
     }
 
     #[test]
