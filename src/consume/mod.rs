@@ -138,8 +138,8 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
     Ok(OK)
 }
 
-/// The topic's route. Unless it was said how fresh that must be, one replica's word will do while there is
-/// no quorum, and is marked.
+/// The topic's route. Without `--consistency`, one replica's answer is enough while there is no quorum, and a warning
+/// says so.
 async fn route(names: &Names, topic: &str, freshness: Freshness) -> CallResult<Option<Route>> {
     if let Some(mode) = freshness.asked() {
         return names.route(topic, mode).await;

@@ -13,7 +13,7 @@ use crate::units::utc_time;
 /// No body inflates to more here; brokers take up to 4 MiB unless told otherwise.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
-/// What programs get.
+/// The form for `-o json`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ShownMessage {
@@ -21,7 +21,7 @@ pub(super) struct ShownMessage {
     broker: String,
     queue_id: i32,
     pub(super) queue_offset: i64,
-    /// By which the broker finds it.
+    /// The id by which the broker finds it.
     offset_message_id: String,
     born_timestamp_ms: i64,
     store_timestamp_ms: i64,
@@ -30,7 +30,7 @@ pub(super) struct ShownMessage {
     properties: BTreeMap<String, String>,
     /// Decompressed; null when it is no text.
     body: Option<String>,
-    /// What it is when it is no text.
+    /// The body, if it is not text.
     #[serde(skip_serializing_if = "Option::is_none")]
     body_hex: Option<String>,
     /// Why the body is shown as it is stored.

@@ -280,11 +280,11 @@ impl ConsumerBuilder {
     }
 }
 
-/// Refuses the usual slips, for the group's progress passes every message that the tags do not match.
+/// Refuses common typos, because the group's progress passes every message that the tags do not match.
 fn subscription(topic: &str, tags: &str) -> Result<Subscription, Error> {
-    let is_slip = |tag: &String| tag.contains('|') || tag == SUBSCRIBE_ALL;
+    let is_typo = |tag: &String| tag.contains('|') || tag == SUBSCRIBE_ALL;
     let parsed =
-        Subscription::of_tags(topic, tags).ok().filter(|one| !one.tags_set.iter().any(is_slip));
+        Subscription::of_tags(topic, tags).ok().filter(|one| !one.tags_set.iter().any(is_typo));
     parsed.ok_or_else(|| {
         Error::Invalid(format!("tags {tags:?}: expected * alone, or 1 to 4096 tags, as a || b"))
     })

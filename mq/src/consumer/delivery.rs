@@ -43,14 +43,19 @@ impl Deref for Delivery {
 }
 
 impl Delivery {
-    pub(super) fn new((held, ticket, message): (Arc<HeldQueue>, Ticket, Received)) -> Self {
+    pub(super) fn new(held: Arc<HeldQueue>, ticket: Ticket, message: Received) -> Self {
         Self { held, ticket, message: Some(message) }
     }
 
     /// The message is processed. The progress passes it when all before it in its queue are finished too.
-    pub fn ack(mut self) {
-        self.message = None;
+    pub fn ack(self) {
+        self.finish();
+    }
+
+    /// Acknowledges the message, and returns it.
+    pub(super) fn finish(mut self) -> Option<Received> {
         self.held.finish(self.ticket);
+        self.message.take()
     }
 
     /// Processing has failed. The broker delivers the message to the group again: after 10 s, and later each time. An

@@ -64,7 +64,7 @@ impl Consumer {
     /// Waits for the next message. The queues take turns. Nothing is lost if the future is dropped, so it can be a branch
     /// of `select!`.
     pub async fn recv(&mut self) -> Delivery {
-        Delivery::new(self.inbox.next().await)
+        self.inbox.next().await
     }
 
     /// The messages as a stream without an end.
@@ -155,14 +155,14 @@ where
     async fn work(self: Arc<Self>) {
         let mut worked = Duration::ZERO;
         loop {
-            let delivery = Delivery::new(match self.inbox.try_next() {
+            let delivery = match self.inbox.try_next() {
                 Some(taken) => taken,
                 None => {
                     let _first = self.first_idle.lock().await;
                     worked = Duration::ZERO;
                     self.inbox.next().await
                 }
-            });
+            };
             if self.first_idle.try_lock().is_ok() {
                 self.none_is_idle.notify_one();
             }

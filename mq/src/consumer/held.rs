@@ -15,7 +15,7 @@ use super::builder::{Settings, unix_ms};
 use super::marks::Marks;
 use super::progress_file::ProgressFile;
 use super::window::{Ticket, Window};
-use super::{Received, StartFrom, lock};
+use super::{Delivery, Received, StartFrom, lock};
 use crate::brokers::{Brokers, QueueCalls};
 use crate::client::Client;
 use crate::error::Error;
@@ -81,7 +81,7 @@ pub(super) struct Inbox(pub(super) Mutex<mpsc::UnboundedReceiver<Arc<HeldQueue>>
 
 impl Inbox {
     /// Waits for a message. Nothing is lost if the future is dropped. Only one task may wait at a time.
-    pub(super) async fn next(&self) -> (Arc<HeldQueue>, Ticket, Received) {
+    pub(super) async fn next(&self) -> Delivery {
         loop {
             let held = poll_fn(|cx| lock(&self.0).poll_recv(cx)).await;
             // A worker outlives its closed consumer for a moment, until it is aborted.
@@ -93,7 +93,7 @@ impl Inbox {
     }
 
     /// A message, if one is there.
-    pub(super) fn try_next(&self) -> Option<(Arc<HeldQueue>, Ticket, Received)> {
+    pub(super) fn try_next(&self) -> Option<Delivery> {
         std::iter::from_fn(|| lock(&self.0).try_recv().ok()).find_map(HeldQueue::take)
     }
 }
@@ -113,6 +113,9 @@ pub(super) struct HeldQueue {
     pub(super) relock: Notify,
     state: Mutex<State>,
 }
+
+/// It is cancelled and replaced when the request under way has become pointless.
+pub(super) type RequestToken = CancellationToken;
 
 /// What the task of a queue can wait for.
 #[derive(Debug, Clone, Copy)]
@@ -136,8 +139,7 @@ pub(super) struct State {
     pub(super) has_looked_back: bool,
     /// Until when the lock surely holds.
     pub(super) locked_until: Option<Instant>,
-    /// Cancelled and replaced when the request under way has become pointless.
-    pub(super) request: CancellationToken,
+    pub(super) request: RequestToken,
     pub(super) awaited: Option<Awaited>,
     pub(super) end: Option<i64>,
     problem: Option<String>,
@@ -191,6 +193,11 @@ impl HeldQueue {
         result
     }
 
+    /// Changes the state after an answer, unless its `request` has become pointless meanwhile.
+    pub(super) fn apply(self: &Arc<Self>, request: &RequestToken, change: impl FnOnce(&mut State)) {
+        self.with(|state| (!request.is_cancelled()).then(|| change(state)));
+    }
+
     /// Waits for something. Only the queue's task calls this, for one thing at a time.
     pub(super) async fn until(self: &Arc<Self>, awaited: Awaited) {
         while !self.with(|state| {
@@ -220,12 +227,12 @@ impl HeldQueue {
         state.is_current && self.is_ours(state) && !self.stop.is_cancelled()
     }
 
-    fn take(self: Arc<Self>) -> Option<(Arc<Self>, Ticket, Received)> {
+    fn take(self: Arc<Self>) -> Option<Delivery> {
         let (ticket, message) = self.with(|state| {
             state.is_in_inbox = false;
             self.may_deliver(state).then(|| state.window.take(self.shared.settings.is_ordered))?
         })?;
-        Some((self, ticket, message))
+        Some(Delivery::new(self, ticket, message))
     }
 
     /// The program has processed a message, or the broker has taken it back.

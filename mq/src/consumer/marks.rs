@@ -10,9 +10,8 @@ use std::time::Duration;
 use signpost_remoting::message::StoredMessage;
 use signpost_remoting::response;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-use super::held::HeldQueue;
+use super::held::{HeldQueue, RequestToken};
 use crate::brokers::{Pulled, QueueCalls};
 use crate::error::Error;
 
@@ -82,9 +81,9 @@ impl Marks {
             found = self.latest.replaced_from(calls).await;
         }
         // A broker that will never answer this must not keep the queue from being read.
-        let for_good = [response::NO_PERMISSION, response::REQUEST_CODE_NOT_SUPPORTED];
+        let permanent = [response::NO_PERMISSION, response::REQUEST_CODE_NOT_SUPPORTED];
         match found {
-            Err(error) if error.code().is_some_and(|code| for_good.contains(&code)) => Ok(None),
+            Err(error) if error.code().is_some_and(|code| permanent.contains(&code)) => Ok(None),
             other => other,
         }
     }
@@ -99,11 +98,8 @@ impl HeldQueue {
         let (calls, checked_at) = (self.calls()?, Instant::now());
         let connection = calls.connection().await?;
         let Some(from) = marks.replaced_from(&calls, connection).await? else {
-            self.with(|state| {
-                if let Some(now) = state.marks.as_mut().filter(|_| !request.is_cancelled()) {
-                    *now = Marks { checked: marks.latest, connection, checked_at, ..*now };
-                }
-            });
+            let renewed = |now| Marks { checked: marks.latest, connection, checked_at, ..now };
+            self.apply(&request, |state| state.marks = state.marks.map(renewed));
             return Ok(true);
         };
         if let Some(progress) = self.progress().filter(|_| !request.is_cancelled()) {
@@ -113,11 +109,7 @@ impl HeldQueue {
                 self.store(to).await?;
             }
             tracing::warn!(queue = %self.queue, from = progress, to, "the queue has other messages than before");
-            self.with(|state| {
-                if !request.is_cancelled() {
-                    state.seek(to);
-                }
-            });
+            self.apply(&request, |state| state.seek(to));
         }
         Ok(false)
     }
@@ -137,7 +129,7 @@ impl HeldQueue {
         self: &Arc<Self>,
         from: i64,
         connection: u64,
-        request: &CancellationToken,
+        request: &RequestToken,
     ) -> Result<bool, Error> {
         match self.with(|state| (state.marks, state.has_looked_back)) {
             (Some(marks), _) if marks.connection != connection => return self.is_unchanged().await,
@@ -149,10 +141,7 @@ impl HeldQueue {
             Err(Error::Malformed { .. }) => None,
             other => Some(other?),
         };
-        self.with(|state| {
-            if request.is_cancelled() {
-                return;
-            }
+        self.apply(request, |state| {
             state.has_looked_back = true;
             let Some(Pulled { records, offsets, is_moved }) = before else { return };
             state.marks = records.first().map(|one| Marks::with(None, Mark::of(one), connection));

@@ -13,7 +13,7 @@ use tokio_util::sync::DropGuard;
 
 use super::held::{HeldQueue, Inbox, Shared};
 use super::member::unwound;
-use super::{QueueStatus, Received, StartFrom, lock, reader};
+use super::{Delivery, QueueStatus, Received, StartFrom, lock, reader};
 use crate::error::Error;
 use crate::topics::readable;
 
@@ -84,11 +84,7 @@ impl PullConsumer {
     pub async fn poll(&mut self, max: usize, wait: Duration) -> Vec<Received> {
         let first = if max == 0 { None } else { timeout(wait, self.inbox.next()).await.ok() };
         let all = first.into_iter().chain(std::iter::from_fn(|| self.inbox.try_next())).take(max);
-        let passed = all.map(|(held, ticket, message)| {
-            held.finish(ticket);
-            message
-        });
-        passed.collect()
+        all.filter_map(Delivery::finish).collect()
     }
 
     /// The next message of this queue is the one at `offset`.

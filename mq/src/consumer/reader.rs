@@ -10,7 +10,7 @@ use signpost_remoting::response;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::held::{Awaited, HeldQueue, Shared, State};
+use super::held::{Awaited, HeldQueue, RequestToken, Shared, State};
 use super::marks::{Mark, Marks};
 use super::received::wanted;
 use super::{StartFrom, lock};
@@ -189,7 +189,7 @@ async fn pull_all(held: &Arc<HeldQueue>) {
 }
 
 /// Finds the offset to go on from.
-async fn begin(held: &Arc<HeldQueue>, request: &CancellationToken) -> Result<(), Error> {
+async fn begin(held: &Arc<HeldQueue>, request: &RequestToken) -> Result<(), Error> {
     let offset = match (held.stored().await?, held.with(|state| state.has_offset)) {
         (Some(stored), _) => stored,
         (None, true) => 0,
@@ -203,11 +203,8 @@ async fn begin(held: &Arc<HeldQueue>, request: &CancellationToken) -> Result<(),
         }
     };
     let end = held.offset_of(StartFrom::Last).await?;
-    held.with(|state| {
-        state.end = Some(end);
-        if request.is_cancelled() {
-            return;
-        }
+    held.with(|state| state.end = Some(end));
+    held.apply(request, |state| {
         if !state.has_offset || offset > state.window.progress() {
             state.window.restart(offset);
         }
@@ -219,7 +216,7 @@ async fn begin(held: &Arc<HeldQueue>, request: &CancellationToken) -> Result<(),
 async fn pull(
     held: &Arc<HeldQueue>,
     subscription: &Subscription,
-    request: &CancellationToken,
+    request: &RequestToken,
 ) -> Result<(), Error> {
     let settings = &held.shared.settings;
     let (from, room) = held.with(|state| (state.window.next(), state.window.room(settings.buffer)));
@@ -251,10 +248,7 @@ async fn pull(
     if pulled.is_moved {
         tracing::warn!(queue = %held.queue, from, to = next, "the broker has moved the offset");
     }
-    held.with(|state| {
-        if request.is_cancelled() {
-            return;
-        }
+    held.apply(request, |state| {
         state.end = Some(offsets.max_offset);
         if let Some(latest) = latest {
             state.marks = Some(Marks::with(state.marks, latest, connection));
