@@ -112,10 +112,5 @@ mod tests {
             let host = SocketAddr::new(ip, port);
             prop_assert_eq!(parse_offset_id(&offset_id(host, offset)), Some((host, offset)));
         }
-
-        #[test]
-        fn anything_else_is_refused_quietly(text in ".{0,60}") {
-            parse_offset_id(&text);
-        }
     }
 }

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use signpost_remoting::client::Dial;
 use signpost_remoting::connection::{Cause, CloseReason};
 use signpost_remoting::{Client, ClientOptions, InvokeError, RemotingCommand, Reply, response};
 use tokio::time::{Instant, sleep};
@@ -16,14 +18,11 @@ const BROKER: &str = "broker:10911";
 async fn concurrent_calls_share_one_connection_and_get_their_own_answers() {
     let mut server = answering(after_code_ms).start();
     let client = server.at.client();
-    let calls = (0..100_u8).map(|number| {
+    let call = async |number: u8| {
         let command = RemotingCommand::request(i32::from(200 - number)).with_body(vec![number]);
-        let client = client.clone();
-        async move { (number, client.invoke(BROKER, command, SECOND).await.unwrap()) }
-    });
-    for (number, answer) in futures_util::future::join_all(calls).await {
-        assert_eq!(answer.body[..], [number]);
-    }
+        assert_eq!(client.invoke(BROKER, command, SECOND).await.unwrap().body[..], [number]);
+    };
+    join_all((0..100).map(call)).await;
     drop(client);
     server.shut_down().await;
     assert_eq!(server.take_reasons().len(), 1);
@@ -50,11 +49,8 @@ async fn nobody_listening_is_definite() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_that_cannot_be_made_in_time_is_definite() {
-    let options = ClientOptions {
-        dial: Arc::new(|_| Box::pin(std::future::pending())),
-        ..ClientOptions::default()
-    };
-    let client = Client::new(options);
+    let dial: Dial = Arc::new(|_| Box::pin(std::future::pending()));
+    let client = Client::new(ClientOptions { dial, ..ClientOptions::default() });
     let began = Instant::now();
     let error = client.invoke(BROKER, request(10, 0), SECOND).await.unwrap_err();
     assert!(matches!(error, InvokeError::NotSent(Cause::TimedOut)), "{error}");
@@ -198,15 +194,12 @@ async fn no_more_calls_wait_than_the_bound() {
     options.connection.max_calls = 2;
     let client = Client::new(options);
     let began = Instant::now();
-    let calls =
-        (0..3).map(|_| client.invoke(BROKER, request(1000, 0), Duration::from_millis(1500)));
-    let outcomes = futures_util::future::join_all(calls).await;
+    let call = |ms| client.invoke(BROKER, request(1000, 0), Duration::from_millis(ms));
+    let outcomes = join_all([1500; 3].map(call)).await;
     assert!(outcomes[0].is_ok() && outcomes[1].is_ok());
     assert!(matches!(outcomes[2], Err(InvokeError::Unknown(Cause::TimedOut))), "{outcomes:?}");
     assert!(began.elapsed() < 2 * SECOND);
-    let calls = [1500, 1500, 900]
-        .map(|time| client.invoke(BROKER, request(1000, 0), Duration::from_millis(time)));
-    let outcomes = futures_util::future::join_all(calls).await;
+    let outcomes = join_all([1500, 1500, 900].map(call)).await;
     assert!(matches!(outcomes[2], Err(InvokeError::NotSent(Cause::TimedOut))), "{outcomes:?}");
 }
 

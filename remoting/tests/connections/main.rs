@@ -1,7 +1,6 @@
 //! Connections, over a network in memory whose clock stands still while all tasks wait, and over TCP.
 
 mod client;
-mod endings;
 mod net;
 mod proxied;
 mod server;

@@ -2,10 +2,12 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::StreamExt as _;
 use signpost_remoting::connection::{CloseReason, Ended};
 use signpost_remoting::server::{Listener, SecuredListener};
 use signpost_remoting::{
@@ -14,11 +16,11 @@ use signpost_remoting::{
 };
 use signpost_testkit::wait::until_within;
 use signpost_tls::PortSecurity;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio_util::codec::Decoder;
+use tokio_util::codec::FramedRead;
 use tokio_util::sync::CancellationToken;
 
 use crate::SECOND;
@@ -83,11 +85,12 @@ impl Net {
     }
 }
 
-/// Answers by a function, and remembers how connections have ended.
+/// Answers by a function, counts requests, and remembers how connections have ended.
 pub(crate) struct Recording {
     answer: Box<dyn Handler>,
     /// The load balancer that is believed.
     pub(crate) proxy: Option<IpAddr>,
+    begun: AtomicUsize,
     ended: Mutex<Vec<Ended>>,
 }
 
@@ -97,6 +100,7 @@ impl Handler for Recording {
     }
 
     fn request(&self, connection: &Connection, request: RemotingCommand) -> Reply {
+        self.begun.fetch_add(1, Ordering::SeqCst);
         self.answer.request(connection, request)
     }
 
@@ -108,17 +112,18 @@ impl Handler for Recording {
 pub(crate) fn answering(
     answer: impl Fn(&Connection, RemotingCommand) -> Reply + Send + Sync + 'static,
 ) -> Recording {
-    Recording { answer: Box::new(answer), proxy: None, ended: Mutex::default() }
+    Recording { answer: Box::new(answer), proxy: None, begun: 0.into(), ended: Mutex::default() }
 }
 
 impl Recording {
     /// Starts a server on a network in memory.
     pub(crate) fn start(self) -> Running<Net> {
-        self.start_within(ServerLimits::default())
+        self.start_with(|_| {})
     }
 
-    pub(crate) fn start_within(self, limits: ServerLimits) -> Running<Net> {
-        let (net, arrivals) = Net::new();
+    pub(crate) fn start_with(self, change: impl FnOnce(&mut ServerLimits)) -> Running<Net> {
+        let ((net, arrivals), mut limits) = (Net::new(), ServerLimits::default());
+        change(&mut limits);
         self.serve(arrivals, limits, net)
     }
 
@@ -151,6 +156,11 @@ impl<At> Running<At> {
         (&mut self.done).await.unwrap();
     }
 
+    /// How many requests it has begun.
+    pub(crate) fn begun(&self) -> usize {
+        self.handler.begun.load(Ordering::SeqCst)
+    }
+
     /// Why its connections have ended since this was last asked.
     pub(crate) fn take_reasons(&self) -> Vec<CloseReason> {
         self.handler.ended.lock().unwrap().drain(..).map(|ended| ended.reason).collect()
@@ -180,18 +190,19 @@ pub(crate) fn frames(commands: &[RemotingCommand]) -> BytesMut {
 }
 
 /// A peer that reads and writes frames itself.
-pub(crate) struct Raw {
-    pub(crate) stream: DuplexStream,
-    inbox: BytesMut,
-}
+pub(crate) struct Raw(FramedRead<DuplexStream, FrameCodec>);
 
 impl Raw {
     fn new(stream: DuplexStream) -> Self {
-        Self { stream, inbox: BytesMut::new() }
+        Self(FramedRead::new(stream, FrameCodec::default()))
+    }
+
+    pub(crate) fn stream(&mut self) -> &mut DuplexStream {
+        self.0.get_mut()
     }
 
     pub(crate) async fn send(&mut self, command: &RemotingCommand) {
-        self.stream.write_all(&frames(std::slice::from_ref(command))).await.unwrap();
+        self.stream().write_all(&frames(std::slice::from_ref(command))).await.unwrap();
     }
 
     /// Sends a request, and returns the next command.
@@ -209,14 +220,7 @@ impl Raw {
 
     /// The next command; none at the connection's end.
     pub(crate) async fn receive(&mut self) -> Option<RemotingCommand> {
-        loop {
-            if let Some(command) = FrameCodec::default().decode(&mut self.inbox).unwrap() {
-                return Some(command);
-            }
-            if self.stream.read_buf(&mut self.inbox).await.unwrap_or(0) == 0 {
-                return None;
-            }
-        }
+        self.0.next().await.transpose().unwrap()
     }
 
     /// The next command, which must not come within this time.

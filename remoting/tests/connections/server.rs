@@ -1,13 +1,11 @@
-//! The server: order of answers, bounds, time limits, shutdown.
+//! The server: order of answers, bounds, time limits, shutdown, and what a handler learns of a connection's end.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use signpost_remoting::connection::{CloseReason, ConnectionLimits};
+use signpost_remoting::connection::{CloseReason, Ended};
 use signpost_remoting::{
-    FrameCodec, HeaderKind, OtherProtocol, RemotingCommand, Reply, ServerLimits, response,
+    Connection, FrameCodec, HeaderKind, OtherProtocol, RemotingCommand, Reply, response,
 };
 use signpost_tls::PortSecurity;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -17,10 +15,21 @@ use tokio_util::codec::FramedRead;
 use crate::SECOND;
 use crate::net::{Raw, after_code_ms, answering, echo, frames, oneway, request};
 
-fn limits(change: impl FnOnce(&mut ConnectionLimits)) -> ServerLimits {
-    let mut limits = ServerLimits::default();
-    change(&mut limits.connection);
-    limits
+/// Answers code 0 at once, 1 with an error, 2 never, 3 by closing the connection.
+fn by_code(connection: &Connection, request: RemotingCommand) -> Reply {
+    match request.code {
+        0 | 1 => Reply::Now(RemotingCommand::response(request.code)),
+        2 => Reply::Later(Box::pin(std::future::pending())),
+        _ => {
+            connection.close();
+            Reply::Nothing
+        }
+    }
+}
+
+/// Answers at once with 10,000 bytes.
+fn large(_connection: &Connection, _request: RemotingCommand) -> Reply {
+    Reply::Now(RemotingCommand::response(0).with_body(vec![7; 10_000]))
 }
 
 #[tokio::test(start_paused = true)]
@@ -46,24 +55,17 @@ async fn one_way_requests_get_no_answer_and_others_always_do() {
 
 #[tokio::test(start_paused = true)]
 async fn no_more_requests_are_begun_than_may_be_in_flight() {
-    let begun = Arc::new(AtomicUsize::new(0));
-    let count = begun.clone();
-    let limits = limits(|limits| limits.max_in_flight = 2);
-    let server = answering(move |connection, request| {
-        count.fetch_add(1, Ordering::SeqCst);
-        after_code_ms(connection, request)
-    })
-    .start_within(limits);
+    let server = answering(after_code_ms).start_with(|limits| limits.connection.max_in_flight = 2);
     let mut raw = server.connect();
     for opaque in 0..5 {
         raw.send(&request(1000, opaque)).await;
     }
     sleep(Duration::from_millis(500)).await;
-    assert_eq!(begun.load(Ordering::SeqCst), 2);
+    assert_eq!(server.begun(), 2);
     for _ in 0..5 {
         raw.receive().await.unwrap();
     }
-    assert_eq!(begun.load(Ordering::SeqCst), 5);
+    assert_eq!(server.begun(), 5);
 }
 
 #[tokio::test(start_paused = true)]
@@ -81,41 +83,34 @@ async fn a_connection_is_closed_when_nothing_moves_for_the_idle_time() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_does_not_read_is_not_read_from_and_then_cut_off() {
-    let begun = Arc::new(AtomicUsize::new(0));
-    let count = begun.clone();
     let stall = 15 * SECOND;
-    let limits = limits(|limits| limits.max_unsent_bytes = 25_000);
-    let server = answering(move |_, _| {
-        count.fetch_add(1, Ordering::SeqCst);
-        Reply::Now(RemotingCommand::response(0).with_body(vec![7; 10_000]))
-    })
-    .start_within(limits);
+    let server = answering(large).start_with(|limits| limits.connection.max_unsent_bytes = 25_000);
     let mut raw = server.connect();
     let began = Instant::now();
     let frame = frames(&[request(11, 1)]);
-    let flood = async { while raw.stream.write_all(&frame).await.is_ok() {} };
+    let flood = async { while raw.stream().write_all(&frame).await.is_ok() {} };
     timeout(60 * SECOND, flood).await.expect("the connection was cut");
     assert_eq!(server.take_reasons(), [CloseReason::SlowReader(stall)]);
     let took = began.elapsed();
     assert!(took >= stall && took < stall + SECOND, "{took:?}");
-    assert_eq!(begun.load(Ordering::SeqCst), 3, "answers of 25,000 bytes may wait, one beyond");
+    assert_eq!(server.begun(), 3, "answers of 25,000 bytes may wait, one beyond");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_does_not_end_its_frame_is_cut_off() {
-    let server = answering(|_, _| Reply::Now(RemotingCommand::response(0))).start();
+    let server = answering(echo).start();
     let mut raw = server.connect();
     let bytes = frames(&[request(11, 1)]);
     // Whole ones, each with the beginning of the next, are never too late.
     for _ in 0..3 {
-        raw.stream.write_all(&bytes[..5]).await.unwrap();
+        raw.stream().write_all(&bytes[..5]).await.unwrap();
         sleep(40 * SECOND).await;
-        raw.stream.write_all(&bytes[5..]).await.unwrap();
+        raw.stream().write_all(&bytes[5..]).await.unwrap();
     }
     assert!(server.take_reasons().is_empty());
     let began = Instant::now();
     for byte in &bytes[..bytes.len() - 1] {
-        if raw.stream.write_all(&[*byte]).await.is_err() {
+        if raw.stream().write_all(&[*byte]).await.is_err() {
             break;
         }
         sleep(2 * SECOND).await;
@@ -126,18 +121,15 @@ async fn a_peer_that_does_not_end_its_frame_is_cut_off() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_reads_slowly_but_steadily_gets_everything() {
-    let server =
-        answering(|_, _| Reply::Now(RemotingCommand::response(0).with_body(vec![7; 10_000])))
-            .start();
+    let server = answering(large).start();
     let mut raw = server.connect();
     raw.send(&request(11, 1)).await;
-    let mut read = Vec::new();
-    while read.len() < 10_000 {
+    let mut read = 0;
+    while read < 10_000 {
         sleep(10 * SECOND).await;
-        let mut some = [0; 500];
-        let bytes = raw.stream.read(&mut some).await.unwrap();
-        assert_ne!(bytes, 0, "cut off after {} bytes", read.len());
-        read.extend_from_slice(&some[..bytes]);
+        let bytes = raw.stream().read(&mut [0; 500]).await.unwrap();
+        assert_ne!(bytes, 0, "cut off after {read} bytes");
+        read += bytes;
     }
 }
 
@@ -160,11 +152,9 @@ async fn a_shutdown_answers_what_was_begun_and_begins_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_ends_even_when_an_answer_does_not_come() {
-    let limits = ServerLimits { drain: 3 * SECOND, ..ServerLimits::default() };
-    let mut server =
-        answering(|_, _| Reply::Later(Box::pin(std::future::pending()))).start_within(limits);
+    let mut server = answering(by_code).start_with(|limits| limits.drain = 3 * SECOND);
     let mut raw = server.connect();
-    raw.send(&request(11, 1)).await;
+    raw.send(&request(2, 1)).await;
     sleep(SECOND).await;
     let began = Instant::now();
     server.shut_down().await;
@@ -174,8 +164,7 @@ async fn a_shutdown_ends_even_when_an_answer_does_not_come() {
 
 #[tokio::test(start_paused = true)]
 async fn connections_beyond_the_bound_wait_for_a_place() {
-    let limits = ServerLimits { max_connections: 1, ..ServerLimits::default() };
-    let server = answering(echo).start_within(limits);
+    let server = answering(echo).start_with(|limits| limits.max_connections = 1);
     let mut first = server.connect();
     first.ask(&request(105, 1)).await;
     let mut second = server.connect();
@@ -187,15 +176,13 @@ async fn connections_beyond_the_bound_wait_for_a_place() {
 
 #[tokio::test(start_paused = true)]
 async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
-    let silence = Some(2 * SECOND);
-    let limits = ServerLimits { max_connections: 3, silence, ..ServerLimits::default() };
     let server = answering(|connection, request| {
         if request.code == 103 {
             connection.keep();
         }
         echo(connection, request)
     })
-    .start_within(limits);
+    .start_with(|limits| (limits.max_connections, limits.silence) = (3, Some(2 * SECOND)));
     let ask = async |raw: &mut Raw, code| {
         raw.send(&request(code, 7)).await;
         timeout(3 * SECOND, raw.receive()).await.expect("it is served").expect("it is open")
@@ -238,7 +225,7 @@ async fn what_is_no_frame_closes_the_connection_after_earlier_answers() {
     ] {
         let mut raw = server.connect();
         raw.send(&request(105, 1)).await;
-        raw.stream.write_all(bytes).await.unwrap();
+        raw.stream().write_all(bytes).await.unwrap();
         assert_eq!(raw.receive().await.unwrap().opaque, 1);
         assert_eq!(raw.receive().await, None);
         let reason = server.take_reasons().pop().unwrap().to_string();
@@ -257,7 +244,7 @@ async fn peers_of_other_protocols_are_told_so_in_their_own() {
         (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", b"HTTP/1.1 400 Bad Request\r\n", OtherProtocol::Http),
     ] {
         let mut stream = server.at.connect();
-        // All that it says is taken from it, so that nothing resets the connection before it has read.
+        // The server reads all of this, so that no reset overtakes its answer.
         stream.write_all(bytes).await.unwrap();
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer).await.unwrap();
@@ -272,7 +259,7 @@ async fn peers_of_other_protocols_are_told_so_in_their_own() {
         sleep(SECOND).await;
         assert_eq!(server.take_reasons().pop(), Some(CloseReason::OtherProtocol(protocol)));
     }
-    // Who does not end its side is not waited for.
+    // The server does not wait for a peer that keeps its side open.
     let mut raw = server.at.connect();
     raw.write_all(b"GET ").await.unwrap();
     sleep(2 * SECOND).await;
@@ -281,24 +268,20 @@ async fn peers_of_other_protocols_are_told_so_in_their_own() {
 
 #[tokio::test(start_paused = true)]
 async fn an_answer_over_the_limit_becomes_an_error() {
-    let limits = limits(|limits| limits.frame.max_frame_bytes = 1000);
     let server =
-        answering(|_, _| Reply::Now(RemotingCommand::response(0).with_body(vec![0; 2000])))
-            .start_within(limits);
-    let mut raw = server.connect();
-    let answer = raw.ask(&request(11, 9)).await;
+        answering(large).start_with(|limits| limits.connection.frame.max_frame_bytes = 1000);
+    let answer = server.connect().ask(&request(11, 9)).await;
     assert_eq!((answer.code, answer.opaque), (response::SYSTEM_ERROR, 9));
     assert!(answer.remark.unwrap().contains("over the limit"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_handler_that_panics_costs_its_connection_only() {
-    let limits = ServerLimits { max_connections: 2, ..ServerLimits::default() };
     let server = answering(|connection, request| match request.code {
         666 => panic!("on purpose"),
         _ => echo(connection, request),
     })
-    .start_within(limits);
+    .start_with(|limits| limits.max_connections = 2);
     let mut good = server.connect();
     for _ in 0..3 {
         let mut bad = server.connect();
@@ -328,4 +311,81 @@ async fn over_tcp_many_requests_in_one_write_are_all_answered() {
     timeout(10 * SECOND, server.shut_down()).await.unwrap();
     let error = tokio::net::TcpStream::connect(&server.at).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_closes_cleanly_unless_it_waits_for_an_answer_or_has_just_got_an_error() {
+    let server = answering(by_code).start();
+    // `held` is never answered. The requests with the codes of `asked` are.
+    for (held, asked, unanswered, is_clean) in [
+        (None, &[][..], 0, true),
+        (None, &[0], 0, true),
+        (Some(request(2, 1)), &[0], 1, false),
+        (Some(oneway(2, 1)), &[0], 0, true),
+        (None, &[1], 0, false),
+        (None, &[1, 0], 0, true),
+    ] {
+        let mut raw = server.connect();
+        if let Some(held) = &held {
+            raw.send(held).await;
+        }
+        for code in asked {
+            raw.ask(&request(*code, 2)).await;
+        }
+        drop(raw);
+        let ended = server.next_end().await;
+        let (reason, last_answer_code) = (CloseReason::ByPeer, asked.last().copied());
+        assert_eq!(ended, Ended { reason, unanswered, last_answer_code, draining: false });
+        assert_eq!(ended.is_clean_close_by_peer(), is_clean, "{ended:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_that_were_not_begun_count_too() {
+    let mut server = answering(by_code).start_with(|limits| limits.connection.max_in_flight = 1);
+    let mut raw = server.connect();
+    // In one write: while the first is being answered, the second is held.
+    raw.stream().write_all(&frames(&[oneway(2, 1), request(0, 2)])).await.unwrap();
+    sleep(SECOND).await;
+    drop(raw);
+    server.shut_down().await;
+    let ended = server.next_end().await;
+    assert!(!ended.is_clean_close_by_peer(), "{ended:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_we_close_is_not_closed_by_the_peer() {
+    let server = answering(by_code).start();
+    let mut raw = server.connect();
+    raw.send(&request(3, 1)).await;
+    assert_eq!(raw.receive().await, None);
+    assert!(!server.next_end().await.is_clean_close_by_peer());
+
+    let mut waiting = server.connect();
+    waiting.send(&request(2, 1)).await;
+    sleep(SECOND).await;
+    server.stop.cancel();
+    sleep(SECOND).await;
+    drop(waiting);
+    let ended = server.next_end().await;
+    assert!(!ended.is_clean_close_by_peer(), "{ended:?}");
+}
+
+#[tokio::test]
+async fn over_tcp_a_fin_and_a_reset_are_told_apart_and_both_are_clean() {
+    let mut server = answering(by_code).start_on_tcp(PortSecurity::Plain).await;
+    for (resets, expected) in [(false, CloseReason::ByPeer), (true, CloseReason::ResetByPeer)] {
+        let mut stream = tokio::net::TcpStream::connect(&server.at).await.unwrap();
+        stream.write_all(&frames(&[request(0, 7)])).await.unwrap();
+        stream.readable().await.unwrap();
+        // A connection that is closed with unread bytes is reset.
+        if !resets {
+            assert!(stream.read_buf(&mut Vec::with_capacity(4096)).await.unwrap() > 8);
+        }
+        drop(stream);
+        let ended = server.next_end().await;
+        assert_eq!(ended.reason, expected);
+        assert!(ended.is_clean_close_by_peer());
+    }
+    server.shut_down().await;
 }

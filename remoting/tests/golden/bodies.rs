@@ -7,7 +7,7 @@ use signpost_remoting::body::{
 };
 use signpost_remoting::namesrv::RegisterBrokerHeader;
 
-use crate::capture::Capture;
+use crate::Capture;
 
 const INFLATED_BYTES_MAX: usize = 1024 * 1024;
 
@@ -59,10 +59,7 @@ fn a_registration_is_read_and_written_byte_for_byte() {
     let body = String::from_utf8(capture.request.body.to_vec()).unwrap();
     let without_attributes = body.replace(r#"{"message.type":"FIFO"}"#, "{}");
     assert_eq!(master().encode_json(513), without_attributes.as_bytes());
-    assert_eq!(
-        capture.request.ext.get("bodyCrc32"),
-        Some(&*crc32(&capture.request.body).to_string())
-    );
+    assert_eq!(capture.request.ext.get("bodyCrc32"), Some(&*crc32(body.as_bytes()).to_string()));
     let error = registration("103-register-bad-crc").unwrap_err();
     let stock = Capture::load("103-register-bad-crc").answer.unwrap();
     assert_eq!(Some(error.to_string()), stock.remark);
@@ -77,20 +74,8 @@ fn compressed_registrations() {
         ..RegisterBody::default()
     };
     let five = RegisterBody { mapping_infos: static_topic(), ..body(2) };
-    assert_eq!(registration("103-register-compressed").as_ref(), Ok(&five));
-    let four = body(3);
-    assert_eq!(registration("103-register-compressed-4").as_ref(), Ok(&four));
-    // What we write reads the same.
-    for (version, body) in [(513, five), (407, four)] {
-        let bytes = body.encode_compressed(version);
-        assert_eq!(&bytes[..2], [0x78, 0xDA]);
-        let header = RegisterBrokerHeader {
-            compressed: true,
-            body_crc32: crc32(&bytes),
-            ..Default::default()
-        };
-        assert_eq!(RegisterBody::decode(&header, version, &bytes, INFLATED_BYTES_MAX), Ok(body));
-    }
+    assert_eq!(registration("103-register-compressed"), Ok(five));
+    assert_eq!(registration("103-register-compressed-4"), Ok(body(3)));
 }
 
 #[test]
@@ -111,22 +96,13 @@ fn what_stock_brokers_send() {
     let compressed = registration("103-broker-5.5.0-compressed").unwrap();
     assert_eq!(compressed.topics, five.topics);
     assert!(compressed.data_version.timestamp_ms > five.data_version.timestamp_ms);
-
-    for (version, body) in [(407, four), (513, five)] {
-        let bytes = body.encode_json(version);
-        let header = RegisterBrokerHeader::default();
-        assert_eq!(RegisterBody::decode(&header, version, &bytes, 0), Ok(body));
-    }
 }
 
 #[test]
 fn routes() {
     let mut route = TopicRouteData {
         broker_datas: vec![BrokerData {
-            broker_addrs: Table::from([
-                (0, "127.0.0.1:10911".to_owned()),
-                (1, "127.0.0.1:10921".to_owned()),
-            ]),
+            broker_addrs: [(0, "127.0.0.1:10911".into()), (1, "127.0.0.1:10921".into())].into(),
             broker_name: "broker-a".to_owned(),
             cluster: "DefaultCluster".to_owned(),
             enable_acting_master: Some(true),

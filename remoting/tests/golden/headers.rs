@@ -3,7 +3,7 @@
 use signpost_remoting::namesrv::*;
 use signpost_remoting::response;
 
-use crate::capture::Capture;
+use crate::Capture;
 
 const CLUSTER: &str = "DefaultCluster";
 
@@ -52,10 +52,8 @@ fn registrations() {
         ..RegisterBrokerHeader::default()
     };
     let read = |file| RegisterBrokerHeader::from_ext(&Capture::load(file).request.ext);
-    // The checksum follows the body, and the body the clock.
-    let mut of_four = read("103-broker-4.9.7").unwrap();
-    of_four.body_crc32 = 0;
-    assert_eq!(of_four, four);
+    // The checksum depends on the time in the body.
+    assert_eq!(RegisterBrokerHeader { body_crc32: 0, ..read("103-broker-4.9.7").unwrap() }, four);
     let five = RegisterBrokerHeader {
         ha_server_addr: text("127.0.0.1:29915"),
         enable_acting_master: Some(false),
@@ -69,16 +67,13 @@ fn registrations() {
     request!(
         "103-register-slave",
         RegisterBrokerHeader {
-            broker_name: text("broker-a"),
             broker_addr: text("127.0.0.1:10921"),
-            cluster_name: text(CLUSTER),
             ha_server_addr: text("127.0.0.1:10922"),
             broker_id: 1,
-            compressed: false,
-            body_crc32: 0,
             heartbeat_timeout_ms: Some(10_000),
             enable_acting_master: Some(true),
             zone_name: Some(text("z1")),
+            ..five
         }
     );
     let of_master = [Some(text("127.0.0.1:10912")), Some(text("127.0.0.1:10911"))];
@@ -137,9 +132,7 @@ fn permissions() {
 
 #[test]
 fn topics() {
-    request!(
-        "216-delete-topic",
-        DeleteTopicHeader { topic: text("Made"), cluster_name: Some(text(CLUSTER)) }
-    );
+    let cluster_name = Some(text(CLUSTER));
+    request!("216-delete-topic", DeleteTopicHeader { topic: text("Made"), cluster_name });
     request!("217-make-topic", RegisterTopicHeader { topic: text("Made") });
 }

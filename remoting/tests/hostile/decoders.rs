@@ -5,8 +5,8 @@ use signpost_remoting::body::assignment::AssignmentQuery;
 use signpost_remoting::body::consumers::{ConsumerIds, LockBatch};
 use signpost_remoting::body::heartbeat::{FilterCheck, Heartbeat, Subscription};
 use signpost_remoting::body::{
-    ClusterInfo, DataVersion, KvTable, MemberGroupAnswer, QueueRef, RegisterBody,
-    SubscriptionGroup, TopicConfig, TopicList, TopicQueueMappingInfo, TopicRouteData,
+    ClusterInfo, DataVersion, KvTable, MemberGroupAnswer, RegisterBody, SubscriptionGroup,
+    TopicConfig, TopicList, TopicQueueMappingInfo, TopicRouteData,
 };
 use signpost_remoting::message::{StoredMessage, batch, id, properties};
 use signpost_remoting::send::{SendHeader, SendResponse};
@@ -23,6 +23,8 @@ pub(crate) const INFLATED_BYTES_MAX: usize = 256 * 1024;
 pub(crate) enum Form {
     Binary,
     Json,
+    /// What is received counts with the bytes to which it inflates.
+    Zlib,
     /// Header fields: `name=value` lines.
     Fields,
 }
@@ -30,19 +32,18 @@ pub(crate) enum Form {
 /// Reads bytes; says whether it took them.
 pub(crate) type Decode = fn(&[u8]) -> bool;
 
+#[derive(Clone)]
 pub(crate) struct Decoder {
     pub(crate) name: &'static str,
     pub(crate) decode: Decode,
     pub(crate) good: Vec<u8>,
     pub(crate) form: Form,
-    /// Takes any text; then no input is malformed.
+    /// Whether any input is malformed for it. Some decoders take every text.
     pub(crate) refuses: bool,
-    /// What is received is what it inflates to.
-    pub(crate) zlib: bool,
 }
 
 fn decoder(name: &'static str, form: Form, decode: Decode, good: impl Into<Vec<u8>>) -> Decoder {
-    Decoder { name, decode, good: good.into(), form, refuses: true, zlib: false }
+    Decoder { name, decode, good: good.into(), form, refuses: true }
 }
 
 /// Decoders of bodies in JSON, each with one that it takes.
@@ -54,16 +55,11 @@ macro_rules! bodies {
 
 /// All of them.
 pub(crate) fn all() -> Vec<Decoder> {
-    let mut all = Vec::from(frames());
-    all.extend(proxy_headers());
-    all.extend(messages());
-    all.extend(client_bodies());
-    all.extend(name_server_bodies());
-    all.extend(headers());
-    all
+    [frames(), proxy_headers(), messages(), client_bodies(), name_server_bodies(), headers()]
+        .concat()
 }
 
-fn frames() -> [Decoder; 3] {
+fn frames() -> Vec<Decoder> {
     let whole = |header| {
         let fields = [("topic", "T"), ("queueId", "3"), ("a", "\u{e9}\"\\")].into_iter().collect();
         let command = RemotingCommand::request(11).with_ext(fields).with_body("body");
@@ -77,7 +73,7 @@ fn frames() -> [Decoder; 3] {
         frame[8..frame.len() - "body".len()].to_vec()
     };
     let (json, binary) = (HeaderKind::Json, HeaderKind::Binary);
-    [
+    vec![
         decoder("frame", Form::Binary, |bytes| read(BytesMut::from(bytes)), whole(json)),
         decoder("JSON header", Form::Json, |bytes| framed(0, bytes), header(json)),
         decoder("binary header", Form::Binary, |bytes| framed(1, bytes), header(binary)),
@@ -85,11 +81,11 @@ fn frames() -> [Decoder; 3] {
 }
 
 /// What a load balancer says before the first frame.
-fn proxy_headers() -> [Decoder; 2] {
+fn proxy_headers() -> Vec<Decoder> {
     let taken = |bytes: &[u8]| matches!(proxy::read(bytes), Ok(proxy::Start::Header(_)));
     let text = &b"PROXY TCP6 fd00::1 fd00::2 40000 9876\r\n"[..];
     let binary = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x10\x0A\x01\x01\x01\x0A\x01\x01\x02\x9C\x40\x26\x94\x04\0\x01x";
-    [
+    vec![
         decoder("PROXY header, text", Form::Binary, taken, text),
         decoder("PROXY header, binary", Form::Binary, taken, &binary[..]),
     ]
@@ -109,7 +105,7 @@ fn framed(kind: u32, header: &[u8]) -> bool {
     read(frame)
 }
 
-fn messages() -> [Decoder; 4] {
+fn messages() -> Vec<Decoder> {
     let host = std::net::SocketAddr::from(([127, 0, 0, 1], 9));
     let message = StoredMessage {
         queue_id: 1,
@@ -139,7 +135,7 @@ fn messages() -> [Decoder; 4] {
     let is_batch: Decode = |body| batch::decode(Bytes::copy_from_slice(body), 1024).is_ok();
     let is_id: Decode = |id| str::from_utf8(id).is_ok_and(|id| id::parse_offset_id(id).is_some());
     let properties = decoder("properties", Form::Binary, read_properties, "TAGS\x01A\x02KEYS\x01k");
-    [
+    vec![
         decoder("message records", Form::Binary, is_records, records),
         decoder("batch", Form::Binary, is_batch, entries),
         Decoder { refuses: false, ..properties },
@@ -151,26 +147,19 @@ fn messages() -> [Decoder; 4] {
 fn client_bodies() -> Vec<Decoder> {
     let heartbeat = r#"{"clientID":"c","consumerDataSet":[{"consumeFromWhere":"CONSUME_FROM_FIRST_OFFSET","consumeType":"CONSUME_PASSIVELY","groupName":"g","messageModel":"CLUSTERING","subscriptionDataSet":[{"classFilterMode":false,"codeSet":[65,"66"],"expressionType":"TAG","subString":"A||B","subVersion":1795359881931,"tagsSet":["A","B"],"topic":"T"}],"unitMode":false}],"producerDataSet":[{"groupName":"p"}]}"#;
     let filter = r#"{"clientId":"c","group":"g","subscriptionData":{"topic":"T","subString":"*","codeSet":[1],"tagsSet":["A"]}}"#;
-    let queue = |queue_id| QueueRef { broker_name: "b".into(), queue_id, topic: "T".into() };
-    let locks = LockBatch {
-        client_id: "c".into(),
-        consumer_group: "g".into(),
-        mq_set: (0..8).map(queue).collect(),
-    };
+    let locks = r#"{"clientId":"c","consumerGroup":"g","mqSet":[{"brokerName":"b","queueId":0,"topic":"T"},{"brokerName":"b","queueId":1,"topic":"T"}]}"#;
     let query = r#"{"clientId":"c","consumerGroup":"g","messageModel":"CLUSTERING","strategyName":"AVG","topic":"T"}"#;
     let of_tags = |text: &[u8]| Subscription::of_tags("T", &String::from_utf8_lossy(text)).is_ok();
     let mut all = bodies![
         Heartbeat: heartbeat,
         FilterCheck: filter,
-        LockBatch: locks.to_json(),
+        LockBatch: locks,
         ConsumerIds: r#"{"consumerIdList":["a","b"]}"#,
         SubscriptionGroup: SubscriptionGroup::named("g").to_json(),
         AssignmentQuery: query,
     ];
-    all.push(Decoder {
-        refuses: false,
-        ..decoder("tag expression", Form::Binary, of_tags, "TagA || TagB || TagC")
-    });
+    let tags = decoder("tag expression", Form::Binary, of_tags, "TagA || TagB || TagC");
+    all.push(Decoder { refuses: false, ..tags });
     all
 }
 
@@ -208,10 +197,7 @@ fn name_server_bodies() -> Vec<Decoder> {
     all.extend([
         decoder("registration, JSON", Form::Json, |b| register(513, b), body.encode_json(513)),
         decoder("registration before 3.0.11", Form::Json, |b| register(36, b), bare),
-        Decoder {
-            zlib: true,
-            ..decoder("registration, zlib", Form::Binary, |b| register(513, b), zlib)
-        },
+        decoder("registration, zlib", Form::Zlib, |b| register(513, b), zlib),
     ]);
     all
 }
@@ -285,12 +271,7 @@ fn headers() -> Vec<Decoder> {
     all.extend([
         decoder("send, 10", Form::Fields, |l| SendHeader::decode(10, &fields(l)).is_ok(), long),
         decoder("send, 310", Form::Fields, |l| SendHeader::decode(310, &fields(l)).is_ok(), short),
-        decoder(
-            "answer to a send",
-            Form::Fields,
-            |l| SendResponse::decode(&fields(l)).is_ok(),
-            sent,
-        ),
+        decoder("send, answer", Form::Fields, |l| SendResponse::decode(&fields(l)).is_ok(), sent),
     ]);
     all
 }

@@ -1,4 +1,4 @@
-//! Few bytes each that would be much once each is an entry.
+//! Inputs whose entries have few bytes on the wire, and would take many in memory.
 
 use std::io::Write as _;
 
@@ -10,46 +10,37 @@ pub(crate) fn json() -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     let lists = "consumerDataSet producerDataSet mqSet consumerIdList tagsSet \
         filterServerList brokerDatas queueDatas topicList";
-    let entries = [
-        "{}",
-        "\"\"",
-        "null",
-        "7",
-        "{\"topic\":\"T\"}",
-        "{\"topic\":1e300}",
-        "{\"topic\":1e15,\"brokerName\":1e15}",
-        "{0:1}",
-        "[]",
-    ];
+    let entries =
+        r#"{} "" null 7 {"topic":"T"} {"topic":1e300} {"topic":1e15,"brokerName":1e15} {0:1} []"#;
     for count in [900, 10_000] {
-        for entry in entries {
+        for entry in entries.split(' ') {
             let many = vec![entry; count].join(",");
             for list in lists.split(' ') {
-                all.push(format!("{{\"{list}\":[{many}]}}"));
+                all.push(format!(r#"{{"{list}":[{many}]}}"#));
                 for inside in ["subscriptionDataSet", "codeSet", "tagsSet"] {
-                    all.push(format!("{{\"{list}\":[{{\"{inside}\":[{many}]}}]}}"));
+                    all.push(format!(r#"{{"{list}":[{{"{inside}":[{many}]}}]}}"#));
                 }
             }
             for inside in ["subscriptionDataSet", "codeSet", "tagsSet"] {
-                all.push(format!("{{\"subscriptionData\":{{\"{inside}\":[{many}]}}}}"));
+                all.push(format!(r#"{{"subscriptionData":{{"{inside}":[{many}]}}}}"#));
             }
         }
         for value in ["{}", "\"\"", "null", "7", "[]", "[\"\"]", "[\"\",\"\"]", "{\"0\":\"\"}"] {
-            let named: Vec<_> = (0..count).map(|n| format!("\"{n:x}\":{value}")).collect();
+            let named: Vec<_> = (0..count).map(|n| format!(r#""{n:x}":{value}"#)).collect();
             let (many, bare) = (named.join(","), named.join(",").replace('"', ""));
             let tables = "topicConfigTable topicQueueMappingInfoMap filterServerTable \
                 topicQueueMappingByBroker brokerAddrs table brokerAddrTable \
                 clusterAddrTable extFields attributes currIdMap";
             for table in tables.split(' ') {
                 for many in [&many, &bare] {
-                    let one = format!("\"{table}\":{{{many}}}");
+                    let one = format!(r#""{table}":{{{many}}}"#);
                     all.push(format!("{{{one}}}"));
-                    all.push(format!("{{\"topicConfigSerializeWrapper\":{{{one}}}}}"));
+                    all.push(format!(r#"{{"topicConfigSerializeWrapper":{{{one}}}}}"#));
                     all.push(format!(
-                        "{{\"brokerMemberGroup\":{{{one}}},\"brokerDatas\":[{{{one}}}]}}"
+                        r#"{{"brokerMemberGroup":{{{one}}},"brokerDatas":[{{{one}}}]}}"#
                     ));
-                    let inside = format!("\"topicQueueMappingInfoMap\":{{\"a\":{{{one}}}}}");
-                    all.push(format!("{{\"topicConfigSerializeWrapper\":{{{inside}}}}}"));
+                    let inside = format!(r#""topicQueueMappingInfoMap":{{"a":{{{one}}}}}"#);
+                    all.push(format!(r#"{{"topicConfigSerializeWrapper":{{{inside}}}}}"#));
                 }
             }
             all.push(format!("{{{many}}}"));
@@ -67,17 +58,17 @@ fn escaped() -> Vec<String> {
         let names =
             ["brokerAddr", "orderTopicConf", "brokerName", "topic", "groupName", "clientID"];
         for name in names {
-            let one = format!("\"{name}\":\"{text}\"");
+            let one = format!(r#""{name}":"{text}""#);
             all.push(format!("{{{one},a:0}}"));
-            all.push(format!("{{\"topicList\":[\"{text}\",\"{text}\"],{one}}}"));
+            all.push(format!(r#"{{"topicList":["{text}","{text}"],{one}}}"#));
             let many = vec!["\"a\""; bytes / 4].join(",");
-            all.push(format!("{{{one},\"topicList\":[{many}],\"consumerIdList\":[{many}],0:0}}"));
-            let mapping = format!("{{{one},\"currIdMap\":{{0:0}}}}");
-            all.push(format!("{{\"topicQueueMappingInfoMap\":{{\"{text}\":{mapping}}}}}"));
-            all.push(format!("{{\"brokerMemberGroup\":{{{one}}},\"brokerDatas\":[{{{one}}}]}}"));
+            all.push(format!(r#"{{{one},"topicList":[{many}],"consumerIdList":[{many}],0:0}}"#));
+            let mapping = format!(r#"{{{one},"currIdMap":{{0:0}}}}"#);
+            all.push(format!(r#"{{"topicQueueMappingInfoMap":{{"{text}":{mapping}}}}}"#));
+            all.push(format!(r#"{{"brokerMemberGroup":{{{one}}},"brokerDatas":[{{{one}}}]}}"#));
         }
-        all.push(format!("{{\"table\":{{\"{text}\":\"{text}\"}}}}"));
-        all.push(format!("{{\"table\":{{{text}:\"{text}\"}}}}"));
+        all.push(format!(r#"{{"table":{{"{text}":"{text}"}}}}"#));
+        all.push(format!(r#"{{"table":{{{text}:"{text}"}}}}"#));
     }
     all
 }
@@ -109,7 +100,7 @@ pub(crate) fn zlib() -> Vec<Vec<u8>> {
         }
         for entry in ["\"\"", "{}", "\"\\n\""] {
             let many = format!("[{}]", vec![entry; count].join(","));
-            let table = &part(format!("{{\"currIdMap\":{many},0:{many}}}").as_bytes())[..];
+            let table = &part(format!(r#"{{"currIdMap":{many},0:{many}}}"#).as_bytes())[..];
             plain.push([version, none, &part(many.as_bytes()), none].concat());
             plain.push([table, none, servers, none].concat());
             plain.push([version, none, servers, &word(1), table].concat());

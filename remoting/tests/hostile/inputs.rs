@@ -21,88 +21,59 @@ const NAMES: &str = "clientID clientId consumerDataSet producerDataSet groupName
     filterServerTable topicQueueMappingByBroker brokerAddrs topicList table brokerAddrTable \
     clusterAddrTable brokerMemberGroup extFields code remark counter 0 1 a T";
 
-/// Makes them, the same for the same seed.
-pub(crate) struct Inputs {
-    random: Random,
-    runner: TestRunner,
+/// The inputs for a decoder. They are the same for the same seed.
+pub(crate) fn of(decoder: &Decoder, seed: u64) -> Vec<Vec<u8>> {
+    let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
+    let config = Config { failure_persistence: None, ..Config::default() };
+    let mut runner = TestRunner::new_with_rng(config, rng);
+    let mut all = damaged(&decoder.good, Random::new(seed));
+    let of_form = match decoder.form {
+        Form::Json => json().boxed(),
+        Form::Fields => fields(&String::from_utf8_lossy(&decoder.good)).boxed(),
+        Form::Binary | Form::Zlib => {
+            all.push("a||".repeat(50_000).into_bytes());
+            words().boxed()
+        }
+    };
+    let bytes = prop::collection::vec(any::<u8>(), 0..400).boxed();
+    for (strategy, count) in [(of_form, GENERATED), (bytes, RANDOM)] {
+        all.extend((0..count).map(|_| strategy.new_tree(&mut runner).unwrap().current()));
+    }
+    all.extend(["[", "{\"a\":", "[[],", "{a:["].map(|nested| nested.repeat(20_000).into_bytes()));
+    all
 }
 
-impl Inputs {
-    pub(crate) fn new(seed: u64) -> Self {
-        let bytes: Vec<u8> = seed.to_le_bytes().into_iter().cycle().take(32).collect();
-        let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
-        let config = Config { failure_persistence: None, ..Config::default() };
-        Self { random: Random::new(seed), runner: TestRunner::new_with_rng(config, rng) }
-    }
-
-    /// For this decoder.
-    pub(crate) fn of(&mut self, decoder: &Decoder) -> Vec<Vec<u8>> {
-        let mut all = self.made_of(&decoder.good);
-        match decoder.form {
-            Form::Json => all.extend(self.generated(&json(), GENERATED)),
-            Form::Fields => {
-                let good = String::from_utf8_lossy(&decoder.good).into_owned();
-                all.extend(self.generated(&fields(&good), GENERATED));
-            }
-            Form::Binary => {
-                all.extend(self.generated(&words(), GENERATED));
-                all.push("a||".repeat(50_000).into_bytes());
-            }
+/// A good input that is cut, has bytes changed or a piece repeated, or follows a wrong length.
+fn damaged(good: &[u8], mut random: Random) -> Vec<Vec<u8>> {
+    let mut all: Vec<Vec<u8>> = (0..good.len().min(120)).map(|end| good[..end].to_vec()).collect();
+    for _ in 0..CHANGED {
+        let mut one = good.to_vec();
+        for _ in 0..=random.below(4) {
+            let at = random.below(one.len());
+            let any = random.below(256) as u8;
+            one[at] = [0, 0xFF, b'[', b'{', b'"', b'9', b',', any][random.below(8)];
         }
-        all.extend(self.generated(&prop::collection::vec(any::<u8>(), 0..400), RANDOM));
-        for nested in ["[", "{\"a\":", "[[],", "{a:["] {
-            all.push(nested.repeat(20_000).into_bytes());
-        }
-        all
+        all.push(one);
     }
-
-    /// Cut, with bytes changed, with a piece repeated, with a length before it that it has not.
-    fn made_of(&mut self, good: &[u8]) -> Vec<Vec<u8>> {
-        let random = &mut self.random;
-        let mut all: Vec<Vec<u8>> =
-            (0..good.len().min(120)).map(|end| good[..end].to_vec()).collect();
-        for _ in 0..CHANGED {
-            let mut one = good.to_vec();
-            for _ in 0..=random.below(4) {
-                let at = random.below(one.len());
-                let any = random.below(256) as u8;
-                one[at] = [0, 0xFF, b'[', b'{', b'"', b'9', b',', any][random.below(8)];
-            }
-            all.push(one);
-        }
-        for _ in 0..20 {
-            let (at, to) = (random.below(good.len()), random.below(good.len()));
-            let piece = &good[at.min(to)..at.max(to)];
-            all.push([&good[..at], &piece.repeat(200), &good[at..]].concat());
-        }
-        all.push([&[0x7F, 0xFF, 0xFF, 0xFF], good].concat());
-        all.push([&[0xFF; 4], good].concat());
-        all
+    for _ in 0..20 {
+        let (at, to) = (random.below(good.len()), random.below(good.len()));
+        let piece = &good[at.min(to)..at.max(to)];
+        all.push([&good[..at], &piece.repeat(200), &good[at..]].concat());
     }
-
-    fn generated(
-        &mut self,
-        strategy: &impl Strategy<Value = Vec<u8>>,
-        count: usize,
-    ) -> Vec<Vec<u8>> {
-        let mut one =
-            || strategy.new_tree(&mut self.runner).expect("nothing is rejected").current();
-        (0..count).map(|_| one()).collect()
-    }
+    all.push([&[0x7F, 0xFF, 0xFF, 0xFF], good].concat());
+    all.push([&[0xFF; 4], good].concat());
+    all
 }
 
 /// JSON of known names, some of it nearly JSON.
 fn json() -> impl Strategy<Value = Vec<u8>> {
     let name = prop::sample::select(NAMES.split(' ').collect::<Vec<_>>());
+    let odd = ["null", "true", "1e300", "\"\\u0000\"", "\"\\ud800\"", "{}", "[]", "-", "nul", "1."];
     let leaf = prop_oneof![
         any::<i64>().prop_map(|number| number.to_string()),
         "[a-z0-9:.]{0,12}".prop_map(|text| format!("\"{text}\"")),
         "\\PC{0,8}".prop_map(|text| serde_json::Value::from(text).to_string()),
-        prop::sample::select(
-            &["null", "true", "1e300", "\"\\u0000\"", "\"\\ud800\"", "{}", "[]", "-", "nul", "1."]
-                [..]
-        )
-        .prop_map(str::to_owned),
+        prop::sample::select(odd.to_vec()).prop_map(str::to_owned),
     ];
     let value = leaf.prop_recursive(6, 120, 8, move |inner| {
         let key = prop_oneof![

@@ -1,24 +1,17 @@
 //! The most that stock brokers, clients and name servers send, in the forms that they send it in:
 //! many entries, and names as short as so many distinct ones can be.
 
-use std::ops::Range;
-
 use signpost_remoting::body::consumers::{ConsumerIds, LockBatch};
 use signpost_remoting::body::heartbeat::{ConsumerData, Heartbeat, ProducerData, Subscription};
 use signpost_remoting::body::{
-    BrokerData, BrokerMemberGroup, ClusterInfo, KvTable, MemberGroupAnswer, QueueData, QueueRef,
-    RegisterBody, Table, TopicConfig, TopicList, TopicQueueMappingInfo, TopicRouteData, json,
+    BodyError, BrokerData, BrokerMemberGroup, ClusterInfo, KvTable, MemberGroupAnswer, QueueData,
+    QueueRef, RegisterBody, Table, TopicConfig, TopicList, TopicQueueMappingInfo, TopicRouteData,
+    json,
 };
-use signpost_remoting::namesrv::RegisterBrokerHeader;
+use signpost_testkit::lock;
+use signpost_testkit::memory::measured;
 
-use crate::decoders::Decode;
-
-/// One body.
-pub(crate) struct Large {
-    pub(crate) name: String,
-    pub(crate) decode: Decode,
-    pub(crate) body: Vec<u8>,
-}
+use crate::{BESIDES_BYTES, FACTOR, MEMORY, ONE_AT_A_TIME, inflated_bytes};
 
 /// How things are named.
 type Naming = fn(&str, usize) -> String;
@@ -47,27 +40,33 @@ const TOPICS: usize = 36 * 36 * 36;
 const GROUPS_MAX: usize = 1_024;
 const QUEUES_MAX: usize = 16_384;
 const BROKERS: usize = 10_000;
+const INFLATED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// All of them.
-pub(crate) fn all() -> Vec<Large> {
-    let mut all = Vec::new();
+#[test]
+fn what_stock_peers_send_is_taken() {
+    let _alone = lock(&ONE_AT_A_TIME);
     for (naming, name) in NAMINGS {
-        for large in [registrations(name), answers(name), clients(name)].into_iter().flatten() {
-            all.push(Large { name: format!("{}, {naming} names", large.name), ..large });
-        }
+        println!("With {naming} names:");
+        registrations(name);
+        answers(name);
+        clients(name);
     }
-    all
 }
 
-fn large(name: &str, decode: Decode, body: Vec<u8>) -> Large {
-    Large { name: name.to_owned(), decode, body }
+/// Asserts that a body is read within the bound on memory.
+fn assert_read<T>(what: &str, read: impl Fn(&[u8]) -> Result<T, BodyError>, body: &[u8]) {
+    let (error, took) = measured(&MEMORY, || read(body).err());
+    let received = body.len().max(inflated_bytes(body, INFLATED_BYTES_MAX));
+    println!("{what}: {took} bytes for {received}");
+    assert_eq!(error, None, "{what}");
+    assert!(took <= FACTOR * received + BESIDES_BYTES, "{what} takes too much memory");
 }
 
-fn registrations(name: Naming) -> Vec<Large> {
+fn registrations(name: Naming) {
     let config =
         || TopicConfig { read_queue_nums: 4, write_queue_nums: 4, ..TopicConfig::default() };
-    let topics = |range: Range<usize>| RegisterBody {
-        topics: range.map(|at| (name("topic", at), config())).collect(),
+    let topics = |count: usize| RegisterBody {
+        topics: (0..count).map(|at| (name("topic", at), config())).collect(),
         ..RegisterBody::default()
     };
     let mapping = |at, queues| TopicQueueMappingInfo {
@@ -79,47 +78,35 @@ fn registrations(name: Naming) -> Vec<Large> {
     };
     let statics = |count, queues| RegisterBody {
         mapping_infos: (0..count).map(|at| (name("topic", at), mapping(at, queues))).collect(),
-        ..topics(0..count)
+        ..topics(count)
     };
     let one_static = RegisterBody {
         mapping_infos: [("S".to_owned(), mapping(0, 100_000))].into(),
         ..RegisterBody::default()
     };
     let bodies = [
-        ("topics", topics(0..TOPICS)),
+        ("topics", topics(TOPICS)),
         ("static topics of a queue", statics(TOPICS / 4, 1)),
         ("static topics of 16 queues", statics(TOPICS / 4, 16)),
         ("a static topic of 100,000 queues", one_static),
     ];
-    let mut all = Vec::new();
+    let header = Default::default();
     for (what, body) in &bodies {
-        for (version, decode) in VERSIONS {
+        // Before 3.0.11, 4.9.8 and 5.5.0.
+        for version in [36, 409, 513] {
             let what = format!("registration of {what} by {version}");
-            all.push(large(&what, decode, body.encode_json(version)));
+            let read =
+                |body: &[u8]| RegisterBody::decode(&header, version, body, INFLATED_BYTES_MAX);
+            assert_read(&what, read, &body.encode_json(version));
             if version > 36 {
-                all.push(large(&format!("{what}, zlib"), decode, body.encode_compressed(version)));
+                assert_read(&format!("{what}, zlib"), read, &body.encode_compressed(version));
             }
         }
     }
-    all
-}
-
-pub(crate) const INFLATED_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-/// Before 3.0.11, 4.9.8 and 5.5.0.
-const VERSIONS: [(i32, Decode); 3] = [
-    (36, |body| register(36, body)),
-    (409, |body| register(409, body)),
-    (513, |body| register(513, body)),
-];
-
-fn register(version: i32, body: &[u8]) -> bool {
-    let header = RegisterBrokerHeader::default();
-    RegisterBody::decode(&header, version, body, INFLATED_BYTES_MAX).is_ok()
 }
 
 /// What name servers answer.
-fn answers(name: Naming) -> Vec<Large> {
+fn answers(name: Naming) {
     let address = |at: usize| format!("10.{}.{}.{}:10911", at >> 16, at >> 8 & 255, at & 255);
     let broker = |at| BrokerData {
         broker_addrs: [(0, address(at))].into(),
@@ -159,24 +146,19 @@ fn answers(name: Naming) -> Vec<Large> {
     };
     let servers = (0..BROKERS).map(|at| (address(at), vec![address(at)])).collect::<Table<_, _>>();
     let filtered = TopicRouteData { filter_server_table: servers, ..route.clone() };
-    let is_route: Decode = |body| TopicRouteData::from_json(body).is_ok();
-    let is_clusters: Decode = |body| ClusterInfo::from_json(body).is_ok();
-    let is_group: Decode = |body| MemberGroupAnswer::from_json(body).is_ok();
-    vec![
-        large("route", is_route, route.to_json()),
-        large("route, legacy", is_route, json::legacy(&route)),
-        large("route with filter servers", is_route, json::legacy(&filtered)),
-        large("clusters", is_clusters, clusters.to_json()),
-        large("clusters, legacy", is_clusters, json::legacy(&clusters)),
-        large("members", is_group, members.to_json()),
-        large("members, legacy", is_group, json::legacy(&members)),
-        large("topics", |body| TopicList::from_json(body).is_ok(), topics.to_json()),
-        large("order", |body| KvTable::from_json(body).is_ok(), kv.to_json()),
-    ]
+    assert_read("route", TopicRouteData::from_json, &route.to_json());
+    assert_read("route, legacy", TopicRouteData::from_json, &json::legacy(&route));
+    assert_read("route with filter servers", TopicRouteData::from_json, &json::legacy(&filtered));
+    assert_read("clusters", ClusterInfo::from_json, &clusters.to_json());
+    assert_read("clusters, legacy", ClusterInfo::from_json, &json::legacy(&clusters));
+    assert_read("members", MemberGroupAnswer::from_json, &members.to_json());
+    assert_read("members, legacy", MemberGroupAnswer::from_json, &json::legacy(&members));
+    assert_read("topics", TopicList::from_json, &topics.to_json());
+    assert_read("order", KvTable::from_json, &kv.to_json());
 }
 
 /// What clients say, and are answered.
-fn clients(name: Naming) -> Vec<Large> {
+fn clients(name: Naming) {
     let subscription = |at| Subscription::of_tags(&name("topic", at), "A || B || C").expect("tags");
     let consumer = |at| ConsumerData {
         consume_from_where: "CONSUME_FROM_LAST_OFFSET".to_owned(),
@@ -203,9 +185,7 @@ fn clients(name: Naming) -> Vec<Large> {
     let ids = ConsumerIds {
         consumer_id_list: (0..65_536).map(|at| format!("10.0.0.1@{at}#1")).collect(),
     };
-    vec![
-        large("heartbeat", |body| Heartbeat::from_json(body).is_ok(), beat.to_json()),
-        large("locks", |body| LockBatch::from_json(body).is_ok(), locks.to_json()),
-        large("consumer ids", |body| ConsumerIds::from_json(body).is_ok(), ids.to_json()),
-    ]
+    assert_read("heartbeat", Heartbeat::from_json, &beat.to_json());
+    assert_read("locks", LockBatch::from_json, &locks.to_json());
+    assert_read("consumer ids", ConsumerIds::from_json, &ids.to_json());
 }

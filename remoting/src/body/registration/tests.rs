@@ -14,7 +14,7 @@ const INFLATED_BYTES_MAX: usize = 64 * 1024;
 const VERSIONS: [i32; 3] = [409, 513, 36];
 
 fn decode(version: i32, body: &[u8]) -> Result<RegisterBody, BodyError> {
-    let header = RegisterBrokerHeader::default();
+    let header = RegisterBrokerHeader { body_crc32: crc32(body), ..Default::default() };
     RegisterBody::decode(&header, version, body, INFLATED_BYTES_MAX)
 }
 
@@ -50,13 +50,10 @@ prop_compose! {
 
 prop_compose! {
     fn mapping()(
-        texts in prop::array::uniform2(".{0,8}"), ints in prop::array::uniform2(any::<i32>()),
-        epoch: i64, dirty: bool, curr_id_map in prop::collection::btree_map(any::<i32>(), any::<i32>(), 0..4),
+        bname in ".{0,8}", scope in ".{0,8}", topic in ".{0,8}", total_queues: i32, epoch: i64, dirty: bool,
+        curr_id_map in prop::collection::vec(any::<(i32, i32)>(), 0..4).prop_map(Table::from_iter),
     ) -> TopicQueueMappingInfo {
-        let [bname, scope] = texts;
-        TopicQueueMappingInfo {
-            bname, curr_id_map: curr_id_map.into_iter().collect(), dirty, epoch, scope, topic: String::new(), total_queues: ints[0],
-        }
+        TopicQueueMappingInfo { bname, curr_id_map, dirty, epoch, scope, topic, total_queues }
     }
 }
 
@@ -65,15 +62,11 @@ prop_compose! {
         topics in prop::collection::btree_map("[^ ]{1,10}", config(), 0..6),
         (state_version, counter, timestamp_ms) in any::<(i64, i64, i64)>(),
         filter_servers in prop::option::of(prop::collection::vec(".{0,8}", 0..3)),
-        mappings in prop::collection::btree_map(".{0,8}", mapping(), 0..3),
+        mappings in prop::collection::vec(mapping(), 0..3),
     ) -> RegisterBody {
         let data_version = DataVersion { state_version, counter, timestamp_ms };
-        let named = mappings.into_iter().map(|(topic, info)| {
-            (topic.clone(), TopicQueueMappingInfo { topic, ..info })
-        });
-        RegisterBody {
-            topics: topics.into_iter().collect(), data_version, filter_servers, mapping_infos: named.collect(),
-        }
+        let mapping_infos = mappings.into_iter().map(|info| (info.topic.clone(), info)).collect();
+        RegisterBody { topics: topics.into_iter().collect(), data_version, filter_servers, mapping_infos }
     }
 }
 
@@ -104,6 +97,7 @@ proptest! {
             prop_assert_eq!(decode(version, &plain), Ok(sent_by(version, &body, false)));
             if version >= REGISTER_BODY_VERSION {
                 let compressed = body.encode_compressed(version);
+                prop_assert_eq!(&compressed[..2], [0x78, 0xDA]);
                 prop_assert_eq!(decode(version, &compressed), Ok(sent_by(version, &body, true)));
             }
         }
@@ -153,7 +147,7 @@ fn no_body_is_empty_tables() {
     assert_eq!(decode(513, b""), Ok(empty));
     // The old form says nothing of filter servers.
     assert_eq!(decode(36, b""), Ok(RegisterBody::default()));
-    // A checksum of no body is none of RocketMQ's.
+    // The checksum of an empty body is compared too.
     let header = RegisterBrokerHeader { body_crc32: 5, ..Default::default() };
     let refused = RegisterBody::decode(&header, 513, b"", 0);
     assert_eq!(refused, Err(BodyError::Crc32 { header: 5, body: 0 }));
@@ -166,7 +160,7 @@ fn what_fastjson_takes_is_taken() {
         "writeQueueNums":null,"attributes":""},"Key":{"topicName":"Name"}},"dataVersion":null,
         "topicQueueMappingDetailMap":{"S":{"hostedQueues":{0:[{"gen":0}]}}},
         "topicQueueMappingInfoMap":{"S":{"currIdMap":{0:0,"1":"1"},"bname":"b","topic":"S"}}}}"#;
-    // Quoted numbers as values of a map of integers are nobody's.
+    // No stock program quotes the values in a map of integers, so that is refused.
     assert!(matches!(decode(513, json), Err(BodyError::Json(_))));
     let json = String::from_utf8(json.to_vec()).unwrap().replace("\"1\":\"1\"", "\"1\":1");
     let read = decode(513, json.as_bytes()).unwrap();
