@@ -48,9 +48,9 @@ pub(crate) fn read<T: Field>(ext: &ExtFields, name: &'static str) -> Result<T, H
     T::parse(ext.get(name), name)
 }
 
-/// Reads a number that is 0 if it is missing or malformed, as Java's primitive fields are.
-pub(crate) fn or_zero(ext: &ExtFields, name: &'static str) -> Result<i32, HeaderError> {
-    read(ext, name).map(Option::<i32>::unwrap_or_default)
+/// Makes a number 0 that is missing or malformed, as Java's primitive fields are.
+pub(crate) fn or_zero(_error: HeaderError) -> Result<i32, HeaderError> {
+    Ok(0)
 }
 
 impl<T: Field> Field for Option<T> {
@@ -145,13 +145,12 @@ fn number<N: std::str::FromStr>(
     })
 }
 
-/// Declares headers: structs whose fields each have their name on the wire. After the name may stand [`or_zero`],
-/// which then reads the field in place of [`read`].
+/// Declares headers: structs whose fields each have their name on the wire. [`or_zero`] may follow the name.
 macro_rules! headers {
     ($(
         $(#[$doc:meta])*
         $header:ident {
-            $($(#[$field_doc:meta])* $field:ident: $kind:ty = $name:literal $($reader:ident)?,)+
+            $($(#[$field_doc:meta])* $field:ident: $kind:ty = $name:literal $($fallback:ident)?,)+
         }
     )+) => {
         $(
@@ -167,7 +166,8 @@ macro_rules! headers {
                 /// # Errors
                 /// The first mandatory field that is missing or malformed.
                 pub fn from_ext(ext: &$crate::ExtFields) -> Result<Self, HeaderError> {
-                    Ok(Self { $($field: $crate::fields::reader!($($reader)?)(ext, $name)?,)+ })
+                    $(let $field = $crate::fields::read(ext, $name) $(.or_else($crate::fields::$fallback))?;)+
+                    Ok(Self { $($field: $field?,)+ })
                 }
 
                 /// The fields of a command.
@@ -182,16 +182,7 @@ macro_rules! headers {
     };
 }
 
-macro_rules! reader {
-    () => {
-        $crate::fields::read
-    };
-    ($reader:ident) => {
-        $crate::fields::$reader
-    };
-}
-
-pub(crate) use {headers, reader};
+pub(crate) use headers;
 
 #[cfg(test)]
 mod tests {

@@ -81,22 +81,17 @@ fn read_text(bytes: &[u8]) -> Result<Start, ProxyError> {
 
 /// The client in the text after `PROXY`. The outer None means that the text has another form.
 fn source_of(line: &str) -> Option<Option<SocketAddr>> {
-    let mut words = line.split(' ');
-    let family = words.next()?;
-    if family == "UNKNOWN" {
-        return Some(None);
+    match line.split(' ').collect::<Vec<_>>()[..] {
+        ["UNKNOWN", ..] => Some(None),
+        [family @ ("TCP4" | "TCP6"), source, destination, source_port, destination_port] => {
+            let address = |ip: &str, port: &str| {
+                let address = SocketAddr::new(ip.parse().ok()?, port.parse().ok()?);
+                (address.is_ipv4() == (family == "TCP4")).then_some(address)
+            };
+            address(destination, destination_port).and(address(source, source_port)).map(Some)
+        }
+        _ => None,
     }
-    let mut address = || words.next()?.parse::<IpAddr>().ok();
-    let (source, destination) = (address()?, address()?);
-    let mut port = || words.next()?.parse::<u16>().ok();
-    let (source_port, _) = (port()?, port()?);
-    let is_v4 = match family {
-        "TCP4" => true,
-        "TCP6" => false,
-        _ => return None,
-    };
-    let fits = source.is_ipv4() == is_v4 && destination.is_ipv4() == is_v4;
-    (fits && words.next().is_none()).then(|| Some(SocketAddr::new(source, source_port)))
 }
 
 fn read_binary(bytes: &[u8]) -> Result<Start, ProxyError> {

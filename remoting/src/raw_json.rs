@@ -56,12 +56,10 @@ pub(crate) fn for_each_field<'a>(
     #[derive(Deserialize)]
     struct Name<'n>(#[serde(borrow)] Cow<'n, str>);
 
-    for_each_member(
-        object,
-        |Name(name), value| {
-            if value.get() == "null" { Ok(()) } else { each(&name, value) }
-        },
-    )
+    for_each_member(object, |Name(name), value| match value.get() {
+        "null" => Ok(()),
+        _ => each(&name, value),
+    })
 }
 
 struct Elements<F>(F);

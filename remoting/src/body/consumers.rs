@@ -47,15 +47,8 @@ bodies! {
 }
 
 from_json!(ConsumerIds, LockBatch);
-to_json!(
-    AllProducers,
-    ConsumerConnections,
-    ConsumerIds,
-    GroupList,
-    LockBatch,
-    LockedQueues,
-    ProducerConnections,
-);
+to_json!(ConsumerConnections, ConsumerIds, GroupList, LockBatch, LockedQueues);
+to_json!(AllProducers, ProducerConnections);
 
 /// The answer to 300: the groups that consume a topic.
 #[derive(Debug, Serialize)]

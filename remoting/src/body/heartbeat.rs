@@ -76,7 +76,8 @@ bodies! {
     #[derive(Default)]
     pub FilterCheck {
         /// The subscription, if the body names one.
-        subscription: Option<Subscription> = "subscriptionData", subscription;
+        subscription: Option<Subscription> =
+            "subscriptionData", |value, allowance| object(value, allowance).map(Some);
     }
 }
 
@@ -95,13 +96,6 @@ fn hash_codes(value: &RawValue, allowance: &Allowance) -> serde_json::Result<Vec
     let codes = list(TAGS_MAX, i32::read)(value, allowance)?;
     // This happens in place and takes no memory.
     Ok(codes.into_iter().flatten().collect())
-}
-
-fn subscription(
-    value: &RawValue,
-    allowance: &Allowance,
-) -> serde_json::Result<Option<Subscription>> {
-    object(value, allowance).map(Some)
 }
 
 /// The expression that subscribes to all messages.

@@ -91,7 +91,7 @@ pub struct SecuredListener<L> {
 }
 
 impl<L: Listener> SecuredListener<L> {
-    /// Speaks so on the port of this listener.
+    /// Makes the port of this listener speak as `security` says.
     pub fn new(listener: L, security: PortSecurity) -> Self {
         Self { listener, security }
     }
@@ -127,24 +127,20 @@ pub async fn serve<L: Listener>(
             let (io, peer) = accept(&mut listener).await;
             (slots.take(id, &shutdown).await, io, peer)
         };
-        let (slot, io, peer) = tokio::select! {
-            () = shutdown.cancelled() => break,
-            accepted = accepted => accepted,
-        };
+        let Some((slot, io, peer)) = shutdown.run_until_cancelled(accepted).await else { break };
         let (handler, security) = (handler.clone(), security.clone());
         let stop = Stop { drain: slot.end.clone(), close: close.clone() };
         tasks.spawn(async move {
-            let _accepted = Accepted::new(&*handler);
+            handler.accepted();
+            let _release = ReleaseGuard(&*handler);
             let mut io = AcceptedStream::new(io, security.keys().cloned());
             let mut opening = Opening::new(id, peer);
             opening.read(&mut io, &*handler, &limits.connection, &stop).await;
             tracing::debug!(%peer, origin = %opening.origin, id, "connection opened");
             let opened = |connection: &Connection| slot.opened(connection);
-            let handling: Arc<dyn Handler> = if security.needs_tls() && !opening.tls.is_encrypted()
-            {
-                Arc::new(RefusePlainText(handler.clone()))
-            } else {
-                handler.clone()
+            let handling: Arc<dyn Handler> = match security.needs_tls() {
+                true if !opening.tls.is_encrypted() => Arc::new(RefusePlainText(handler.clone())),
+                _ => handler.clone(),
             };
             let run = connection::run(io, opening, handling, limits.connection, stop, opened);
             let reason = run.await;
@@ -178,17 +174,10 @@ impl Handler for RefusePlainText {
     }
 }
 
-/// Tells the handler that a connection was accepted, and later that it has ended.
-struct Accepted<'h>(&'h dyn Handler);
+/// Tells the handler that an accepted connection has ended, also after a panic.
+struct ReleaseGuard<'h>(&'h dyn Handler);
 
-impl<'h> Accepted<'h> {
-    fn new(handler: &'h dyn Handler) -> Self {
-        handler.accepted();
-        Self(handler)
-    }
-}
-
-impl Drop for Accepted<'_> {
+impl Drop for ReleaseGuard<'_> {
     fn drop(&mut self) {
         self.0.released();
     }

@@ -5,6 +5,7 @@ use std::cell::Cell;
 
 use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
 use serde_json::value::RawValue;
+use serde_json::{Error, Result};
 
 use crate::body::Table;
 use crate::raw_json::{for_each_element, for_each_field, for_each_member};
@@ -29,15 +30,15 @@ impl Allowance {
     /// # Errors
     /// Fewer are left. Such a body has too many entries for its size: `{}` takes three bytes of a
     /// list, and more than a hundred as a struct.
-    pub(in crate::body) fn take(&self, bytes: usize) -> Result<(), serde_json::Error> {
+    pub(in crate::body) fn take(&self, bytes: usize) -> Result<()> {
         let left = self.0.get().checked_sub(bytes);
-        let left = left.ok_or_else(|| serde_json::Error::custom(TOO_DENSE))?;
+        let left = left.ok_or_else(|| Error::custom(TOO_DENSE))?;
         self.0.set(left);
         Ok(())
     }
 
     /// Takes the bytes of `count` entries.
-    pub(in crate::body) fn take_all(&self, count: usize, bytes: usize) -> serde_json::Result<()> {
+    pub(in crate::body) fn take_all(&self, count: usize, bytes: usize) -> Result<()> {
         self.take(count.saturating_mul(bytes))
     }
 
@@ -53,19 +54,11 @@ const TOO_DENSE: &str = "too many entries for so few bytes";
 /// A type that is written as an object; the macro `bodies!` implements it.
 pub(in crate::body) trait Object: Default {
     /// Reads the field with this name. Other names are ignored.
-    fn read_field(
-        &mut self,
-        name: &str,
-        value: &RawValue,
-        allowance: &Allowance,
-    ) -> serde_json::Result<()>;
+    fn read_field(&mut self, name: &str, value: &RawValue, allowance: &Allowance) -> Result<()>;
 }
 
 /// Reads an object. Fields that are missing or null have the values of `Default`.
-pub(in crate::body) fn object<T: Object>(
-    object: &RawValue,
-    allowance: &Allowance,
-) -> serde_json::Result<T> {
+pub(in crate::body) fn object<T: Object>(object: &RawValue, allowance: &Allowance) -> Result<T> {
     let mut read = T::default();
     for_each_field(object, |name, value| read.read_field(name, value, allowance))?;
     Ok(read)
@@ -74,8 +67,8 @@ pub(in crate::body) fn object<T: Object>(
 /// Reads a list of at most `max` entries, each of them with `read`. Null is an empty list.
 pub(in crate::body) fn list<T>(
     max: usize,
-    read: impl Fn(&RawValue, &Allowance) -> serde_json::Result<T>,
-) -> impl Fn(&RawValue, &Allowance) -> serde_json::Result<Vec<T>> {
+    read: impl Fn(&RawValue, &Allowance) -> Result<T>,
+) -> impl Fn(&RawValue, &Allowance) -> Result<Vec<T>> {
     move |list, allowance| {
         if list.get() == "null" {
             return Ok(Vec::new());
@@ -95,16 +88,16 @@ pub(in crate::body) fn list<T>(
 /// Reads an object of at most `max` members, each value with `read`. Null is an empty table.
 pub(in crate::body) fn table<K: DeserializeOwned + Ord, V>(
     max: usize,
-    read: impl Fn(&RawValue, &Allowance) -> serde_json::Result<V>,
-) -> impl Fn(&RawValue, &Allowance) -> serde_json::Result<Table<K, V>> {
+    read: impl Fn(&RawValue, &Allowance) -> Result<V>,
+) -> impl Fn(&RawValue, &Allowance) -> Result<Table<K, V>> {
     table_by(max, move |key, value, allowance| Ok((key, read(value, allowance)?)))
 }
 
 /// The same, where `read` may put a value under another key than the object does.
 pub(in crate::body) fn table_by<K: DeserializeOwned + Ord, V>(
     max: usize,
-    read: impl Fn(K, &RawValue, &Allowance) -> serde_json::Result<(K, V)>,
-) -> impl Fn(&RawValue, &Allowance) -> serde_json::Result<Table<K, V>> {
+    read: impl Fn(K, &RawValue, &Allowance) -> Result<(K, V)>,
+) -> impl Fn(&RawValue, &Allowance) -> Result<Table<K, V>> {
     move |object, allowance| {
         if object.get() == "null" {
             return Ok(Table::default());
@@ -125,13 +118,13 @@ pub(in crate::body) fn table_by<K: DeserializeOwned + Ord, V>(
 pub(in crate::body) fn exactly<T: DeserializeOwned>(
     value: &RawValue,
     _allowance: &Allowance,
-) -> serde_json::Result<T> {
+) -> Result<T> {
     serde_json::from_str(value.get())
 }
 
-fn count_one(count: &mut usize, max: usize) -> serde_json::Result<()> {
+fn count_one(count: &mut usize, max: usize) -> Result<()> {
     if *count == max {
-        return Err(serde_json::Error::custom(format_args!("more than {max} entries")));
+        return Err(Error::custom(format_args!("more than {max} entries")));
     }
     *count += 1;
     Ok(())
@@ -143,8 +136,8 @@ mod tests {
 
     fn read<T>(
         json: &str,
-        read: impl Fn(&RawValue, &Allowance) -> serde_json::Result<T>,
-    ) -> Result<T, String> {
+        read: impl Fn(&RawValue, &Allowance) -> Result<T>,
+    ) -> std::result::Result<T, String> {
         let value = serde_json::from_str(json).unwrap();
         read(value, &Allowance::of(json.len())).map_err(|error| error.to_string())
     }

@@ -149,22 +149,15 @@ mod tests {
         JsonSizes::of(text)?.quote_keys(text)
     }
 
-    fn text(json: &str) -> String {
-        String::from_utf8(quoted(json.as_bytes()).unwrap().into_owned()).unwrap()
-    }
-
     #[test]
     fn keys_are_quoted_and_values_are_left() {
         for (bare, expected) in [
-            ("{0:1,12:\"a\"}", "{\"0\":1,\"12\":\"a\"}"),
-            (
-                "{ 0 : {1:2} , -3:[4,{5:6}, true] }",
-                "{ \"0\" : {\"1\":2} , \"-3\":[4,{\"5\":6}, true] }",
-            ),
-            ("{a_$b:null}", "{\"a_$b\":null}"),
-            ("{\"a\\\"{,1:\":\"},2:\",3:[]}", "{\"a\\\"{,1:\":\"},2:\",\"3\":[]}"),
+            (r#"{0:1,12:"a"}"#, r#"{"0":1,"12":"a"}"#),
+            ("{ 0 : {1:2} , -3:[4,{5:6}, true] }", r#"{ "0" : {"1":2} , "-3":[4,{"5":6}, true] }"#),
+            ("{a_$b:null}", r#"{"a_$b":null}"#),
+            (r#"{"a\"{,1:":"},2:",3:[]}"#, r#"{"a\"{,1:":"},2:","3":[]}"#),
         ] {
-            assert_eq!(text(bare), expected);
+            assert_eq!(str::from_utf8(&quoted(bare.as_bytes()).unwrap()), Ok(expected));
         }
     }
 

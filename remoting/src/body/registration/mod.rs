@@ -16,7 +16,7 @@ mod plain;
 mod tests;
 
 use super::{
-    BodyError, DataVersion, REGISTER_BODY_VERSION, Table, TopicConfig, TopicQueueMappingInfo,
+    BodyError, DataVersion, REGISTER_BODY_VERSION, Table, TopicConfig, TopicQueueMappingInfo, json,
 };
 use crate::message::body_crc;
 use crate::namesrv::RegisterBrokerHeader;
@@ -52,14 +52,16 @@ impl RegisterBody {
         body: &[u8],
         inflated_bytes_max: usize,
     ) -> Result<Self, BodyError> {
-        check_crc(header.body_crc32, body)?;
+        if header.body_crc32 != 0 && header.body_crc32 != crc32(body) {
+            return Err(BodyError::Crc32 { header: header.body_crc32, body: crc32(body) });
+        }
         let bare = version < REGISTER_BODY_VERSION;
         match body.first() {
             // A new object of RocketMQ's class has an empty list of filter servers.
             None => Ok(Self { filter_servers: (!bare).then(Vec::new), ..Self::default() }),
-            Some(_) if bare => plain::decode_tables(body),
+            Some(_) if bare => json::read(body, plain::tables_alone),
             Some(&ZLIB_FIRST_BYTE) => compressed::decode(body, version, inflated_bytes_max),
-            Some(_) => plain::decode(body),
+            Some(_) => json::read(body, plain::registration),
         }
     }
 
@@ -98,13 +100,4 @@ impl RegisterBody {
 #[must_use]
 pub fn crc32(body: &[u8]) -> i32 {
     body_crc(body).cast_signed()
-}
-
-/// Compares the checksum, unless the header has 0.
-fn check_crc(header: i32, body: &[u8]) -> Result<(), BodyError> {
-    if header == 0 {
-        return Ok(());
-    }
-    let body = crc32(body);
-    if header == body { Ok(()) } else { Err(BodyError::Crc32 { header, body }) }
 }

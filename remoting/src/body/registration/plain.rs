@@ -1,50 +1,43 @@
 //! Registrations in JSON: RocketMQ's `RegisterBrokerBody`, and the table of topics alone, which
 //! brokers before 3.0.11 sent.
 
-use serde_json::json;
 use serde_json::value::RawValue;
+use serde_json::{Result, json};
 
 use super::RegisterBody;
 use crate::body::json::{
     self, Allowance, Object as _, Scalar as _, exactly, list, object, table, table_by,
 };
 use crate::body::{
-    BodyError, FILTER_SERVERS_MAX, MAPPING_VERSION, REGISTER_BODY_VERSION, TOPICS_MAX, TopicConfig,
+    FILTER_SERVERS_MAX, MAPPING_VERSION, REGISTER_BODY_VERSION, TOPICS_MAX, TopicConfig,
 };
 use crate::raw_json::{for_each_field, for_each_member, text_of};
 
 /// Reads a `RegisterBrokerBody`.
-pub(super) fn decode(body: &[u8]) -> Result<RegisterBody, BodyError> {
-    json::read(body, |object, allowance| {
-        let mut read = RegisterBody { filter_servers: Some(Vec::new()), ..RegisterBody::default() };
-        for_each_member(object, |name: String, value| match &*name {
-            "filterServerList" => {
-                read.filter_servers = filter_servers(value, allowance)?;
-                Ok(())
-            }
-            "topicConfigSerializeWrapper" if value.get() != "null" => {
-                read_tables(&mut read, value, allowance)
-            }
-            _ => Ok(()),
-        })?;
-        Ok(read)
-    })
+pub(super) fn registration(body: &RawValue, allowance: &Allowance) -> Result<RegisterBody> {
+    let mut read = RegisterBody { filter_servers: Some(Vec::new()), ..RegisterBody::default() };
+    for_each_member(body, |name: String, value| match &*name {
+        "filterServerList" => filter_servers(value, allowance).map(|all| read.filter_servers = all),
+        "topicConfigSerializeWrapper" if value.get() != "null" => {
+            read_tables(&mut read, value, allowance)
+        }
+        _ => Ok(()),
+    })?;
+    Ok(read)
 }
 
 /// Reads a table of topics alone.
-pub(super) fn decode_tables(body: &[u8]) -> Result<RegisterBody, BodyError> {
-    json::read(body, |object, allowance| {
-        let mut read = RegisterBody::default();
-        read_tables(&mut read, object, allowance)?;
-        Ok(read)
-    })
+pub(super) fn tables_alone(body: &RawValue, allowance: &Allowance) -> Result<RegisterBody> {
+    let mut read = RegisterBody::default();
+    read_tables(&mut read, body, allowance)?;
+    Ok(read)
 }
 
 /// Reads a list of filter servers. Null is not an empty list: it leaves the known ones as they are.
 pub(super) fn filter_servers(
     servers: &RawValue,
     allowance: &Allowance,
-) -> serde_json::Result<Option<Vec<String>>> {
+) -> Result<Option<Vec<String>>> {
     if servers.get() == "null" {
         return Ok(None);
     }
@@ -52,11 +45,7 @@ pub(super) fn filter_servers(
 }
 
 /// Reads RocketMQ's `TopicConfigSerializeWrapper`, or of 5.x `TopicConfigAndMappingSerializeWrapper`.
-fn read_tables(
-    into: &mut RegisterBody,
-    wrapper: &RawValue,
-    allowance: &Allowance,
-) -> serde_json::Result<()> {
+fn read_tables(into: &mut RegisterBody, wrapper: &RawValue, allowance: &Allowance) -> Result<()> {
     for_each_field(wrapper, |name, value| {
         match name {
             "dataVersion" => into.data_version = object(value, allowance)?,
@@ -71,11 +60,7 @@ fn read_tables(
 }
 
 /// Reads one topic. As in RocketMQ the name inside the topic counts, and the key only if there is none.
-fn topic(
-    key: String,
-    topic: &RawValue,
-    allowance: &Allowance,
-) -> serde_json::Result<(String, TopicConfig)> {
+fn topic(key: String, topic: &RawValue, allowance: &Allowance) -> Result<(String, TopicConfig)> {
     let (mut name, mut config) = (key, TopicConfig::default());
     for_each_field(topic, |field, value| {
         if field != "topicName" {
