@@ -30,27 +30,22 @@ struct RunningConsumer {
 pub(crate) struct Members {
     mq: Client,
     pub(crate) group: &'static str,
-    topic: &'static str,
+    topic: String,
     is_ordered: bool,
     members: Vec<RunningConsumer>,
     processed: Arc<Mutex<Vec<Processed>>>,
 }
 
 impl Members {
-    pub(crate) fn new(
-        mq: &Client,
-        group: &'static str,
-        topic: &'static str,
-        is_ordered: bool,
-    ) -> Self {
+    pub(crate) fn new(mq: &Client, group: &'static str, topic: &str, is_ordered: bool) -> Self {
         let (members, processed) = Default::default();
-        Self { mq: mq.clone(), group, topic, is_ordered, members, processed }
+        Self { mq: mq.clone(), group, topic: topic.to_owned(), is_ordered, members, processed }
     }
 
     /// Starts one. Its messages take different times, so they are finished in another order than they were delivered.
     pub(crate) async fn add(&mut self) {
         let builder =
-            self.mq.consumer(self.group).subscribe(self.topic, "*").handover_timeout(PATIENCE);
+            self.mq.consumer(self.group).subscribe(&self.topic, "*").handover_timeout(PATIENCE);
         let builder = builder.commit_interval(Duration::from_millis(200));
         let builder = if self.is_ordered { builder.ordered() } else { builder };
         let mut consumer = builder.start().await.expect("started");
