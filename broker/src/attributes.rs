@@ -71,17 +71,27 @@ pub(crate) fn changed(
             return refused(format!("alter duplication key. key: {name:.64}"));
         }
         names.push(name);
-        let Some(known) = KNOWN.iter().find(|known| known.name == name) else {
-            return refused(format!("unsupported key: {name:.64}"));
+        // The values that this broker takes, and those that only RocketMQ's brokers take.
+        let (served, missing): (&[&str], &[&str]) = match name {
+            // 5.x proxies judge messages by this.
+            "message.type" => {
+                (&["UNSPECIFIED", "NORMAL", "FIFO", "DELAY"], &["TRANSACTION", "MIXED"])
+            }
+            "cleanup.policy" => (&["DELETE"], &["COMPACTION"]),
+            "queue.type" => (&["SimpleCQ"], &["BatchCQ"]),
+            // All topics share one log, and its retention.
+            "reserve.time" => (&["-1"], &[]),
+            _ => return refused(format!("unsupported key: {name:.64}")),
         };
-        if !is_new && !known.changeable && before.get(name).map(String::as_str) != value {
+        let is_fixed = !is_new && matches!(name, "cleanup.policy" | "queue.type");
+        if is_fixed && before.get(name).map(String::as_str) != value {
             return refused(format!("attempt to update an unchangeable attribute. key: {name}"));
         }
         match value {
-            Some(value) => {
-                known.check(value)?;
+            Some(value) if served.contains(&value) => {
                 after.insert(name.to_owned(), value.to_owned());
             }
+            Some(value) => return Err(wrong_value(name, value, served, missing.contains(&value))),
             None if is_new => {
                 let text = "only add attribute is supported while creating topic. key: ";
                 return refused(format!("{text}{name}"));
@@ -95,61 +105,16 @@ pub(crate) fn changed(
     Ok(after)
 }
 
-/// An attribute that RocketMQ knows.
-struct KnownAttribute {
-    name: &'static str,
-    /// After the topic has been made.
-    changeable: bool,
-    /// What this broker does.
-    served: &'static [&'static str],
-    /// What RocketMQ's brokers do besides.
-    missing: &'static [&'static str],
-}
-
-const MESSAGE_TYPE: &str = "message.type";
-
-const KNOWN: [KnownAttribute; 4] = [
-    // For 5.x proxies, which judge messages by it.
-    KnownAttribute {
-        name: MESSAGE_TYPE,
-        changeable: true,
-        served: &["UNSPECIFIED", "NORMAL", "FIFO", "DELAY"],
-        missing: &["TRANSACTION", "MIXED"],
-    },
-    KnownAttribute {
-        name: "cleanup.policy",
-        changeable: false,
-        served: &["DELETE"],
-        missing: &["COMPACTION"],
-    },
-    KnownAttribute {
-        name: "queue.type",
-        changeable: false,
-        served: &["SimpleCQ"],
-        missing: &["BatchCQ"],
-    },
-    // All topics share one log, and its retention.
-    KnownAttribute { name: "reserve.time", changeable: true, served: &["-1"], missing: &[] },
-];
-
-impl KnownAttribute {
-    fn check(&self, value: &str) -> Result<(), Refused> {
-        let Self { name, served, missing, .. } = self;
-        if served.contains(&value) {
-            return Ok(());
-        }
-        if *name == MESSAGE_TYPE && value == "TRANSACTION" {
-            return Err(not_served::TRANSACTIONS.refused(response::INVALID_PARAMETER));
-        }
-        let served = served.join(", ");
-        let text = match missing.contains(&value) {
-            true => {
-                format!("Signpost's own broker does not have {name}={value}: it takes {served}")
-            }
-            false => format!("{name} must be one of {served}, got {value:.64}"),
-        };
-        Err(Refused::new(response::INVALID_PARAMETER, text))
+fn wrong_value(name: &str, value: &str, served: &[&str], rocketmq_has_it: bool) -> Refused {
+    if rocketmq_has_it && value == "TRANSACTION" {
+        return not_served::TRANSACTIONS.refused(response::INVALID_PARAMETER);
     }
+    let served = served.join(", ");
+    let text = match rocketmq_has_it {
+        true => format!("Signpost's own broker does not have {name}={value}: it takes {served}"),
+        false => format!("{name} must be one of {served}, got {value:.64}"),
+    };
+    Refused::new(response::INVALID_PARAMETER, text)
 }
 
 #[cfg(test)]

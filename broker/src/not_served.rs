@@ -6,44 +6,32 @@ use signpost_remoting::{RemotingCommand, response};
 
 use crate::refused::Refused;
 
-/// A feature of RocketMQ's brokers that is missing here.
-#[derive(Debug)]
-pub(crate) struct Missing {
-    name: &'static str,
-    instead: &'static str,
-}
+/// A feature of RocketMQ's brokers that is missing here and, after a colon, what to do instead.
+pub(crate) struct Missing(&'static str);
 
 /// Half messages, which a producer commits or rolls back.
-pub(crate) const TRANSACTIONS: Missing =
-    Missing { name: "transactions", instead: "send to an Apache RocketMQ broker" };
+pub(crate) const TRANSACTIONS: Missing = Missing("transactions: send to an Apache RocketMQ broker");
 /// Messages that their sender waits for an answer to.
-pub(crate) const REQUEST_REPLY: Missing = Missing {
-    name: "request-reply",
-    instead: "send the reply to a topic that the requester reads",
-};
+pub(crate) const REQUEST_REPLY: Missing =
+    Missing("request-reply: send the reply to a topic that the requester reads");
 /// Messages that the broker hands out one by one: what gRPC clients and 5.x proxies use.
-const POP: Missing =
-    Missing { name: "POP consumers", instead: "use a push, pull or lite pull consumer" };
+const POP: Missing = Missing("POP consumers: use a push, pull or lite pull consumer");
 /// Expressions over the properties of messages.
-pub(crate) const SQL92: Missing = Missing { name: "SQL92 filters", instead: "filter by tags" };
+pub(crate) const SQL92: Missing = Missing("SQL92 filters: filter by tags");
 /// Messages to be delivered at any time.
-pub(crate) const TIMERS: Missing = Missing { name: "timer messages", instead: "use a delay level" };
+pub(crate) const TIMERS: Missing = Missing("timer messages: use a delay level");
 /// Topics whose queues stay what they are while they move between brokers.
-const STATIC_TOPICS: Missing = Missing { name: "static topics", instead: "make an ordinary topic" };
+const STATIC_TOPICS: Missing = Missing("static topics: make an ordinary topic");
 /// Users and what they may do.
-const ACCESS_CONTROL: Missing =
-    Missing { name: "access control", instead: "let only trusted hosts reach it" };
+const ACCESS_CONTROL: Missing = Missing("access control: let only trusted hosts reach it");
 /// Properties that change while it runs.
-const LIVE_CONFIGURATION: Missing = Missing {
-    name: "a configuration that changes while it runs",
-    instead: "restart it with other options",
-};
+const LIVE_CONFIGURATION: Missing =
+    Missing("a configuration that changes while it runs: restart it with other options");
 
 impl Missing {
     /// The refusal of what needs it.
     pub(crate) fn refused(&self, code: i32) -> Refused {
-        let Self { name, instead } = self;
-        Refused::new(code, format!("Signpost's own broker does not have {name}: {instead}"))
+        Refused::new(code, format!("Signpost's own broker does not have {}", self.0))
     }
 }
 
@@ -89,7 +77,8 @@ mod tests {
         let page = std::fs::read_to_string(page).unwrap();
         let for_clients = [TRANSACTIONS, REQUEST_REPLY, POP, SQL92, TIMERS];
         let for_operators = [STATIC_TOPICS, ACCESS_CONTROL, LIVE_CONFIGURATION];
-        for Missing { name, instead } in for_clients.into_iter().chain(for_operators) {
+        for Missing(text) in for_clients.into_iter().chain(for_operators) {
+            let (name, instead) = text.split_once(": ").unwrap();
             assert!(page.contains(name) && page.contains(instead), "{name}: {instead}");
         }
     }
