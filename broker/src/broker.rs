@@ -18,9 +18,9 @@ use signpost_remoting::message::StoredMessage;
 use signpost_remoting::server::SecuredListener;
 use tokio::net::{TcpListener, lookup_host};
 use tokio::sync::{Mutex as AsyncMutex, mpsc};
-use tokio::task::{JoinHandle, spawn_blocking};
-use tokio_util::sync::{CancellationToken, DropGuard};
-use tokio_util::task::TaskTracker;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::attributes::TopicAttributes;
 use crate::clock::{self, Clock};
@@ -85,8 +85,8 @@ pub struct Broker {
     addr: SocketAddr,
     metrics_addr: Option<SocketAddr>,
     stop: CancellationToken,
-    task: JoinHandle<Exit>,
-    _kill_on_drop: DropGuard,
+    task: AbortOnDropHandle<Exit>,
+    _name_replicas: AbortOnDropHandle<()>,
 }
 
 impl Broker {
@@ -173,17 +173,13 @@ impl Broker {
             %addr, advertised, incarnation, messages = recovery.messages,
             log_end = recovery.end_offset, replayed_from = recovery.replayed_from, "broker started"
         );
-        let (stop, kill) = (CancellationToken::new(), CancellationToken::new());
-        let service = Arc::new(service);
-        let following = service.panics.watch(name_replicas);
-        tokio::spawn(kill.clone().run_until_cancelled_owned(following));
+        let (service, stop) = (Arc::new(service), CancellationToken::new());
+        let _name_replicas =
+            AbortOnDropHandle::new(tokio::spawn(service.panics.watch(name_replicas)));
         let listeners = Listeners { clients: listener, metrics, stock_slaves };
         let running = running::run(listeners, service, mode, topic_changes, stop.clone());
-        let run = kill.clone().run_until_cancelled_owned(running);
-        let task =
-            tokio::spawn(async { run.await.unwrap_or(Exit::Stopped { unregistered: false }) });
-        let _kill_on_drop = kill.drop_guard();
-        Ok(Self { addr, metrics_addr, stop, task, _kill_on_drop })
+        let task = AbortOnDropHandle::new(tokio::spawn(running));
+        Ok(Self { addr, metrics_addr, stop, task, _name_replicas })
     }
 
     /// The address that it listens on.
@@ -257,7 +253,7 @@ fn open(
         locks: Mutex::default(),
         held,
         schedule,
-        metrics: Metrics::new(&config.cluster, &config.name, now_ms),
+        metrics: Metrics::new(now_ms),
         reads: ConcurrencyLimit::new(config.reads_at_once as usize, config.reads_max),
         store_host: ([0, 0, 0, 0], 0).into(),
         next_queue: AtomicU32::new(0),

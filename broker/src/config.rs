@@ -249,9 +249,7 @@ impl BrokerConfig {
         }
         self.check_replication()?;
         for (option, name) in [("cluster", &self.cluster), ("name", &self.name)] {
-            if let Err(problem) = names::check(name) {
-                return error(option, problem);
-            }
+            names::check(name).or_else(|problem| error(option, problem))?;
         }
         if !(1..=8 << 20).contains(&self.message_size_max) {
             return error("message-size-max", "must be from 1 to 8388608 (8 MiB)".into());

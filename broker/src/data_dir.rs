@@ -64,7 +64,7 @@ pub enum DataDirError {
 }
 
 /// `identity.json`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Identity {
     cluster: String,
@@ -102,10 +102,8 @@ impl DataDir {
             cluster: config.cluster.clone(),
             name: config.name.clone(),
             id: config.id,
-            has_left: false,
             log_id: uuid::Uuid::new_v4().as_u64_pair().0,
-            incarnation: 0,
-            former: Vec::new(),
+            ..Identity::default()
         });
         if (&identity.cluster, &identity.name) != (&config.cluster, &config.name) {
             let theirs = format!("{}/{}/{}", identity.cluster, identity.name, identity.id);

@@ -36,8 +36,8 @@ pub(crate) struct HeldPulls {
 
 /// A pull that waits at a queue, until this is dropped.
 #[derive(Debug)]
-pub(crate) struct HeldPull {
-    held: Arc<HeldPulls>,
+pub(crate) struct HeldPull<'a> {
+    held: &'a HeldPulls,
     connection: u64,
     topic: String,
     queue_id: i32,
@@ -51,12 +51,7 @@ impl HeldPulls {
     }
 
     /// Lets a pull wait; None if too many wait, in all or on this connection.
-    pub(crate) fn hold(
-        self: &Arc<Self>,
-        connection: u64,
-        topic: &str,
-        queue_id: i32,
-    ) -> Option<HeldPull> {
+    pub(crate) fn hold(&self, connection: u64, topic: &str, queue_id: i32) -> Option<HeldPull<'_>> {
         let mut waiters = self.waiters.lock();
         let mine = waiters.connections.get(&connection).copied().unwrap_or_default();
         if self.count() >= self.limit || mine >= self.limit_per_connection {
@@ -67,8 +62,8 @@ impl HeldPulls {
         let (arrived, count) = queues.entry(queue_id).or_default();
         *count += 1;
         self.count.fetch_add(1, Ordering::Release);
-        let (held, topic, arrived) = (self.clone(), topic.to_owned(), arrived.clone());
-        Some(HeldPull { held, connection, topic, queue_id, arrived })
+        let (topic, arrived) = (topic.to_owned(), arrived.clone());
+        Some(HeldPull { held: self, connection, topic, queue_id, arrived })
     }
 
     /// The number of waiting pulls.
@@ -96,7 +91,7 @@ impl HeldPulls {
     }
 }
 
-impl Drop for HeldPull {
+impl Drop for HeldPull<'_> {
     fn drop(&mut self) {
         let mut waiters = self.held.waiters.lock();
         match waiters.connections.get_mut(&self.connection) {
@@ -122,7 +117,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_those_at_the_queue_are_woken_and_places_are_given_back() {
-        let held = Arc::new(HeldPulls::new(3, 2));
+        let held = HeldPulls::new(3, 2);
         let here = held.hold(1, "T", 0).unwrap();
         let there = held.hold(1, "T", 1).unwrap();
         assert!(held.hold(1, "U", 0).is_none(), "two for each connection");

@@ -1,9 +1,8 @@
 //! Counts what passes through the broker, for operators, and serves it to Prometheus with `GET /metrics`.
 //! The names are RocketMQ 5's (`BrokerMetricsConstant`, `DefaultStoreMetricsConstant`).
 
-use std::fmt;
+use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use axum::Router;
@@ -17,7 +16,7 @@ use prometheus_client::encoding::text;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
-use prometheus_client::registry::{Metric, Registry};
+use prometheus_client::registry::Registry;
 use signpost_remoting::body::stats::PassedSince;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -46,10 +45,6 @@ struct Rates {
 
 #[derive(Debug)]
 pub(crate) struct Metrics {
-    /// Names the broker in each metric.
-    labels: Labels<3>,
-    /// Has the counters.
-    registry: Registry,
     /// When the broker started, in ms since 1970.
     pub(crate) started_ms: i64,
     started: Instant,
@@ -75,11 +70,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Metrics of a broker of this cluster and name, started at this time.
-    pub(crate) fn new(cluster: &str, name: &str, started_ms: i64) -> Self {
-        let labels = [("cluster", cluster), ("node_type", "broker"), ("node_id", name)];
-        let labels = labels.map(|(name, value)| (name, value.to_owned()));
-        let mut registry = empty_registry(&labels);
+    pub(crate) fn new(started_ms: i64) -> Self {
         Self {
             started_ms,
             started: Instant::now(),
@@ -92,17 +83,11 @@ impl Metrics {
             topics_put: Statistics::default(),
             groups_got: Statistics::default(),
             groups_gave_back: Statistics::default(),
-            messages_in: family(&mut registry, "messages_in", "Messages stored"),
-            bytes_in: family(&mut registry, "throughput_in", "Bytes of their bodies"),
-            messages_out: family(&mut registry, "messages_out", "Messages handed out"),
-            bytes_out: family(&mut registry, "throughput_out", "Bytes of their records"),
-            dead_letters: family(
-                &mut registry,
-                "send_to_dlq_messages",
-                "Messages that a group could not consume",
-            ),
-            labels,
-            registry,
+            messages_in: Family::default(),
+            bytes_in: Family::default(),
+            messages_out: Family::default(),
+            bytes_out: Family::default(),
+            dead_letters: Family::default(),
         }
     }
 
@@ -205,28 +190,14 @@ impl Metrics {
     }
 }
 
-fn empty_registry(labels: &[(&'static str, String)]) -> Registry {
-    let labels = labels.iter().map(|(name, value)| ((*name).into(), value.clone().into()));
-    Registry::with_prefix_and_labels("rocketmq", labels)
-}
-
-/// A family of metrics that the registry has from now on.
-fn family<F: Metric + Default + Clone>(registry: &mut Registry, name: &str, help: &str) -> F {
-    let family = F::default();
-    registry.register(name, help, family.clone());
-    family
-}
-
 /// RocketMQ's name for a group's share in a topic.
 fn in_topic(topic: &str, group: &str) -> String {
     format!("{topic}@{group}")
 }
 
-/// Serves until the token is cancelled.
-pub(crate) async fn serve(listener: TcpListener, service: Arc<Service>, stop: CancellationToken) {
-    let app = Router::new().route("/metrics", get(answer)).with_state(Arc::downgrade(&service));
-    // A connection that outlives this function must not keep the broker's state.
-    drop(service);
+/// Serves until the token is cancelled. A connection may outlive this function, and must not keep the broker's state.
+pub(crate) async fn serve(listener: TcpListener, service: Weak<Service>, stop: CancellationToken) {
+    let app = Router::new().route("/metrics", get(answer)).with_state(service);
     let serving = axum::serve(listener, app).into_future();
     if let Some(Err(error)) = stop.run_until_cancelled(serving).await {
         tracing::error!(%error, "metrics are not served any more");
@@ -237,17 +208,14 @@ async fn answer(State(service): State<Weak<Service>>) -> Response {
     let Some(service) = service.upgrade() else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the broker has stopped").into_response();
     };
-    let text = service.blocking(|service| {
-        metrics_of(service).map_err(|error| Refused::system(error.to_string()))
-    });
-    match text.await {
+    match service.blocking(metrics_of).await {
         Ok(text) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response(),
         Err(refused) => (StatusCode::SERVICE_UNAVAILABLE, refused.remark).into_response(),
     }
 }
 
 /// All metrics as text. Reads the ends of queues.
-fn metrics_of(service: &Service) -> Result<String, fmt::Error> {
+fn metrics_of(service: &Service) -> Result<String, Refused> {
     let watermark = Family::<Labels<1>, Gauge>::default();
     for (processor, count) in [("pull", service.reads.taken()), ("held_pull", service.held.count())]
     {
@@ -275,8 +243,17 @@ fn metrics_of(service: &Service) -> Result<String, fmt::Error> {
     let oldest_ms = earliest.map_or(0, |earliest| (clock::wall_ms() - earliest).max(0));
     let permission = if service.may_store().is_ok() { 6 } else { 4 };
 
-    // The gauges are read anew each time, so they have a registry of their own.
-    let registry = &mut empty_registry(&service.metrics.labels);
+    let Service { config, metrics, .. } = service;
+    let labels =
+        [("cluster", &*config.cluster), ("node_type", "broker"), ("node_id", &config.name)];
+    let labels = labels.into_iter().map(|(name, value)| (name.into(), value.to_owned().into()));
+    let registry = &mut Registry::with_prefix_and_labels("rocketmq", labels);
+    registry.register("messages_in", "Messages stored", metrics.messages_in.clone());
+    registry.register("throughput_in", "Bytes of their bodies", metrics.bytes_in.clone());
+    registry.register("messages_out", "Messages handed out", metrics.messages_out.clone());
+    registry.register("throughput_out", "Bytes of their records", metrics.bytes_out.clone());
+    let help = "Messages that a group could not consume";
+    registry.register("send_to_dlq_messages", help, metrics.dead_letters.clone());
     let help = "Messages that a group has yet to consume";
     registry.register("consumer_lag_messages", help, lag);
     let help = "Requests inside or waiting for their turn; held pulls";
@@ -304,7 +281,6 @@ fn metrics_of(service: &Service) -> Result<String, fmt::Error> {
         registry.register(name, help, ConstGauge::new(value));
     }
     let mut text = String::new();
-    text::encode_registry(&mut text, &service.metrics.registry)?;
-    text::encode(&mut text, registry)?;
+    text::encode(&mut text, registry).map_err(|error| Refused::system(error.to_string()))?;
     Ok(text)
 }

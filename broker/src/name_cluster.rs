@@ -244,11 +244,8 @@ impl NameCluster {
         }
         if lookups.len() >= LOOKUPS_MAX {
             lookups.retain(|_, lookup| Arc::strong_count(lookup) > 1);
-            if lookups.len() >= LOOKUPS_MAX {
-                return None;
-            }
         }
-        Some(Arc::clone(lookups.entry(topic.to_owned()).or_default()))
+        (lookups.len() < LOOKUPS_MAX).then(|| lookups.entry(topic.to_owned()).or_default().clone())
     }
 }
 

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::metrics;
 use crate::replication::Member;
-use crate::requests::{Requests, TopicsForSlaves, membership};
+use crate::requests::{Requests, membership, topics_for_slaves};
 use crate::service::Service;
 use crate::topic_reports::report_topics;
 
@@ -142,23 +142,31 @@ fn start_background(
     }
     if let Some(listener) = listeners.stock_slaves.take() {
         let limits = ServerLimits { max_connections: 64, ..ServerLimits::default() };
-        let handler = Arc::new(TopicsForSlaves(service.clone()));
+        let handler = Arc::new(topics_for_slaves(service.clone()));
         tasks.spawn(panics.watch(serve(listener, handler, limits, stop.clone())));
     }
     tasks.spawn(panics.watch(upkeep(service.clone(), stop.clone())));
     if let Some(listener) = listeners.metrics.take() {
-        let serving = metrics::serve(listener, service.clone(), stop.clone());
-        tasks.spawn(panics.watch(serving));
+        tasks.spawn(panics.watch(metrics::serve(listener, Arc::downgrade(service), stop.clone())));
     }
     tasks
 }
 
-/// Removes silent clients and old messages now and then.
+/// Now and then notes the statistics, and removes expired locks, silent clients and old messages.
+/// Source: RocketMQ `ClientHousekeepingService`.
 async fn upkeep(service: Arc<Service>, stop: CancellationToken) {
     let mut ticks = interval(UPKEEP_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-        remove_silent_clients(&service);
+        let now_ms = service.clock.now_ms();
+        service.metrics.note();
+        service.locks.lock().expire(now_ms);
+        let (changed, silent) = service.clients.lock().expire(now_ms);
+        for connection in silent {
+            tracing::info!(peer = %connection.peer(), "no heartbeat for two minutes: closing");
+            connection.close();
+        }
+        membership::notify(changed);
         service.clean().await;
         if service.replication.is_some()
             && let Err(error) = service.store.keep_confirmed().await
@@ -166,20 +174,6 @@ async fn upkeep(service: Arc<Service>, stop: CancellationToken) {
             tracing::warn!(%error, "cannot note the confirm offset");
         }
     }
-}
-
-/// Removes clients that have sent no heartbeat for too long, and locks that have ended.
-/// Source: RocketMQ `ClientHousekeepingService`.
-fn remove_silent_clients(service: &Service) {
-    let now_ms = service.clock.now_ms();
-    service.metrics.note();
-    service.locks.lock().expire(now_ms);
-    let (changed, silent) = service.clients.lock().expire(now_ms);
-    for connection in silent {
-        tracing::info!(peer = %connection.peer(), "no heartbeat for two minutes: closing");
-        connection.close();
-    }
-    membership::notify(changed);
 }
 
 /// Waits until everything that is queued is stored.

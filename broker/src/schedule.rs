@@ -106,8 +106,9 @@ impl Schedule {
         Ok(level.map(|level| level.min(self.levels_ms.len())))
     }
 
-    /// Turns a message into a delayed one, which waits from now on. Its level stays in its DELAY property.
-    pub(crate) fn delay(&self, message: &mut StoredMessage, level: usize) {
+    /// If a message has a delay level, turns it into a delayed one, which waits from now on. Its DELAY property stays.
+    pub(crate) fn delay_if_asked(&self, message: &mut StoredMessage) -> Result<(), Refused> {
+        let Some(level) = self.level(&message.properties)? else { return Ok(()) };
         let text = &mut message.properties;
         properties::set(text, properties::REAL_TOPIC, &message.topic);
         properties::set(text, properties::REAL_QUEUE_ID, &message.queue_id.to_string());
@@ -115,6 +116,7 @@ impl Schedule {
         message.queue_id = queue_of(level);
         // Otherwise only transactions use this field, and they are never delayed.
         message.prepared_transaction_offset = self.clock.now_ms();
+        Ok(())
     }
 
     /// When a delayed message is due, by the broker's clock.
@@ -152,20 +154,19 @@ fn undelayed(message: StoredMessage) -> Option<StoredMessage> {
 impl Service {
     /// Delivers messages that are due, until the token is cancelled.
     pub(crate) async fn deliver_delayed(self: Arc<Self>, stop: CancellationToken) {
-        let levels = self.schedule.levels_ms.len();
         // The start has read the same file. Without it messages are delivered twice, and none is lost.
         let mut progress = self.schedule.progress().unwrap_or_default();
         let mut written = (progress.clone(), Instant::now());
         // When each level has to be looked at again; None: when a message arrives.
-        let mut due: Vec<Option<i64>> = vec![None; levels];
+        let mut due: Vec<Option<i64>> = vec![None; self.schedule.levels_ms.len()];
         while !stop.is_cancelled() {
-            for level in 1..=levels {
+            for (level, due) in (1..).zip(&mut due) {
                 let now = self.clock.now_ms();
-                if due[level - 1].is_some_and(|due| due > now) {
+                if due.is_some_and(|due| due > now) {
                     continue;
                 }
                 let next = progress.offset_table.entry(level).or_insert(0);
-                due[level - 1] = self.deliver(level, next).await.unwrap_or_else(|refused| {
+                *due = self.deliver(level, next).await.unwrap_or_else(|refused| {
                     let reason = refused.remark;
                     tracing::warn!(
                         level,
@@ -301,13 +302,13 @@ mod tests {
             assert_eq!(schedule.level(text), Ok(level), "{text}");
         }
         let mut waiting = message("DELAY\u{1}2\u{2}");
-        schedule.delay(&mut waiting, 2);
+        schedule.delay_if_asked(&mut waiting).unwrap();
         assert_eq!((&*waiting.topic, waiting.queue_id), (SCHEDULE_TOPIC, 1));
         // Sent back after its delivery, it goes through here a second time.
         let mut back = undelayed(waiting).unwrap();
         assert_eq!((&*back.topic, back.queue_id, back.prepared_transaction_offset), ("T", 3, 0));
         back.topic = "%RETRY%g".to_owned();
-        schedule.delay(&mut back, 1);
+        schedule.delay_if_asked(&mut back).unwrap();
         assert_eq!(undelayed(back).unwrap().topic, "%RETRY%g");
     }
 

@@ -142,9 +142,7 @@ fn check_client_id(id: &str) -> Result<(), Refused> {
 
 /// CHECK_CLIENT_CONFIG (46): clients ask whether the broker evaluates a filter other than tags.
 pub(super) fn check_client(request: &RemotingCommand) -> Answer {
-    if let Some(subscription) = FilterCheck::from_json(&request.body)?.subscription {
-        check_expression(&subscription)?;
-    }
+    FilterCheck::from_json(&request.body)?.subscription.iter().try_for_each(check_expression)?;
     Ok(done())
 }
 

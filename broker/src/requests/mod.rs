@@ -45,7 +45,7 @@ impl Handler for Requests {
         let (service, connection) = (self.0.clone(), connection.clone());
         match request.code {
             SEND_MESSAGE | SEND_MESSAGE_V2 | SEND_BATCH_MESSAGE => {
-                service.send(connection, request)
+                service.send(connection, request).unwrap_or_else(|refused| now(Err(refused)))
             }
             CONSUMER_SEND_MSG_BACK => {
                 Reply::Later(Box::pin(service.send_back(connection, request)))
@@ -121,14 +121,10 @@ impl Handler for Requests {
 }
 
 /// Serves the port two below the one for clients. Stock slaves ask only there for the topics.
-pub(crate) struct TopicsForSlaves(pub(crate) Arc<Service>);
-
-impl Handler for TopicsForSlaves {
-    fn request(&self, _: &Connection, request: RemotingCommand) -> Reply {
-        match request.code {
-            GET_ALL_TOPIC_CONFIG => now(self.0.all_topics()),
-            other => Reply::Now(RemotingCommand::not_supported(other)),
-        }
+pub(crate) fn topics_for_slaves(service: Arc<Service>) -> impl Handler {
+    move |_: &Connection, request: RemotingCommand| match request.code {
+        GET_ALL_TOPIC_CONFIG => now(service.all_topics()),
+        other => Reply::Now(RemotingCommand::not_supported(other)),
     }
 }
 

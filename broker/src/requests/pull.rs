@@ -13,7 +13,6 @@ use tokio::time::Instant;
 
 use super::membership::check_expression;
 use crate::config::MASTER_ID;
-use crate::held::HeldPull;
 use crate::refused::{Answer, Refused};
 use crate::service::Service;
 use crate::store::read::{Batch, Limits, Status};
@@ -64,13 +63,7 @@ impl Service {
             self.offsets.commit(&pull.group, &pull.topic, pull.queue_id, header.commit_offset)?;
         }
         if let Some(hold) = pull.hold.filter(|_| batch.status == Status::NoneYet) {
-            let held = self.held.hold(connection.id(), &pull.topic, pull.queue_id);
-            let held = held.ok_or_else(|| {
-                // Stock clients come back after 20 ms on this code, after 1 to 3 s on others.
-                let text = "too many pulls are waiting for messages";
-                Refused::new(response::FLOW_CONTROL, text)
-            })?;
-            batch = self.wait(&mut pull, &held, Instant::now() + hold).await?;
+            batch = self.wait(&mut pull, connection.id(), Instant::now() + hold).await?;
         }
         self.metrics.pulled(&pull.topic, &pull.group, &batch.records);
         Ok(answer(&pull, batch))
@@ -87,10 +80,7 @@ impl Service {
             let text = format!("the topic[{}] pulling message is forbidden", header.topic);
             return Err(Refused::new(response::NO_PERMISSION, text));
         }
-        let subscription = match header.has(sys_flag::SUBSCRIPTION) {
-            true => subscription_in(header)?,
-            false => self.subscribed(header, group.consume_broadcast_enable)?,
-        };
+        let subscription = self.subscription(header, group.consume_broadcast_enable)?;
         check_expression(&subscription)?;
         let messages = usize::try_from(header.max_msg_nums).unwrap_or(0).clamp(1, MESSAGES_MAX);
         let bytes = header.max_msg_bytes.and_then(|bytes| usize::try_from(bytes).ok());
@@ -111,12 +101,21 @@ impl Service {
         })
     }
 
-    /// The subscription in the heartbeats of the group.
-    fn subscribed(
+    /// The subscription in the request itself, or else in the heartbeats of the group.
+    fn subscription(
         &self,
         header: &PullHeader,
         may_broadcast: bool,
     ) -> Result<Subscription, Refused> {
+        if header.has(sys_flag::SUBSCRIPTION) {
+            let expression_type = header.expression_type.clone().unwrap_or_default();
+            check_expression(&Subscription { expression_type, ..Subscription::default() })?;
+            let expression = header.subscription.as_deref().unwrap_or_default();
+            return Subscription::of_tags(&header.topic, expression).map_err(|error| {
+                let text = format!("parse the consumer's subscription failed: {error}");
+                Refused::new(response::SUBSCRIPTION_PARSE_FAILED, text)
+            });
+        }
         let refused = |code, text: &str| Err(Refused::new(code, text));
         match self.clients.lock().subscribed(&header.consumer_group, &header.topic) {
             Err(text) => refused(response::SUBSCRIPTION_NOT_EXIST, text),
@@ -135,9 +134,14 @@ impl Service {
     async fn wait(
         self: &Arc<Self>,
         pull: &mut Pull,
-        held: &HeldPull,
+        connection: u64,
         deadline: Instant,
     ) -> Result<Batch, Refused> {
+        let held = self.held.hold(connection, &pull.topic, pull.queue_id).ok_or_else(|| {
+            // Stock clients come back after 20 ms on this code, after 1 to 3 s on others.
+            let text = "too many pulls are waiting for messages";
+            Refused::new(response::FLOW_CONTROL, text)
+        })?;
         loop {
             // Enabled before the read, so that a message that arrives during the read wakes this pull.
             let mut arrived = std::pin::pin!(held.arrived.notified());
@@ -205,18 +209,6 @@ impl Service {
         }
         Ok(batch)
     }
-}
-
-/// The subscription in the request itself.
-fn subscription_in(header: &PullHeader) -> Result<Subscription, Refused> {
-    let expression = header.subscription.as_deref().unwrap_or_default();
-    let kind = header.expression_type.clone().unwrap_or_default();
-    let subscription = Subscription { expression_type: kind, ..Subscription::default() };
-    check_expression(&subscription)?;
-    Subscription::of_tags(&header.topic, expression).map_err(|error| {
-        let text = format!("parse the consumer's subscription failed: {error}");
-        Refused::new(response::SUBSCRIPTION_PARSE_FAILED, text)
-    })
 }
 
 fn answer(pull: &Pull, batch: Batch) -> RemotingCommand {

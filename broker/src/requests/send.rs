@@ -37,38 +37,28 @@ struct SendRequest {
 
 impl Service {
     /// SEND_MESSAGE (10, 310), SEND_BATCH_MESSAGE (320).
-    pub(super) fn send(self: Arc<Self>, connection: Connection, request: RemotingCommand) -> Reply {
-        let send = match self.parse_send(&connection, request) {
-            Ok(send) => send,
-            Err(refused) => return Reply::Now(refused.into()),
-        };
-        let is_caught_up = !self.name_cluster.may_have_missed_changes();
-        match self.topics.get(&send.header.topic) {
-            Some(topic)
-                if is_caught_up
-                    && has_queue(&topic, send.header.queue_id)
-                    && !is_retry(&send.header)
-                    && !self.name_cluster.unconfirmed.has(&send.header.topic)
-                    && !self.name_cluster.being_deleted.has(&send.header.topic) =>
-            {
-                match self.store_send(connection, send, &topic) {
-                    Ok(answer) => Reply::Later(Box::pin(answer)),
-                    Err(refused) => Reply::Now(refused.into()),
-                }
-            }
-            _ => {
-                let (service, to_close) = (self.clone(), connection.clone());
-                // This task goes on even if the sender disconnects.
-                let task = self.tasks.spawn(async move {
-                    let answer = service.find_topic_and_store(connection, send).await;
-                    answer.unwrap_or_else(|refused| Some(refused.into()))
-                });
-                Reply::Later(Box::pin(async move {
-                    // After a panic the outcome is unknown, and a closed connection tells the sender so.
-                    task.await.inspect_err(|_| to_close.close()).ok().flatten()
-                }))
-            }
+    pub(super) fn send(
+        self: Arc<Self>,
+        connection: Connection,
+        request: RemotingCommand,
+    ) -> Result<Reply, Refused> {
+        let send = self.parse_send(&connection, request)?;
+        if !self.name_cluster.may_have_missed_changes()
+            && let Some(topic) = self.topics.get(&send.header.topic)
+            && has_queue(&topic, send.header.queue_id)
+            && !is_retry(&send.header)
+            && !self.name_cluster.unconfirmed.has(&send.header.topic)
+            && !self.name_cluster.being_deleted.has(&send.header.topic)
+        {
+            return Ok(Reply::Later(Box::pin(self.store_send(connection, send, &topic)?)));
         }
+        // This task goes on even if the sender disconnects.
+        let task = self.tasks.spawn(self.clone().find_topic_and_store(connection.clone(), send));
+        Ok(Reply::Later(Box::pin(async move {
+            // After a panic the outcome is unknown, and a closed connection tells the sender so.
+            let answer = task.await.inspect_err(|_| connection.close()).ok()?;
+            answer.unwrap_or_else(|refused| Some(refused.into()))
+        })))
     }
 
     /// Handles a send that has to wait first. It applies missed topic changes, finds or creates the
@@ -178,9 +168,7 @@ impl Service {
         let (count, bytes) = (messages.len(), messages.iter().map(|one| one.body.len()).sum());
         for message in &mut messages {
             message.queue_id = queue_id;
-            if let Some(level) = self.schedule.level(&message.properties)? {
-                self.schedule.delay(message, level);
-            }
+            self.schedule.delay_if_asked(message)?;
         }
         let confirmation = self.storing(|store| store.append(messages))?;
         drop(removal_blocked);

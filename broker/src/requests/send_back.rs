@@ -75,9 +75,7 @@ impl Service {
             let topic = self.ensure_topic(&message.topic, queues).await?;
             check_writable(&message.topic, &topic)?;
             message.queue_id = self.choose_queue(&topic);
-            if let Some(level) = self.schedule.level(&message.properties)? {
-                self.schedule.delay(&mut message, level);
-            }
+            self.schedule.delay_if_asked(&mut message)?;
         }
         message.reconsume_times = message.reconsume_times.saturating_add(1);
         message.store_host = self.store_host;
@@ -85,7 +83,7 @@ impl Service {
     }
 
     /// Makes a message a dead letter of a group, with no delay.
-    pub(super) async fn to_dead_letters(
+    async fn to_dead_letters(
         &self,
         group: &str,
         message: &mut StoredMessage,
