@@ -135,18 +135,17 @@ async fn metrics_have_rocketmq_s_names() {
     let answer = http::get(stage.broker.metrics_addr().unwrap(), "/metrics", SOON).await.unwrap();
     let said = answer.text();
     let labels = r#"cluster="DefaultCluster",node_type="broker",node_id="broker-a""#;
-    for line in [
-        format!(r#"rocketmq_messages_in_total{{{labels},topic="T",is_system="false"}} 2"#),
-        format!(r#"rocketmq_throughput_in_total{{{labels},topic="T",is_system="false"}} 4"#),
-        format!(
-            r#"rocketmq_messages_out_total{{{labels},topic="T",consumer_group="g",is_retry="false"}} 2"#
-        ),
-        format!(r#"rocketmq_consumer_lag_messages{{{labels},topic="T",consumer_group="g"}} 1"#),
-        format!(r#"rocketmq_consumer_connections{{{labels},consumer_group="g"}} 1"#),
-        format!(r#"rocketmq_processor_watermark{{{labels},processor="held_pull"}} 0"#),
-        format!("rocketmq_broker_permission{{{labels}}} 6"),
-        format!("rocketmq_consumer_group_number{{{labels}}} 1"),
+    for (name, further_labels, value) in [
+        ("messages_in_total", r#",topic="T",is_system="false""#, 2),
+        ("throughput_in_total", r#",topic="T",is_system="false""#, 4),
+        ("messages_out_total", r#",topic="T",consumer_group="g",is_retry="false""#, 2),
+        ("consumer_lag_messages", r#",topic="T",consumer_group="g""#, 1),
+        ("consumer_connections", r#",consumer_group="g""#, 1),
+        ("processor_watermark", r#",processor="held_pull""#, 0),
+        ("broker_permission", "", 6),
+        ("consumer_group_number", "", 1),
     ] {
+        let line = format!("rocketmq_{name}{{{labels}{further_labels}}} {value}");
         assert!(said.contains(&line), "{line}\nin\n{said}");
     }
     assert!(said.contains("rocketmq_storage_size{") && answer.status == 200, "{said}");

@@ -14,12 +14,6 @@ use crate::support::{Stage, batch_of, command, header, topic_fields};
 /// The bit of a pull's sysFlag that is set by a consumer that assigns its queues itself.
 const LITE_PULL: i32 = 0x10;
 
-/// A send of this body with this tag to queue 0 of the topic `T`.
-fn tagged(tag: &str, body: &'static str) -> RemotingCommand {
-    let properties = format!("TAGS\u{1}{tag}\u{2}");
-    send(&SendHeader { properties, ..header("T", 0) }, body)
-}
-
 #[tokio::test]
 async fn each_position_has_its_code_and_all_four_offsets() {
     let stage = Stage::start(&[]).await;
@@ -89,9 +83,12 @@ async fn a_stop_answers_those_who_wait() {
 async fn tags_are_filtered_here_by_their_hash() {
     let stage = Stage::start(&[]).await;
     let producer = stage.producer();
+    let store = async |tag: &str, body: &'static str| {
+        let header = SendHeader { properties: format!("TAGS\u{1}{tag}\u{2}"), ..header("T", 0) };
+        assert_eq!(producer.ask(send(&header, body)).await.code, 0);
+    };
     for (tag, body) in [("A", "a1"), ("B", "b1"), ("A", "a2"), ("C", "c1"), ("C", "c2")] {
-        let sent = producer.ask(tagged(tag, body)).await;
-        assert_eq!(sent.code, 0);
+        store(tag, body).await;
     }
     let consumer = stage.client("c");
     consumer.subscribe(&[("T", "A || B")]).await;
@@ -103,8 +100,8 @@ async fn tags_are_filtered_here_by_their_hash() {
     let mut held = std::pin::pin!(consumer.pull_held("T", 0, 5, 20_000));
     let others = async {
         while !consumer.show(28, &[]).await.contains(r#""heldPulls":"1""#) {}
-        assert_eq!(producer.ask(tagged("C", "c3")).await.code, 0);
-        assert_eq!(producer.ask(tagged("B", "b2")).await.code, 0);
+        store("C", "c3").await;
+        store("B", "b2").await;
     };
     let (pulled, ()) = tokio::join!(&mut held, others);
     assert_eq!((pulled.bodies(), pulled.next), (vec!["b2"], 7));

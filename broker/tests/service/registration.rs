@@ -1,14 +1,20 @@
 //! The broker and the name cluster: one registration, renewals, patches, unregistration, supersession.
 
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use signpost_broker::Exit;
+use signpost_broker::{Broker, Exit};
+use signpost_client::tls::PortSecurity;
 use signpost_client::types::TopicConfig;
+use signpost_client::{Client, Dial, Dialing, Options};
 use signpost_remoting::response;
-use signpost_testkit::wait::until_within;
+use signpost_testkit::wait::{PATIENCE, until_within};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
 
-use crate::support::{Names, Peer, Stage, config, know, start};
+use crate::support::{Names, Peer, SOON, Stage, config, know, start};
 
 #[tokio::test]
 async fn it_registers_once_renews_patches_and_unregisters() {
@@ -55,7 +61,7 @@ async fn when_superseded_it_stops_serving_and_says_why() {
     let Stage { names, mut broker, directory: _directory, .. } = Stage::start(&[]).await;
     names.until_registered(1).await;
     names.asked().refuse_heartbeats = Some((409, "superseded"));
-    let exit = tokio::time::timeout(Duration::from_secs(10), broker.ended()).await.unwrap();
+    let exit = timeout(SOON, broker.ended()).await.unwrap();
     assert_eq!(exit, Exit::Superseded);
     assert!(exit.to_string().contains("higher incarnation"), "{exit}");
     assert!(TcpStream::connect(broker.addr()).await.is_err(), "still listening");
@@ -109,6 +115,30 @@ async fn a_stop_without_any_name_replica_ends_in_time() {
     let mut config = config("http://127.0.0.1:1", directory.path(), &[]);
     config.drain = Duration::from_millis(300);
     let broker = start(&config).await;
-    let exit = tokio::time::timeout(Duration::from_secs(10), broker.shutdown()).await.unwrap();
+    let exit = timeout(SOON, broker.shutdown()).await.unwrap();
     assert_eq!(exit, Exit::Stopped { unregistered: false });
+}
+
+/// Panics the first time, which is when the broker registers. Later attempts are refused.
+#[derive(Default)]
+struct PanickingDialer {
+    has_panicked: AtomicBool,
+}
+
+impl Dial for PanickingDialer {
+    fn dial<'a>(&'a self, _: &'a str) -> Dialing<'a> {
+        assert!(self.has_panicked.swap(true, Ordering::Relaxed), "a panic, as planned");
+        Box::pin(async { Err(ErrorKind::ConnectionRefused.into()) })
+    }
+}
+
+#[tokio::test]
+async fn a_broker_ends_if_the_task_that_keeps_its_lease_panics() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = config("http://never-dialled.invalid:1", directory.path(), &[]);
+    let dialer = Arc::new(PanickingDialer::default());
+    let names = Client::with_dialer(&config.namesrv, Options::default(), dialer).unwrap();
+    let mut broker = Broker::start_with(config, names, PortSecurity::Plain).await.unwrap();
+    let exit = timeout(PATIENCE, broker.ended()).await.expect("it ends");
+    assert!(matches!(&exit, Exit::Failed(why) if why.contains("panicked")), "{exit}");
 }

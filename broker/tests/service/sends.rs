@@ -152,13 +152,9 @@ async fn a_delay_that_is_no_number_is_refused_on_all_ways_in() {
                 header.properties.push_str(&text);
             }
             let answer = producer.ask(command(code, &header, body)).await;
-            let remark = answer.remark.unwrap_or_default();
-            assert_eq!(
-                answer.code,
-                response::MESSAGE_ILLEGAL,
-                "{code} {topic} {asked:?}: {remark}"
-            );
-            assert!(remark.contains("no delay level"), "{remark}");
+            let case = format!("{code} {topic} {asked:?}: {answer:?}");
+            assert_eq!(answer.code, response::MESSAGE_ILLEGAL, "{case}");
+            assert!(answer.remark.unwrap().contains("no delay level"), "{case}");
         }
     }
     assert!(stage.stop().await.is_empty());

@@ -3,9 +3,8 @@
 //!
 //! | file | shows |
 //! | --- | --- |
-//! | [`sends`] | sync, async, one-way, batch, ordered and delayed sends, and what a consumer is given of them |
 //! | [`whole`] | bodies, compressions, properties, keys, ids and places byte for byte, in both directions |
-//! | [`groups`] | a group of two: exactly once in the quiet case, takeover, tags, retries and dead letters, offsets after a kill -9 |
+//! | [`groups`] | ordered and delayed messages; a group of two: exactly once in the quiet case, takeover, tags, retries and dead letters, offsets after a kill -9 |
 //! | [`everyday`] | lite pull, traces, resets, dead letters of ordered consumers, and what is refused |
 //! | [`tools`] | `mqadmin` |
 //! | [`ours`] | the broker's process, and what it is asked directly |
@@ -13,7 +12,6 @@
 mod everyday;
 mod groups;
 mod ours;
-mod sends;
 mod tools;
 mod whole;
 
@@ -51,7 +49,7 @@ async fn stock_clients_are_served_by_our_broker() {
     let Some(mut cluster) = start_cluster(Settings::default()).await else { return };
     let mut broker = Ours::start(&mut cluster).await;
     let (mut four, mut five) = Side::start_both(&cluster).await;
-    tokio::join!(sends::all_kinds(&mut four), sends::all_kinds(&mut five));
+    tokio::join!(groups::all_kinds(&mut four), groups::all_kinds(&mut five));
     tokio::join!(
         groups::quiet_and_takeover(&mut four, &cluster),
         groups::quiet_and_takeover(&mut five, &cluster)
