@@ -21,10 +21,12 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::impls::ProgressResponder;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use self::queue::{Proposal, Written};
-use crate::machine::{Index, NodeId, Term};
+use crate::codec;
+use crate::machine::{Index, Machine, NodeId, Term};
+use crate::replica::Replica;
 use crate::rounds;
 use crate::shared::Core;
 use crate::types::Payload;
@@ -75,6 +77,59 @@ impl ProposeError {
     #[must_use]
     pub fn is_definite(&self) -> bool {
         !matches!(self, ProposeError::Unknown)
+    }
+}
+
+impl<M: Machine> Replica<M> {
+    /// Proposes a command. Returns when it is applied and published on this replica.
+    ///
+    /// # Errors
+    /// See [`ProposeError`]. If the deadline passes, the outcome is [`ProposeError::Unknown`].
+    pub async fn propose(
+        &self,
+        command: M::Command,
+        deadline: Instant,
+    ) -> Result<Applied<M::Outcome>, ProposeError> {
+        self.propose_in_term(command, None, deadline).await
+    }
+
+    /// Like [`Replica::propose`]. If a term is given, the command enters the log in that term or not at all. So no other
+    /// leader can have changed the machine since this replica read it in that term.
+    pub async fn propose_in_term(
+        &self,
+        command: M::Command,
+        term: Option<Term>,
+        deadline: Instant,
+    ) -> Result<Applied<M::Outcome>, ProposeError> {
+        let _permit = self.core.proposals.try_acquire().map_err(|_| ProposeError::Overloaded)?;
+        let proposed = timeout_at(deadline, self.propose_admitted(command, term)).await;
+        proposed.unwrap_or(Err(ProposeError::Unknown))
+    }
+
+    /// Proposes a command and waits without a deadline until it is applied on this replica, or until this replica can
+    /// no longer learn its outcome. If too many commands are in progress, this one takes the next free place.
+    pub async fn propose_until_known(
+        &self,
+        command: M::Command,
+    ) -> Result<Applied<M::Outcome>, ProposeError> {
+        let _permit = self.core.proposals.acquire().await.expect("the semaphore is never closed");
+        self.propose_admitted(command, None).await
+    }
+
+    async fn propose_admitted(
+        &self,
+        command: M::Command,
+        term: Option<Term>,
+    ) -> Result<Applied<M::Outcome>, ProposeError> {
+        let encoded =
+            codec::encode(&command).map_err(|error| ProposeError::TooLarge(error.to_string()))?;
+        let takes_long = (self.takes_long)(&command);
+        let Applied { index, outcome } = self.core.propose(encoded, takes_long, term).await?;
+        let outcome = codec::decode(&outcome).map_err(|error| {
+            tracing::error!(%error, "an outcome cannot be decoded");
+            ProposeError::Unknown
+        })?;
+        Ok(Applied { index, outcome })
     }
 }
 

@@ -7,12 +7,10 @@ use std::sync::{Arc, OnceLock};
 use futures_util::future::BoxFuture;
 use openraft::Raft;
 use tokio::sync::{Mutex, Semaphore, mpsc, watch};
-use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::bootstrap;
-use crate::codec;
 use crate::compaction;
 use crate::config::Config;
 use crate::contact::LeaderContact;
@@ -20,7 +18,7 @@ use crate::disk::Disk;
 use crate::failover;
 use crate::leadership;
 use crate::lifecycle;
-use crate::machine::{Machine, TakesLong, Term};
+use crate::machine::{Machine, TakesLong};
 use crate::network::{Listener, Network};
 use crate::peer::calls::PeerCalls;
 pub use crate::peer::calls::{CallError, CallFuture, CallHandler};
@@ -54,7 +52,7 @@ use crate::types::{Runtime, TypeConfig};
 /// It adds the types of the machine's commands and outcomes to a [`RunningReplica`], which does everything else.
 pub struct Replica<M: Machine> {
     running: RunningReplica,
-    takes_long: TakesLong<M::Command>,
+    pub(crate) takes_long: TakesLong<M::Command>,
 }
 
 impl<M: Machine> Clone for Replica<M> {
@@ -109,57 +107,6 @@ impl<M: Machine> Replica<M> {
             MachineStore::new(PlantedMachine::new(machine), store.snapshots.clone(), journal);
         let running = start(config, store, network, listener, machine).await?;
         Ok(Replica { running, takes_long })
-    }
-
-    /// Proposes a command. Returns when it is applied and published on this replica.
-    ///
-    /// # Errors
-    /// See [`ProposeError`]. If the deadline passes, the outcome is [`ProposeError::Unknown`].
-    pub async fn propose(
-        &self,
-        command: M::Command,
-        deadline: Instant,
-    ) -> Result<Applied<M::Outcome>, ProposeError> {
-        self.propose_in_term(command, None, deadline).await
-    }
-
-    /// Like [`Replica::propose`]. If a term is given, the command enters the log in that term or not at all. So no other
-    /// leader can have changed the machine since this replica read it in that term.
-    pub async fn propose_in_term(
-        &self,
-        command: M::Command,
-        term: Option<Term>,
-        deadline: Instant,
-    ) -> Result<Applied<M::Outcome>, ProposeError> {
-        let _permit = self.core.proposals.try_acquire().map_err(|_| ProposeError::Overloaded)?;
-        let proposed = timeout_at(deadline, self.propose_admitted(command, term)).await;
-        proposed.unwrap_or(Err(ProposeError::Unknown))
-    }
-
-    /// Proposes a command and waits without a deadline until it is applied on this replica, or until this replica can
-    /// no longer learn its outcome. If too many commands are in progress, this one takes the next free place.
-    pub async fn propose_until_known(
-        &self,
-        command: M::Command,
-    ) -> Result<Applied<M::Outcome>, ProposeError> {
-        let _permit = self.core.proposals.acquire().await.expect("the semaphore is never closed");
-        self.propose_admitted(command, None).await
-    }
-
-    async fn propose_admitted(
-        &self,
-        command: M::Command,
-        term: Option<Term>,
-    ) -> Result<Applied<M::Outcome>, ProposeError> {
-        let encoded =
-            codec::encode(&command).map_err(|error| ProposeError::TooLarge(error.to_string()))?;
-        let takes_long = (self.takes_long)(&command);
-        let Applied { index, outcome } = self.core.propose(encoded, takes_long, term).await?;
-        let outcome = codec::decode(&outcome).map_err(|error| {
-            tracing::error!(%error, "an outcome cannot be decoded");
-            ProposeError::Unknown
-        })?;
-        Ok(Applied { index, outcome })
     }
 }
 

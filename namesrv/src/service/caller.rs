@@ -1,12 +1,11 @@
-//! The calls that a replica offers. An endpoint identifies the caller, gets an [`AdmittedCaller`] from
-//! [`NameService::admit`], and calls its methods. Requests that a replica makes in its own name need no such caller.
+//! Admits callers. An endpoint identifies the caller, gets an [`AdmittedCaller`] from
+//! [`NameService::admit`], and calls its methods (`calls.rs`). Requests that a replica makes in its own name need no such caller.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use signpost_raft::machine::{Index, NodeId};
+use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
 use super::NameService;
@@ -14,14 +13,8 @@ use super::forwarding::mismatch;
 pub(crate) use super::request::RenewalWithIdentity;
 use super::request::{Answer, Request};
 use crate::access::{ACCESS_VERSION, Caller, Identity, Need};
-use crate::answers::{
-    Alarm, Compared, Heartbeat, Patched, Registered, Renewed, StockRenewal, StockRenewalAnswer,
-    Written,
-};
+use crate::answers::{Alarm, StockRenewal, StockRenewalAnswer};
 use crate::errors::ServiceError;
-use crate::routes::command::{
-    BrokerKey, BrokerName, ClusterName, Patch, QueueConfig, Register, Topic, Unregister,
-};
 
 /// A caller that was admitted for one call. It has a method for each kind of request. Clones are
 /// cheap.
@@ -83,49 +76,6 @@ impl NameService {
         self.admit(identity, &Need::AdminAlways, None, "test")
             .expect("an operator may do everything")
     }
-}
-
-/// Declares a method for each request: its arguments, its answer, and the request that the leader gets.
-macro_rules! calls {
-    ($($method:ident($($argument:ident: $type:ty),*) -> $answer:ty = $request:expr;)*) => {
-        impl AdmittedCaller {
-            $(pub(crate) fn $method(
-                &self,
-                $($argument: $type,)*
-                deadline: Instant,
-            ) -> impl Future<Output = Result<$answer, ServiceError>> + Send + use<> {
-                let this = self.clone();
-                async move { this.call($request, deadline).await }
-            })*
-        }
-    };
-}
-
-type Queues = BTreeMap<BrokerName, QueueConfig>;
-
-// Each variant of `Request` says what it does.
-calls! {
-    register(register: Register) -> Registered = Request::Register(register);
-    register_stock(register: Register, former: Option<Index>) -> Compared = Request::RegisterStock { register, former };
-    patch(patch: Patch) -> Patched = Request::Patch(patch);
-    heartbeat(heartbeat: Heartbeat) -> Renewed = Request::Heartbeat(heartbeat);
-    unregister(unregister: Unregister) -> Written = Request::Unregister(unregister);
-
-    set_write_permission(cluster: Option<ClusterName>, broker_name: BrokerName, writable: bool) -> Written
-        = Request::SetWritePermission { cluster, broker_name, writable };
-    put_topic(topic: Topic, brokers: Queues) -> Written = Request::PutTopic { topic, brokers };
-    delete_topic(topic: Topic, cluster: Option<ClusterName>) -> Written = Request::DeleteTopic { topic, cluster };
-    put_kv(namespace: String, key: String, value: String, if_index: Option<Index>) -> Written
-        = Request::PutKv { namespace, key, value, if_index };
-    delete_kv(namespace: String, key: String, if_index: Option<Index>) -> Written
-        = Request::DeleteKv { namespace, key, if_index };
-
-    add_member(id: NodeId, peer: String) -> Written = Request::AddMember { id, peer };
-    promote_member(id: NodeId) -> Written = Request::PromoteMember(id);
-    remove_member(id: NodeId) -> Written = Request::RemoveMember(id);
-    transfer_leadership(to: NodeId) -> () = Request::TransferLeadership(to);
-    release_alarm(kind: String) -> () = Request::ReleaseAlarm(kind);
-    leases_left(keys: Vec<BrokerKey>) -> Vec<Option<u64>> = Request::LeasesLeft(keys);
 }
 
 impl AdmittedCaller {

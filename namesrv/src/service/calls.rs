@@ -1,20 +1,71 @@
-//! What the leader does with a call. It judges the caller by its own tables, and never sends the call any further.
+//! Both ends of each call: the method that an endpoint calls on any replica, and what the leader does with it. The leader
+//! judges the caller by its own tables, and never sends the call any further.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use signpost_raft::machine::Index;
+use signpost_raft::machine::{Index, NodeId};
 use tokio::time::Instant;
 
+use super::caller::AdmittedCaller;
 use super::forwarding::Reply;
 use super::request::{Answer, RenewalWithIdentity, Request};
 use super::upgrade::SUPPORTED_VERSION;
 use super::{NameService, planted};
 use crate::access::{AccessMode, AccessRole, Caller, Identity, Need};
 use crate::alarms::MASS_EXPIRY;
-use crate::answers::{StockRenewal, StockRenewalAnswer, Written};
+use crate::answers::{
+    Compared, Heartbeat, Patched, Registered, Renewed, StockRenewal, StockRenewalAnswer, Written,
+};
 use crate::errors::{Missing, ServiceError, Unavailable};
-use crate::routes::command::RouteCommand;
+use crate::routes::command::{
+    BrokerKey, BrokerName, ClusterName, Patch, QueueConfig, Register, RouteCommand, Topic,
+    Unregister,
+};
 use crate::topics::pending::PENDING_TOPICS;
+
+/// Declares a method for each request: its arguments, its answer, and the request that the leader gets.
+macro_rules! calls {
+    ($($method:ident($($argument:ident: $type:ty),*) -> $answer:ty = $request:expr;)*) => {
+        impl AdmittedCaller {
+            $(pub(crate) fn $method(
+                &self,
+                $($argument: $type,)*
+                deadline: Instant,
+            ) -> impl Future<Output = Result<$answer, ServiceError>> + Send + use<> {
+                let Self { service, caller } = self.clone();
+                async move { service.call(Some(&caller), $request, deadline).await }
+            })*
+        }
+    };
+}
+
+type Queues = BTreeMap<BrokerName, QueueConfig>;
+
+// Each variant of `Request` says what it does.
+calls! {
+    register(register: Register) -> Registered = Request::Register(register);
+    register_stock(register: Register, former: Option<Index>) -> Compared = Request::RegisterStock { register, former };
+    patch(patch: Patch) -> Patched = Request::Patch(patch);
+    heartbeat(heartbeat: Heartbeat) -> Renewed = Request::Heartbeat(heartbeat);
+    unregister(unregister: Unregister) -> Written = Request::Unregister(unregister);
+
+    set_write_permission(cluster: Option<ClusterName>, broker_name: BrokerName, writable: bool) -> Written
+        = Request::SetWritePermission { cluster, broker_name, writable };
+    put_topic(topic: Topic, brokers: Queues) -> Written = Request::PutTopic { topic, brokers };
+    delete_topic(topic: Topic, cluster: Option<ClusterName>) -> Written = Request::DeleteTopic { topic, cluster };
+    put_kv(namespace: String, key: String, value: String, if_index: Option<Index>) -> Written
+        = Request::PutKv { namespace, key, value, if_index };
+    delete_kv(namespace: String, key: String, if_index: Option<Index>) -> Written
+        = Request::DeleteKv { namespace, key, if_index };
+
+    add_member(id: NodeId, peer: String) -> Written = Request::AddMember { id, peer };
+    promote_member(id: NodeId) -> Written = Request::PromoteMember(id);
+    remove_member(id: NodeId) -> Written = Request::RemoveMember(id);
+    transfer_leadership(to: NodeId) -> () = Request::TransferLeadership(to);
+    release_alarm(kind: String) -> () = Request::ReleaseAlarm(kind);
+    leases_left(keys: Vec<BrokerKey>) -> Vec<Option<u64>> = Request::LeasesLeft(keys);
+}
 
 impl NameService {
     /// Executes a call here, if its caller may make it. This replica must be the leader, unless each replica answers
@@ -32,10 +83,7 @@ impl NameService {
     /// Decides by this replica's tables whether a request is executed, and in whose name.
     fn judge(&self, caller: Option<Caller>, request: &Request) -> Result<Caller, ServiceError> {
         match (caller, request.need()) {
-            (Some(caller), Some(need)) => {
-                self.access.judge(&caller, &need)?;
-                Ok(caller)
-            }
+            (Some(caller), Some(need)) => self.access.judge(&caller, &need).map(|()| caller),
             (Some(_), None) => {
                 let why = format!("only replicas ask for {}", request.name());
                 Err(Unavailable::Refused(why).into())
@@ -76,14 +124,9 @@ impl NameService {
         let operation = operation_of(&request);
         let answer = match request {
             Request::Register(register) => {
-                let can_receive_deletions = self.callable_host(&register).is_some();
-                let compared = self.register_on_leader(
-                    caller,
-                    &register,
-                    None,
-                    can_receive_deletions,
-                    deadline,
-                );
+                let is_callable = self.callable_host(&register).is_some();
+                let compared =
+                    self.register_on_leader(caller, &register, None, is_callable, deadline);
                 compared.await?.registered.into()
             }
             Request::RegisterStock { register, former } => {

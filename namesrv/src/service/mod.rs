@@ -1,14 +1,14 @@
 //! The name service as the HTTP API and the gateway for RocketMQ's protocol call it.
 //!
 //! Every replica accepts every call. Reads are answered here ([`NameService::reads`]). What only the leader can do goes
-//! from `caller` through `forwarding` to `calls`, in the name of a caller.
+//! from a method in `calls` through `forwarding` to the dispatch in `calls`, in the name of a caller.
 //!
 //! | file | holds |
 //! | --- | --- |
 //! | this file | [`NameService`], and what it says about itself |
-//! | `caller` | **the entry point**: admits a caller, and has the methods for most calls |
+//! | `caller` | admits a caller |
 //! | `forwarding` | takes a call to the leader, and receives it there |
-//! | `calls` | **the dispatch**: what the leader does with each call |
+//! | `calls` | **start here**: the methods for most calls, and what the leader does with each call |
 //! | `request` | what can be asked and answered |
 //! | `access`, `signing_secrets` | who a caller is, and whether a call is allowed ([`crate::access`]) |
 //! | `access_calls`, `access_changes` | changes of access control: what callers ask for, and what the leader does |
