@@ -55,7 +55,11 @@ impl<Io: AsyncWrite + Unpin> AsyncWrite for Reread<Io> {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().io).poll_write_vectored(cx, slices)
+        match slices {
+            // rustls writes even a single record in this way, and `writev` costs the kernel more than `send`.
+            [only] => self.poll_write(cx, only),
+            _ => Pin::new(&mut self.get_mut().io).poll_write_vectored(cx, slices),
+        }
     }
 
     fn is_write_vectored(&self) -> bool {
