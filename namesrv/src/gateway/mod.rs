@@ -15,7 +15,6 @@
 //! | `controller` | 1001 to 1013, and 904 of brokers in controller mode |
 //! | `notices` | 905, which is sent to brokers |
 //! | `registration` | 103, 104, 322, 904, and the ends of brokers' connections |
-//! | `stock_broker` | for tests: the requests that a stock broker sends |
 //!
 //! One table in [`crate::errors`] turns errors into response codes. Requests that need no wait are answered on
 //! the connection's own task.
@@ -32,14 +31,11 @@ mod reading;
 mod registration;
 mod routes;
 mod senders;
-#[cfg(test)]
-mod stock_broker;
 mod writing;
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use signpost_remoting::connection::{CloseReason, Ended};
 use signpost_remoting::{
@@ -52,11 +48,8 @@ use self::cluster_info::ClusterInfoCache;
 use self::registration::Registrations;
 use crate::config::RemotingConfig;
 use crate::errors::ServiceError;
-use crate::mutex::lock;
+use crate::log_limit::LogLimit;
 use crate::service::NameService;
-
-/// The shortest time between two log lines about peers that do not speak RocketMQ's protocol.
-const NO_FRAME_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reply to a request, unless that is refused at once.
 type Handled = Result<Reply, ServiceError>;
@@ -71,8 +64,8 @@ struct Shared {
     registrations: Arc<Registrations>,
     /// The largest body of all requests except registrations.
     body_bytes_max: usize,
-    /// When the log last mentioned a peer that does not speak RocketMQ's protocol.
-    last_no_frame: Mutex<Option<Instant>>,
+    /// For lines about peers that do not speak RocketMQ's protocol.
+    log_limit: LogLimit,
     /// The header of an answer that was read locally.
     found_locally: Prepared,
     cluster_info: ClusterInfoCache,
@@ -90,7 +83,7 @@ impl Gateway {
             service,
             config,
             registrations,
-            last_no_frame: Mutex::default(),
+            log_limit: LogLimit::default(),
             found_locally: Prepared::new(&reading::local(done())).expect("it is short"),
             cluster_info: ClusterInfoCache::default(),
         }))
@@ -113,10 +106,7 @@ impl Gateway {
             CloseReason::Protocol(_) => "another protocol, or a broken program",
             _ => return,
         };
-        let mut last = lock(&self.0.last_no_frame);
-        let now = Instant::now();
-        if last.is_none_or(|last| now >= last + NO_FRAME_INTERVAL) {
-            *last = Some(now);
+        if self.0.log_limit.allows() {
             tracing::info!(
                 peer = %connection.peer(), origin = %connection.origin(), %why,
                 "cut a connection to --remoting-addr ({advice})"

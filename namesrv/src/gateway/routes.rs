@@ -7,7 +7,6 @@ use signpost_remoting::body::{STANDARD_JSON_VERSION, json};
 use signpost_remoting::{Ready, RemotingCommand};
 
 use super::reading::Needed;
-use super::senders::may_everybody_read;
 use super::{Handled, Shared, done, failed, is_true};
 use crate::errors::{Missing, ServiceError};
 use crate::machine::View;
@@ -21,12 +20,12 @@ const ZONE_MODE: &str = "__ZONE_MODE";
 const ZONE_NAME: &str = "__ZONE_NAME";
 
 /// The fast path for nearly all requests: 105 for a topic that exists, if the answer may come from this
-/// replica's tables, and everybody may have it.
+/// replica's tables, and the sender surely may read.
 pub(super) fn ready<'s>(shared: &'s Shared, request: &RemotingCommand) -> Option<Ready<'s>> {
     if !shared.answers_locally() || request.body.len() > shared.body_bytes_max {
         return None;
     }
-    let look = |view: &View| match may_everybody_read(view.tables.access(), request) {
+    let look = |view: &View| match shared.surely_may_read(view.tables.access(), request) {
         true => found(shared, request, view),
         false => None,
     };

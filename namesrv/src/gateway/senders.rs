@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use signpost_raft::blocking::{LARGE_BYTES, run_blocking_if};
 use signpost_remoting::signature::access_key_of;
@@ -36,13 +37,22 @@ enum Doubt {
     Unchecked(ServiceError),
 }
 
-/// Whether this request may be answered without a look at its sender, because everybody may read.
-pub(super) fn may_everybody_read(table: &AccessTable, request: &RemotingCommand) -> bool {
-    table.mode() == AccessMode::Open
-        || (table.settings().anonymous_reads && access_key_of(request).is_none())
-}
-
 impl Shared {
+    /// The fast check for nearly all reads: everybody may read, or a credential has signed the request. The sender need
+    /// not be identified, because the role of every credential may read. `false` leaves the question open.
+    pub(super) fn surely_may_read(
+        &self,
+        table: &Arc<AccessTable>,
+        request: &RemotingCommand,
+    ) -> bool {
+        if table.mode() == AccessMode::Open {
+            return true;
+        }
+        let Some(key) = access_key_of(request) else { return table.settings().anonymous_reads };
+        // The signature covers the body, which may be too large to be hashed on this thread.
+        request.body.is_empty() && self.service.access.secrets.has_signed(table, key, request)
+    }
+
     /// Checks that the sender of a request may read.
     ///
     /// # Errors
@@ -52,7 +62,7 @@ impl Shared {
         connection: &Connection,
         request: &RemotingCommand,
     ) -> Result<(), ServiceError> {
-        if may_everybody_read(self.service.reads().view_unchecked().tables.access(), request) {
+        if self.surely_may_read(self.service.published.peek().tables.access(), request) {
             return Ok(());
         }
         let sender = self.sender_of(connection, request, &Need::Read);

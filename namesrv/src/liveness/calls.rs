@@ -63,8 +63,7 @@ impl NameService {
 
     /// The key with which calls to brokers are signed. `None` means that they are not signed.
     pub(crate) fn key_for_brokers(&self) -> Option<Arc<SigningKey>> {
-        let (access_key, secret) = self.access.brokers_key()?;
-        Some(Arc::new(SigningKey::new(access_key, secret.expose())))
+        self.access.secrets.brokers_key()
     }
 }
 

@@ -4,36 +4,32 @@
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use signpost_remoting::SigningKey;
 use tokio::time::Instant;
 
 use super::signing_secrets::SigningSecrets;
 use crate::access::{
-    AccessMode, AccessRole, Caller, Denial, Identity, Need, RefusedCalls, Secret, SecretsKey,
-    token_hash,
+    AccessMode, AccessRole, Caller, Denial, Identity, Need, RefusedCalls, SecretsKey, token_hash,
 };
 use crate::alarms::{Alarms, SECRETS_KEY};
 use crate::answers::ReplicaAccess;
 use crate::errors::{ServiceError, Unavailable};
+use crate::log_limit::LogLimit;
 use crate::machine::PublishedTables;
 use crate::mutex::lock;
-
-/// The shortest time between two log lines about refused calls.
-const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What one replica has for access control.
 pub(crate) struct AccessControl {
     published: Arc<PublishedTables>,
     alarms: Arc<Alarms>,
-    pub(super) secrets: SigningSecrets,
+    pub(crate) secrets: SigningSecrets,
     refused: Mutex<RefusedCalls>,
     /// Calls that were refused.
     pub(crate) denied: AtomicU64,
     /// Calls that would have been refused if the rules were enforced.
     pub(crate) observed: AtomicU64,
-    last_logged: Mutex<Option<Instant>>,
+    log_limit: LogLimit,
 }
 
 /// Whoever has an AccessKey, and the key with which its signatures must be checked.
@@ -56,7 +52,7 @@ impl AccessControl {
             refused: Mutex::default(),
             denied: AtomicU64::new(0),
             observed: AtomicU64::new(0),
-            last_logged: Mutex::default(),
+            log_limit: LogLimit::default(),
         };
         control.refresh();
         control
@@ -99,7 +95,12 @@ impl AccessControl {
         };
         let counter = if is_enforced { &self.denied } else { &self.observed };
         counter.fetch_add(1, Ordering::Relaxed);
-        self.log(identity, address, call, &denial, is_enforced);
+        if self.log_limit.allows() {
+            let address = address.map(tracing::field::display);
+            let verdict =
+                if is_enforced { "was refused" } else { "would be refused, if this were enforced" };
+            tracing::info!(address, why = denial.explain(identity, call), "a call {verdict}");
+        }
         // What is refused in every mode is no reason against enforcing the rules.
         if *need != Need::AdminAlways {
             let key = (identity.clone(), address, call.to_owned());
@@ -121,30 +122,6 @@ impl AccessControl {
     /// Whether this identity may make the call. Unlike [`Self::judge`], it gives no reason for a refusal.
     pub(crate) fn allows(&self, identity: &Identity, need: &Need<'_>) -> bool {
         self.published.peek().tables.admit_caller(identity, need).is_ok()
-    }
-
-    fn log(
-        &self,
-        identity: &Identity,
-        address: Option<IpAddr>,
-        call: &str,
-        denial: &Denial,
-        is_enforced: bool,
-    ) {
-        let now = Instant::now();
-        {
-            let mut last = lock(&self.last_logged);
-            if last.is_some_and(|last| now < last + LOG_INTERVAL) {
-                return;
-            }
-            *last = Some(now);
-        }
-        let address = address.map(tracing::field::display);
-        let why = denial.explain(identity, call);
-        match is_enforced {
-            true => tracing::info!(address, why, "a call was refused"),
-            false => tracing::info!(address, why, "a call would be refused, if this were enforced"),
-        }
     }
 
     /// What this replica alone knows. `forget`: it forgets the refused calls.
@@ -219,10 +196,5 @@ impl AccessControl {
     /// The broker that may call from this address without any other proof.
     pub(crate) fn neighbour(&self, address: IpAddr) -> Option<Identity> {
         self.published.peek().tables.access().neighbour(address)
-    }
-
-    /// AccessKey and secret with which calls to brokers are signed.
-    pub(crate) fn brokers_key(&self) -> Option<(String, Arc<Secret>)> {
-        self.secrets.brokers_key()
     }
 }

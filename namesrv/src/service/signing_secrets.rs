@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
-use signpost_remoting::SigningKey;
+use signpost_remoting::{RemotingCommand, SigningKey};
 
 use crate::access::{AccessTable, BrokersKey, SealedSecret, Secret, SecretsKey};
 use crate::errors::{ServiceError, Unavailable};
@@ -12,7 +12,7 @@ use crate::mutex::lock;
 
 /// Decrypts signing secrets, and keeps the keys that are made of them. Doing that for each request would cost as much as
 /// the request.
-pub(super) struct SigningSecrets {
+pub(crate) struct SigningSecrets {
     key: Option<SecretsKey>,
     decrypted: ArcSwap<DecryptedSecrets>,
     /// Held while they are decrypted anew.
@@ -24,7 +24,7 @@ pub(super) struct SigningSecrets {
 struct DecryptedSecrets {
     table: Arc<AccessTable>,
     by_access_key: BTreeMap<String, (SealedSecret, Arc<SigningKey>)>,
-    brokers_key: Option<(String, Arc<Secret>)>,
+    brokers_key: Option<Arc<SigningKey>>,
     /// Why some are missing.
     problem: Option<String>,
 }
@@ -61,15 +61,26 @@ impl SigningSecrets {
         match decrypted.by_access_key.get(access_key) {
             Some((of, key)) if of == sealed => Some(Arc::clone(key)),
             // The table has changed just now.
-            _ => {
-                let secret = self.decrypt(credential, access_key, sealed)?;
-                Some(Arc::new(SigningKey::new(access_key, secret.expose())))
-            }
+            _ => self.decrypt(credential, access_key, sealed),
         }
     }
 
-    /// AccessKey and secret with which calls to brokers are signed.
-    pub(super) fn brokers_key(&self) -> Option<(String, Arc<Secret>)> {
+    /// Whether this key of `table` has signed the request. It also returns false while the secrets of `table` are not
+    /// decrypted yet, so a key that was just removed proves nothing.
+    pub(crate) fn has_signed(
+        &self,
+        table: &Arc<AccessTable>,
+        access_key: &str,
+        request: &RemotingCommand,
+    ) -> bool {
+        let decrypted = self.decrypted.load();
+        let found = decrypted.by_access_key.get(access_key);
+        Arc::ptr_eq(&decrypted.table, table)
+            && found.is_some_and(|(_, key)| key.has_signed(request))
+    }
+
+    /// The key with which calls to brokers are signed. `None` means that they are not signed.
+    pub(crate) fn brokers_key(&self) -> Option<Arc<SigningKey>> {
         self.decrypted.load().brokers_key.clone()
     }
 
@@ -108,8 +119,14 @@ impl SigningSecrets {
         })
     }
 
-    fn decrypt(&self, credential: &str, access_key: &str, sealed: &SealedSecret) -> Option<Secret> {
-        self.key.as_ref()?.open(credential, access_key, sealed)
+    fn decrypt(
+        &self,
+        credential: &str,
+        access_key: &str,
+        sealed: &SealedSecret,
+    ) -> Option<Arc<SigningKey>> {
+        let secret = self.key.as_ref()?.open(credential, access_key, sealed)?;
+        Some(Arc::new(SigningKey::new(access_key, secret.expose())))
     }
 
     fn decrypt_all(&self, table: Arc<AccessTable>) -> DecryptedSecrets {
@@ -118,9 +135,9 @@ impl SigningSecrets {
             Some((access_key.to_owned(), (sealed.clone(), key)))
         });
         let by_access_key = BTreeMap::from_iter(of_callers);
-        let brokers_key = table.brokers_key().and_then(|BrokersKey { access_key, secret }| {
-            Some((access_key.clone(), Arc::new(self.decrypt("", access_key, secret)?)))
-        });
+        let brokers_key = table
+            .brokers_key()
+            .and_then(|BrokersKey { access_key, secret }| self.decrypt("", access_key, secret));
         let all = table.signing_keys().count() + usize::from(table.brokers_key().is_some());
         let missing = all - by_access_key.len() - usize::from(brokers_key.is_some());
         let problem = (missing > 0).then(|| self.explain(missing));

@@ -9,8 +9,8 @@ use tokio::time::sleep;
 use super::scene::{ClusterScene, HOST, Wire};
 use crate::access::{AccessChange, AccessMode, AccessRole};
 use crate::answers::ModeChange;
+use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{master, registration};
-use crate::gateway::stock_broker::{Stock, stock};
 use crate::service::caller::AdmittedCaller;
 
 /// Three replicas that enforce the rules. Whoever calls from [`HOST`] may speak for broker `a`.

@@ -8,8 +8,8 @@ use tokio::time::sleep;
 
 use super::scene::{ClusterScene, Port, Wires};
 use crate::alarms::MASS_EXPIRY;
+use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{Calls, master};
-use crate::gateway::stock_broker::{Stock, stock};
 use crate::routes::command::{BrokerKey, ExpiryCause, RouteCommand};
 
 const GRACE: Duration = Duration::from_secs(1);

@@ -20,10 +20,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::{AccessMode, AccessRole};
 use crate::answers::ModeChange;
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, RemotingReads};
 use crate::fake_log::FakeLog;
+use crate::fake_log::stock_broker::stock;
 use crate::gateway::listener::serve_on;
-use crate::gateway::stock_broker::stock;
 use crate::routes::command::RouteCommand;
 use crate::service::NameService;
 
@@ -75,6 +75,8 @@ impl SecuredReplica {
         let mut config = NodeConfig::new(1, "test");
         config.remoting.secrets_key_file = Some(secrets_key);
         config.remoting.trusted_networks = vec![trusted_network.parse().expect("a network")];
+        // Lookups take their fast path then, and all other reads the usual one.
+        config.remoting.reads = RemotingReads::Local;
         let (log, service) = FakeLog::lead(config);
         log.apply(RouteCommand::SetClusterVersion(2));
         let replica = Self::serve(log, service, security).await;

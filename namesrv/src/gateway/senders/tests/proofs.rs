@@ -5,6 +5,7 @@ use signpost_testkit::certificates::TestAuthority;
 use signpost_tls::{ServerCheck, TlsClient, TlsKeys};
 
 use super::*;
+use crate::access::AccessChange;
 use crate::fake_log::registration;
 
 #[tokio::test]
@@ -58,6 +59,21 @@ async fn a_wrong_signature_of_a_known_key_is_refused_for_reads_too() {
     }
     assert_eq!(replica.state(), before);
     assert_eq!(replica.ask("", route("T")).await.code, response::SUCCESS, "unsigned");
+}
+
+#[tokio::test]
+async fn a_key_looks_up_routes_until_it_is_removed() {
+    let replica = SecuredReplica::trusting().await;
+    prepare(&replica, code::GET_ROUTEINFO_BY_TOPIC).await;
+    replica.set_mode(AccessMode::Enforced, false).await;
+    assert_eq!(replica.ask("reader", route("T")).await.code, response::SUCCESS);
+    let (credential, label) = ("reader".into(), "key:reader".into());
+    let removal = AccessChange::RemoveProof { credential, label };
+    let (operator, deadline) = (replica.service.by_operator(), replica.service.deadline());
+    operator.change_access(removal, deadline).await.expect("removed");
+    for caller in ["reader", "unknown", ""] {
+        assert_eq!(replica.ask(caller, route("T")).await.code, response::NO_PERMISSION, "{caller}");
+    }
 }
 
 #[tokio::test]
