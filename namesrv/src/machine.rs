@@ -196,7 +196,7 @@ pub(crate) fn wall_clock_ms() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+    use std::sync::{OnceLock, mpsc};
 
     use super::*;
     use crate::fake_log::put_kv;
@@ -207,16 +207,14 @@ mod tests {
 
     #[test]
     fn readers_see_whole_batches_and_the_sink_is_told_after_the_swap() {
-        let told = Arc::new(Mutex::new(Vec::new()));
-        let serving: Arc<Mutex<Option<Arc<PublishedTables>>>> = Arc::default();
-        let (told_by_sink, served) = (told.clone(), serving.clone());
+        let (tell, told) = mpsc::channel();
+        let serving: Arc<OnceLock<Arc<PublishedTables>>> = Arc::default();
+        let served = serving.clone();
         let mut machine = RouteMachine::new(Box::new(move |changes, view| {
-            let served = served.lock().expect("no panic").as_ref().expect("set").load();
-            assert_eq!(served.applied, view.applied, "the sink was told before the swap");
-            told_by_sink.lock().expect("no panic").push((changes.kv.len(), view.applied));
+            assert_eq!(served.wait().applied(), view.applied, "the sink was told before the swap");
+            tell.send((changes.kv.len(), view.applied)).expect("the test runs");
         }));
-        let published = machine.published();
-        *serving.lock().expect("no panic") = Some(published.clone());
+        let published = serving.get_or_init(|| machine.published());
 
         machine.apply(1, put_kv("n", "k", "1"));
         machine.apply(2, put_kv("n", "k", "2"));
@@ -224,23 +222,20 @@ mod tests {
         machine.publish(2);
         assert_eq!(value(&published.load()), Some("2".to_owned()));
         machine.publish(3);
-        assert_eq!(*told.lock().expect("no panic"), [(1, 2), (0, 3)]);
+        assert_eq!(Vec::from_iter(told.try_iter()), [(1, 2), (0, 3)]);
     }
 
     #[test]
     fn a_restored_machine_says_that_anything_may_have_changed() {
         let mut machine = RouteMachine::new(Box::new(|_, _| ()));
         machine.apply(1, put_kv("n", "k", "1"));
-        let (everything, seen) = (Arc::new(Mutex::new(false)), Arc::new(Mutex::new(None)));
-        let (told, view) = (everything.clone(), seen.clone());
-        let mut other = RouteMachine::new(Box::new(move |changes, published| {
-            *told.lock().expect("no panic") = changes.everything;
-            *view.lock().expect("no panic") = value(published);
+        let (tell, told) = mpsc::channel();
+        let mut other = RouteMachine::new(Box::new(move |changes, view| {
+            tell.send((changes.everything, value(view))).expect("the test runs");
         }));
         other.restore(1, &mut machine.freeze()).expect("a good snapshot");
         other.publish(1);
         assert_eq!(other.digest(), machine.digest());
-        assert!(*everything.lock().expect("no panic"));
-        assert_eq!(*seen.lock().expect("no panic"), Some("1".to_owned()));
+        assert_eq!(told.try_recv(), Ok((true, Some("1".to_owned()))));
     }
 }

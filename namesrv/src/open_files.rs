@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use rustix::process::{Resource, getrlimit};
+
 /// The number of open files, and its limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OpenFiles {
@@ -14,39 +16,16 @@ pub struct OpenFiles {
 impl OpenFiles {
     /// The files of this process. Only Linux tells; elsewhere this is None.
     pub fn now() -> Option<Self> {
-        let max = soft_limit(&fs::read_to_string("/proc/self/limits").ok()?)?;
+        let max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         // The directory that is being listed is an open file itself.
         let open = fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1) as u64;
         Some(Self { open, max })
     }
 }
 
-/// Reads lines of the form `NAME  SOFT  HARD  UNIT`.
-fn soft_limit(limits: &str) -> Option<u64> {
-    let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
-    match line.split_whitespace().next()? {
-        "unlimited" => Some(u64::MAX),
-        number => number.parse().ok(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_soft_limit_is_read() {
-        let limits = |soft: &str| {
-            format!(
-                "Limit                     Soft Limit           Hard Limit           Units     \n\
-                 Max cpu time              unlimited            unlimited            seconds   \n\
-                 Max open files            {soft:<20} 1048576              files     \n"
-            )
-        };
-        assert_eq!(soft_limit(&limits("1024")), Some(1024));
-        assert_eq!(soft_limit(&limits("unlimited")), Some(u64::MAX));
-        assert_eq!(soft_limit("Max cpu time 1 2 seconds"), None);
-    }
 
     #[cfg(target_os = "linux")]
     #[test]

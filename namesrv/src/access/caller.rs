@@ -4,9 +4,9 @@
 
 use std::borrow::Cow;
 use std::cell::Cell;
-use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
 
+use derive_more::Display;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use signpost_raft::machine::NodeId;
@@ -15,25 +15,18 @@ use super::credential::AccessRole;
 use crate::routes::command::Name;
 
 /// Who a caller is, after its proof was checked.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
 pub enum Identity {
     /// It has proved nothing.
+    #[display("an anonymous caller")]
     Anonymous,
     /// It has shown a proof of the credential `name`. `proof` is the label of that proof.
+    #[display("credential \"{name}\" ({proof})")]
     Credential { name: Name, proof: Name },
     /// Whoever shows the admin token of a replica, and the replica itself when it completes what an administrator has
     /// begun. This is always an administrator, so that nobody can be locked out.
+    #[display("the operator of replica {replica}")]
     Operator { replica: NodeId },
-}
-
-impl Display for Identity {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Anonymous => f.write_str("an anonymous caller"),
-            Self::Credential { name, proof } => write!(f, "credential \"{name}\" ({proof})"),
-            Self::Operator { replica } => write!(f, "the operator of replica {replica}"),
-        }
-    }
 }
 
 /// Who asks for something, from where, and by which call.

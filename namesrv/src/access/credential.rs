@@ -3,9 +3,10 @@
 #![expect(missing_docs, reason = "a field has a comment only where its name does not say enough")]
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Debug, Display, Formatter};
+use std::fmt::{self, Debug, Formatter};
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 use signpost_raft::machine::Index;
 
@@ -13,7 +14,8 @@ use super::sealing::SealedSecret;
 use crate::routes::command::{BrokerName, ClusterName, Name};
 
 /// What a caller may do. Each role may also do what the roles before it may.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
+#[display(rename_all = "lowercase")]
 pub enum AccessRole {
     /// The caller has proved nothing. No credential has this role.
     Anonymous,
@@ -25,19 +27,9 @@ pub enum AccessRole {
     Admin,
 }
 
-impl Display for AccessRole {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Anonymous => "anonymous",
-            Self::Reader => "reader",
-            Self::Broker => "broker",
-            Self::Admin => "admin",
-        })
-    }
-}
-
 /// Brokers that a credential may speak for: `DefaultCluster/broker-a`, `DefaultCluster/*` or `*/*`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
+#[display("{}/{}", cluster.as_deref().unwrap_or("*"), name.as_deref().unwrap_or("*"))]
 pub struct BrokerPattern {
     /// `None` means every cluster.
     pub cluster: Option<ClusterName>,
@@ -65,13 +57,6 @@ impl FromStr for BrokerPattern {
             }
             _ => Err("CLUSTER/BROKER, CLUSTER/* or */*".into()),
         }
-    }
-}
-
-impl Display for BrokerPattern {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let part = |part: &Option<String>| part.clone().unwrap_or_else(|| "*".into());
-        write!(f, "{}/{}", part(&self.cluster), part(&self.name))
     }
 }
 

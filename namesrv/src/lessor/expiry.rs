@@ -121,19 +121,13 @@ impl Lessor {
             state.pending.insert(broker.clone(), outcome);
         }
         if !brokers.is_empty() {
-            let proposals = Arc::clone(self).propose_expiries(brokers.clone(), cause);
-            self.tasks.spawn(proposals);
+            let (lessor, due) = (Arc::clone(self), stream::iter(brokers.clone()));
+            self.tasks.spawn(async move {
+                let propose = |(key, epoch)| lessor.propose_expiry(key, epoch, cause);
+                due.for_each_concurrent(PROPOSALS_AT_ONCE, propose).await;
+            });
         }
         brokers
-    }
-
-    async fn propose_expiries(
-        self: Arc<Self>,
-        brokers: Vec<(BrokerKey, Index)>,
-        cause: ExpiryCause,
-    ) {
-        let propose = |(key, epoch)| self.propose_expiry(key, epoch, cause);
-        stream::iter(brokers).for_each_concurrent(PROPOSALS_AT_ONCE, propose).await;
     }
 
     async fn propose_expiry(&self, key: BrokerKey, epoch: Index, cause: ExpiryCause) {

@@ -63,7 +63,7 @@ pub(super) struct EndedLease {
 }
 
 /// The leases by broker. A broker has one lease: that of its live epoch.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Leases {
     term: Term,
     /// Start of the latest confirmed round of this term.
@@ -96,14 +96,7 @@ impl Lease {
 impl Leases {
     /// An empty table that belongs to no term yet.
     pub(super) fn new(tolerated_gap: Duration) -> Self {
-        Self {
-            term: 0,
-            confirmed_from: None,
-            tolerated_gap,
-            by_key: BTreeMap::new(),
-            undecided: 0,
-            reconcile_pass: 0,
-        }
+        Self { tolerated_gap, ..Self::default() }
     }
 
     pub(super) fn len(&self) -> usize {
