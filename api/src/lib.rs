@@ -14,7 +14,7 @@
 //! | [`history`] | the last changes, and why a route is as it is |
 //! | [`todo`] | changes of topics that brokers have not made yet |
 //! | [`problem`] | RFC 9457 problem details and the reasons of a conflict |
-//! | [`Secret`] (`secret.rs`) | text that is kept out of logs |
+//! | [`Secret`] (this file) | text that is kept out of logs |
 //! | [`OPENAPI`] (`openapi.json`) | the description of all calls. It is written, not generated: tests hold it against the server |
 //!
 //! Unknown fields of an answer are ignored, so that a newer replica can add some. Unknown fields of a
@@ -32,7 +32,6 @@ pub mod lists;
 pub mod problem;
 pub mod registration;
 pub mod route;
-mod secret;
 pub mod todo;
 
 pub use access::{
@@ -57,13 +56,43 @@ pub use registration::{
     TopicSettings, WritePermission,
 };
 pub use route::{BrokerData, QueueData, Route, Routes};
-pub use secret::Secret;
 pub use todo::{PENDING_TOPICS, TopicPut, TopicTodo, TopicTodos};
 
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// The description of all calls in OpenAPI 3.1, as replicas serve it at `/v1/openapi.json`.
 pub const OPENAPI: &str = include_str!("../openapi.json");
+
+/// Text that never appears in logs. Requests carry it as it is.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Secret(String);
+
+impl Secret {
+    /// The text itself.
+    #[must_use]
+    pub fn reveal(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<String> for Secret {
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl From<&str> for Secret {
+    fn from(text: &str) -> Self {
+        Self(text.to_owned())
+    }
+}
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("(secret)")
+    }
+}
 
 /// Reads `null` as the default, so that an absent field and `null` mean the same.
 pub(crate) fn null_is_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
