@@ -12,6 +12,7 @@ use signpost_raft::blocking::{LARGE_BYTES, run_blocking_if};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use super::names::require;
 use super::problem::{Excerpt, HttpError, HttpResult};
 use crate::errors::ServiceError;
 
@@ -96,10 +97,7 @@ impl LimitedBody<'_> {
     pub(super) async fn nothing(self) -> HttpResult<()> {
         let (bytes, _) = self.read().await?;
         let text = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&bytes).trim_ascii();
-        if text.is_empty() || text == b"{}" {
-            return Ok(());
-        }
-        Err(ServiceError::invalid("body", "left out: this call takes none").into())
+        Ok(require(text.is_empty() || text == b"{}", "body", "left out: this call takes none")?)
     }
 
     /// Reads a body as it is.
@@ -192,14 +190,12 @@ pub(super) fn explain<T: DeserializeOwned>(
     };
     let message = traced.inner().to_string();
     let expected = format!("a valid value: {}", Excerpt(&message));
-    let mut path = match traced.path().to_string() {
-        root if root == "." => String::new(),
-        path => path,
+    // serde reports an absent or doubled field for the object that should hold it.
+    let path = match (traced.path().to_string(), absent_or_doubled(&message)) {
+        (root, name) if root == "." => name.unwrap_or_default().to_owned(),
+        (path, Some(name)) => format!("{path}.{name}"),
+        (path, None) => path,
     };
-    if let Some(name) = absent_or_doubled(&message) {
-        // serde reports these for the object that should hold the field once.
-        path = if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
-    }
     if path.is_empty() || !traced.inner().is_data() {
         return ServiceError::invalid("body", expected);
     }

@@ -1,17 +1,17 @@
-//! The handlers of `/v1/brokers` and `/v1/clusters`. They change registrations, renew leases, and list brokers and
-//! clusters. If a field of a body is invalid, the whole request is refused, and the error names the first such field.
+//! The handlers of `/v1/brokers`, `/v1/clusters` and `/v1/drains`. They register, renew, drain and list brokers.
+//! If a field of a body is invalid, the whole request is refused, and the error names the first such field.
 
 use std::collections::BTreeMap;
 
-use signpost_api as types;
+use signpost_api::{self as types, DRAIN_MS};
 use signpost_raft::blocking::poll_blocking_if;
 
-use super::names::{self, EXACT_MAX};
+use super::names::{self, Checked, EXACT_MAX, require};
 use super::problem::{Excerpt, HttpResult};
 use super::request::{ApiRequest, BrokerPath, CallerRequest, broker_key};
 use crate::answers::Registered;
 use crate::config::{Limits, NodeConfig};
-use crate::errors::ServiceError;
+use crate::history::author;
 use crate::routes::Registration;
 use crate::routes::command::{
     BrokerKey, Claim, DataVersion, Patch, Protocol, QueueConfig, Register, Unregister,
@@ -75,10 +75,7 @@ pub(super) async fn heartbeat(mut request: CallerRequest<BrokerPath>) -> HttpRes
 pub(super) async fn presence(mut request: CallerRequest<BrokerPath>) -> HttpResult {
     let key = broker_key(&request.path)?;
     let (api, deadline) = (request.api.clone(), request.deadline);
-    let until = match request.query(&["wait"])?.text("wait") {
-        Some(wait) => api.wait_until(wait, &deadline)?,
-        None => deadline.begun,
-    };
+    let until = api.wait_until(request.query(&["wait"])?.text("wait"), &deadline)?;
     let (types::Presence { epoch }, _) = request.json().await?;
     names::within("epoch", epoch, 1, EXACT_MAX)?;
     let host = request.connection.host();
@@ -91,10 +88,8 @@ pub(super) async fn unregister(mut request: CallerRequest<BrokerPath>) -> HttpRe
     let key = broker_key(&request.path)?;
     let query = request.query(&["incarnation", "seq", "epoch"])?;
     let (incarnation, seq) = (query.number("incarnation")?, query.number("seq")?);
-    if incarnation.is_some() && seq.is_none() {
-        let expected = "a value, because incarnation is given; seq orders the process's writes";
-        return Err(ServiceError::invalid("seq", expected).into());
-    }
+    let expected = "a value, because incarnation is given; seq orders the process's writes";
+    require(incarnation.is_none() || seq.is_some(), "seq", expected)?;
     let epoch = query.number("epoch")?;
     names::within("epoch", epoch.unwrap_or(1), 1, EXACT_MAX)?;
     let unregister = Unregister { key, claim: claim(incarnation, seq)?, epoch };
@@ -131,12 +126,46 @@ pub(super) async fn clusters(request: ApiRequest) -> HttpResult {
     Ok(headers.json(types::ClusterList { clusters: clusters.collect() }))
 }
 
+/// `PUT /v1/drains/{broker}`: drains a broker name, or gives its drain another time and reason.
+pub(super) async fn drain(mut request: CallerRequest<String>) -> HttpResult {
+    names::registered("broker", &request.path)?;
+    let (types::PutDrain { for_ms, reason, force }, due) = request.json().await?;
+    names::within("forMs", for_ms, *DRAIN_MS.start(), *DRAIN_MS.end())?;
+    names::registered("reason", &reason)?;
+    let index =
+        request.sender.set_drain(request.path, Some((for_ms, reason)), force, due).await?.index;
+    Ok(request.api.answer(index, types::DrainChanged { index, changed: true }))
+}
+
+/// `DELETE /v1/drains/{broker}`: ends a drain before its time. Succeeds also when there is none.
+pub(super) async fn end_drain(mut request: CallerRequest<String>) -> HttpResult {
+    names::registered("broker", &request.path)?;
+    let due = request.no_body().await?;
+    let written = request.sender.set_drain(request.path, None, false, due).await?;
+    let body = types::DrainChanged { index: written.index, changed: written.changed > 0 };
+    Ok(request.api.answer(written.index, body))
+}
+
+/// `GET /v1/drains`: all drains.
+pub(super) async fn drains(request: ApiRequest) -> HttpResult {
+    let api = request.api.clone();
+    let (view, headers) = request.view().await?;
+    let drains = view.tables.drains().map(|(broker, drain)| types::DrainEntry {
+        broker: broker.to_string(),
+        index: drain.since,
+        left_ms: milliseconds(api.service.drains.left(drain)),
+        reason: drain.reason.clone(),
+        by: author(&drain.caller),
+    });
+    Ok(headers.json(types::DrainList { drains: drains.collect() }))
+}
+
 fn register_of(
     key: BrokerKey,
     body: types::Registration,
     takeover: bool,
     config: &NodeConfig,
-) -> Result<Register, ServiceError> {
+) -> Checked<Register> {
     let limits = &config.limits;
     let claim = claim(body.incarnation, body.seq)?;
     names::address("address", &body.address)?;
@@ -145,10 +174,12 @@ fn register_of(
         names::address("haAddress", &ha_address)?;
     }
     let filter_servers = body.filter_servers.as_deref().unwrap_or_default();
-    if filter_servers.len() > FILTER_SERVERS_MAX {
-        let expected = format!("a list of at most {FILTER_SERVERS_MAX} addresses");
-        return Err(ServiceError::invalid("filterServers", expected));
-    }
+    let fit = filter_servers.len() <= FILTER_SERVERS_MAX;
+    require(
+        fit,
+        "filterServers",
+        format_args!("a list of at most {FILTER_SERVERS_MAX} addresses"),
+    )?;
     for (at, server) in filter_servers.iter().enumerate() {
         names::address(format_args!("filterServers[{at}]"), server)?;
     }
@@ -176,7 +207,7 @@ fn register_of(
     })
 }
 
-fn patch_of(key: BrokerKey, body: types::Patch, limits: &Limits) -> Result<Patch, ServiceError> {
+fn patch_of(key: BrokerKey, body: types::Patch, limits: &Limits) -> Checked<Patch> {
     names::within("incarnation", body.incarnation, 1, EXACT_MAX)?;
     names::within("epoch", body.epoch, 1, EXACT_MAX)?;
     names::within("seq", body.seq, 0, EXACT_MAX)?;
@@ -191,11 +222,9 @@ fn patch_of(key: BrokerKey, body: types::Patch, limits: &Limits) -> Result<Patch
     })
 }
 
-fn claim(incarnation: Option<u64>, seq: Option<u64>) -> Result<Option<Claim>, ServiceError> {
-    if incarnation.is_none() && seq.is_some() {
-        let expected = "a value, because seq is given; seq orders the writes of one process";
-        return Err(ServiceError::invalid("incarnation", expected));
-    }
+fn claim(incarnation: Option<u64>, seq: Option<u64>) -> Checked<Option<Claim>> {
+    let expected = "a value, because seq is given; seq orders the writes of one process";
+    require(seq.is_none() || incarnation.is_some(), "incarnation", expected)?;
     let Some(incarnation) = incarnation else { return Ok(None) };
     let seq = seq.unwrap_or(FIRST_SEQ);
     names::within("incarnation", incarnation, 1, EXACT_MAX)?;
@@ -207,22 +236,18 @@ fn claim(incarnation: Option<u64>, seq: Option<u64>) -> Result<Option<Claim>, Se
 fn topics<T, U, C: FromIterator<(String, U)>>(
     topics: BTreeMap<String, T>,
     limits: &Limits,
-    convert: impl Fn(&str, T) -> Result<U, ServiceError>,
-) -> Result<C, ServiceError> {
+    convert: impl Fn(&str, T) -> Checked<U>,
+) -> Checked<C> {
     let max = limits.topics_per_registration;
-    if topics.len() > max {
-        let expected = format!("an object with at most {max} topics");
-        return Err(ServiceError::invalid("topics", expected));
-    }
+    require(topics.len() <= max, "topics", format_args!("an object with at most {max} topics"))?;
     let convert = |(topic, value): (String, T)| {
         names::topic(format_args!("topics.{}", Excerpt(&topic)), &topic)?;
-        let value = convert(&topic, value)?;
-        Ok((topic, value))
+        convert(&topic, value).map(|value| (topic, value))
     };
     topics.into_iter().map(convert).collect()
 }
 
-fn queue_config(topic: &str, config: &types::TopicConfig) -> Result<QueueConfig, ServiceError> {
+fn queue_config(topic: &str, config: &types::TopicConfig) -> Checked<QueueConfig> {
     let &types::TopicConfig { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order } =
         config;
     let numbers = [read_queue_nums, write_queue_nums, perm, topic_sys_flag];

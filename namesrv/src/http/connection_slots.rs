@@ -114,16 +114,15 @@ impl ConnectionSlot {
 
 /// Whether health checks and operators use this path.
 pub(super) fn is_for_operators(path: &str) -> bool {
-    let begins = |start: &str| {
-        path.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    ["/livez", "/readyz", "/metrics", "/v1/cluster", "/v1/alarms", "/v1/access"]
-        .into_iter()
-        .any(begins)
+    let roots = ["/livez", "/readyz", "/metrics", "/v1/cluster", "/v1/alarms", "/v1/access"];
+    let mut rests = roots.into_iter().filter_map(|root| path.strip_prefix(root));
+    rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 #[cfg(test)]
 mod tests {
+    use futures_util::future::join_all;
+
     use super::*;
 
     #[test]
@@ -171,13 +170,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn waiting_requests_leave_half_of_the_extra_slots_to_operators() {
         let slots = ConnectionSlots::new(0);
-        let mut extra = Vec::new();
-        for _ in 0..=WAITING {
-            extra.push(slots.next().await);
-        }
+        let extra = join_all((0..WAITING).map(|_| slots.next())).await;
         let begun = Instant::now();
-        let last = extra.pop().expect("made");
-        let waiting = futures_util::future::join_all(extra.iter().map(ConnectionSlot::upgrade));
+        let last = slots.next().await;
+        let waiting = join_all(extra.iter().map(ConnectionSlot::upgrade));
         let (_, refused_after) = tokio::join!(waiting, async {
             tokio::task::yield_now().await;
             assert!(!last.upgrade().await);

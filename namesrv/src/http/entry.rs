@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use tower::{BoxError, ServiceExt};
 use uuid::Uuid;
 
-use super::names::number;
+use super::names::{Checked, number, require};
 use super::problem::{Excerpt, HttpError, HttpResult};
 use super::request::{RequestHead, RequestSender};
 use super::server::ClientConnection;
@@ -190,13 +190,9 @@ fn check_head<B>(api: &ApiState, request: &Request<B>, begun: Instant) -> HttpRe
     if head_bytes(request) > HEAD_BYTES_MAX {
         return Err(HttpError::LargeHead);
     }
-    let uri = request.uri();
-    for (field, text) in [("path", Some(uri.path())), ("query", uri.query())] {
-        if !is_percent_encoded(text.unwrap_or_default()) {
-            let expected = "percent-encoded: write % itself as %25";
-            return Err(ServiceError::invalid(field, expected).into());
-        }
-    }
+    let (uri, expected) = (request.uri(), "percent-encoded: write % itself as %25");
+    require(is_percent_encoded(uri.path()), "path", expected)?;
+    require(uri.query().is_none_or(is_percent_encoded), "query", expected)?;
     if let Some(theirs) = single_header(request.headers(), CLUSTER)? {
         let theirs = Uuid::try_parse(theirs)
             .map_err(|_| ServiceError::invalid(headers::CLUSTER, "the uuid of a cluster"))?;
@@ -207,23 +203,19 @@ fn check_head<B>(api: &ApiState, request: &Request<B>, begun: Instant) -> HttpRe
     }
     let timings = &api.config.timings;
     let asked = single_header(request.headers(), DEADLINE_MS)?;
-    let asked = match asked.map(|text| number(headers::DEADLINE_MS, text)).transpose()? {
-        Some(0) => return Err(ServiceError::invalid(headers::DEADLINE_MS, "at least 1").into()),
-        ms => ms.map(Duration::from_millis),
-    };
+    let asked = asked.map(|text| number(headers::DEADLINE_MS, text)).transpose()?;
+    require(asked != Some(0), headers::DEADLINE_MS, "at least 1")?;
+    let asked = asked.map(Duration::from_millis);
     let at = begun + asked.unwrap_or(timings.call_timeout).min(timings.call_timeout_max);
     Ok(Deadline { begun, asked, at })
 }
 
 /// The text of a header, which may be given once only.
-fn single_header(headers: &HeaderMap, name: HeaderName) -> Result<Option<&str>, ServiceError> {
-    let invalid = |expected| ServiceError::invalid(name.as_str(), expected);
+fn single_header(headers: &HeaderMap, name: HeaderName) -> Checked<Option<&str>> {
     let mut values = headers.get_all(&name).iter();
-    match (values.next(), values.next()) {
-        (None, _) => Ok(None),
-        (Some(value), None) => value.to_str().map(Some).map_err(|_| invalid("visible ASCII")),
-        (Some(_), Some(_)) => Err(invalid("given once")),
-    }
+    let Some(value) = values.next() else { return Ok(None) };
+    require(values.next().is_none(), &name, "given once")?;
+    value.to_str().map(Some).map_err(|_| ServiceError::invalid(name.as_str(), "visible ASCII"))
 }
 
 fn is_percent_encoded(text: &str) -> bool {
@@ -325,11 +317,10 @@ mod tests {
     async fn compare_all(http: &HttpApi) -> Vec<u16> {
         let mut statuses = Vec::new();
         for method in METHODS {
-            for (path, query) in PATHS.iter().flat_map(|path| QUERIES.map(|query| (path, query))) {
+            for uri in PATHS.iter().flat_map(|path| QUERIES.map(|query| format!("{path}{query}"))) {
                 for given in HEADERS {
                     let request = || {
-                        let mut request = Request::builder().method(method);
-                        request = request.uri(format!("{path}{query}"));
+                        let mut request = Request::builder().method(method).uri(&uri);
                         if let Some((name, value)) = given {
                             request = request.header(name, value);
                         }
@@ -340,7 +331,7 @@ mod tests {
                         statuses.push(direct.0);
                     }
                     let Ok(routed) = http.router.clone().oneshot(request()).await;
-                    assert_eq!(direct, seen(routed).await, "{method} {path}{query} {given:?}");
+                    assert_eq!(direct, seen(routed).await, "{method} {uri} {given:?}");
                 }
             }
         }

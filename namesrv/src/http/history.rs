@@ -7,7 +7,7 @@ use signpost_raft::blocking::run_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::answer_headers::AnswerHeaders;
-use super::names::{self, Query};
+use super::names::{self, Checked, Query, require};
 use super::problem::HttpResult;
 use super::request::{ApiRequest, read_options};
 use crate::errors::{ServiceError, Unavailable};
@@ -28,13 +28,9 @@ pub(super) async fn events(request: ApiRequest) -> HttpResult {
     let (read, filter) = (read_options(&query, &deadline)?, filter_of(&query)?);
     let (after, limit) = (query.number("after")?, query.number("limit")?.unwrap_or(LIMIT));
     names::within("limit", limit, 1, LIMIT_MAX)?;
-    let wait = match (query.text("wait"), after) {
-        (Some(_), None) => {
-            return Err(ServiceError::invalid("after", "an index, because wait is given").into());
-        }
-        (Some(wait), _) => api.wait_until(wait, &deadline)?,
-        (None, _) => deadline.begun,
-    };
+    let wait = query.text("wait");
+    require(wait.is_none() || after.is_some(), "after", "an index, because wait is given")?;
+    let wait = api.wait_until(wait, &deadline)?;
 
     let reads = api.service.reads();
     let mut reading = reads.read(&read).await?;
@@ -55,7 +51,7 @@ pub(super) async fn events(request: ApiRequest) -> HttpResult {
     Ok(AnswerHeaders { freshness, consistency, modified: None }.json(found))
 }
 
-fn filter_of<'q>(query: &'q Query<'_>) -> Result<Filter<'q>, ServiceError> {
+fn filter_of<'q>(query: &'q Query<'_>) -> Checked<Filter<'q>> {
     let name = |field| query.text(field).map(|name| names::registered(field, name).map(|()| name));
     let kind = query.text("kind");
     if kind.is_some_and(|kind| !EVENT_KINDS.contains(&kind)) {

@@ -2,7 +2,7 @@
 
 use signpost_api as types;
 
-use super::names::{self, VALUE_BYTES_MAX};
+use super::names::{self, Checked, VALUE_BYTES_MAX, require};
 use super::problem::{HttpError, HttpResult};
 use super::request::{ApiRequest, CallerRequest};
 use crate::errors::{Missing, ServiceError};
@@ -10,7 +10,7 @@ use crate::errors::{Missing, ServiceError};
 /// Namespace and key.
 type KvPath = (String, String);
 
-fn names_of<S>(request: &ApiRequest<KvPath, S>) -> Result<KvPath, ServiceError> {
+fn names_of<S>(request: &ApiRequest<KvPath, S>) -> Checked<KvPath> {
     names::kv_name("namespace", &request.path.0)?;
     names::kv_name("key", &request.path.1)?;
     Ok(request.path.clone())
@@ -42,10 +42,8 @@ pub(super) async fn put(mut request: CallerRequest<KvPath>) -> HttpResult {
     let (namespace, key) = names_of(&request)?;
     let if_index = request.query(&["if_index"])?.number("if_index")?;
     let (types::PutKv { value }, due) = request.json().await?;
-    if value.len() > VALUE_BYTES_MAX {
-        let expected = format!("a string of at most {VALUE_BYTES_MAX} bytes");
-        return Err(ServiceError::invalid("value", expected).into());
-    }
+    let fits = value.len() <= VALUE_BYTES_MAX;
+    require(fits, "value", format_args!("a string of at most {VALUE_BYTES_MAX} bytes"))?;
     Ok(request.api.written(request.sender.put_kv(namespace, key, value, if_index, due).await?))
 }
 

@@ -31,7 +31,6 @@ struct RequestLabels {
 type RouteLabel = [(&'static str, &'static str); 1];
 
 /// The metrics of the HTTP API, and the registry of all metrics.
-#[derive(Debug)]
 pub(super) struct Metrics {
     registry: Registry,
     routes: Vec<RouteMetrics>,
@@ -42,7 +41,6 @@ pub(super) struct Metrics {
 
 /// The metrics of a route's successful reads. They are kept here because a family has to look up each metric by its
 /// labels.
-#[derive(Debug)]
 struct RouteMetrics {
     pattern: &'static str,
     reads: OnceLock<Counter>,

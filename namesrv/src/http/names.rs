@@ -31,9 +31,12 @@ const QUEUE_FIELDS: [(&str, u32); 4] = [
     ("topicSysFlag", i32::MAX as u32),
 ];
 
+/// What was read from a request, or why the request is refused.
+pub(super) type Checked<T = ()> = Result<T, ServiceError>;
+
 /// Refuses a value that is not `right`. The texts are made only for a refusal, because a registration may hold 100,000
 /// topics.
-fn require(right: bool, field: impl Display, expected: impl Display) -> Result<(), ServiceError> {
+pub(super) fn require(right: bool, field: impl Display, expected: impl Display) -> Checked {
     match right {
         true => Ok(()),
         false => Err(ServiceError::invalid(field.to_string(), expected.to_string())),
@@ -45,76 +48,63 @@ fn consists_of(name: &str, others: &[u8]) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || others.contains(&byte))
 }
 
-fn require_text(field: impl Display, name: &str, bytes_max: usize) -> Result<(), ServiceError> {
+fn require_text(field: impl Display, name: &str, bytes_max: usize) -> Checked {
     let right = (1..=bytes_max).contains(&name.len()) && !name.chars().any(char::is_control);
     let expected = "bytes of UTF-8 without control characters";
     require(right, field, format_args!("1 to {bytes_max} {expected}"))
 }
 
 /// A topic's name.
-pub(super) fn topic(field: impl Display, name: &str) -> Result<(), ServiceError> {
+pub(super) fn topic(field: impl Display, name: &str) -> Checked {
     let expected = "a topic's name: 1 to 255 of the characters a-z A-Z 0-9 % _ | -";
     require(consists_of(name, b"%_|-"), field, expected)
 }
 
 /// A broker's or a cluster's name.
-pub(super) fn broker_or_cluster(field: impl Display, name: &str) -> Result<(), ServiceError> {
+pub(super) fn broker_or_cluster(field: impl Display, name: &str) -> Checked {
     let expected = "a name: 1 to 255 of the characters a-z A-Z 0-9 % _ | - .";
     require(consists_of(name, b"%_|-."), field, expected)
 }
 
 /// The name of something that may be registered already. RocketMQ's protocol allows dots, blanks, commas and letters
 /// of all languages. Whatever was registered with it can be read and deleted here.
-pub(super) fn registered(field: impl Display, name: &str) -> Result<(), ServiceError> {
+pub(super) fn registered(field: impl Display, name: &str) -> Checked {
     require_text(field, name, REGISTERED_BYTES_MAX)
 }
 
 /// A KV namespace or key.
-pub(super) fn kv_name(field: impl Display, name: &str) -> Result<(), ServiceError> {
+pub(super) fn kv_name(field: impl Display, name: &str) -> Checked {
     require_text(field, name, NAME_BYTES_MAX)
 }
 
 /// `host:port`, where the host is a DNS name, an IPv4 address or a bracketed IPv6 address.
-pub(super) fn address(field: impl Display, address: &str) -> Result<(), ServiceError> {
+pub(super) fn address(field: impl Display, address: &str) -> Checked {
     let expected = "host:port with a DNS name, an IPv4 address or an IPv6 address in brackets, \
         and a port from 1 to 65535";
     require(is_address(address), field, expected)
 }
 
 fn is_address(address: &str) -> bool {
-    if address.len() > ADDRESS_BYTES_MAX {
-        return false;
-    }
     let Some((host, port)) = address.rsplit_once(':') else { return false };
-    let port_is_plain = port.len() <= 5 && port.bytes().all(|byte| byte.is_ascii_digit());
-    if !port_is_plain || !port.parse::<u16>().is_ok_and(|port| port > 0) {
-        return false;
-    }
-    if let Some(inner) = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-        return inner.parse::<std::net::Ipv6Addr>().is_ok();
-    }
-    !host.is_empty()
-        && host.split('.').all(|label| {
-            (1..=63).contains(&label.len())
-                && !label.starts_with('-')
-                && !label.ends_with('-')
-                && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-        })
+    let is_port = port.len() <= 5 && matches!(number("port", port), Ok(1..=65_535));
+    let is_label = |label: &str| {
+        label.len() <= 63 && consists_of(label, b"-_") && label.trim_matches('-') == label
+    };
+    let is_host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(inner) => inner.parse::<std::net::Ipv6Addr>().is_ok(),
+        None => host.split('.').all(is_label),
+    };
+    address.len() <= ADDRESS_BYTES_MAX && is_host && is_port
 }
 
 /// A number from `min` to `max`.
-pub(super) fn within(
-    field: impl Display,
-    value: u64,
-    min: u64,
-    max: u64,
-) -> Result<(), ServiceError> {
+pub(super) fn within(field: impl Display, value: u64, min: u64, max: u64) -> Checked {
     let right = (min..=max).contains(&value);
     require(right, field, format_args!("a whole number from {min} to {max}"))
 }
 
 /// The numbers of [`QUEUE_FIELDS`], which belong to `field`.
-pub(super) fn queues(field: impl Display, numbers: [u32; 4]) -> Result<(), ServiceError> {
+pub(super) fn queues(field: impl Display, numbers: [u32; 4]) -> Checked {
     for ((name, max), number) in QUEUE_FIELDS.into_iter().zip(numbers) {
         within(format_args!("{field}.{name}"), number.into(), 0, max.into())?;
     }
@@ -122,7 +112,7 @@ pub(super) fn queues(field: impl Display, numbers: [u32; 4]) -> Result<(), Servi
 }
 
 /// `500ms`, `30s`, `2m`: a whole number and its unit.
-pub(super) fn duration_ms(field: &str, text: &str, max_ms: u64) -> Result<u64, ServiceError> {
+pub(super) fn duration_ms(field: &str, text: &str, max_ms: u64) -> Checked<u64> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
     let unit_ms = match unit {
@@ -140,15 +130,10 @@ pub(super) fn duration_ms(field: &str, text: &str, max_ms: u64) -> Result<u64, S
 
 /// The decoded parameters of one request. Those that are unknown, given twice or cannot be decoded are refused: a caller
 /// who writes `min_indx=7` would otherwise believe that it was obeyed.
-pub(super) struct Query<'q> {
-    pairs: Vec<(&'static str, Cow<'q, str>)>,
-}
+pub(super) struct Query<'q>(Vec<(&'static str, Cow<'q, str>)>);
 
 impl<'q> Query<'q> {
-    pub(super) fn parse(
-        raw: Option<&'q str>,
-        known: &'static [&'static str],
-    ) -> Result<Self, ServiceError> {
+    pub(super) fn parse(raw: Option<&'q str>, known: &'static [&'static str]) -> Checked<Self> {
         let mut pairs: Vec<(&'static str, _)> = Vec::new();
         for pair in raw.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -159,28 +144,26 @@ impl<'q> Query<'q> {
                 };
                 return Err(ServiceError::invalid(Excerpt(name).to_string(), expected));
             };
-            if pairs.iter().any(|(seen, _)| *seen == name) {
-                return Err(ServiceError::invalid(name, "given once"));
-            }
+            require(pairs.iter().all(|(seen, _)| *seen != name), name, "given once")?;
             let value = percent_decode_str(value)
                 .decode_utf8()
                 .map_err(|_| ServiceError::invalid(name, "percent-encoded UTF-8"))?;
             pairs.push((name, value));
         }
-        Ok(Self { pairs })
+        Ok(Self(pairs))
     }
 
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        self.pairs.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_ref())
+        self.0.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_ref())
     }
 
     /// A number below 2^53.
-    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, ServiceError> {
+    pub(super) fn number(&self, name: &str) -> Checked<Option<u64>> {
         self.text(name).map(|text| number(name, text)).transpose()
     }
 
     /// `true`, `false`, or the bare name, which means true.
-    pub(super) fn flag(&self, name: &str) -> Result<bool, ServiceError> {
+    pub(super) fn flag(&self, name: &str) -> Checked<bool> {
         match self.text(name) {
             None | Some("false") => Ok(false),
             Some("" | "true") => Ok(true),
@@ -190,7 +173,7 @@ impl<'q> Query<'q> {
 }
 
 /// A whole number below 2^53. It consists of digits only, for `+1` and ` 1` are typing errors.
-pub(super) fn number(field: &str, text: &str) -> Result<u64, ServiceError> {
+pub(super) fn number(field: &str, text: &str) -> Checked<u64> {
     let digits_only = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     match text.parse::<u64>() {
         Ok(number) if digits_only && number <= EXACT_MAX => Ok(number),

@@ -4,7 +4,7 @@
 //! hyper limits how long a request may take to arrive, but not how long an answer may wait to be read. So a peer that
 //! never reads would keep its connection for ever.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,12 +21,14 @@ use super::problem::HttpError;
 /// After an error, bytes that the peer still sends are read and ignored for so long. If a connection is closed with unread
 /// bytes, it is reset, and the answer may be lost.
 const LINGER: Duration = Duration::from_secs(1);
+/// How long an answer may wait while the peer reads nothing.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A stream whose writes fail with [`io::ErrorKind::TimedOut`] when they have made no progress for `write_timeout`.
+/// A stream whose writes fail with [`io::ErrorKind::TimedOut`] when they have made no progress for [`WRITE_TIMEOUT`].
 pub(super) struct PeerStream<Io> {
     io: Io,
-    write_timeout: Duration,
-    writes: Arc<AtomicU64>,
+    /// Counts the writes that have sent bytes.
+    pub(super) writes: Arc<AtomicU64>,
     /// Created for the first write that has to wait, and reused for later ones.
     timer: Option<Pin<Box<Sleep>>>,
     is_waiting: bool,
@@ -36,28 +38,12 @@ pub(super) struct PeerStream<Io> {
 }
 
 impl<Io: AsyncWrite + Unpin> PeerStream<Io> {
-    pub(super) fn new(io: Io, write_timeout: Duration) -> Self {
-        Self {
-            io,
-            write_timeout,
-            writes: Arc::default(),
-            timer: None,
-            is_waiting: false,
-            explanation: None,
-            lingering: None,
-        }
+    pub(super) fn new(io: Io) -> Self {
+        let writes = Arc::default();
+        Self { io, writes, timer: None, is_waiting: false, explanation: None, lingering: None }
     }
 
-    /// Counts the writes that have sent bytes.
-    pub(super) fn writes(&self) -> Arc<AtomicU64> {
-        Arc::clone(&self.writes)
-    }
-
-    fn write(
-        &mut self,
-        cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
+    fn write(&mut self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let io = Pin::new(&mut self.io);
         let progress = match slices {
             [only] => io.poll_write(cx, only),
@@ -79,10 +65,10 @@ impl<Io: AsyncWrite + Unpin> PeerStream<Io> {
             self.is_waiting = false;
             return progress;
         }
-        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(self.write_timeout)));
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(WRITE_TIMEOUT)));
         if !self.is_waiting {
             self.is_waiting = true;
-            timer.as_mut().reset(Instant::now() + self.write_timeout);
+            timer.as_mut().reset(Instant::now() + WRITE_TIMEOUT);
         }
         ready!(timer.as_mut().poll(cx));
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the peer does not read")))
@@ -105,13 +91,13 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for PeerStream<Io> {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
+        slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         let [bytes] = slices else { return this.write(cx, slices) };
@@ -120,7 +106,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for PeerStream<Io> {
             this.explanation = Some(explanation.into());
         }
         while let Some(rest) = this.explanation.clone().filter(|rest| !rest.is_empty()) {
-            match ready!(this.write(cx, &[io::IoSlice::new(&rest)]))? {
+            match ready!(this.write(cx, &[IoSlice::new(&rest)]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => this.explanation = Some(rest.slice(written..)),
             }
@@ -194,30 +180,26 @@ mod tests {
 
     use super::*;
 
-    const TIMEOUT: Duration = Duration::from_secs(5);
-
     #[tokio::test(start_paused = true)]
     async fn a_peer_that_stops_reading_is_disconnected() {
         let (near, _far) = tokio::io::duplex(16);
-        let mut stream = PeerStream::new(near, TIMEOUT);
+        let mut stream = PeerStream::new(near);
         let begun = Instant::now();
         let error = stream.write_all(&[0; 64]).await.expect_err("nobody reads");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-        assert!(begun.elapsed() >= TIMEOUT);
+        assert!(begun.elapsed() >= WRITE_TIMEOUT);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_peer_that_reads_slowly_is_not() {
         let (near, mut far) = tokio::io::duplex(16);
         let reader = tokio::spawn(async move {
-            let mut seen = 0;
-            let mut byte = [0; 16];
-            while seen < 64 {
-                tokio::time::sleep(TIMEOUT - Duration::from_secs(1)).await;
-                seen += far.read(&mut byte).await.expect("the other end is open");
+            for _ in 0..4 {
+                tokio::time::sleep(WRITE_TIMEOUT - Duration::from_secs(1)).await;
+                far.read_exact(&mut [0; 16]).await.expect("the other end is open");
             }
         });
-        PeerStream::new(near, TIMEOUT).write_all(&[0; 64]).await.expect("it goes on");
+        PeerStream::new(near).write_all(&[0; 64]).await.expect("it goes on");
         reader.await.expect("reader");
     }
 }

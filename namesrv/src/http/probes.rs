@@ -55,9 +55,8 @@ pub(super) async fn ready(mut request: ApiRequest) -> HttpResult {
 /// `GET /metrics`.
 pub(super) async fn metrics(request: ApiRequest) -> HttpResult {
     request.no_query()?;
-    let text = request.api.metrics.encode().map_err(|_| {
-        ServiceError::from(Unavailable::Refused("metrics cannot be encoded".into()))
-    })?;
+    let failed = |_| ServiceError::from(Unavailable::Refused("metrics cannot be encoded".into()));
+    let text = request.api.metrics.encode().map_err(failed)?;
     Ok(([(header::CONTENT_TYPE, super::metrics::CONTENT_TYPE)], text).into_response())
 }
 
@@ -98,8 +97,7 @@ pub(super) async fn openapi(request: ApiRequest) -> HttpResult {
 /// minutes, and expect 200 with `host:port;host:port`. A unit asks for `nsaddr-<unit>?nofix=1` (RocketMQ
 /// `MixAll.getWSAddr`, `DefaultTopAddressing`).
 pub(super) async fn addresses(request: ApiRequest<String>) -> HttpResult {
-    let unit = request.path.strip_prefix("nsaddr").ok_or(HttpError::NoSuchPath)?;
-    if !unit.is_empty() && !unit.starts_with('-') {
+    if request.path != "nsaddr" && !request.path.starts_with("nsaddr-") {
         return Err(HttpError::NoSuchPath);
     }
     let status = request.api.service.status();

@@ -20,75 +20,59 @@ const RETRY_AFTER_S: u64 = 1;
 /// What a handler returns.
 pub(super) type HttpResult<T = Response> = Result<T, HttpError>;
 
-/// Why a request failed.
-#[derive(Debug)]
+/// Why a request failed. Its text is the problem's detail.
+#[derive(Debug, thiserror::Error)]
 pub(super) enum HttpError {
     /// The name service refused the call, or a handler did.
-    Service(ServiceError),
-    /// There is nothing at this path.
+    #[error(transparent)]
+    Service(#[from] ServiceError),
+    #[error("there is nothing at this path")]
     NoSuchPath,
-    /// The path does not have this method.
+    #[error("this path has other methods; the Allow header lists them")]
     Method,
-    /// The request came in plain text to a port that needs TLS.
+    #[error(
+        "this port needs TLS, and the request came in plain text, so that nothing was done: use https://"
+    )]
     PlainText,
-    /// The body is not declared as JSON.
+    #[error("content-type: expected application/json")]
     MediaType,
-    /// The body did not arrive in time.
+    #[error("the body did not arrive in time")]
     SlowBody,
     /// The body ended before its announced length, or its chunks were malformed.
+    #[error("body: expected as many bytes as were announced")]
     CutBody,
-    /// This is not an HTTP/1.1 request.
+    #[error("expected a request of HTTP/1.1")]
     Unparsed,
-    /// The path and query are longer than hyper parses.
+    /// The limit is hyper's.
+    #[error("the path and query have more than 65,534 bytes: ask for fewer topics in one call")]
     LongUri,
-    /// The head is too large, or has too many headers.
+    #[error(
+        "the request line and headers have more than 128 KiB, or there are more than 100 headers: leave out what \
+         this call does not need"
+    )]
     LargeHead,
-}
-
-impl From<ServiceError> for HttpError {
-    fn from(error: ServiceError) -> Self {
-        Self::Service(error)
-    }
 }
 
 impl HttpError {
     /// The problem details.
     pub(super) fn problem(&self) -> Problem {
-        let (status, reason, field, detail) = match self {
+        let (status, reason, field) = match self {
             Self::Service(error) => return of_service(error),
-            Self::NoSuchPath => (404, "no-such-path", None, "there is nothing at this path"),
-            Self::Method => {
-                (405, "method", None, "this path has other methods; the Allow header lists them")
-            }
-            Self::PlainText => {
-                let detail = "this port needs TLS, and the request came in plain text, so that nothing was done: use \
-                    https://";
-                (403, "plain-text", None, detail)
-            }
-            Self::MediaType => {
-                let detail = "content-type: expected application/json";
-                (415, "media-type", Some("content-type"), detail)
-            }
-            Self::SlowBody => (408, "slow-body", None, "the body did not arrive in time"),
-            Self::CutBody => {
-                (400, "invalid", Some("body"), "body: expected as many bytes as were announced")
-            }
-            Self::Unparsed => (400, "invalid", None, "expected a request of HTTP/1.1"),
-            Self::LongUri => {
-                let detail = "the path and query have more than 65,534 bytes: ask for fewer topics in one call";
-                (414, "too-large", None, detail)
-            }
-            Self::LargeHead => {
-                let detail = "the request line and headers have more than 128 KiB, or there are more than 100 \
-                    headers: leave out what this call does not need";
-                (431, "too-large", None, detail)
-            }
+            Self::NoSuchPath => (404, "no-such-path", None),
+            Self::Method => (405, "method", None),
+            Self::PlainText => (403, "plain-text", None),
+            Self::MediaType => (415, "media-type", Some("content-type")),
+            Self::SlowBody => (408, "slow-body", None),
+            Self::CutBody => (400, "invalid", Some("body")),
+            Self::Unparsed => (400, "invalid", None),
+            Self::LongUri => (414, "too-large", None),
+            Self::LargeHead => (431, "too-large", None),
         };
         let code = match self {
             Self::PlainText => response::NO_PERMISSION,
             _ => response::REQUEST_CODE_NOT_SUPPORTED,
         };
-        problem_of(WireError { status, code, reason: Some(reason), field }, detail)
+        problem_of(WireError { status, code, reason: Some(reason), field }, &self.to_string())
     }
 }
 

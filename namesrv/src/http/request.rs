@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::answer_headers::AnswerHeaders;
 use super::body::{self, BudgetShare, LimitedBody, explain, header_text, locate};
 use super::entry::Deadline;
-use super::names::{Query, number};
+use super::names::{Checked, Query, number};
 use super::problem::{HttpError, HttpResult};
 use super::server::ClientConnection;
 use super::{Api, ApiState, names};
@@ -45,7 +45,7 @@ pub(super) type CallerRequest<P = ()> = ApiRequest<P, AdmittedCaller>;
 /// The decoded variables of a path.
 pub(super) trait PathVariables: DeserializeOwned + Send + 'static {
     /// The broker that requests to this path speak for.
-    fn broker(&self) -> Result<Option<BrokerKey>, ServiceError> {
+    fn broker(&self) -> Checked<Option<BrokerKey>> {
         Ok(None)
     }
 }
@@ -54,7 +54,7 @@ impl PathVariables for () {}
 impl PathVariables for String {}
 impl PathVariables for (String, String) {}
 impl PathVariables for BrokerPath {
-    fn broker(&self) -> Result<Option<BrokerKey>, ServiceError> {
+    fn broker(&self) -> Checked<Option<BrokerKey>> {
         broker_key(self).map(Some)
     }
 }
@@ -62,7 +62,7 @@ impl PathVariables for BrokerPath {
 /// The variables `{cluster}/{name}/{id}` of a path.
 pub(super) type BrokerPath = (String, String, String);
 
-pub(super) fn broker_key((cluster, name, id): &BrokerPath) -> Result<BrokerKey, ServiceError> {
+pub(super) fn broker_key((cluster, name, id): &BrokerPath) -> Checked<BrokerKey> {
     names::registered("cluster", cluster)?;
     names::registered("name", name)?;
     Ok(BrokerKey { cluster: cluster.clone(), name: name.clone(), id: number("id", id)? })
@@ -110,7 +110,7 @@ impl<P, S> ApiRequest<P, S> {
     }
 
     /// Refuses all parameters.
-    pub(super) fn no_query(&self) -> Result<(), ServiceError> {
+    pub(super) fn no_query(&self) -> Checked {
         Query::parse(self.parts.uri.query(), &[]).map(drop)
     }
 
@@ -184,10 +184,7 @@ impl<P, S> ApiRequest<P, S> {
 }
 
 /// `consistency=linearizable|local&min_index=N`. Without `consistency` a read is linearizable.
-pub(super) fn read_options(
-    query: &Query<'_>,
-    deadline: &Deadline,
-) -> Result<ReadOptions, ServiceError> {
+pub(super) fn read_options(query: &Query<'_>, deadline: &Deadline) -> Checked<ReadOptions> {
     let consistency = match query.text("consistency") {
         None | Some("linearizable") => Consistency::Linearizable,
         Some("local") => Consistency::Local,
@@ -244,12 +241,12 @@ impl RequestHead<'_> {
 /// What a handler is told about the sender of a request.
 pub(super) trait RequestSender: Sized + Send + 'static {
     /// Admits the sender, or says why not.
-    fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Result<Self, ServiceError>;
+    fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Checked<Self>;
 }
 
 /// Admits requests that are not forwarded. While access is open, this costs one look at the mode.
 impl RequestSender for () {
-    fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Result<(), ServiceError> {
+    fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Checked {
         let access = &head.api.service.access;
         let is_open = || *need != Need::AdminAlways && access.mode() == AccessMode::Open;
         if *need == Need::Anyone || is_open() {
@@ -262,7 +259,7 @@ impl RequestSender for () {
 
 /// Admits calls in the sender's name, which may go to the leader.
 impl RequestSender for AdmittedCaller {
-    fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Result<Self, ServiceError> {
+    fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Checked<Self> {
         let identity = identity(head.api, head.headers, head.connection);
         head.api.service.admit(identity, need, head.connection.host(), head.call())
     }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::answer_headers::AnswerHeaders;
 use super::entry::Deadline;
-use super::names::Query;
+use super::names::{Checked, Query, require};
 use super::problem::{HttpError, HttpResult};
 use super::request::{ApiRequest, read_options};
 use super::{ApiState, names};
@@ -59,20 +59,13 @@ impl ApiState {
         topics: &[Topic],
     ) -> HttpResult<(RouteAnswers, AnswerHeaders)> {
         let read = read_options(query, deadline)?;
-        let invalid = |field, expected| Err(ServiceError::invalid(field, expected).into());
-        let wait = match (query.number("index")?, query.text("wait")) {
-            (None, None) => None,
-            (Some(index), Some(wait)) => {
-                Some(WaitForChange { index, until: self.wait_until(wait, deadline)? })
-            }
-            (Some(_), None) => {
-                return invalid("wait", "a duration such as 30s, because index is given");
-            }
-            (None, Some(_)) => {
-                let expected = "the last index that you have seen, because wait is given";
-                return invalid("index", expected);
-            }
-        };
+        let (index, wait) = (query.number("index")?, query.text("wait"));
+        let expected = "a duration such as 30s, because index is given";
+        require(index.is_none() || wait.is_some(), "wait", expected)?;
+        let expected = "the last index that you have seen, because wait is given";
+        require(wait.is_none() || index.is_some(), "index", expected)?;
+        let until = self.wait_until(wait, deadline)?;
+        let wait = index.map(|index| WaitForChange { index, until });
         let answers = self.service.reads().routes(topics, &read, wait).await?;
         // A read that has waited is still linearizable: the tables have only become newer since its round.
         let consistency = read.consistency;
@@ -81,8 +74,9 @@ impl ApiState {
         Ok((answers, headers))
     }
 
-    /// When a call with the parameter `wait=30s` stops waiting.
-    pub(super) fn wait_until(&self, wait: &str, deadline: &Deadline) -> HttpResult<Instant> {
+    /// When a call with the parameter `wait=30s` stops waiting. Without that parameter it does not wait.
+    pub(super) fn wait_until(&self, wait: Option<&str>, deadline: &Deadline) -> Checked<Instant> {
+        let Some(wait) = wait else { return Ok(deadline.begun) };
         let wait_ms = names::duration_ms("wait", wait, milliseconds(self.config.timings.wait_max))?;
         let wait = Duration::from_millis(wait_ms);
         Ok(deadline.begun + deadline.asked.unwrap_or(wait).min(wait))
@@ -90,12 +84,10 @@ impl ApiState {
 }
 
 /// The names in `topics=a,b,c`: sorted, each once.
-fn topics_of(query: &Query<'_>, topics_max: usize) -> Result<Vec<Topic>, ServiceError> {
+fn topics_of(query: &Query<'_>, max: usize) -> Checked<Vec<Topic>> {
     let list = query.text("topics").unwrap_or_default();
-    if list.is_empty() || list.split(',').count() > topics_max {
-        let expected = format!("1 to {topics_max} topics with commas between: topics=a,b");
-        return Err(ServiceError::invalid("topics", expected));
-    }
+    let fit = !list.is_empty() && list.split(',').count() <= max;
+    require(fit, "topics", format_args!("1 to {max} topics with commas between: topics=a,b"))?;
     for topic in list.split(',') {
         names::registered("topics", topic)?;
     }

@@ -38,20 +38,14 @@ pub struct ServeLimits {
     /// How long a request's head may take to arrive, and how long a connection may be idle. It is closed after this
     /// time to twice this time.
     pub header_read_ms: u64,
-    /// How long an answer may wait while the peer reads nothing.
-    pub write_stall_ms: u64,
     /// How long requests in flight may continue after the shutdown has begun.
     pub drain_ms: u64,
 }
 
 impl Default for ServeLimits {
     fn default() -> Self {
-        Self {
-            connections_max: Limits::default().connections,
-            header_read_ms: 30_000,
-            write_stall_ms: 30_000,
-            drain_ms: 10_000,
-        }
+        let connections_max = Limits::default().connections;
+        Self { connections_max, header_read_ms: 30_000, drain_ms: 10_000 }
     }
 }
 
@@ -102,10 +96,8 @@ pub async fn serve<L: Listener<Addr = SocketAddr>>(
     drop(listener);
     let drained = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(Duration::from_millis(limits.drain_ms), drained).await.is_err() {
-        tracing::warn!(
-            connections = connections.len(),
-            "cut the requests that did not end in time"
-        );
+        let open = connections.len();
+        tracing::warn!(connections = open, "cut the requests that did not end in time");
         connections.shutdown().await;
     }
 }
@@ -134,8 +126,8 @@ async fn drive(
     limits: ServeLimits,
     shutdown: CancellationToken,
 ) {
-    let stream = PeerStream::new(io, Duration::from_millis(limits.write_stall_ms));
-    let writes = stream.writes();
+    let stream = PeerStream::new(io);
+    let writes = Arc::clone(&stream.writes);
     let answering = Arc::clone(&served);
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
         let served = Arc::clone(&answering);
@@ -196,16 +188,15 @@ impl ServedConnection {
     /// head. It looks once in this time, so it may return after twice as long. Setting a timer for each request, as
     /// hyper does, would make local reads noticeably slower.
     async fn idle(&self, writes: &AtomicU64, idle_max: Duration) {
-        let mut seen = writes.load(Ordering::Relaxed);
         loop {
+            let seen = writes.load(Ordering::Relaxed);
             let is_extra = self.slot.is_extra();
             let interval = if is_extra { EXTRA_IDLE_MAX.min(idle_max) } else { idle_max };
             tokio::time::sleep(interval).await;
-            let now = writes.load(Ordering::Relaxed);
-            if self.in_flight.load(Ordering::Relaxed) == 0 && now == seen {
+            let has_written = writes.load(Ordering::Relaxed) != seen;
+            if !has_written && self.in_flight.load(Ordering::Relaxed) == 0 {
                 return;
             }
-            seen = now;
         }
     }
 }

@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use signpost_api as types;
 use tokio::time::Instant;
 
-use super::names;
+use super::names::{self, Checked, require};
 use super::problem::{Excerpt, HttpResult};
 use super::request::{ApiRequest, CallerRequest};
 use crate::answers::{QueueChange, TopicChange, TopicChanged};
-use crate::errors::ServiceError;
 
 /// `PUT /v1/topics/{topic}`: creates or changes a topic on the brokers that the body names. Settings that it does
 /// not name stay as they are.
@@ -42,13 +41,8 @@ pub(super) async fn list(request: ApiRequest) -> HttpResult {
 }
 
 /// The change on each broker. The body is refused whole, at its first wrong field.
-pub(super) fn queue_changes(
-    body: types::ChangeTopic,
-) -> Result<BTreeMap<String, QueueChange>, ServiceError> {
-    if body.brokers.is_empty() {
-        let expected = "an object with at least one broker name";
-        return Err(ServiceError::invalid("brokers", expected));
-    }
+pub(super) fn queue_changes(body: types::ChangeTopic) -> Checked<BTreeMap<String, QueueChange>> {
+    require(!body.brokers.is_empty(), "brokers", "an object with at least one broker name")?;
     let change = |(name, settings): (String, types::TopicSettings)| {
         let types::TopicSettings { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order } =
             settings;

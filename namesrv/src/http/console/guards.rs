@@ -50,10 +50,9 @@ pub(super) fn check_host(request: &PageRequest) -> Result<(), PageError> {
 /// Refuses a form that was not sent by one of our pages. Cookies do not tell the ports of a host apart, but this does.
 pub(super) fn check_origin(headers: &HeaderMap) -> Result<(), PageError> {
     let origin = header_text(headers, header::ORIGIN).and_then(|origin| origin.split_once("://"));
-    match (origin, header_text(headers, header::HOST)) {
-        (Some(("http" | "https", origin)), Some(host)) if origin.eq_ignore_ascii_case(host) => {
-            Ok(())
-        }
+    let host = header_text(headers, header::HOST);
+    match origin.zip(host) {
+        Some((("http" | "https", origin), host)) if origin.eq_ignore_ascii_case(host) => Ok(()),
         _ => Err(PageError::forbidden(
             "This form was not sent by a page of this console: its Origin header is missing, or differs from its \
              Host header. A proxy must pass both on unchanged.",

@@ -160,11 +160,7 @@ impl From<HttpError> for PageError {
         let problem = error.problem();
         let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_REQUEST);
         // The problem's own detail has letters beyond ASCII escaped, for terminals.
-        let detail = match error {
-            HttpError::Service(error) => error.to_string(),
-            _ => problem.detail,
-        };
-        Self { status, title: problem.title, detail }
+        Self { status, title: problem.title, detail: error.to_string() }
     }
 }
 

@@ -25,6 +25,7 @@ mod parts;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
@@ -38,9 +39,9 @@ use self::layout::PageError;
 use self::logins::Logins;
 use self::page_request::PageRequest;
 use self::pages::Section;
-use super::Api;
 use super::problem::HttpError;
 use super::request::CallRole;
+use super::{Api, calls};
 use crate::concurrency_limit::ConcurrencyLimit;
 
 const LOGIN: &str = "/console/login";
@@ -108,8 +109,8 @@ const PATHS: [ConsolePath; 20] = [
 
 /// What all requests share.
 struct Console {
-    /// The calls of the API: method, path and role.
-    calls: Vec<(Method, &'static str, CallRole)>,
+    /// The role that each call of the API needs, by `METHOD PATH`.
+    roles: BTreeMap<String, CallRole>,
     logins: Logins,
     streams: ConcurrencyLimit,
 }
@@ -117,10 +118,7 @@ struct Console {
 impl Console {
     /// The role that a call of the API needs. One that the API does not have needs the highest.
     fn role_of(&self, call: &str) -> CallRole {
-        let named = call.split_once(' ');
-        let found =
-            self.calls.iter().find(|(method, path, _)| named == Some((method.as_str(), *path)));
-        found.map_or(CallRole::AdminAlways, |(_, _, role)| *role)
+        self.roles.get(call).copied().unwrap_or(CallRole::AdminAlways)
     }
 }
 
@@ -132,7 +130,8 @@ pub(super) fn paths() -> impl Iterator<Item = &'static str> {
 /// A router with these paths.
 pub(super) fn router() -> Router<Api> {
     let streams = ConcurrencyLimit::new(STREAMS_MAX, "open pages of the console");
-    let console = Arc::new(Console { calls: super::calls(), logins: Logins::default(), streams });
+    let roles = calls().into_iter().map(|(method, path, role)| (format!("{method} {path}"), role));
+    let console = Arc::new(Console { roles: roles.collect(), logins: Logins::default(), streams });
     PATHS.into_iter().fold(Router::new(), |router, row| {
         let console = Arc::clone(&console);
         let handler =
@@ -196,8 +195,6 @@ async fn serve(request: &PageRequest, target: Target) -> Result<Response, PageEr
 
 /// Whether the sender asks for HTML, or says that anything will do, as curl does.
 fn accepts_html(headers: &HeaderMap) -> bool {
-    let accepts = |value: &HeaderValue| {
-        value.to_str().is_ok_and(|types| types.contains("text/html") || types == "*/*")
-    };
-    headers.get_all(header::ACCEPT).iter().any(accepts)
+    let mut lines = headers.get_all(header::ACCEPT).iter().flat_map(HeaderValue::to_str);
+    lines.any(|types| types.contains("text/html") || types == "*/*")
 }

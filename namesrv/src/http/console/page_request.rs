@@ -1,5 +1,6 @@
 //! One request to the console: who sends it, what the visitor may see, and what the request says.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::access::Identity;
 use crate::errors::ServiceError;
 use crate::http::Api;
 use crate::http::body::{self, LimitedBody};
-use crate::http::names::number;
+use crate::http::names::{number, require};
 use crate::http::problem::Excerpt;
 use crate::http::request::{CallRole, identity};
 use crate::http::server::ClientConnection;
@@ -129,7 +130,7 @@ const FIELDS_MAX: usize = 32;
 
 /// The fields of a form or a query. One that is missing counts as empty, because browsers send empty fields.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Fields(Vec<(String, String)>);
+pub(super) struct Fields(BTreeMap<String, String>);
 
 impl Fields {
     fn parse(encoded: &[u8]) -> Result<Self, ServiceError> {
@@ -138,7 +139,7 @@ impl Fields {
         if encoded.len() > FORM_BYTES_MAX {
             return Err(too_large("the form, in bytes,".to_owned(), FORM_BYTES_MAX));
         }
-        let mut fields: Vec<(String, String)> = Vec::new();
+        let mut fields = BTreeMap::new();
         for (name, value) in form_urlencoded::parse(encoded).into_owned() {
             if fields.len() == FIELDS_MAX {
                 return Err(too_large("the number of fields".to_owned(), FIELDS_MAX));
@@ -146,16 +147,14 @@ impl Fields {
             if value.len() > FIELD_BYTES_MAX && !LONG_FIELDS.contains(&&*name) {
                 return Err(too_large(format!("{}, in bytes,", Excerpt(&name)), FIELD_BYTES_MAX));
             }
-            if fields.iter().any(|(seen, _)| *seen == name) {
-                return Err(ServiceError::invalid(Excerpt(&name).to_string(), "given once"));
-            }
-            fields.push((name, value));
+            require(!fields.contains_key(&name), Excerpt(&name), "given once")?;
+            fields.insert(name, value);
         }
         Ok(Self(fields))
     }
 
     pub(super) fn text(&self, name: &str) -> &str {
-        self.0.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
+        self.0.get(name).map_or("", String::as_str)
     }
 
     /// The text of a field, unless it is empty.

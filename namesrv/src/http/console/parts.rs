@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 use super::page_request::Fields;
 use super::pages::Section;
-use crate::errors::ServiceError;
+use crate::http::names::Checked;
 use crate::routes::span;
 
 /// How many rows a page has.
@@ -138,11 +138,7 @@ pub(super) struct Paged<T> {
 
 impl<T> Paged<T> {
     /// The page that the field `page` names. Beyond the end of the list it is the last one.
-    pub(super) fn of(
-        all: impl Iterator<Item = T>,
-        size: usize,
-        fields: &Fields,
-    ) -> Result<Self, ServiceError> {
+    pub(super) fn of(all: impl Iterator<Item = T>, size: usize, fields: &Fields) -> Checked<Self> {
         let wanted = fields.number("page")?.unwrap_or(1).max(1);
         let mut paged = Self { rows: Vec::new(), total: 0, page: 1, size };
         for row in all {

@@ -80,15 +80,6 @@ impl ConsoleAction {
         }
     }
 
-    /// The fields that the visitor fills in. `None` means that the link to this action says everything.
-    fn form(self, request: &PageRequest, tables: &RouteTables) -> Option<Markup> {
-        match self {
-            Self::PutTopic => Some(plans::topic_form(&request.fields, tables)),
-            Self::Drain => Some(plans::drain_form(&request.fields)),
-            _ => None,
-        }
-    }
-
     async fn plan(
         self,
         request: &PageRequest,
@@ -115,7 +106,12 @@ impl ConsoleAction {
         let login = request.login.as_ref().ok_or_else(PageError::no_login)?;
         let (title, button, field_names, section) = self.description();
         let (view, warning) = request.tables().await?;
-        let form = self.form(request, &view.tables);
+        // The other actions have no form, because the link to them says everything.
+        let form = match self {
+            Self::PutTopic => Some(plans::topic_form(&request.fields, &view.tables)),
+            Self::Drain => Some(plans::drain_form(&request.fields)),
+            _ => None,
+        };
         let is_filled_in =
             form.is_none() || request.is_post() || request.fields.given("preview").is_some();
         let (mut plan, mut problem) = (None, None);

@@ -16,7 +16,7 @@ use crate::access::ACCESS_VERSION;
 use crate::alarms::{MASS_EXPIRY, NAME_IN_TWO_CLUSTERS};
 use crate::answers::{Alarm, TopicChange};
 use crate::errors::{Missing, ServiceError, Unavailable};
-use crate::http::names;
+use crate::http::names::{self, Checked, require};
 use crate::http::topics::queue_changes;
 use crate::log::Status;
 use crate::routes::RouteTables;
@@ -70,7 +70,7 @@ pub(super) fn topic_form(fields: &Fields, tables: &RouteTables) -> Markup {
     }
 }
 
-pub(super) fn put_topic(fields: &Fields, tables: &RouteTables) -> Result<Plan, ServiceError> {
+pub(super) fn put_topic(fields: &Fields, tables: &RouteTables) -> Checked<Plan> {
     let topic = fields.text("topic").trim();
     names::topic("topic", topic)?;
     system::refuse(tables, topic)?;
@@ -128,29 +128,23 @@ fn brokers<'a>(
     fields: &'a Fields,
     tables: &'a RouteTables,
     topic: &str,
-) -> Result<BTreeSet<&'a str>, ServiceError> {
+) -> Checked<BTreeSet<&'a str>> {
     let named = fields.text("brokers").lines().map(str::trim).filter(|name| !name.is_empty());
     let named: BTreeSet<&str> = named.collect();
     if let Some(unknown) = named.iter().find(|name| tables.broker(name).is_none()) {
         return Err(ServiceError::NotFound(Missing::Broker((*unknown).to_owned())));
     }
     let all = tables.brokers().map(|(name, _)| &**name);
-    let (brokers, field): (BTreeSet<&str>, _) = match (fields.given("cluster"), tables.topic(topic))
-    {
-        (Some(_), _) if !named.is_empty() => {
-            return Err(ServiceError::invalid("cluster", "empty, because brokers are named"));
-        }
+    let (brokers, field) = match (fields.given("cluster"), tables.topic(topic)) {
         (Some(cluster), _) => {
+            require(named.is_empty(), "cluster", "empty, because brokers are named")?;
             (all.filter(|name| tables.is_in_cluster(cluster, name)).collect(), "cluster")
         }
-        (None, _) if !named.is_empty() => return Ok(named),
+        (None, _) if !named.is_empty() => (named, "brokers"),
         (None, Some(row)) => (row.queues.iter().map(|(name, _)| &**name).collect(), "brokers"),
         (None, None) => (all.collect(), "brokers"),
     };
-    if brokers.is_empty() {
-        let expected = "at least one registered broker, but there is none";
-        return Err(ServiceError::invalid(field, expected));
-    }
+    require(!brokers.is_empty(), field, "at least one registered broker, but there is none")?;
     Ok(brokers)
 }
 
@@ -160,7 +154,7 @@ fn described(queues: &QueueConfig) -> String {
     format!("{write_queues} to write, {read_queues} to read; {}{order}", permission(perm))
 }
 
-pub(super) fn delete_topic(fields: &Fields, tables: &RouteTables) -> Result<Plan, ServiceError> {
+pub(super) fn delete_topic(fields: &Fields, tables: &RouteTables) -> Checked<Plan> {
     let topic = fields.text("topic").to_owned();
     names::registered("topic", &topic)?;
     system::refuse(tables, &topic)?;
@@ -194,7 +188,7 @@ pub(super) fn drain_form(fields: &Fields) -> Markup {
     }
 }
 
-pub(super) fn drain(fields: &Fields, tables: &RouteTables) -> Result<Plan, ServiceError> {
+pub(super) fn drain(fields: &Fields, tables: &RouteTables) -> Checked<Plan> {
     let (broker, reason) = (fields.text("broker"), fields.text("reason").trim());
     names::registered("broker", broker)?;
     names::registered("reason", reason)?;
@@ -229,7 +223,7 @@ pub(super) fn drain(fields: &Fields, tables: &RouteTables) -> Result<Plan, Servi
     Ok(Plan { call: ServiceCall::SetDrain { broker, begin, force }, preview, background })
 }
 
-pub(super) fn end_drain(fields: &Fields, tables: &RouteTables) -> Result<Plan, ServiceError> {
+pub(super) fn end_drain(fields: &Fields, tables: &RouteTables) -> Checked<Plan> {
     let broker = fields.text("broker");
     let drain = tables.drain(broker);
     let drain = drain.ok_or_else(|| ServiceError::invalid("broker", "a broker that is drained"))?;
@@ -246,7 +240,7 @@ fn topics_of(tables: &RouteTables, broker: &str) -> Option<String> {
     (topics > 0).then(|| format!("This concerns the routes of {}.", counted(topics, "topic")))
 }
 
-pub(super) fn release(fields: &Fields, alarms: &[Alarm]) -> Result<Plan, ServiceError> {
+pub(super) fn release(fields: &Fields, alarms: &[Alarm]) -> Checked<Plan> {
     let kind = fields.text("kind").to_owned();
     let Some(alarm) = alarms.iter().find(|alarm| alarm.kind == kind) else {
         return Err(ServiceError::NotFound(Missing::Alarm(kind)));
@@ -267,7 +261,7 @@ pub(super) fn release(fields: &Fields, alarms: &[Alarm]) -> Result<Plan, Service
     Ok(Plan { call: ServiceCall::ReleaseAlarm { kind }, preview, background: None })
 }
 
-pub(super) fn transfer(fields: &Fields, status: &Status) -> Result<Plan, ServiceError> {
+pub(super) fn transfer(fields: &Fields, status: &Status) -> Checked<Plan> {
     let to = fields.number("replica")?.filter(|id| status.includes(*id));
     let to = to.ok_or_else(|| ServiceError::invalid("replica", "the number of a member"))?;
     let leader = status.leader.ok_or(Unavailable::NoLeader)?;

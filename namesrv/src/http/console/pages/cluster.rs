@@ -92,28 +92,22 @@ fn problems(
 ) -> Vec<String> {
     let mut problems = Vec::new();
     for (Member { id, .. }, state) in status.members.iter().zip(states) {
-        match state {
-            Err(NoState::Silent) => problems.push(format!("Replica {id} does not answer.")),
-            Err(NoState::EarlierRelease) => {}
-            Ok(state) => {
-                problems.extend(state.problems.iter().map(|what| format!("Replica {id}: {what}")));
-                if lag(state, states) > LAG_MAX {
-                    problems.push(format!("Replica {id} is far behind."));
-                }
-                if digests_agree(state, states) == Some(false) {
-                    problems.push(format!(
-                        "Replica {id} has other tables than another one at the same index."
-                    ));
-                }
-            }
+        if *state == Err(NoState::Silent) {
+            problems.push(format!("Replica {id} does not answer."));
+        }
+        let Ok(state) = state else { continue };
+        problems.extend(state.problems.iter().map(|what| format!("Replica {id}: {what}")));
+        if lag(state, states) > LAG_MAX {
+            problems.push(format!("Replica {id} is far behind."));
+        }
+        if digests_agree(state, states) == Some(false) {
+            problems
+                .push(format!("Replica {id} has other tables than another one at the same index."));
         }
     }
+    let raised = |alarm: &Alarm| format!("Alarm {}: {}", alarm.kind, alarm.detail);
     match alarms {
-        Ok(alarms) => {
-            problems.extend(
-                alarms.iter().map(|alarm| format!("Alarm {}: {}", alarm.kind, alarm.detail)),
-            );
-        }
+        Ok(alarms) => problems.extend(alarms.iter().map(raised)),
         Err(error) => problems.push(format!("The alarms are not known: {error}")),
     }
     problems

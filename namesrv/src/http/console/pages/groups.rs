@@ -29,25 +29,18 @@ pub(super) async fn page(request: &PageRequest) -> PageResult {
 
     let mut sums: BTreeMap<(&str, &str), (u64, Vec<&str>)> = BTreeMap::new();
     let mut gaps = Vec::new();
+    let incomplete = format!("only its {} largest lags are counted", count(ROWS_MAX));
     for (broker, answer) in brokers.rows.iter().zip(&answers) {
-        let lags = match &**answer {
-            Ok(lags) => lags,
-            Err(why) => {
-                gaps.push((*broker, why.clone()));
-                continue;
-            }
-        };
-        if lags.len() == ROWS_MAX {
-            gaps.push((*broker, format!("only its {} largest lags are counted", count(ROWS_MAX))));
+        match &**answer {
+            Err(why) => gaps.push((*broker, why.clone())),
+            Ok(lags) if lags.len() == ROWS_MAX => gaps.push((*broker, incomplete.clone())),
+            Ok(_) => {}
         }
-        for lag in lags {
-            if is_found(&lag.group, fields.text("q"))
-                && topic.is_none_or(|topic| lag.topic == topic)
-            {
-                let (sum, on) = sums.entry((&lag.group, &lag.topic)).or_default();
-                *sum = sum.saturating_add(lag.messages);
-                on.push(broker);
-            }
+        let found = answer.iter().flatten().filter(|lag| is_found(&lag.group, fields.text("q")));
+        for lag in found.filter(|lag| topic.is_none_or(|topic| lag.topic == topic)) {
+            let (sum, on) = sums.entry((&lag.group, &lag.topic)).or_default();
+            *sum = sum.saturating_add(lag.messages);
+            on.push(broker);
         }
     }
     let mut sums: Vec<_> = sums.into_iter().collect();

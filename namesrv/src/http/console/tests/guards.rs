@@ -58,9 +58,8 @@ async fn a_login_is_a_strict_cookie_and_leads_only_to_our_own_pages() {
     let secure = log_in(&proxied, TOKEN, "").await;
     let cookie = secure.header("set-cookie");
     assert!(cookie.starts_with("__Host-") && cookie.ends_with("; Secure"), "{cookie}");
-    assert!(
-        is_logged_in(&scene, &proxied.with("cookie", cookie.split(';').next().expect("one"))).await
-    );
+    let proxied = proxied.with("cookie", cookie.split(';').next().expect("one"));
+    assert!(is_logged_in(&scene, &proxied).await);
     for next in
         ["https://evil.example", "//evil.example", "/\\evil.example", "/?\r\nx: y", "/v1/backup"]
     {
@@ -94,7 +93,7 @@ async fn a_login_ends_by_logout_revocation_age_and_number() {
     assert!(!is_logged_in(&scene, &leaving).await && is_logged_in(&scene, &revoked).await);
 
     let preview = scene.preview(&revoked, DeleteTopic, &[("topic", "orders")]).await;
-    let stream = scene.begin(&revoked, &format!("GET {CHANGES}"), String::new()).await;
+    let stream = scene.begin(&revoked, &format!("GET {CHANGES}"), "").await;
     scene.call("DELETE /v1/access/credentials/admin", json!({})).await;
     let ended = tokio::time::timeout(Duration::from_secs(5), stream.into_body().collect()).await;
     assert!(ended.is_ok(), "its stream ends, too");
@@ -119,11 +118,11 @@ async fn the_api_takes_no_cookie_and_its_clients_find_nothing_at_the_root() {
     let nothing = scene.get(&Browser::new(), "/nothing").await;
     for (method, accept) in [("GET", ""), ("GET", "application/json"), ("POST", "text/html")] {
         let client = Browser::new().with("accept", accept);
-        let root = scene.send(&client, &format!("{method} /"), String::new()).await;
+        let root = scene.send(&client, &format!("{method} /"), "").await;
         assert_eq!((root.status, &root.text), (404, &nothing.text), "{method} {accept}");
     }
     assert_eq!(scene.get(&Browser::new().with("accept", "*/*"), "/").await.status, 200);
-    let deleted = scene.send(&operator, "DELETE /console/topics", String::new()).await;
+    let deleted = scene.send(&operator, "DELETE /console/topics", "").await;
     assert_eq!((deleted.status, deleted.header("allow")), (405, "GET,HEAD"));
 }
 
@@ -131,7 +130,7 @@ async fn the_api_takes_no_cookie_and_its_clients_find_nothing_at_the_root() {
 async fn every_answer_has_the_policy() {
     let scene = ConsoleScene::new().await;
     for path in super::super::paths().filter(|path| *path != LOGOUT) {
-        let answer = scene.begin(&Browser::new(), &format!("GET {path}"), String::new()).await;
+        let answer = scene.begin(&Browser::new(), &format!("GET {path}"), "").await;
         let policy = answer.headers()["content-security-policy"].to_str().expect("ASCII");
         assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"), "{path}");
         assert!(policy.contains("frame-ancestors 'none'"), "{path}");
@@ -142,8 +141,7 @@ async fn every_answer_has_the_policy() {
 #[tokio::test(start_paused = true)]
 async fn streams_tell_of_changes_are_bounded_and_end_with_the_replica() {
     let scene = ConsoleScene::new().await;
-    let open =
-        async || scene.begin(&Browser::new(), &format!("GET {CHANGES}"), String::new()).await;
+    let open = async || scene.begin(&Browser::new(), &format!("GET {CHANGES}"), "").await;
     let mut stream = open().await.into_body();
     let mut next =
         async || Some(stream.frame().await?.expect("a frame").into_data().expect("data"));

@@ -35,6 +35,9 @@ struct ConsoleScene {
     http: HttpApi,
 }
 
+/// The names and values of a form's fields.
+type Form<'a> = &'a [(&'a str, &'a str)];
+
 /// The headers that a browser sends with each request.
 #[derive(Clone)]
 struct Browser(Vec<(&'static str, String)>);
@@ -56,9 +59,8 @@ impl ConsoleScene {
         scene.log.apply(RouteCommand::SetClusterVersion(2));
         scene.register(registration("broker-a", 1, &["orders"]));
         scene.register(registration("broker-b", 1, &["orders"]));
-        scene
-            .call("PUT /v1/drains/broker-b", json!({"forMs": 3_600_000, "reason": "old disk"}))
-            .await;
+        let drain = json!({"forMs": 3_600_000, "reason": "old disk"});
+        scene.call("PUT /v1/drains/broker-b", drain).await;
         scene.service.alarms.raise(NAME_IN_TWO_CLUSTERS, "claimed twice".into());
         for name in ["reader", "admin"] {
             scene.call(&format!("PUT /v1/access/credentials/{name}"), json!({"role": name})).await;
@@ -79,7 +81,7 @@ impl ConsoleScene {
     async fn call(&self, call: &str, body: Value) -> Value {
         let operator = Browser::new().with("authorization", &format!("Bearer {TOKEN}"));
         let operator = operator.with("content-type", "application/json");
-        let answer = self.send(&operator, call, body.to_string()).await;
+        let answer = self.send(&operator, call, &body.to_string()).await;
         assert_eq!(answer.status, 200, "{call}: {}", answer.text);
         serde_json::from_str(&answer.text).expect("JSON")
     }
@@ -90,15 +92,15 @@ impl ConsoleScene {
     }
 
     /// Sends `METHOD ADDRESS`, and does not wait for the body of the answer.
-    async fn begin(&self, browser: &Browser, line: &str, body: String) -> Response {
+    async fn begin(&self, browser: &Browser, line: &str, body: &str) -> Response {
         let (method, address) = line.split_once(' ').expect("a method");
         let request = Request::builder().method(method).uri(address);
         let request =
             browser.0.iter().fold(request, |request, (name, value)| request.header(*name, value));
-        self.http.call(request.body(Body::from(body)).expect("well-formed")).await
+        self.http.call(request.body(Body::from(body.to_owned())).expect("well-formed")).await
     }
 
-    async fn send(&self, browser: &Browser, line: &str, body: String) -> Answer {
+    async fn send(&self, browser: &Browser, line: &str, body: &str) -> Answer {
         let (head, body) = self.begin(browser, line, body).await.into_parts();
         let bytes = body.collect().await.expect("a body").to_bytes();
         let text = String::from_utf8(bytes.to_vec()).expect("UTF-8");
@@ -106,12 +108,12 @@ impl ConsoleScene {
     }
 
     async fn get(&self, browser: &Browser, address: &str) -> Answer {
-        self.send(browser, &format!("GET {address}"), String::new()).await
+        self.send(browser, &format!("GET {address}"), "").await
     }
 
-    async fn post(&self, browser: &Browser, path: &str, fields: &[(&str, &str)]) -> Answer {
+    async fn post(&self, browser: &Browser, path: &str, fields: Form<'_>) -> Answer {
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-        self.send(browser, &format!("POST {path}"), form).await
+        self.send(browser, &format!("POST {path}"), &form).await
     }
 
     async fn log_in(&self, token: &str) -> Browser {
@@ -120,12 +122,7 @@ impl ConsoleScene {
         Browser::new().with("cookie", &format!("other=1; {cookie}"))
     }
 
-    async fn preview(
-        &self,
-        browser: &Browser,
-        action: ConsoleAction,
-        fields: &[(&str, &str)],
-    ) -> Answer {
+    async fn preview(&self, browser: &Browser, action: ConsoleAction, fields: Form<'_>) -> Answer {
         self.get(browser, &url(action.path(), &[fields, &[("preview", "1")]].concat())).await
     }
 
@@ -188,7 +185,7 @@ impl Answer {
 }
 
 /// All actions, with fields that succeed in a [`ConsoleScene`].
-fn actions() -> impl Iterator<Item = (ConsoleAction, &'static [(&'static str, &'static str)])> {
+fn actions() -> impl Iterator<Item = (ConsoleAction, Form<'static>)> {
     PATHS.into_iter().filter_map(|(_, target, _)| {
         let Target::Action(action) = target else { return None };
         let fields: &[_] = match action {

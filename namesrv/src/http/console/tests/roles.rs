@@ -38,7 +38,7 @@ async fn each_page_and_action_needs_its_role_in_every_mode() {
                 assert!(status == 200 || !page.text.contains("broker-a"), "{path}");
             }
         }
-        let stream = scene.begin(&Browser::new(), "GET /console/changes", String::new()).await;
+        let stream = scene.begin(&Browser::new(), "GET /console/changes", "").await;
         assert_eq!(stream.status() == 401, is_enforced && !anonymous_reads, "{mode}");
 
         let (_, csrf) = &scene.get(&reader, "/").await.hidden_fields()[0];
