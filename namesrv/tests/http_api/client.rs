@@ -12,32 +12,24 @@ use signpost_tls::PortSecurity;
 use crate::fixture::{TOKEN, TestApi, token_of};
 use crate::serving::serving_api;
 
-fn broker() -> BrokerIdentity {
-    BrokerIdentity { cluster: "C".into(), name: "broker-a".into(), id: 0 }
-}
-
-fn registration(seq: u64, topics: &[&str]) -> Registration {
-    let topics = topics.iter().map(|topic| ((*topic).to_owned(), TopicConfig::default()));
-    Registration {
-        incarnation: Some(7),
-        seq: Some(seq),
-        address: "a:10911".into(),
-        topics: topics.collect(),
-        ..Registration::default()
-    }
+fn registration(topic: &str) -> Registration {
+    let topics = [(topic.to_owned(), TopicConfig::default())].into();
+    let (incarnation, seq, address) = (Some(7), Some(1), "a:10911".into());
+    Registration { incarnation, seq, address, topics, ..Registration::default() }
 }
 
 #[tokio::test]
 async fn a_brokers_life() {
     let served = serving_api(TestApi::start(), PortSecurity::Plain).await;
     let client = Client::new([served.address.to_string()], Options::default()).expect("an address");
-    let registered = client.register(&broker(), &registration(1, &["%RETRY%g"]), false).await;
+    let broker = BrokerIdentity { cluster: "C".into(), name: "broker-a".into(), id: 0 };
+    let registered = client.register(&broker, &registration("%RETRY%g"), false).await;
     let epoch = registered.expect("registered").value.epoch;
     let beat = Heartbeat { incarnation: Some(7), epoch };
-    assert_eq!(client.heartbeat(&broker(), beat).await.expect("renewed").value.epoch, epoch);
+    assert_eq!(client.heartbeat(&broker, beat).await.expect("renewed").value.epoch, epoch);
     let topics = BTreeMap::from([("A|b".to_owned(), Some(TopicConfig::default()))]);
     let patch = Patch { incarnation: 7, epoch, seq: 2, data_version: None, topics };
-    client.patch_topics(&broker(), &patch).await.expect("patched");
+    client.patch_topics(&broker, &patch).await.expect("patched");
     for mode in
         [ReadMode::Linearizable, ReadMode::Local, ReadMode::AtLeast(epoch), ReadMode::AnyLocal]
     {
@@ -51,13 +43,13 @@ async fn a_brokers_life() {
     let both = client.routes(["%RETRY%g", "Never"], ReadMode::Local).await.expect("read").value;
     assert!(both.routes["%RETRY%g"].is_some() && both.routes["Never"].is_none());
     assert_eq!(client.brokers(ReadMode::Local).await.expect("read").value.brokers.len(), 1);
-    let stale = client.register(&broker(), &registration(1, &["Z"]), false).await;
+    let stale = client.register(&broker, &registration("Z"), false).await;
     assert_eq!(stale.expect_err("stale").conflict(), Some(Conflict::Stale));
     let wiped = client.set_write_permission("C", "broker-a", false).await.expect("wiped");
     assert_eq!(wiped.value.changed_topics, 2);
     let claim = Claim { incarnation: 7, seq: 3 };
-    client.unregister(&broker(), Some(claim), Some(epoch)).await.expect("gone");
-    let expired = client.heartbeat(&broker(), beat).await.expect_err("gone");
+    client.unregister(&broker, Some(claim), Some(epoch)).await.expect("gone");
+    let expired = client.heartbeat(&broker, beat).await.expect_err("gone");
     assert_eq!(expired.status(), Some(410));
     assert!(client.route("A|b", ReadMode::Linearizable).await.expect("read").value.is_none());
     served.end().await;

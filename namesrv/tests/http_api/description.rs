@@ -10,8 +10,6 @@ use serde_json::{Map, Value, json};
 
 use crate::fixture::Reply;
 
-pub(crate) const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../api/openapi.json");
-
 pub(crate) static DESCRIPTION: LazyLock<Description> = LazyLock::new(Description::read);
 
 /// Headers that HTTP itself asks for.
@@ -34,8 +32,7 @@ pub(crate) struct Operation {
 
 impl Description {
     fn read() -> Self {
-        let text = std::fs::read_to_string(FILE).expect("the description");
-        let document: Value = serde_json::from_str(&text).expect("JSON");
+        let document: Value = serde_json::from_str(signpost_api::OPENAPI).expect("JSON");
         // Clients must expect that answers grow. Here a field that is not described is a mistake.
         let mut named = document["components"]["schemas"].clone();
         let objects = named.as_object_mut().expect("schemas").values_mut();
@@ -65,31 +62,26 @@ impl Description {
             entries(methods).map(move |(method, fields)| Operation { method, path, fields })
         })
     }
+}
 
-    /// The answer must be one that is described. If the request was accepted, it must be one that is described, too.
-    pub(crate) fn check(
-        &'static self,
-        head: &Parts,
-        json: Option<&str>,
-        reply: &Reply,
-    ) -> Result<(), String> {
-        let method = if head.method == "HEAD" { "GET" } else { head.method.as_str() };
-        let found = self.operations().find(|operation| {
-            operation.method.eq_ignore_ascii_case(method)
-                && operation.variables(head.uri.path()).is_some()
-        });
-        let Some(operation) = found else {
-            let is_refused = matches!(reply.status, 400 | 404 | 405 | 431);
-            let is_of_api = head.uri.path().starts_with("/v1/");
-            return require(is_refused || !is_of_api, || "this call is not described".to_owned());
-        };
-        operation.check_answer(reply, head.method != "HEAD")?;
-        if reply.status == 200 {
-            operation.check_parameters(head)?;
-            json.map_or(Ok(()), |json| operation.check_body(json))?;
-        }
-        Ok(())
+/// The answer must be one that is described. If the request was accepted, it must be one that is described, too.
+pub(crate) fn check(head: &Parts, json: Option<&str>, reply: &Reply) -> Result<(), String> {
+    let method = if head.method == "HEAD" { "GET" } else { head.method.as_str() };
+    let found = DESCRIPTION.operations().find(|operation| {
+        operation.method.eq_ignore_ascii_case(method)
+            && operation.variables(head.uri.path()).is_some()
+    });
+    let Some(operation) = found else {
+        let is_refused = matches!(reply.status, 400 | 404 | 405 | 431);
+        let is_of_api = head.uri.path().starts_with("/v1/");
+        return require(is_refused || !is_of_api, || "this call is not described".to_owned());
+    };
+    operation.check_answer(reply, head.method != "HEAD")?;
+    if reply.status == 200 {
+        operation.check_parameters(head)?;
+        json.map_or(Ok(()), |json| operation.check_body(json))?;
     }
+    Ok(())
 }
 
 impl Operation {
@@ -108,20 +100,13 @@ impl Operation {
 
     /// The values of its variables, if this is its path.
     fn variables(self, path: &str) -> Option<Vec<(&str, &str)>> {
-        if self.path.split('/').count() != path.split('/').count() {
-            return None;
-        }
-        let mut variables = Vec::new();
-        for (ours, theirs) in self.path.split('/').zip(path.split('/')) {
-            match ours.strip_prefix('{') {
-                Some(name) if !theirs.is_empty() => {
-                    variables.push((name.trim_end_matches('}'), theirs))
-                }
-                _ if ours == theirs => {}
-                _ => return None,
-            }
-        }
-        Some(variables)
+        let segments = self.path.split('/').zip(path.split('/'));
+        let variables = segments.filter(|(ours, theirs)| ours != theirs).map(|(ours, theirs)| {
+            let name = ours.strip_prefix('{')?.strip_suffix('}')?;
+            (!theirs.is_empty()).then_some((name, theirs))
+        });
+        let is_as_long = self.path.split('/').count() == path.split('/').count();
+        if is_as_long { variables.collect() } else { None }
     }
 
     fn check_answer(self, reply: &Reply, has_body: bool) -> Result<(), String> {

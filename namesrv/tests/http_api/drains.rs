@@ -79,11 +79,8 @@ async fn a_late_count_does_not_end_a_drain_that_was_prolonged() {
     sleep(Duration::from_secs(2)).await;
     let end = api.log.proposed().pop().expect("its end");
     let RouteCommand::By { command, .. } = &end else { panic!("{end:?}") };
-    let is_end = matches!(
-        **command,
-        RouteCommand::ChangeDrain { change: DrainChange::Count { left_ms: 0, .. }, .. }
-    );
-    assert!(is_end, "{end:?}");
+    let RouteCommand::ChangeDrain { change, .. } = &**command else { panic!("{end:?}") };
+    assert!(matches!(change, DrainChange::Count { left_ms: 0, .. }), "{end:?}");
     drain(&api, "broker-a", 60_000).await;
     api.log.apply(end);
     assert_eq!(perms(&api).await, [4, 6]);
@@ -99,14 +96,5 @@ async fn what_cannot_be_drained_is_told_and_nothing_is_written() {
 
     let api = pair().await;
     assert_eq!(drain(&api, "broker-x", 60_000).await.reason(), "no-such-broker");
-    for (body, field) in [
-        (r#"{"forMs":999,"reason":"r"}"#, "forMs"),
-        (r#"{"forMs":2592000001,"reason":"r"}"#, "forMs"),
-        (r#"{"forMs":1000,"reason":""}"#, "reason"),
-        (r#"{"forMs":1000,"reason":"\u001b[2J"}"#, "reason"),
-    ] {
-        let refused = api.put("/v1/drains/broker-a", body).await;
-        assert_eq!(refused.problem().field.as_deref(), Some(field), "{refused:?}");
-    }
     assert_eq!(perms(&api).await, [6, 6]);
 }

@@ -12,7 +12,7 @@ use signpost_namesrv::fake_log::FakeLog;
 use signpost_namesrv::http::{self, AdminToken, router};
 use signpost_namesrv::service::NameService;
 
-use crate::description::DESCRIPTION;
+use crate::description;
 
 pub(crate) const TOKEN: &str = "an-admin-token-for-tests";
 
@@ -48,6 +48,8 @@ pub(crate) struct TestApi {
 /// An answer, already checked for what every answer must carry.
 #[derive(Debug)]
 pub(crate) struct Reply {
+    /// The method and URI of its request, so that each failed assertion names them.
+    call: String,
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) text: String,
@@ -177,20 +179,17 @@ impl Ask<'_> {
         if json.is_empty() {
             return self;
         }
-        let mut ask = self.header("content-type", "application/json");
-        ask.body = Body::from(json.to_owned());
-        ask.json = Some(json.to_owned());
-        ask
+        let (body, json) = (Body::from(json.to_owned()), Some(json.to_owned()));
+        Self { body, json, ..self.header("content-type", "application/json") }
     }
 
-    pub(crate) fn body(mut self, body: Body) -> Self {
-        (self.body, self.json) = (body, None);
-        self
+    pub(crate) fn body(self, body: Body) -> Self {
+        Self { body, json: None, ..self }
     }
 
     pub(crate) async fn send(self) -> Reply {
         let (head, ()) = self.request.body(()).expect("a well-formed request").into_parts();
-        let what = format!("{} {}", head.method, head.uri);
+        let call = format!("{} {}", head.method, head.uri);
         let request = Request::from_parts(head.clone(), self.body);
         let response = self.api.router.call(request).await;
         let (parts, body) = response.into_parts();
@@ -199,11 +198,13 @@ impl Ask<'_> {
             backup if backup.starts_with(b"SIGNPOST BACKUP") => String::new(),
             text => String::from_utf8(text.to_vec()).expect("UTF-8"),
         };
-        let reply = Reply { status: parts.status.as_u16(), headers: parts.headers, text };
-        reply.check(&what);
-        if let Err(why) = DESCRIPTION.check(&head, self.json.as_deref(), &reply) {
-            let reply = format!("{reply:?}");
-            panic!("{what:.300} does not fit api/openapi.json: {why:.1000}\n{reply:.1000}");
+        let reply = Reply { call, status: parts.status.as_u16(), headers: parts.headers, text };
+        reply.check();
+        if let Err(why) = description::check(&head, self.json.as_deref(), &reply) {
+            let Reply { call, status, headers, text } = reply;
+            panic!(
+                "{call:.300} does not fit api/openapi.json: {why:.1000}\n{status} {headers:?} {text:.1000}"
+            );
         }
         reply
     }
@@ -211,22 +212,22 @@ impl Ask<'_> {
 
 impl Reply {
     /// What every answer carries, errors too.
-    fn check(&self, what: &str) {
+    fn check(&self) {
         for name in [headers::INDEX, headers::TERM, headers::NODE] {
-            assert!(self.number(name).is_some(), "{what}: {name} is missing: {self:?}");
+            assert!(self.number(name).is_some(), "{name} is missing: {self:?}");
         }
         let consistency = self.header(headers::CONSISTENCY);
-        assert!(matches!(consistency, Some("linearizable" | "local")), "{what}: {self:?}");
-        if self.status >= 400 && !what.contains("/readyz") {
+        assert!(matches!(consistency, Some("linearizable" | "local")), "{self:?}");
+        if self.status >= 400 && !self.call.contains("/readyz") {
             let json = self.header(header::CONTENT_TYPE.as_str());
-            assert_eq!(json, Some(headers::PROBLEM_JSON), "{what}: {self:?}");
+            assert_eq!(json, Some(headers::PROBLEM_JSON), "{self:?}");
             let problem = self.problem();
-            assert_eq!(problem.status, self.status, "{what}: {self:?}");
-            assert!(problem.kind.starts_with("urn:signpost:problem:"), "{what}: {self:?}");
-            assert!(!problem.title.is_empty() && !problem.detail.is_empty(), "{what}: {self:?}");
-            assert!(problem.code.is_some(), "{what}: RocketMQ's code is missing: {self:?}");
+            assert_eq!(problem.status, self.status, "{self:?}");
+            assert!(problem.kind.starts_with("urn:signpost:problem:"), "{self:?}");
+            assert!(!problem.title.is_empty() && !problem.detail.is_empty(), "{self:?}");
+            assert!(problem.code.is_some(), "RocketMQ's code is missing: {self:?}");
             if self.status == 429 {
-                assert!(self.number("retry-after").is_some(), "{what}: {self:?}");
+                assert!(self.number("retry-after").is_some(), "{self:?}");
             }
         }
     }
@@ -237,6 +238,11 @@ impl Reply {
 
     pub(crate) fn problem(&self) -> Problem {
         serde_json::from_str(&self.text).unwrap_or_else(|error| panic!("{error}: {self:?}"))
+    }
+
+    #[track_caller]
+    pub(crate) fn assert_refused(&self, status: u16, reason: &str) {
+        assert_eq!((self.status, &*self.reason()), (status, reason), "{self:?}");
     }
 
     pub(crate) fn reason(&self) -> String {

@@ -39,24 +39,13 @@ async fn refuse_bodies(call: &str, bodies: &[(&str, &str)]) {
 
 #[tokio::test(start_paused = true)]
 async fn unknown_paths_and_methods() {
-    let unknown = [
-        ("GET /", ""),
-        ("GET /v1/", ""),
-        ("GET /v1/routes/", ""),
-        ("GET /v1/routes/TopicA/", ""),
-        ("GET /v1/../etc/passwd", ""),
-        ("GET //v1/topics", ""),
-        ("GET /v1/routes/a%20b", ""),
-        ("GET /v1/routes/..%2f..%2fetc", ""),
-    ];
-    refuse_with(404, &unknown).await;
-    let other_methods = [
-        ("POST /v1/routes/TopicA {}", ""),
-        ("PUT /v1/kv/N {}", ""),
-        ("GET /v1/brokers/C/broker-a/0", ""),
-        ("BREW /v1/topics", ""),
-    ];
-    refuse_with(405, &other_methods).await;
+    let unknown = ["/", "/v1/", "/v1/../etc/passwd", "//v1/topics"];
+    refuse_with(404, &unknown.map(|path| (format!("GET {path}"), ""))).await;
+    let topics = ["", "TopicA/", "a%20b", "..%2f..%2fetc"];
+    refuse_with(404, &topics.map(|topic| (format!("GET /v1/routes/{topic}"), ""))).await;
+    let get_broker = format!("GET {BROKER}");
+    let others = ["POST /v1/routes/TopicA {}", "PUT /v1/kv/N {}", &get_broker, "BREW /v1/topics"];
+    refuse_with(405, &others.map(|request| (request, ""))).await;
     let reply = TestApi::start().put("/v1/topics", "").await;
     assert_eq!((reply.status, reply.header("allow")), (405, Some("GET,HEAD")));
 }
@@ -208,6 +197,13 @@ async fn other_bodies() {
         (r#"{"epoch":2,"seq":1}"#, "seq"),
     ];
     refuse_bodies(&format!("POST {BROKER}/heartbeat"), &heartbeats).await;
+    let drains = [
+        (r#"{"forMs":999,"reason":"r"}"#, "forMs"),
+        (r#"{"forMs":2592000001,"reason":"r"}"#, "forMs"),
+        (r#"{"forMs":1000,"reason":""}"#, "reason"),
+        (r#"{"forMs":1000,"reason":"\u001b[2J"}"#, "reason"),
+    ];
+    refuse_bodies("PUT /v1/drains/broker-a", &drains).await;
     let permissions =
         ["{}", r#"{"writable":"no"}"#, r#"{"writable":null}"#].map(|json| (json, "writable"));
     refuse_bodies("POST /v1/brokers/C/broker-a/write-permission", &permissions).await;

@@ -6,8 +6,7 @@
 //! | `description` | checks each request and answer of that caller against `api/openapi.json` |
 //! | `openapi` | that the description is complete, and promises nothing that the server does not do |
 //! | `writes` | registration, heartbeat, patch, unregister, permission, topics, KV |
-//! | `reads` | routes and lists, their consistency and freshness |
-//! | `waiting` | reads that wait for a change |
+//! | `reads` | routes and lists, their consistency and freshness; reads that wait for a change |
 //! | `drains` | drained brokers |
 //! | `outcomes` | calls that fail or have an unknown outcome |
 //! | `hostile` | wrong, odd and oversized input; names that only RocketMQ's protocol allows |
@@ -33,5 +32,4 @@ mod roles;
 mod serving;
 mod tls;
 mod trouble;
-mod waiting;
 mod writes;

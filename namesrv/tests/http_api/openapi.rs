@@ -25,7 +25,7 @@ use signpost_namesrv::fake_log::{Calls, Proposals};
 use signpost_namesrv::http::{CallRole, calls};
 use signpost_namesrv::service::PeerCallHandler;
 
-use crate::description::{DESCRIPTION, FILE, Operation, entries, text};
+use crate::description::{DESCRIPTION, Operation, entries, text};
 use crate::fixture::{Ask, Reply, TOKEN, TestApi, token_of};
 
 /// The epoch of the broker in the examples.
@@ -41,21 +41,18 @@ pub(crate) struct Example {
 }
 
 impl Example {
-    /// One for each example of its body, with all parameters that have an example.
-    fn all_of(operation: Operation) -> Vec<Self> {
-        let parameters = operation.parameters().filter(|it| !it["example"].is_null());
-        let parameters: Vec<_> = parameters.map(|it| (it, as_text(&it["example"]))).collect();
-        let examples = entries(&operation.body()["examples"]);
-        let mut bodies: Vec<_> = examples.map(|(_, it)| Some(it["value"].clone())).collect();
-        if bodies.is_empty() {
-            bodies.push(None);
-        }
-        let example = |body| Self { operation, parameters: parameters.clone(), body };
-        bodies.into_iter().map(example).collect()
-    }
-
+    /// For each operation, one for each example of its body, with all parameters that have an example.
     fn all() -> impl Iterator<Item = Self> {
-        DESCRIPTION.operations().flat_map(Self::all_of)
+        DESCRIPTION.operations().flat_map(|operation| {
+            let given = operation.parameters().filter(|it| !it["example"].is_null());
+            let given: Vec<_> = given.map(|it| (it, as_text(&it["example"]))).collect();
+            let examples = entries(&operation.body()["examples"]);
+            let mut bodies: Vec<_> = examples.map(|(_, it)| Some(it["value"].clone())).collect();
+            if bodies.is_empty() {
+                bodies.push(None);
+            }
+            bodies.into_iter().map(move |body| Self { operation, parameters: given.clone(), body })
+        })
     }
 
     /// The first example of a call of the route table, without its optional parameters.
@@ -145,7 +142,7 @@ pub(crate) async fn scene() -> TestApi {
 #[tokio::test(start_paused = true)]
 async fn anyone_gets_the_file() {
     let reply = TestApi::start().get("/v1/openapi.json").await;
-    assert!(reply.text == std::fs::read_to_string(FILE).expect("the description"));
+    assert!(reply.text == signpost_api::OPENAPI);
 }
 
 #[test]
@@ -268,10 +265,6 @@ async fn each_status_that_is_described_is_answered() {
 
 #[track_caller]
 fn assert_same(served: &BTreeSet<String>, described: &BTreeSet<String>) {
-    assert!(
-        served == described,
-        "not in api/openapi.json: {:#?}\nonly there: {:#?}",
-        served.difference(described).collect::<Vec<_>>(),
-        described.difference(served).collect::<Vec<_>>()
-    );
+    let (missing, extra) = (served - described, described - served);
+    assert!(served == described, "not in api/openapi.json: {missing:#?}\nonly there: {extra:#?}");
 }

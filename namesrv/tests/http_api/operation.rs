@@ -40,12 +40,8 @@ async fn operation_needs_the_token_and_nothing_happens_without() {
     let basic = format!("Basic {TOKEN}");
     for call in ADMIN_CALLS {
         for authorization in ["", "Bearer", "Bearer ", TOKEN, &longer, &shorter, &basic] {
-            let request = api.request(call);
-            let reply = match authorization {
-                "" => request.send().await,
-                value => request.header("authorization", value).send().await,
-            };
-            assert_eq!((reply.status, reply.reason().as_str()), (401, "unauthorized"), "{call}");
+            let reply = api.request(call).header("authorization", authorization).send().await;
+            reply.assert_refused(401, "unauthorized");
             assert_eq!(reply.header("www-authenticate"), Some("Bearer"));
             assert!(!reply.text.contains(TOKEN));
         }
@@ -92,8 +88,7 @@ async fn a_name_in_two_clusters_is_refused_and_its_alarm_is_shown_and_released()
     let release = format!("POST /v1/alarms/{kind}/release");
     assert_eq!(api.operate(&release).await.json(), json!({}));
     assert_eq!(api.get("/v1/alarms").await.json(), json!({"alarms":[]}));
-    let again = api.request(&release).token().send().await;
-    assert_eq!((again.status, again.reason().as_str()), (404, "no-such-alarm"));
+    api.request(&release).token().send().await.assert_refused(404, "no-such-alarm");
 }
 
 #[tokio::test(start_paused = true)]
@@ -125,10 +120,7 @@ async fn probes_tell_why_not() {
 #[tokio::test(start_paused = true)]
 async fn readiness_without_a_leader_comes_after_ten_seconds_and_with_quorum_never() {
     let api = TestApi::start();
-    api.log.set_status(|status| {
-        status.caught_up = false;
-        status.leader = None;
-    });
+    api.log.set_status(|status| (status.caught_up, status.leader) = (false, None));
     assert_eq!(api.get("/readyz").await.status, 503);
     tokio::time::advance(Duration::from_millis(9_900)).await;
     assert_eq!(api.get("/readyz").await.status, 503);

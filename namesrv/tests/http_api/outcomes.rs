@@ -42,8 +42,7 @@ async fn a_removed_replica_sends_everybody_to_its_peers() {
     let api = TestApi::with_broker(&["A"]).await;
     api.log.set_status(|status| status.removed = true);
     for call in CALLS {
-        let reply = api.request(call).send().await;
-        assert_eq!((reply.status, reply.reason().as_str()), (421, "removed"), "{call}");
+        api.request(call).send().await.assert_refused(421, "removed");
     }
     let peers = api.get("/v1/routes/A").await.problem().peers;
     assert_eq!(peers, ["http-2:8876", "http-3:8876"]);
@@ -53,11 +52,7 @@ async fn a_removed_replica_sends_everybody_to_its_peers() {
 #[tokio::test(start_paused = true)]
 async fn an_empty_replica_knows_nothing() {
     let api = TestApi::start();
-    api.log.set_status(|status| {
-        status.initialized = false;
-        status.leader = None;
-        status.cluster = None;
-    });
+    api.log.set_status(|it| (it.initialized, it.leader, it.cluster) = (false, None, None));
     for call in CALLS {
         assert_eq!(api.request(call).send().await.status, 503, "{call}");
     }
@@ -99,24 +94,21 @@ async fn a_read_whose_round_has_failed_gets_a_reason_that_allows_asking_another_
 async fn a_stopping_replica_says_so() {
     let api = TestApi::start();
     api.service.shutdown().await;
-    let reply = api.put(BROKER, BODY).await;
-    assert_eq!((reply.status, reply.reason().as_str()), (503, "stopping"));
+    api.put(BROKER, BODY).await.assert_refused(503, "stopping");
 }
 
 #[tokio::test(start_paused = true)]
 async fn another_history_is_refused_before_anything_else() {
     let api = TestApi::start();
     let entries = api.log.last_index();
-    let theirs = Uuid::from_u128(0xBAD).to_string();
-    for call in ["GET /v1/routes/A", CALLS[8], "GET /v1/cluster", "DELETE /v1/brokers/C/broker-a/0"]
-    {
+    let [ours, theirs] = [0xC1, 0xBAD].map(|number| Uuid::from_u128(number).to_string());
+    for call in CALLS.into_iter().chain(["GET /v1/cluster"]) {
         let reply = api.request(call).header(headers::CLUSTER, &theirs).send().await;
-        assert_eq!((reply.status, reply.reason().as_str()), (409, "other-history"), "{call}");
-        let ours = Uuid::from_u128(0xC1).to_string();
+        reply.assert_refused(409, "other-history");
         assert_eq!(reply.header(headers::CLUSTER), Some(ours.as_str()));
     }
     assert_eq!(api.log.last_index(), entries);
-    let ours = Uuid::from_u128(0xC1).to_string().to_uppercase();
+    let ours = ours.to_uppercase();
     let reply = api.ask(Method::GET, "/v1/topics").header(headers::CLUSTER, &ours).send().await;
     assert_eq!(reply.status, 200);
 }
@@ -144,9 +136,7 @@ async fn a_forward_that_never_left_is_definite_and_a_lost_answer_is_not() {
     api.log.begin_term(2, 2);
     api.log.set_peer(Arc::new(PeerCallHandler::to(&leader)));
     api.log.set_calls(Calls::Refuse);
-    let refused = api.put(BROKER, BODY).await;
-    assert_eq!((refused.status, refused.reason().as_str()), (503, "leader-unreachable"));
+    api.put(BROKER, BODY).await.assert_refused(503, "leader-unreachable");
     api.log.set_calls(Calls::LoseAnswer);
-    let lost = api.put(BROKER, BODY).await;
-    assert_eq!((lost.status, lost.reason().as_str()), (504, "unknown"));
+    api.put(BROKER, BODY).await.assert_refused(504, "unknown");
 }

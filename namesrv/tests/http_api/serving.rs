@@ -65,14 +65,10 @@ const GET: &str = "GET /v1/topics HTTP/1.1\r\nhost: x\r\n\r\n";
 
 /// Reads until the text that has come contains `word`, or the peer closes.
 pub(crate) async fn hear(stream: &mut (impl AsyncRead + Unpin), word: &str) -> String {
-    let mut text = Vec::new();
+    let mut text = Vec::with_capacity(4096);
     let reading = async {
-        let mut chunk = [0; 4096];
         while !String::from_utf8_lossy(&text).contains(word) {
-            match stream.read(&mut chunk).await {
-                Ok(0) | Err(_) => break,
-                Ok(bytes) => text.extend_from_slice(&chunk[..bytes]),
-            }
+            let Ok(1..) = stream.read_buf(&mut text).await else { break };
         }
     };
     timeout(DEADLINE, reading).await.expect("an answer or an end");
@@ -233,13 +229,9 @@ async fn a_stop_ends_waits_and_closes_idle_connections() {
 async fn what_does_not_end_is_cut_after_the_drain() {
     let served = serving(ServeLimits { drain_ms: 200, ..ServeLimits::default() }).await;
     served.api.log.set_proposals(signpost_namesrv::fake_log::Proposals::Hold);
-    let body = r#"{"value":"v"}"#;
-    let request = format!(
-        "PUT /v1/kv/N/K HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n\
-        signpost-deadline-ms: 60000\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    let mut hung = served.sent(&request).await;
+    let request = "PUT /v1/kv/N/K HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n\
+        signpost-deadline-ms: 60000\r\ncontent-length: 13\r\n\r\n{\"value\":\"v\"}";
+    let mut hung = served.sent(request).await;
     until_true("it is proposed", || served.api.log.held() > 0).await;
     served.end().await;
     assert_eq!(hear_all(&mut hung).await, "");

@@ -39,21 +39,20 @@ async fn an_identity_that_lives_elsewhere_is_taken_only_on_demand() {
     let api = TestApi::with_broker(&["TopicA"]).await;
     let other = r#"{"incarnation":8,"seq":1,"address":"other:10911"}"#;
     let refused = api.put(BROKER, other).await;
-    assert_eq!((refused.status, refused.reason().as_str()), (409, "live-elsewhere"));
+    refused.assert_refused(409, "live-elsewhere");
     assert_eq!(refused.problem().address.as_deref(), Some("broker-a:10911"));
     assert_eq!(api.put(&format!("{BROKER}?takeover=true"), other).await.status, 200);
     let former = r#"{"incarnation":7,"seq":2,"address":"broker-a:10911"}"#;
     let superseded = api.put(BROKER, former).await;
-    assert_eq!((superseded.status, superseded.reason().as_str()), (409, "superseded"));
+    superseded.assert_refused(409, "superseded");
     assert_eq!(superseded.problem().highest_incarnation, Some(8));
 }
 
 #[tokio::test(start_paused = true)]
 async fn topics_are_made_on_known_brokers_and_deleted_everywhere() {
     let api = TestApi::with_broker(&[]).await;
-    let made = api
-        .put("/v1/topics/New", r#"{"brokers":{"broker-a":{"readQueueNums":2,"writeQueueNums":3}}}"#)
-        .await;
+    let body = r#"{"brokers":{"broker-a":{"readQueueNums":2,"writeQueueNums":3}}}"#;
+    let made = api.put("/v1/topics/New", body).await;
     assert_eq!(made.json()["index"], json!(made.index()));
     // Its address is a name, so that no replica may call it.
     assert_eq!(made.json()["missingBrokers"][0]["broker"], json!("broker-a"));
@@ -61,7 +60,7 @@ async fn topics_are_made_on_known_brokers_and_deleted_everywhere() {
     assert_eq!((&queues["readQueueNums"], &queues["writeQueueNums"]), (&json!(2), &json!(3)));
     let entries = api.get("/v1/topics").await.json();
     let refused = api.put("/v1/topics/Other", r#"{"brokers":{"broker-a":{},"nobody":{}}}"#).await;
-    assert_eq!((refused.status, refused.reason().as_str()), (404, "no-such-broker"));
+    refused.assert_refused(404, "no-such-broker");
     assert_eq!(api.get("/v1/topics").await.json(), entries, "all or none");
     assert_eq!(api.delete("/v1/topics/New").await.status, 200);
     assert_eq!(api.get("/v1/routes/New").await.status, 404);

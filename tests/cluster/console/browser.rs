@@ -175,10 +175,9 @@ impl Browser {
             for theme in ["dark", "light"] {
                 self.set_theme(theme).await;
                 let picture = self.devtools("Page.captureScreenshot", json!({})).await;
-                let bytes =
-                    STANDARD.decode(picture["data"].as_str().expect("a picture")).expect("Base64");
-                std::fs::write(dir.join(format!("{name}-{width}-{theme}.png")), bytes)
-                    .expect(SCREENSHOTS);
+                let bytes = STANDARD.decode(picture["data"].as_str().expect("a picture"));
+                let file = dir.join(format!("{name}-{width}-{theme}.png"));
+                std::fs::write(file, bytes.expect("Base64")).expect(SCREENSHOTS);
             }
         }
         let log = self.must("/se/log", json!({"type": "browser"})).await;

@@ -67,18 +67,14 @@ fn each_schema_has_the_fields_of_the_type_with_its_name() {
         TransferLeader UpgradeFinished WritePermission Written ElectMaster Election GroupEntry GroupList GroupMember
         PreferMaster GroupRoles Join Joined MemberLog MemberProgress PutInSync Presence PresenceHeld
     };
-    known.extend([
-        ("EventKind", &types::EVENT_KINDS[..]),
-        ("QueueMapping", names_of::<QueueMapping>()),
-    ]);
+    known.insert("EventKind", &types::EVENT_KINDS);
+    known.insert("QueueMapping", names_of::<QueueMapping>());
     let served =
         known.iter().flat_map(|(name, fields)| fields.iter().map(move |it| format!("{name}.{it}")));
     let mut described = BTreeSet::new();
     // The server writes these two with other types than clients read them. The next test has all their fields.
     let schemas = entries(&DESCRIPTION.document["components"]["schemas"]);
-    for (name, schema) in
-        schemas.filter(|(name, _)| !["Route", "BrokerData"].contains(&name.as_str()))
-    {
+    for (name, schema) in schemas.filter(|(name, _)| !matches!(&name[..], "Route" | "BrokerData")) {
         let forms = schema["oneOf"].as_array().into_iter().flatten().chain([schema]);
         let fields = forms.flat_map(|form| entries(&form["properties"])).map(|(field, _)| &**field);
         let values = schema["enum"].as_array().into_iter().flatten().filter_map(|it| it.as_str());
