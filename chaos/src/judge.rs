@@ -69,7 +69,7 @@ impl Judgement {
 #[must_use]
 pub fn judge(run: &Run) -> Judgement {
     let Evidence { operations, lifetimes, .. } = &run.evidence;
-    let checked = checks::all(&run.evidence);
+    let checked = checks::all(&run.evidence, run.scenario.replicas);
     let mut results = CheckResults {
         violations: [&run.violations[..], &run.seen.violations, &checked.violations].concat(),
         unknown: [&run.doubts[..], &checked.unknown].concat(),

@@ -20,7 +20,7 @@ use signpost_testkit::lock;
 use crate::cluster::Cluster;
 use crate::faults::{CLOCKS_QUICK_PERCENT, Faults, Targets};
 use crate::network::{http_address, remoting_address};
-use crate::node::ELECTION_MAX;
+use crate::node::{BOOTSTRAPPING, ELECTION_MAX};
 use crate::report::{Report, count_calls, count_entries, fingerprint, skips};
 use crate::workload::{CLIENTS_HOST, Shared};
 use crate::world::World;
@@ -275,7 +275,7 @@ impl Running {
             let lines: Vec<String> = evidence.operations.iter().map(Operation::line).collect();
             std::fs::write(path, lines.join("\n")).expect("the history's file can be written");
         }
-        let mut results = checks::all(&evidence);
+        let mut results = checks::all(&evidence, *BOOTSTRAPPING.end());
         let refused = REFUSED.max(GRACE_AND_SYNCS + MESSAGES_UNTIL_GONE * self.latency);
         let (steady, all_stopped) = (self.steady.times, self.faults.power_cuts);
         let bounds = RemovalBounds { steady, all_stopped, refused, silent: SILENT };

@@ -14,12 +14,9 @@ use super::findings::Judged;
 use crate::access::proofs::is_entitled;
 use crate::history::{Operation, has_effect, identity};
 
-/// Replicas with a higher number are added during a run.
-const FIRST_REPLICAS: u64 = 3;
-
 /// Each entry that was applied while access control was enforced, and each refused call. What is counted are the calls of
 /// intruders that were refused.
-pub(super) fn check(truth: &Truth, operations: &[Operation]) -> Judged {
+pub(super) fn check(truth: &Truth, operations: &[Operation], first_replicas: u64) -> Judged {
     let mut violations = Vec::new();
     let intruders = || operations.iter().filter(|one| one.is_by_intruder());
     let writes: BTreeSet<String> = intruders().filter_map(|one| identity(one.write()?)).collect();
@@ -49,7 +46,7 @@ pub(super) fn check(truth: &Truth, operations: &[Operation]) -> Judged {
     let since = intruders().map(|one| one.began).min();
     // Neither does a replica that was added later, until it has caught up: clients ask another one then.
     let others =
-        operations.iter().filter(|one| !one.is_by_intruder() && one.replica <= FIRST_REPLICAS);
+        operations.iter().filter(|one| !one.is_by_intruder() && one.replica <= first_replicas);
     for one in others.filter(|one| one.is_denied() && since.is_some_and(|since| since <= one.began))
     {
         violations.push(format!("this client may do what it was refused:\n    {}", one.line()));

@@ -61,9 +61,9 @@ pub struct Evidence {
 }
 
 /// Runs every checker that needs nothing but this evidence: `leases::late`, [`stock::late`], `harmless` and
-/// `sends` need more than that.
+/// `sends` need more than that. The cluster began with the replicas 1 to `first_replicas`.
 #[must_use]
-pub fn all(evidence: &Evidence) -> CheckResults {
+pub fn all(evidence: &Evidence, first_replicas: u64) -> CheckResults {
     let Evidence { operations, journals, convergences, lifetimes, clocks_quick_percent } = evidence;
     let mut results = CheckResults::default();
     let mut add = |check, violations, judged| results.add(check, Judged { violations, judged });
@@ -91,7 +91,7 @@ pub fn all(evidence: &Evidence) -> CheckResults {
         add("outcomes", outcomes::check(truth, operations), unique_writes.count() as u64);
         let at_rest = convergences.iter().flat_map(|rest| &rest.replicas).count() as u64;
         add("durability", durability::check(truth, operations, convergences), at_rest);
-        results.add("access", access::check(truth, operations));
+        results.add("access", access::check(truth, operations, first_replicas));
     }
     cut_short.into_iter().take(TOLD_MAX).for_each(|why| results.doubt("linearizable", why));
     results

@@ -45,7 +45,7 @@ fn found(written: Vec<RouteCommand>, history: &[Operation]) -> (usize, u64) {
     commands.push(set_mode(AccessMode::Enforced));
     commands.extend(written);
     let log: Vec<_> = (1..).zip(commands).collect();
-    let judged = check(&truth(&log), history);
+    let judged = check(&truth(&log), history, 3);
     (judged.violations.len(), judged.judged)
 }
 
@@ -102,5 +102,8 @@ fn who_may_write_must_not_be_refused() {
         |moment| Operation { began: ms(moment), ended: ms(moment + 1), ..denied(put("k", "a")) };
     let intruder = Operation { began: ms(20), ended: ms(21), ..intruder };
     assert_eq!(found(Vec::new(), &[intruder.clone(), at(30)]), (1, 1));
+    let at_fifth = [intruder.clone(), Operation { replica: 5, ..at(30) }];
+    assert_eq!(check(&truth(&[]), &at_fifth, 5).violations.len(), 1, "the cluster began with five");
+    assert_eq!(found(Vec::new(), &at_fifth), (0, 1), "that replica has joined later");
     assert_eq!(found(Vec::new(), &[intruder, at(10)]), (0, 1), "access control was being set up");
 }

@@ -31,7 +31,7 @@ fn good_run() -> Evidence {
 fn found(breaking: impl FnOnce(&mut Evidence)) -> Vec<String> {
     let mut evidence = good_run();
     breaking(&mut evidence);
-    all(&evidence).violations.into_iter().map(|violation| violation.check).collect()
+    all(&evidence, 3).violations.into_iter().map(|violation| violation.check).collect()
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn each_broken_run_is_caught_by_its_checker() {
 fn checks_that_need_a_replay_judge_nothing_when_the_replicas_disagree() {
     let mut run = good_run();
     run.journals.insert(3, journal(&[(2, put("k", "x"))]));
-    let judged = all(&run).judged;
+    let judged = all(&run, 3).judged;
     for check in ["answers", "outcomes", "durability"] {
         assert_eq!(judged.get(check).unwrap_or(&0), &0, "{check}");
     }
