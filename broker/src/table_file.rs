@@ -93,7 +93,8 @@ pub(crate) trait Table:
         let (other_version, other_entries) = other.parts();
         *version = *other_version;
         entries.remove(name);
-        entries.append(other_entries);
+        // `append` may build the whole map anew.
+        entries.extend(other_entries.pop_first());
     }
 }
 

@@ -126,3 +126,12 @@ async fn a_stop_writes_the_changes_that_a_crashed_process_has_left() {
     tokio::task::spawn_blocking(move || next.finish()).await.unwrap();
     assert_eq!(read::<Numbers>(&path, "").unwrap(), *crashed.get());
 }
+
+#[test]
+fn a_change_does_not_rebuild_the_table_in_memory() {
+    let of = (0..1000).map(|number| (format!("{number:05}"), number)).collect();
+    let mut table = Numbers { version: 7, of };
+    let (place, change) = (&raw const table.of["00000"], table.only("last", Some(1)));
+    table.take("last", change);
+    assert_eq!((&raw const table.of["00000"], table.of["last"]), (place, 1));
+}
