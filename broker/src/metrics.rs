@@ -31,14 +31,14 @@ use crate::statistics::{Counted, Statistics, Times, Unit};
 type Labels<const N: usize> = [(&'static str, String); N];
 
 /// Rates are of at least this long.
-const RATE_MS: i64 = 1_000;
+const RATE_MS: u64 = 1_000;
 /// The content type of OpenMetrics.
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The last answer to [`Metrics::rates`], and the counts that it was made from.
 #[derive(Debug, Default)]
 struct Rates {
-    at_ms: i64,
+    at_ms: u64,
     counts: [u64; 4],
     a_second: [f64; 4],
 }
@@ -75,7 +75,7 @@ impl Metrics {
             started_ms,
             started: Instant::now(),
             pulls_without_messages: AtomicU64::new(0),
-            rates: Mutex::new(Rates { at_ms: started_ms, ..Rates::default() }),
+            rates: Mutex::default(),
             put_times: Times::default(),
             get_times: Times::default(),
             broker_put: Counted::new(0),
@@ -175,8 +175,9 @@ impl Metrics {
 
     /// How often something has happened a second since the last question: messages stored, messages handed out, pulls that
     /// found messages, pulls that did not. Questions within a second get the same answer.
-    pub(crate) fn rates(&self, now_ms: i64) -> [f64; 4] {
+    pub(crate) fn rates(&self) -> [f64; 4] {
         let mut last = self.rates.lock();
+        let now_ms = self.elapsed_ms();
         let elapsed_ms = now_ms - last.at_ms;
         if elapsed_ms >= RATE_MS {
             let (put, got) = (self.broker_put.totals(), self.broker_got.totals());
@@ -283,4 +284,17 @@ fn metrics_of(service: &Service) -> Result<String, Refused> {
     let mut text = String::new();
     text::encode(&mut text, registry).map_err(|error| Refused::system(error.to_string()))?;
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rates_go_on_after_the_wall_clock_was_set_back() {
+        let mut metrics = Metrics::new(clock::wall_ms() + 3_600_000);
+        metrics.started -= std::time::Duration::from_millis(RATE_MS);
+        metrics.stored("T", 1, 1);
+        assert!(metrics.rates()[0] > 0.0);
+    }
 }

@@ -10,7 +10,6 @@ use signpost_remoting::broker::StatsHeader;
 use signpost_remoting::command::PROTOCOL_VERSION;
 use signpost_remoting::message::properties;
 
-use crate::clock;
 use crate::config::{FlushMode, ReplicateMode};
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
@@ -29,7 +28,7 @@ impl Service {
         let Totals { messages: put, bytes: put_bytes, .. } = metrics.broker_put.totals();
         let got = metrics.broker_got.totals().messages;
         let average = put_bytes as f64 / put.max(1) as f64;
-        let [put_rate, got_rate, found_rate, missed_rate] = metrics.rates(clock::wall_ms());
+        let [put_rate, got_rate, found_rate, missed_rate] = metrics.rates();
         // RocketMQ shows three figures: of the last 10 s, minute and ten minutes.
         let three = |rate: f64| format!("{rate:.2} {rate:.2} {rate:.2}");
         let table: BTreeMap<&str, String> = BTreeMap::from([
