@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use signpost_remoting::body::stats::members_offsets;
 use signpost_remoting::broker::{ConsumerClientHeader, ConsumerStatusHeader};
 use signpost_remoting::connection::Cause;
 use signpost_remoting::message::id::parse_offset_id;
 use signpost_remoting::{RemotingCommand, request, response};
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::refused::{Answer, Refused, done};
@@ -62,17 +62,12 @@ impl Service {
         }
         let question = ConsumerStatusHeader { client_id: None, ..header }.to_ext();
         let deadline = Instant::now() + EACH_TIMEOUT;
-        let mut answers = JoinSet::new();
-        for (id, connection) in members {
-            let request = RemotingCommand::request(request::GET_CONSUMER_STATUS_FROM_CLIENT)
-                .with_ext(question.clone());
-            answers.spawn(async move {
-                // Who does not answer is left out, as with RocketMQ.
-                let answer = connection.invoke(request, deadline).await.ok()?;
-                Some((id, answer.body.to_vec()))
-            });
-        }
-        let answers = answers.join_all().await.into_iter().flatten().collect();
-        Ok(done().with_body(members_offsets(&answers)))
+        let request =
+            RemotingCommand::request(request::GET_CONSUMER_STATUS_FROM_CLIENT).with_ext(question);
+        let asked = members.values().map(|member| member.invoke(request.clone(), deadline));
+        let answers = join_all(asked).await.into_iter().zip(members.into_keys());
+        // A member that does not answer is left out, as with RocketMQ.
+        let answers = answers.filter_map(|(answer, id)| Some((id, answer.ok()?.body.to_vec())));
+        Ok(done().with_body(members_offsets(&answers.collect())))
     }
 }

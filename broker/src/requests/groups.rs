@@ -114,10 +114,8 @@ impl Service {
         let all = self.blocking(move |service| {
             let mut all: BTreeMap<String, Vec<GroupProgress>> = BTreeMap::new();
             for (name, group, offsets) in service.offsets.matching(|_, _| true) {
-                let topic = service.topics.get(&name);
-                let Some(topic) = topic.filter(|topic| topic.order || !only_ordered) else {
-                    continue;
-                };
+                let topic = service.topics.get(&name).filter(|topic| topic.order || !only_ordered);
+                let Some(topic) = topic else { continue };
                 let progress = service.progress(&group, &name, &topic, &offsets)?;
                 all.entry(group).or_default().push(progress);
             }
@@ -166,12 +164,10 @@ impl Service {
         }
         let queues = only.map_or(0..topic.read_queue_nums, |only| only..only + 1);
         let offsets = self.blocking(move |service| {
-            let offsets = queues.map(u32::cast_signed).map(|queue_id| {
-                service.reset_to(&header, queue_id).map(|offset| (queue_id, offset))
-            });
-            offsets.collect::<Result<BTreeMap<i32, i64>, Refused>>()
+            let reset = |queue_id| Ok((queue_id, service.reset_to(&header, queue_id)?));
+            queues.map(u32::cast_signed).map(reset).collect()
         });
-        let offsets = offsets.await?;
+        let offsets: BTreeMap<i32, i64> = offsets.await?;
         self.offsets.reset(&group, &name, &offsets)?;
         self.held.wake(&name, None);
         self.offsets.flushed().await?;

@@ -22,8 +22,8 @@ impl Service {
     /// called this broker already, but replicas cannot call a broker behind a NAT, or one that is registered under a
     /// host name.
     pub(crate) async fn follow_topic_changes(self: Arc<Self>, stop: CancellationToken) {
-        let mut lease = self.name_cluster.lease.clone();
-        let mut epoch = None;
+        let names = &self.name_cluster;
+        let (mut lease, mut epoch) = (names.lease.clone(), None);
         loop {
             let registered = async {
                 let status =
@@ -37,11 +37,8 @@ impl Service {
                     stop.run_until_cancelled(self.repeat_new_topics()).await;
                 }
             }
-            let asking = async {
-                self.name_cluster
-                    .fetch_pending_changes(self.name_cluster.catching_up.lock().await)
-                    .await
-            };
+            let asking =
+                async { names.fetch_pending_changes(names.catching_up.lock().await).await };
             let Some(pending) = stop.run_until_cancelled(asking).await else { return };
             self.make_all_changes(pending).await;
         }
@@ -53,18 +50,16 @@ impl Service {
     /// # Errors
     /// The broker is registered, and the name cluster has not said which changes there are.
     pub(super) async fn catch_up(&self) -> Result<(), Refused> {
+        let names = &self.name_cluster;
         // If the broker gets a new epoch during the first attempt, it must ask once more.
         for _ in 0..2 {
             let came = Instant::now();
-            let last_begun = self.name_cluster.catching_up.lock().await;
+            let last_begun = names.catching_up.lock().await;
             // All sends that wait share the next request.
-            if self.name_cluster.may_have_missed_changes()
-                && last_begun.is_none_or(|begun| begun < came)
-            {
-                self.make_all_changes(self.name_cluster.fetch_pending_changes(last_begun).await)
-                    .await;
+            if names.may_have_missed_changes() && last_begun.is_none_or(|begun| begun < came) {
+                self.make_all_changes(names.fetch_pending_changes(last_begun).await).await;
             }
-            if !(self.name_cluster.may_have_missed_changes() && self.name_cluster.holds_lease()) {
+            if !(names.may_have_missed_changes() && names.holds_lease()) {
                 return Ok(());
             }
         }

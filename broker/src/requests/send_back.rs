@@ -97,9 +97,9 @@ impl Service {
         Ok(())
     }
 
-    /// What becomes of a message that a client itself sends to a retry topic: as it is, or a dead
-    /// letter if consuming it has failed too often. Ordered consumers send only what they
-    /// have given up: each try was theirs.
+    /// Makes a message that a client itself sends to a retry topic a dead letter, if consuming it has
+    /// failed too often. Ordered consumers retry by themselves, so they send only what they
+    /// have given up.
     pub(super) async fn divert_retry(
         &self,
         retries_max: Option<i32>,
