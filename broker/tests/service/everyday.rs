@@ -29,8 +29,7 @@ async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
     assert_eq!(consumer.progress("T", "1").await, "3", "now it is taken again");
 
     // A pull that waits is answered at once.
-    let held = consumer.pull_held("T", 1, 3, 20_000);
-    let mut held = std::pin::pin!(held);
+    let mut held = std::pin::pin!(consumer.pull_held("T", 1, 3, 20_000));
     assert!(futures_util::poll!(held.as_mut()).is_pending());
     assert_eq!(reset(&[]).await.code, 0);
     let moved = tokio::time::timeout(std::time::Duration::from_secs(10), held).await.unwrap();

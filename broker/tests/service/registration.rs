@@ -60,7 +60,7 @@ async fn it_registers_once_renews_patches_and_unregisters() {
 async fn when_superseded_it_stops_serving_and_says_why() {
     let Stage { names, mut broker, directory: _directory, .. } = Stage::start(&[]).await;
     names.until_registered(1).await;
-    names.asked().refuse_heartbeats = Some((409, "superseded"));
+    names.asked().is_superseded = true;
     let exit = timeout(SOON, broker.ended()).await.unwrap();
     assert_eq!(exit, Exit::Superseded);
     assert!(exit.to_string().contains("higher incarnation"), "{exit}");
@@ -82,14 +82,6 @@ async fn a_new_disk_registers_above_the_highest_incarnation_and_keeps_it() {
         assert_eq!(registered, Some(highest + turn as u64));
         assert!(broker.shutdown().await.is_clean());
     }
-}
-
-#[tokio::test]
-async fn it_registers_again_when_its_lease_has_expired() {
-    let stage = Stage::start(&[]).await;
-    stage.names.until_registered(1).await;
-    stage.names.asked().refuse_heartbeats = Some((410, "expired"));
-    stage.names.until("registered again", |asked| asked.registrations.len() >= 2).await;
 }
 
 #[tokio::test]

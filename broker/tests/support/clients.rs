@@ -9,9 +9,8 @@ use signpost_remoting::body::{LockBatch, QueueRef};
 use signpost_remoting::message::{StoredMessage, batch, properties};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::send::{SendHeader, SendResponse};
-use signpost_remoting::{
-    Client, ClientOptions, Connection, Handler, RemotingCommand, Reply, response,
-};
+use signpost_remoting::{Client, ClientOptions, Connection, RemotingCommand, Reply, response};
+use signpost_testkit::lock;
 use signpost_testkit::requests::{self, send, send_header};
 
 use super::soon;
@@ -59,27 +58,20 @@ pub fn batch_of(messages: &[(impl AsRef<str>, impl AsRef<str>)]) -> bytes::Bytes
     batch::encode(&inner.collect::<Vec<_>>()).unwrap()
 }
 
-/// The pushes that a consumer was sent: the groups that have changed. What tools ask it through the
-/// broker it answers with what it was asked.
-#[derive(Default)]
-pub struct Pushes(Mutex<Vec<String>>);
-
-impl Handler for Pushes {
-    fn request(&self, _: &Connection, request: RemotingCommand) -> Reply {
-        if !request.is_oneway() {
-            let fields: Vec<_> = request.ext.iter().map(|(k, v)| format!("{k}={v}")).collect();
-            let said = serde_json::json!({
-                "messageQueueTable": { "asked": request.code },
-                "fields": fields,
-                "bytes": request.body.len(),
-            });
-            return Reply::Now(RemotingCommand::response(0).with_body(said.to_string()));
-        }
+/// Notes the groups that a consumer is told have changed. A tool's question is answered with what was asked.
+fn answer(pushes: &Mutex<Vec<String>>, request: RemotingCommand) -> Reply {
+    if request.is_oneway() {
         assert_eq!(request.code, 40);
-        let group = request.ext.get("consumerGroup").expect("mandatory").to_owned();
-        self.0.lock().unwrap().push(group);
-        Reply::Nothing
+        lock(pushes).push(request.ext.get("consumerGroup").expect("mandatory").to_owned());
+        return Reply::Nothing;
     }
+    let fields: Vec<_> = request.ext.iter().map(|(k, v)| format!("{k}={v}")).collect();
+    let said = serde_json::json!({
+        "messageQueueTable": { "asked": request.code },
+        "fields": fields,
+        "bytes": request.body.len(),
+    });
+    Reply::Now(RemotingCommand::response(0).with_body(said.to_string()))
 }
 
 /// A producer, a member of a consumer group or an operator's tool, on a connection of its own.
@@ -88,13 +80,14 @@ pub struct Peer {
     address: String,
     pub id: String,
     pub group: String,
-    pub pushes: Arc<Pushes>,
+    pushes: Arc<Mutex<Vec<String>>>,
 }
 
 impl Peer {
     pub fn new(broker: &Broker, group: &str, id: &str) -> Self {
-        let pushes = Arc::new(Pushes::default());
-        let handler: Arc<dyn Handler> = pushes.clone();
+        let pushes = Arc::new(Mutex::default());
+        let noted = pushes.clone();
+        let handler = Arc::new(move |_: &Connection, request| answer(&noted, request));
         let client = Client::new(ClientOptions { handler, ..ClientOptions::default() });
         let (id, group) = (id.to_owned(), group.to_owned());
         Self { client, address: broker.addr().to_string(), id, group, pushes }
@@ -251,11 +244,11 @@ impl Peer {
     /// Waits until it has been pushed so often.
     pub async fn until_pushed(&self, times: usize) {
         soon(&format!("pushed {times} times"), async || self.pushed() >= times).await;
-        assert!(self.pushes.0.lock().unwrap().iter().all(|group| *group == self.group));
+        assert!(lock(&self.pushes).iter().all(|group| *group == self.group));
     }
 
     pub fn pushed(&self) -> usize {
-        self.pushes.0.lock().unwrap().len()
+        lock(&self.pushes).len()
     }
 }
 

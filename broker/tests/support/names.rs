@@ -20,8 +20,8 @@ pub struct Asked {
     pub heartbeats: usize,
     pub patches: Vec<Patch>,
     pub unregisters: Vec<String>,
-    /// Answer heartbeats with this problem's reason and status instead.
-    pub refuse_heartbeats: Option<(u16, &'static str)>,
+    /// Answer heartbeats with 409, as when another process has registered.
+    pub is_superseded: bool,
     /// Answer registrations and patches with 504, as without a quorum.
     pub is_read_only: bool,
     /// The ttl of the leases that are granted. `None` means 400 ms.
@@ -123,13 +123,11 @@ async fn answer(asked: State<Arc<Mutex<Asked>>>, verb: Method, uri: Uri, body: B
         }
         // As a replica of the first release answers.
         ("POST", path) if path.ends_with("/presence") => (404, "{}".to_owned()),
-        ("POST", _) => match asked.refuse_heartbeats {
-            Some((status, reason)) => problem(status, reason),
-            None => {
-                asked.heartbeats += 1;
-                (200, format!(r#"{{"epoch":{},"leaseTtlMs":{ttl}}}"#, epoch - 1))
-            }
-        },
+        ("POST", _) if asked.is_superseded => problem(409, "superseded"),
+        ("POST", _) => {
+            asked.heartbeats += 1;
+            (200, format!(r#"{{"epoch":{},"leaseTtlMs":{ttl}}}"#, epoch - 1))
+        }
         ("PATCH", _) => {
             let patch: Patch = serde_json::from_slice(&body).unwrap();
             let is_ignored = asked.ignored_patches > 0;

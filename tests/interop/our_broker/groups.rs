@@ -8,8 +8,7 @@ use signpost_remoting::request;
 use signpost_testkit::wait::until_seen;
 use tokio::time::Instant;
 
-use super::Side;
-use super::ours::{NAME, Ours};
+use super::{NAME, Ours, Side};
 use crate::support::cluster::Cluster;
 use crate::support::stock::clients::{Clients, Heard, Received, heard};
 

@@ -1,7 +1,6 @@
 //! `mqadmin` of both versions.
 
-use super::Side;
-use super::ours::{NAME, Ours};
+use super::{NAME, Ours, Side};
 use crate::support::cluster::Cluster;
 use crate::support::stock::mqadmin::Mqadmin;
 use crate::support::stock::{CLUSTER, Version};
