@@ -50,9 +50,8 @@ pub(crate) async fn throughput(options: &Options) -> Result<()> {
         rounds.add([read, pulled, files].map(|rate| rate / 1e6).to_vec());
     }
     rounds.show_medians();
-    report::figure("read ÷ files read", format!("{:.2}", rounds.ratio(0, 2)));
-    let pulled = rounds.ratio(1, 2);
-    report::figure("pulled over TCP, one client ÷ files read", format!("{pulled:.2}"));
+    rounds.show_ratio("read ÷ files read", 0, 2);
+    rounds.show_ratio("pulled over TCP, one client ÷ files read", 1, 2);
     broker.shutdown().await;
     tokio::task::spawn_blocking(move || store.close()).await?;
     Ok(())

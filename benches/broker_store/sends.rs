@@ -45,7 +45,7 @@ pub(crate) async fn with_sync(options: &Options) -> Result<()> {
             rounds.add(vec![sends, syncs]);
         }
         rounds.show_medians();
-        report::figure("sends for each fdatasync", format!("{:.2}", rounds.ratio(0, 1)));
+        rounds.show_ratio("sends for each fdatasync", 0, 1);
     }
     broker.shutdown().await;
     Ok(())
@@ -90,7 +90,7 @@ pub(crate) async fn without_sync(options: &Options) -> Result<()> {
     }
     rounds.show_medians();
     report::at_least("appends for each raw write", rounds.ratio(0, 1), 0.5);
-    report::figure("CPU time, an append's ÷ a raw write's", format!("{:.2}", rounds.ratio(2, 3)));
+    rounds.show_ratio("CPU time, an append's ÷ a raw write's", 2, 3);
     report::figure("µs of an append's CPU that make the message", making(&body)?);
     if let Some(store) = Arc::into_inner(store) {
         tokio::task::spawn_blocking(move || store.close()).await?;

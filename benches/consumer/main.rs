@@ -81,7 +81,7 @@ async fn main() {
     }
     rounds.show_medians();
     report::at_least("messages for a CPU second, Rust / Java", rounds.ratio(0, 1), 2.0);
-    report::figure("messages a second, Rust / Java", format!("{:.2}", rounds.ratio(2, 3)));
+    rounds.show_ratio("messages a second, Rust / Java", 2, 3);
 }
 
 /// Processor time and elapsed time from the first message to the last. As in Java, each message is handed to a pool.

@@ -63,9 +63,16 @@ impl Cluster {
     /// Registers the brokers whose route is read, and waits until all replicas have them. Returns the leader and a follower.
     pub(crate) async fn fill(&self) -> Result<(u64, u64)> {
         let (leader, [follower, _]) = self.roles().await;
-        fixture::register(self.http(leader), BROKERS, TOPICS).await?;
+        fixture::register(self.http(leader), 0..BROKERS, TOPICS).await?;
         self.converged().await;
         Ok((leader, follower))
+    }
+
+    /// Fails if there was an election.
+    pub(crate) async fn still_led_by(&self, leader: u64, term: u64) -> Result<()> {
+        let (before, now) = ((leader, term), self.leader().await);
+        let error = format!("there was an election: leader and term {before:?}, then {now:?}");
+        if now == before { Ok(()) } else { Err(error.into()) }
     }
 
     pub(crate) async fn log_counters(&self, id: u64) -> Result<LogCounters> {

@@ -34,16 +34,15 @@ pub(crate) struct FailoverArgs {
     rounds: usize,
 }
 
-pub(crate) async fn run(options: &FailoverArgs) -> Result<()> {
-    let rounds = options.rounds;
+pub(crate) async fn run(&FailoverArgs { rounds }: &FailoverArgs) -> Result<()> {
     report::title(&format!(
         "failover: kill -9 of the leader → first acknowledged write, {rounds} rounds"
     ));
     let cluster = cluster::start(&[]).await;
     let (leader, _) = cluster.leader().await;
-    fixture::register(cluster.http(leader), 2, 10).await?;
+    fixture::register(cluster.http(leader), 0..2, 10).await?;
     let mut outages_ms = Vec::new();
-    let mut acknowledged = Vec::new();
+    let mut acknowledged: Vec<BTreeSet<String>> = Vec::new();
     let (mut reads, mut failed_reads, mut elections) = (0, 0, 0);
     for round in 0..rounds {
         let (leader, term) = cluster.leader().await;
@@ -70,17 +69,17 @@ pub(crate) async fn run(options: &FailoverArgs) -> Result<()> {
     let mut lost = 0;
     let client = cluster.writer();
     for (round, keys) in acknowledged.iter().enumerate() {
-        lost += missing(&client, round, keys).await?;
+        let answer = client.kv_namespace(&namespace(round), ReadMode::Linearizable).await?;
+        let there = answer.value.map(|namespace| namespace.values).unwrap_or_default();
+        lost += keys.iter().filter(|key| !there.contains_key(*key)).count();
     }
     let writes: usize = acknowledged.iter().map(BTreeSet::len).sum();
     let at = |share| report::percentile(outages_ms.iter().copied(), share);
-    report::figure(
-        "p50, p90, p99, max",
-        format!("{:.0}, {:.0}, {:.0}, {:.0} ms", at(0.5), at(0.9), at(0.99), at(1.0)),
-    );
+    let [p50, p90, p99, max] = [0.5, 0.9, 0.99, 1.0].map(at);
+    report::figure("p50, p90, p99, max", format!("{p50:.0}, {p90:.0}, {p99:.0}, {max:.0} ms"));
     report::figure("terms for each kill", format!("{:.2}", elections as f64 / rounds as f64));
-    report::at_most("p50, ms", at(0.5), GOALS_MS.0);
-    report::at_most("p99, ms", at(0.99), GOALS_MS.1);
+    report::at_most("p50, ms", p50, GOALS_MS.0);
+    report::at_most("p99, ms", p99, GOALS_MS.1);
     report::figure("acknowledged writes, lost of them", format!("{writes}, {lost}"));
     report::figure("local reads at survivors, failed", format!("{reads}, {failed_reads}"));
     match (lost, failed_reads) {
@@ -137,11 +136,4 @@ async fn read_until(address: SocketAddr, stop: CancellationToken) -> (u64, u64) 
         sleep(PAUSE).await;
     }
     (reads, failed)
-}
-
-/// How many of these keys a linearizable read does not show.
-async fn missing(client: &Client, round: usize, keys: &BTreeSet<String>) -> Result<usize> {
-    let answer = client.kv_namespace(&namespace(round), ReadMode::Linearizable).await?;
-    let there = answer.value.map(|namespace| namespace.values).unwrap_or_default();
-    Ok(keys.iter().filter(|key| !there.contains_key(*key)).count())
 }

@@ -8,8 +8,7 @@ use serde_json::json;
 use signpost_client::types::{DataVersion, Registration, TopicConfig};
 use signpost_remoting::{ExtFields, RemotingCommand, request};
 
-use crate::Result;
-use crate::http;
+use crate::{Result, http};
 
 /// The RocketMQ cluster of all brokers here.
 const CLUSTER: &str = "BenchCluster";
@@ -33,9 +32,9 @@ pub(crate) fn route_path(n: usize, consistency: &str) -> String {
     format!("/v1/routes/{}?consistency={consistency}", topic(n))
 }
 
-/// Where a broker's registration is.
-pub(crate) fn path(broker: &str) -> String {
-    format!("/v1/brokers/{CLUSTER}/{broker}/0")
+/// Where the `n`th broker's registration is.
+pub(crate) fn path(n: usize) -> String {
+    format!("/v1/brokers/{CLUSTER}/{}/0", broker(n))
 }
 
 fn address(n: usize) -> String {
@@ -46,21 +45,19 @@ fn address(n: usize) -> String {
 pub(crate) fn registration(n: usize, topics: usize, seq: u64, queues: u32) -> Registration {
     let config =
         TopicConfig { read_queue_nums: queues, write_queue_nums: queues, ..TopicConfig::default() };
-    let topics: BTreeMap<_, _> = (0..topics).map(|at| (topic(at), config.clone())).collect();
     Registration {
         incarnation: Some(1),
         seq: Some(seq),
         address: address(n),
         data_version: Some(DataVersion { counter: 1, timestamp: 1, state_version: 0 }),
-        topics,
+        topics: (0..topics).map(|at| (topic(at), config.clone())).collect(),
         ..Registration::default()
     }
 }
 
-/// The bytes of the whole HTTP request of a first registration.
-pub(crate) fn http_request(n: usize, topics: usize) -> Result<Vec<u8>> {
-    let body = serde_json::to_vec(&registration(n, topics, 1, QUEUES))?;
-    Ok(http::request("PUT", &path(&broker(n)), &body))
+/// The bytes of the whole HTTP request with which the `n`th broker registers.
+pub(crate) fn put(n: usize, registration: &Registration) -> Vec<u8> {
+    http::request("PUT", &path(n), &serde_json::to_vec(registration).expect("names and numbers"))
 }
 
 /// The `counter`th registration of a broker as a stock 5.x one sends it (code 103): the first is the same as over HTTP,
@@ -99,11 +96,15 @@ pub(crate) fn remoting_request(n: usize, topics: usize, counter: u32) -> Result<
     Ok(RemotingCommand::request(request::REGISTER_BROKER).with_ext(ext).with_body(body))
 }
 
-/// Registers `brokers` brokers with the same topics, one after another.
-pub(crate) async fn register(at: SocketAddr, brokers: usize, topics: usize) -> Result<()> {
+/// Registers the brokers of these numbers with the same topics, one after another.
+pub(crate) async fn register(
+    at: SocketAddr,
+    brokers: impl Iterator<Item = usize>,
+    topics: usize,
+) -> Result<()> {
     let mut connection = http::Connection::open(at).await?;
-    for n in 0..brokers {
-        connection.ask(&http_request(n, topics)?).await?;
+    for n in brokers {
+        connection.ask(&put(n, &registration(n, topics, 1, QUEUES))).await?;
     }
     Ok(())
 }

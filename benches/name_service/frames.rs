@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use signpost_remoting::{FrameCodec, FrameLimits, RemotingCommand, response};
+use signpost_remoting::{FrameCodec, RemotingCommand, response};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio_util::codec::Decoder as _;
 
@@ -47,7 +47,7 @@ pub(crate) async fn answer(address: SocketAddr, request: &[u8]) -> Result<Vec<u8
 
 pub(crate) fn bytes_of(request: &RemotingCommand) -> Result<Vec<u8>> {
     let mut bytes = BytesMut::new();
-    FrameCodec::new(FrameLimits::default()).encode_into(request, &mut bytes)?;
+    FrameCodec::default().encode_into(request, &mut bytes)?;
     Ok(bytes.to_vec())
 }
 
@@ -62,8 +62,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> FrameConnection<S> {
         self.stream.flush().await?;
         let length = self.next_frame().await?;
         let bytes = self.buffer[..length].to_vec();
-        let mut codec = FrameCodec::new(FrameLimits::default());
-        let answer = codec.decode(&mut self.buffer)?.ok_or("half an answer")?;
+        let answer = FrameCodec::default().decode(&mut self.buffer)?.ok_or("half an answer")?;
         match answer.code {
             response::SUCCESS => Ok(bytes),
             code => Err(format!("code {code}: {:?}", answer.remark).into()),

@@ -40,7 +40,7 @@ pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
     cluster.finish_upgrade().await;
 
     // It gets the heartbeats as a fourth controller, and only reads them: the least that any server must do.
-    let sink = server::echo(usize::MAX, &[]).await?;
+    let sink = server::Job::Echo { request_bytes: usize::MAX, answer: Vec::new() }.start().await?;
     let [idle] = shares([cluster.pid(cluster.leader().await.0)], options.seconds).await?;
     let mut pairs = Vec::new();
     for number in 0..options.groups {
@@ -96,10 +96,8 @@ async fn shares<const N: usize>(pids: [u32; N], seconds: u64) -> Result<[f64; N]
 
 async fn pair(cluster: &Cluster, sink: SocketAddr, name: &str) -> [GroupBroker; 2] {
     let controllers = [cluster.name_servers(), vec![sink]].concat();
-    let mut pair = [
-        GroupBroker::new(name, 1, &controllers).await,
-        GroupBroker::new(name, 2, &controllers).await,
-    ];
+    let new = |id| GroupBroker::new(name, id, &controllers);
+    let mut pair = [new(1).await, new(2).await];
     for broker in &mut pair {
         broker.heartbeat_interval = HEARTBEAT_INTERVAL;
         broker.join(TIMEOUT).await;

@@ -12,8 +12,9 @@ use crate::etcd::{Etcd, EtcdConnection, message};
 use crate::fixture::{self, BROKERS, TOPICS};
 use crate::load::{ClientConnection as _, Lane, compare, connect, open_callers};
 use crate::registrations::{Broker, all_at_once};
+use crate::server::{self, Job};
 use crate::support::security::Certificates;
-use crate::{Result, cluster, frames, server};
+use crate::{Result, cluster, frames};
 
 /// The version of a 5.x client.
 const CLIENT_VERSION: i32 = 513;
@@ -50,7 +51,7 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
     all_at_once(&brokers).await?;
     let request = frames::bytes_of(&lookup())?;
     let answer = frames::answer(address, &request).await?;
-    let echo = server::echo(request.len(), &answer).await?;
+    let echo = Job::Echo { request_bytes: request.len(), answer: answer.clone() }.start().await?;
     let mut servers =
         vec![("signpost", address, cluster.pid(leader)), ("echo", echo.address, echo.pid)];
     servers.extend(stock.as_ref().map(|stock| ("stock", stock.address, stock.pid)));
@@ -79,7 +80,7 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
             report::at_least("signpost ÷ echo", rates.ratio(0, 1), 0.25);
         }
         match stock {
-            Some(_) => report::figure("signpost ÷ stock", format!("{:.2}", rates.ratio(0, 2))),
+            Some(_) => rates.show_ratio("signpost ÷ stock", 0, 2),
             None => report::figure("stock name server", "SKIPPED, no folder of jars: see --help"),
         }
     }
@@ -137,8 +138,9 @@ pub(crate) struct AccessArgs {
 
 /// What access control costs a replica for each lookup: TLS, and signatures that it must check. All callers ask the same
 /// replica, which enforces access control.
-pub(crate) async fn access(options: &AccessArgs) -> Result<()> {
-    let AccessArgs { seconds, rounds, connections } = *options;
+pub(crate) async fn access(
+    &AccessArgs { seconds, rounds, connections }: &AccessArgs,
+) -> Result<()> {
     report::title(&format!(
         "access: 105, local, {connections} connections, access control enforced; lookups/s"
     ));

@@ -109,15 +109,9 @@ enum Scenario {
     Groups(groups::GroupsArgs),
     /// Elections under full write load
     Steady(writes::SteadyArgs),
-    /// Serves fixed bytes: the bare handler that reads are measured beside
+    /// Does the job of a child process
     #[command(hide = true)]
-    Bare(server::BareArgs),
-    /// Answers so many bytes with so many others: what lookups are measured beside
-    #[command(hide = true)]
-    Echo(server::EchoArgs),
-    /// Waits for a topic, many times over
-    #[command(hide = true)]
-    Crowd(server::CrowdArgs),
+    Job { listen: std::net::SocketAddr, json: String },
 }
 
 #[tokio::main]
@@ -126,9 +120,7 @@ async fn main() -> ExitCode {
     let cli = Cli::parse_from(std::env::args_os().filter(|arg| arg != "--bench"));
     let outcome = match cli.scenario.unwrap_or(Scenario::All) {
         Scenario::All => all().await,
-        Scenario::Bare(options) => server::serve_bare(options).await,
-        Scenario::Echo(options) => server::serve_echo(options).await,
-        Scenario::Crowd(options) => server::wait_as_crowd(options).await,
+        Scenario::Job { listen, json } => server::Job::run(listen, &json).await,
         one => measure(one).await,
     };
     match outcome {
@@ -146,10 +138,8 @@ async fn all() -> Result<()> {
     let command = Cli::command();
     let shown = command.get_subcommands().filter(|scenario| !scenario.is_hide_set());
     for name in shown.map(|scenario| scenario.get_name()).filter(|name| *name != "all") {
-        let Cli { scenario } = Cli::try_parse_from(["name_service", name])?;
-        if let Some(scenario) = scenario
-            && let Err(error) = measure(scenario).await
-        {
+        let scenario = Cli::try_parse_from(["name_service", name])?.scenario;
+        if let Err(error) = measure(scenario.expect("it was named")).await {
             println!("FAILED: {error}");
             failed.push(name);
         }
@@ -180,6 +170,6 @@ async fn run(scenario: Scenario) -> Result<()> {
         Scenario::Steps(options) => steps::run(&options),
         Scenario::Failover(options) => failover::run(&options).await,
         Scenario::Steady(options) => writes::steady(&options).await,
-        Scenario::All | Scenario::Bare(_) | Scenario::Echo(_) | Scenario::Crowd(_) => Ok(()),
+        Scenario::All | Scenario::Job { .. } => Ok(()),
     }
 }

@@ -20,13 +20,12 @@ pub(crate) struct MemoryArgs {
 
 const MIB: f64 = 1024.0 * 1024.0;
 
-pub(crate) async fn run(options: &MemoryArgs) -> Result<()> {
-    let MemoryArgs { topics, brokers } = *options;
+pub(crate) async fn run(&MemoryArgs { topics, brokers }: &MemoryArgs) -> Result<()> {
     report::title(&format!("memory: {topics} topics × {brokers} brokers; MiB resident"));
     let cluster = cluster::start(&[]).await;
     let (leader, _) = cluster.leader().await;
     show(&cluster, "empty")?;
-    fixture::register(cluster.http(leader), brokers, topics).await?;
+    fixture::register(cluster.http(leader), 0..brokers, topics).await?;
     cluster.converged().await;
     let registered = show(&cluster, "registered")?;
     read_all(&cluster, topics).await?;

@@ -10,7 +10,6 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::future::try_join_all;
 use serde_json::json;
-use signpost_client::types::Registration;
 use signpost_local::retry;
 use signpost_testkit::report::{self, Rounds};
 use tokio::task::JoinSet;
@@ -18,7 +17,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::http::{Connection, request};
-use crate::server::{self, Headers};
+use crate::server::{self, Headers, Job};
 use crate::support::cluster::Cluster;
 use crate::{Result, cluster, fixture};
 
@@ -99,14 +98,15 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
 
     let epoch = populate(at_leader, topics, brokers).await?;
     cluster.converged().await;
-    let crowd = server::crowd(at_leader, AWAITED, waiting).await?;
+    let crowd =
+        Job::Crowd { at: at_leader, topic: AWAITED.into(), clients: waiting }.start().await?;
     waits(&cluster, leader, waiting).await?;
 
     // Not the first one: all brokers share that, and nobody looks for it.
     let route = format!("/v1/routes/{}", fixture::topic(1));
     let read = request("GET", &route, &[]);
     let local = request("GET", &format!("{route}?consistency=local"), &[]);
-    let beat_path = format!("{}/heartbeat", fixture::path(&fixture::broker(STAYS)));
+    let beat_path = format!("{}/heartbeat", fixture::path(STAYS));
     let beat = request("POST", &beat_path, json!({ "epoch": epoch }).to_string().as_bytes());
     let control =
         server::bare(&Connection::open(at_leader).await?.ask(&read).await?, Headers::All).await?;
@@ -118,10 +118,14 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
         (control.address, read),
     ];
 
+    let removal = request("DELETE", &fixture::path(VISITOR), &[]);
+    let mut visitor = fixture::registration(VISITOR, topics, 1, fixture::QUEUES);
     let mut shown = Event::ALL.map(|_| Vec::new());
     for round in 0..rounds {
+        // It is a new process in each round, because calls of a former one are refused.
+        visitor.incarnation = Some(round as u64 + 1);
         for (at, (event, _)) in Event::ALL.into_iter().enumerate() {
-            let registration = visit(round, topics)?;
+            let registration = fixture::put(VISITOR, &visitor);
             sleep(PAUSE).await;
             let stop = CancellationToken::new();
             let honest =
@@ -130,10 +134,7 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
             match event {
                 Event::Nothing => {}
                 Event::Registration => ask(at_leader, &registration).await?,
-                Event::Removal => {
-                    let path = fixture::path(&fixture::broker(VISITOR));
-                    ask(at_leader, &request("DELETE", &path, &[])).await?;
-                }
+                Event::Removal => ask(at_leader, &removal).await?,
                 Event::Wake => {
                     let config = json!({ "readQueueNums": round + 1, "writeQueueNums": round + 1 });
                     let body = json!({ "brokers": { fixture::broker(STAYS): config } }).to_string();
@@ -164,45 +165,24 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
             report::at_most(&format!("{name} − control, median"), beyond, MARGIN_MS);
         }
     }
-    if cluster.leader().await != (leader, term) {
-        return Err("there was an election".into());
-    }
-    Ok(())
+    cluster.still_led_by(leader, term).await
 }
 
 /// Registers all that stays; answers the epoch of the broker with many topics.
 async fn populate(at: SocketAddr, topics: usize, brokers: usize) -> Result<u64> {
     let mut connection = Connection::open(at).await?;
-    let answer = connection.ask(&fixture::http_request(STAYS, topics)?).await?;
+    let registration = fixture::registration(STAYS, topics, 1, fixture::QUEUES);
+    let answer = connection.ask(&fixture::put(STAYS, &registration)).await?;
     let registered: serde_json::Value = serde_json::from_slice(answer.body)?;
     let epoch = registered["epoch"].as_u64().ok_or("an answer without an epoch")?;
     let config = json!({ "brokers": { fixture::broker(STAYS): {} } }).to_string();
     ask(at, &request("PUT", &format!("/v1/topics/{AWAITED}"), config.as_bytes())).await?;
 
-    let mut running: JoinSet<Result<()>> = JoinSet::new();
-    for first in 0..AT_ONCE {
-        running.spawn(async move {
-            let mut connection = Connection::open(at).await?;
-            for n in (first..brokers).step_by(AT_ONCE) {
-                // All share one topic, as RocketMQ's brokers do.
-                let registration = fixture::http_request(CROWD + n, 1)?;
-                connection.ask(&registration).await?;
-            }
-            Ok(())
-        });
-    }
+    // All share one topic, as RocketMQ's brokers do.
+    let register = |first| fixture::register(at, (first..CROWD + brokers).step_by(AT_ONCE), 1);
+    let running = JoinSet::from_iter((CROWD..CROWD + AT_ONCE).map(register));
     running.join_all().await.into_iter().collect::<Result<()>>()?;
     Ok(epoch)
-}
-
-/// The visitor's registration, by a new process in each round, because calls of a former one are refused.
-fn visit(round: usize, topics: usize) -> Result<Vec<u8>> {
-    let registration = Registration {
-        incarnation: Some(round as u64 + 1),
-        ..fixture::registration(VISITOR, topics, 1, fixture::QUEUES)
-    };
-    let body = serde_json::to_vec(&registration)?;
-    Ok(request("PUT", &fixture::path(&fixture::broker(VISITOR)), &body))
 }
 
 async fn waits(cluster: &Cluster, id: u64, wanted: usize) -> Result<()> {

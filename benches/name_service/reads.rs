@@ -53,10 +53,10 @@ pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
         lanes.push(lane(name, other.http(leader), other.pid(leader), "local", options).await?);
     }
     let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
-    report::figure("signpost ÷ axum with the same body", format!("{:.2}", rates.ratio(0, 1)));
+    rates.show_ratio("signpost ÷ axum with the same body", 0, 1);
     report::at_least("signpost ÷ axum with the same bytes", rates.ratio(0, 2), 0.9);
     for (at, (name, _)) in (3..).zip(&others) {
-        report::figure(&format!("signpost ÷ {name}"), format!("{:.2}", rates.ratio(0, at)));
+        rates.show_ratio(&format!("signpost ÷ {name}"), 0, at);
     }
     Ok(())
 }
@@ -83,8 +83,7 @@ pub(crate) async fn linearizable(options: &ReadsArgs) -> Result<()> {
     let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
     report::at_least("linearizable ÷ local", rates.ratio(0, 1), 0.7);
     for (at, (name, _)) in (2..).zip(&others) {
-        let ratio = format!("{:.2}", rates.ratio(0, at));
-        report::figure(&format!("linearizable ÷ those of {name}"), ratio);
+        rates.show_ratio(&format!("linearizable ÷ those of {name}"), 0, at);
     }
     Ok(())
 }

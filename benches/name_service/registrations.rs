@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use signpost_remoting::{Client, ClientOptions, RemotingCommand, response};
+use signpost_remoting::{Client, RemotingCommand, response};
 use signpost_testkit::report::{self, Rounds};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep_until};
 
 use crate::cluster::{self, cpu_time};
+use crate::support::calls;
 use crate::{Result, fixture, server};
 
 /// One registration's deadline.
@@ -56,8 +57,17 @@ pub(crate) async fn run(options: &RegistrationsArgs) -> Result<()> {
     let mut first = Rounds::new(&["signpost, s", "stock, s"]);
     let (mut ours, mut stock) = (Vec::new(), Vec::new());
     for _ in 0..options.rounds {
-        let shown = signpost(options).await?;
-        let other = at_stock(options).await?;
+        // Spread over all three replicas, and acknowledged when a quorum has them on disk.
+        let cluster = cluster::start(&[]).await;
+        cluster.leader().await;
+        let converged = async || cluster.converged().await;
+        let shown = measure(&cluster.name_servers(), options, &cluster.pids(), converged).await?;
+        drop(cluster);
+        // A stock name server that has just started, and keeps them in memory.
+        let other = match server::stock(&options.stock_jars).await? {
+            Some(at) => Some(measure(&[at.address], options, &[at.pid], async || 0).await?),
+            None => None,
+        };
         first.add(vec![shown.first_s, other.map_or(f64::NAN, |other| other.first_s)]);
         ours.push(shown);
         stock.extend(other);
@@ -72,28 +82,12 @@ pub(crate) async fn run(options: &RegistrationsArgs) -> Result<()> {
     }
     report::at_most("CPU for each unchanged, ms", cpu(&ours, |s| s.repeat_cpu_ms), 0.3);
     if stock.is_empty() {
-        report::figure(
-            "stock name server",
-            format!("SKIPPED, no folder {}: see --help", options.stock_jars.display()),
-        );
+        let jars = options.stock_jars.display();
+        report::figure("stock name server", format!("SKIPPED, no folder {jars}: see --help"));
     } else {
         report::at_most("first registrations, time ÷ stock's", first.ratio(0, 1), 1.0);
     }
     Ok(())
-}
-
-/// Spread over all three replicas, acknowledged when a quorum has them on disk.
-async fn signpost(options: &RegistrationsArgs) -> Result<Shown> {
-    let cluster = cluster::start(&[]).await;
-    cluster.leader().await;
-    let converged = async || cluster.converged().await;
-    measure(&cluster.name_servers(), options, &cluster.pids(), converged).await
-}
-
-/// At a stock name server just started, which keeps them in memory; None when there is none.
-async fn at_stock(options: &RegistrationsArgs) -> Result<Option<Shown>> {
-    let Some(stock) = server::stock(&options.stock_jars).await? else { return Ok(None) };
-    measure(&[stock.address], options, &[stock.pid], async || 0).await.map(Some)
 }
 
 /// `converged` waits until the servers have nothing left to do, and answers the index of their log.
@@ -150,7 +144,7 @@ impl Broker {
         addresses: &[SocketAddr],
         topics: usize,
     ) -> Result<Vec<Self>> {
-        let client = Client::new(ClientOptions::default());
+        let client = calls::client();
         let registration = fixture::remoting_request(n, topics, 1)?;
         let mut connected = Vec::new();
         for address in addresses.iter().map(SocketAddr::to_string) {
@@ -204,14 +198,14 @@ pub(crate) async fn repeats(options: &RepeatsArgs) -> Result<()> {
     ));
     let cluster = cluster::start(&[]).await;
     let addresses = cluster.name_servers();
-    let mut wires = Vec::new();
+    let mut brokers = Vec::new();
     for n in 0..options.brokers {
-        wires.extend(Broker::connect(n, &addresses, options.topics).await?);
+        brokers.extend(Broker::connect(n, &addresses, options.topics).await?);
     }
     // A few at a time: first registrations are large. The second time each replica still reads and
     // compares what it gets; from then on it knows the bytes.
     for _ in 0..2 {
-        for some in wires.chunks(addresses.len()) {
+        for some in brokers.chunks(addresses.len()) {
             all_at_once(some).await?;
         }
     }
@@ -219,7 +213,7 @@ pub(crate) async fn repeats(options: &RepeatsArgs) -> Result<()> {
 
     let (leader, term) = cluster.leader().await;
     let (before, cpu) = (cluster.log_counters(leader).await?, cpu_time(&cluster.pids())?);
-    let answered = repeat(&wires, options).await?;
+    let answered = repeat(&brokers, options).await?;
     let cpu = cpu_time(&cluster.pids())? - cpu;
     let after = cluster.log_counters(leader).await?;
     let grown = after.entries - before.entries;
@@ -229,8 +223,8 @@ pub(crate) async fn repeats(options: &RepeatsArgs) -> Result<()> {
     report::figure("CPU for each, all replicas together", format!("{each_ms:.2} ms"));
 
     let changed = fixture::remoting_request(0, options.topics, 2)?;
-    let of_one = &mut wires[..addresses.len()];
-    of_one.iter_mut().for_each(|wire| wire.registration = changed.clone());
+    let of_one = &mut brokers[..addresses.len()];
+    of_one.iter_mut().for_each(|broker| broker.registration = changed.clone());
     all_at_once(of_one).await?;
     let last = cluster.log_counters(leader).await?;
     let (entries, bytes) = (last.entries - after.entries, last.bytes - after.bytes);
@@ -247,13 +241,13 @@ pub(crate) async fn repeats(options: &RepeatsArgs) -> Result<()> {
 }
 
 /// All repeat themselves, spread evenly over the time between two repeats; answers how often.
-async fn repeat(wires: &[Broker], options: &RepeatsArgs) -> Result<usize> {
+async fn repeat(brokers: &[Broker], options: &RepeatsArgs) -> Result<usize> {
     let every = Duration::from_secs(options.every_seconds.max(1));
     let begun = Instant::now();
     let end = begun + Duration::from_secs(options.seconds);
     let mut running: JoinSet<Result<usize>> = JoinSet::new();
-    for (at, wire) in wires.iter().cloned().enumerate() {
-        let first = begun + every * u32::try_from(at)? / u32::try_from(wires.len())?;
+    for (at, broker) in brokers.iter().cloned().enumerate() {
+        let first = begun + every * u32::try_from(at)? / u32::try_from(brokers.len())?;
         running.spawn(async move {
             let mut ticks = interval_at(first, every);
             let mut answered = 0;
@@ -263,7 +257,7 @@ async fn repeat(wires: &[Broker], options: &RepeatsArgs) -> Result<usize> {
                     () = sleep_until(end) => return Ok(answered),
                     _ = ticks.tick() => {}
                 }
-                wire.register().await?;
+                broker.register().await?;
                 answered += 1;
             }
         });

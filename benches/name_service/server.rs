@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::serve::ListenerExt as _;
 use bytes::Bytes;
-use clap::Args;
+use serde::{Deserialize, Serialize};
 use signpost_local::cluster::START_TIMEOUT;
 use signpost_local::ports::Ports;
 use signpost_local::process::Process;
@@ -71,18 +71,39 @@ pub(crate) async fn stock(jars: &Path) -> Result<Option<Server>> {
     started.await.map(Some)
 }
 
-/// A bare axum handler that returns fixed bytes: as much as a route read could cost at best.
-#[derive(Debug, Args)]
-pub(crate) struct BareArgs {
-    /// Where to serve
-    #[arg(long)]
-    listen: SocketAddr,
-    /// What to answer
-    #[arg(long)]
-    body: String,
-    /// A header to answer with
-    #[arg(long)]
-    header: Vec<String>,
+/// What this program can do in a process of its own, so that its work is not taken for that of whoever measures.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Job {
+    /// A bare axum handler that returns fixed bytes: as much as a route read could cost at best.
+    Bare { headers: Vec<String>, body: String },
+    /// A plain TCP server that gives this answer to each request of this length: as quick as a lookup could be at best.
+    Echo { request_bytes: usize, answer: Vec<u8> },
+    /// Clients that wait for a topic to change, again after each change. They may not all wait yet when the job has started.
+    Crowd { at: SocketAddr, topic: String, clients: usize },
+}
+
+/// What a job prints when it has started.
+const STARTED: &str = "the job has started";
+
+impl Job {
+    /// Starts a child process that does it.
+    pub(crate) async fn start(self) -> Result<Server> {
+        let started = Server::start("job", STARTED, |address, _| {
+            let mut command = Command::new(std::env::current_exe()?);
+            command.args(["job", &address.to_string(), &serde_json::to_string(&self)?]);
+            Ok(command)
+        });
+        started.await
+    }
+
+    /// Does the job in the child process.
+    pub(crate) async fn run(listen: SocketAddr, json: &str) -> Result<()> {
+        match serde_json::from_str(json)? {
+            Self::Bare { headers, body } => serve_bare(listen, &headers, body.into()).await,
+            Self::Echo { request_bytes, answer } => serve_echo(listen, request_bytes, answer).await,
+            Self::Crowd { at, topic, clients } => wait_as_crowd(at, topic, clients).await,
+        }
+    }
 }
 
 /// What a handler returns beside the body.
@@ -96,33 +117,25 @@ pub(crate) enum Headers {
 
 /// Starts a handler that returns the same as `answer`, in a process of its own.
 pub(crate) async fn bare(answer: &Answer<'_>, headers: Headers) -> Result<Server> {
-    Server::start("bare", "serving", |address, _| {
-        let wanted = |line: &&str| {
-            let name = line.split(':').next().unwrap_or_default().to_ascii_lowercase();
-            match headers {
-                Headers::ContentType => name == "content-type",
-                // The server adds these by itself.
-                Headers::All => !["date", "content-length"].contains(&&*name),
-            }
-        };
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args(["bare", "--listen", &address.to_string()]);
-        command.args(["--body", str::from_utf8(answer.body)?]);
-        let lines = str::from_utf8(answer.head)?.lines().skip(1);
-        command.args(lines.filter(wanted).flat_map(|line| ["--header", line]));
-        Ok(command)
-    })
-    .await
+    let wanted = |line: &&str| {
+        let name = line.split(':').next().unwrap_or_default().to_ascii_lowercase();
+        match headers {
+            Headers::ContentType => name == "content-type",
+            // The server adds these by itself.
+            Headers::All => !["date", "content-length"].contains(&&*name),
+        }
+    };
+    let lines = str::from_utf8(answer.head)?.lines().skip(1).filter(wanted).map(str::to_owned);
+    Job::Bare { headers: lines.collect(), body: str::from_utf8(answer.body)?.into() }.start().await
 }
 
-pub(crate) async fn serve_bare(options: BareArgs) -> Result<()> {
-    let (body, mut headers) = (Bytes::from(options.body), HeaderMap::new());
-    for line in &options.header {
+async fn serve_bare(listen: SocketAddr, header_lines: &[String], body: Bytes) -> Result<()> {
+    let mut headers = HeaderMap::new();
+    for line in header_lines {
         let (name, value) = line.split_once(':').ok_or("a header without a colon")?;
         headers.insert(name.parse::<HeaderName>()?, value.trim().parse()?);
     }
-    let listener = TcpListener::bind(options.listen).await?;
-    let listener = listener.tap_io(|stream| {
+    let listener = TcpListener::bind(listen).await?.tap_io(|stream| {
         // A connection that refuses the option is about to fail by itself.
         let _ = stream.set_nodelay(true);
     });
@@ -134,50 +147,22 @@ pub(crate) async fn serve_bare(options: BareArgs) -> Result<()> {
             response.into_response()
         }
     };
-    println!("serving");
+    println!("{STARTED}");
     axum::serve(listener, Router::new().route("/v1/routes/{topic}", get(answer))).await?;
     Ok(())
 }
 
 const READ_BYTES: usize = 64 * 1024;
 
-/// A plain TCP server that answers so many bytes with so many others: as quick as a lookup could be at best.
-#[derive(Debug, Args)]
-pub(crate) struct EchoArgs {
-    /// Where to serve
-    #[arg(long)]
-    listen: SocketAddr,
-    /// Bytes of a request
-    #[arg(long)]
-    request_bytes: usize,
-    /// What to answer to each
-    #[arg(long)]
-    answer: PathBuf,
-}
-
-/// Starts an echo that gives this answer to each request of this length, in a process of its own.
-pub(crate) async fn echo(request_bytes: usize, answer: &[u8]) -> Result<Server> {
-    Server::start("echo", "serving", |address, dir| {
-        let path = dir.join("answer");
-        fs::write(&path, answer)?;
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args(["echo", "--listen", &address.to_string()]);
-        command.args(["--request-bytes", &request_bytes.to_string()]).arg("--answer").arg(&path);
-        Ok(command)
-    })
-    .await
-}
-
-pub(crate) async fn serve_echo(options: EchoArgs) -> Result<()> {
-    let answer = fs::read(&options.answer)?;
-    let listener = TcpListener::bind(options.listen).await?;
-    println!("serving");
+async fn serve_echo(listen: SocketAddr, request_bytes: usize, answer: Vec<u8>) -> Result<()> {
+    let listener = TcpListener::bind(listen).await?;
+    println!("{STARTED}");
     loop {
         let (stream, _) = listener.accept().await?;
         stream.set_nodelay(true)?;
         let answer = answer.clone();
         // A caller that goes away ends its echo, and nothing else.
-        tokio::spawn(async move { reply(stream, options.request_bytes, &answer).await.ok() });
+        tokio::spawn(async move { reply(stream, request_bytes, &answer).await.ok() });
     }
 }
 
@@ -205,37 +190,13 @@ const WAIT: &str = "60s";
 /// Between the beginnings of two of them.
 const PACE: Duration = Duration::from_micros(200);
 
-/// Thousands of clients that wait for a topic to change, in a process of their own, so that their work is not taken
-/// for that of whoever measures.
-#[derive(Debug, Args)]
-pub(crate) struct CrowdArgs {
-    /// Whom to ask
-    #[arg(long)]
-    at: SocketAddr,
-    /// Wait for this topic
-    #[arg(long)]
-    topic: String,
-    /// How many wait
-    #[arg(long)]
-    clients: usize,
-}
-
-/// Starts so many clients that wait for a topic, again after each change. They may not all wait yet, and leave when the
-/// process is dropped.
-pub(crate) async fn crowd(at: SocketAddr, topic: &str, clients: usize) -> Result<Server> {
-    let mut command = Command::new(std::env::current_exe()?);
-    command.args(["crowd", "--at", &at.to_string(), "--topic", topic]);
-    command.args(["--clients", &clients.to_string()]);
-    Server::start("crowd", "all have come", |_, _| Ok(command)).await
-}
-
-pub(crate) async fn wait_as_crowd(CrowdArgs { at, topic, clients }: CrowdArgs) -> Result<()> {
+async fn wait_as_crowd(at: SocketAddr, topic: String, clients: usize) -> Result<()> {
     let mut waiting = JoinSet::new();
     for _ in 0..clients {
         waiting.spawn(wait_for(at, topic.clone()));
         sleep(PACE).await;
     }
-    println!("all have come");
+    println!("{STARTED}");
     while let Some(ended) = waiting.join_next().await {
         ended??;
     }

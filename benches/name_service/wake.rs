@@ -33,8 +33,7 @@ pub(crate) struct WakeArgs {
     rounds: usize,
 }
 
-pub(crate) async fn run(options: &WakeArgs) -> Result<()> {
-    let WakeArgs { ttl_ms, scan_ms, rounds } = *options;
+pub(crate) async fn run(&WakeArgs { ttl_ms, scan_ms, rounds }: &WakeArgs) -> Result<()> {
     report::title(&format!(
         "wake: kill -9 of a broker → a waiting producer holds the route without it; ttl {ttl_ms} \
          ms, scans every {scan_ms} ms, {rounds} rounds"
@@ -96,10 +95,8 @@ async fn holds(watch: &RouteWatch, name: &str, wanted: bool) -> Result<()> {
     let mut changes = watch.changes();
     let as_wanted = changes.wait_for(|table| {
         let route = table.routes.get(TOPIC).and_then(Option::as_ref);
-        let has = route.is_some_and(|route| {
-            route.broker_datas.iter().any(|broker| broker.broker_name == name)
-        });
-        has == wanted
+        let mut brokers = route.iter().flat_map(|route| &route.broker_datas);
+        brokers.any(|broker| broker.broker_name == name) == wanted
     });
     timeout(PATIENCE, as_wanted).await.map_err(|_| "the route never changed")??;
     Ok(())

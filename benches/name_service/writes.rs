@@ -1,6 +1,5 @@
 //! Writes, acknowledged when a quorum of three processes has them on disk: beside etcd's, and for minutes.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -84,25 +83,20 @@ pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
     let synced = cluster.log_counters(leader).await?;
     let group = (synced.entries - before.entries) / (synced.syncs - before.syncs);
     report::figure("entries per sync at the leader", format!("{group:.1}"));
+    let show_ratios = |what: &str, lane, of| {
+        let (rate, cpu) = (shown.rates.ratio(lane, of), shown.cpu_us.ratio(lane, of));
+        report::figure(what, format!("{rate:.2}; CPU for each {cpu:.2}"));
+    };
     if etcd.is_some() {
         report::at_least("KV puts ÷ etcd's puts", shown.rates.ratio(0, 2), 2.0);
         report::at_most("CPU for each, KV puts ÷ etcd's puts", shown.cpu_us.ratio(0, 2), 0.5);
         // A registration does more than a put, so it has no goal.
-        let (rate, cpu) = (shown.rates.ratio(1, 2), shown.cpu_us.ratio(1, 2));
-        report::figure("registrations ÷ etcd's puts", format!("{rate:.2}; CPU for each {cpu:.2}"));
+        show_ratios("registrations ÷ etcd's puts", 1, 2);
     }
     for (at, (name, _)) in (first_other..).zip(&others) {
-        let (rate, cpu) = (shown.rates.ratio(0, at), shown.cpu_us.ratio(0, at));
-        report::figure(
-            &format!("KV puts ÷ those of {name}"),
-            format!("{rate:.2}; CPU for each {cpu:.2}"),
-        );
+        show_ratios(&format!("KV puts ÷ those of {name}"), 0, at);
     }
-    let (_, term_after) = cluster.leader().await;
-    if term_after != term {
-        return Err(format!("there was an election: term {term}, then {term_after}").into());
-    }
-    Ok(())
+    cluster.still_led_by(leader, term).await
 }
 
 /// The clients of a cluster. `request` builds a request from the client's number and a counter.
@@ -112,7 +106,7 @@ async fn lane(
     options: &WritesArgs,
     request: impl Fn(usize, u64) -> Bytes + Clone + Send + 'static,
 ) -> Result<Lane> {
-    let addresses: Vec<SocketAddr> = match options.spread {
+    let addresses = match options.spread {
         true => cluster.http_servers(),
         false => vec![cluster.http(cluster.leader().await.0)],
     };
@@ -127,9 +121,7 @@ fn key(client: usize, turn: u64) -> String {
 /// The next registration of one broker's process: other queues each time, so that each is logged.
 fn register(client: usize, turn: u64) -> Bytes {
     let queues = 4 + u32::try_from(turn % 4).unwrap_or_default();
-    let registration = fixture::registration(client, TOPICS, turn + 1, queues);
-    let body = serde_json::to_vec(&registration).unwrap_or_default();
-    request("PUT", &fixture::path(&fixture::broker(client)), &body).into()
+    fixture::put(client, &fixture::registration(client, TOPICS, turn + 1, queues)).into()
 }
 
 /// Between two looks at terms.
@@ -146,8 +138,7 @@ pub(crate) struct SteadyArgs {
 }
 
 /// Full write load for minutes, with the default election timeouts: there must be no election.
-pub(crate) async fn steady(options: &SteadyArgs) -> Result<()> {
-    let SteadyArgs { minutes, clients } = *options;
+pub(crate) async fn steady(&SteadyArgs { minutes, clients }: &SteadyArgs) -> Result<()> {
     report::title(&format!("steady: {clients} clients write for {minutes} minutes"));
     let cluster = cluster::start(&[]).await;
     let (leader, term) = cluster.leader().await;
@@ -165,21 +156,12 @@ pub(crate) async fn steady(options: &SteadyArgs) -> Result<()> {
         rates.push(load.rate());
         slowest_ms = slowest_ms.max(load.percentile_ms(1.0));
         // A term never goes back, so one look at the end would do; this one tells when.
-        let (leader_now, term_now) = cluster.leader().await;
-        if (leader_now, term_now) != (leader, term) {
-            return Err(format!(
-                "an election after {writes} writes: replica {leader} in term {term}, then replica \
-                 {leader_now} in term {term_now}"
-            )
-            .into());
-        }
+        let led = cluster.still_led_by(leader, term).await;
+        led.map_err(|error| format!("after {writes} writes {error}"))?;
     }
-    let at = |share| report::percentile(rates.iter().copied(), share);
+    let [median, least] = [0.5, 0.0].map(|share| report::percentile(rates.iter().copied(), share));
     report::figure("writes acknowledged, failed", format!("{writes}, 0"));
-    report::figure(
-        "writes/s: median, slowest two seconds",
-        format!("{:.0}, {:.0}", at(0.5), at(0.0)),
-    );
+    report::figure("writes/s: median, slowest two seconds", format!("{median:.0}, {least:.0}"));
     report::figure("slowest write", format!("{slowest_ms:.0} ms"));
     report::figure("elections", 0);
     let mut peak = 0;

@@ -11,11 +11,8 @@ pub fn machine() {
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load = load.split(' ').next().unwrap_or_default();
-    println!(
-        "machine: {cores} × {}, Linux {}, load before {load}",
-        model.unwrap_or("unknown CPU"),
-        kernel.trim()
-    );
+    let (model, kernel) = (model.unwrap_or("unknown CPU"), kernel.trim());
+    println!("machine: {cores} × {model}, Linux {kernel}, load before {load}");
 }
 
 /// Measures how much processor time the host of a virtual machine gives to others. Stolen time slows a call
@@ -93,6 +90,11 @@ impl Rounds {
     /// The median of the rounds' ratios of two lanes.
     pub fn ratio(&self, lane: usize, of: usize) -> f64 {
         median(self.rows.iter().map(|row| row[lane] / row[of]))
+    }
+
+    /// Shows that ratio as a figure without a goal.
+    pub fn show_ratio(&self, what: &str, lane: usize, of: usize) {
+        figure(what, format!("{:.2}", self.ratio(lane, of)));
     }
 }
 
