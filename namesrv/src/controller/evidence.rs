@@ -17,15 +17,6 @@ pub(crate) struct GroupEvidence {
     pub(super) master_end: Option<(i32, ElectionCause)>,
 }
 
-/// What the leader knows of a master beside the heartbeats that replicas report now.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Watched {
-    /// For how long it has been the leader.
-    pub(super) leading_for: Duration,
-    /// How long ago a replica has heard the master, by earlier reports.
-    pub(super) last_heard: Option<Duration>,
-}
-
 impl GroupEvidence {
     /// From the reports of several replicas.
     pub(super) fn new(group: &Group, reports: impl IntoIterator<Item = Heard>) -> Self {
@@ -55,15 +46,16 @@ impl GroupEvidence {
         (epoch == group.master_epoch && group.master().is_some()).then_some(cause)
     }
 
-    /// Decides by heartbeats alone whether the master is dead.
-    pub(super) fn judge_master(&mut self, group: &Group, watched: Watched) {
+    /// Decides by heartbeats alone whether the master is dead. This replica has been the leader for `led`.
+    /// `earlier` is how long ago any replica has heard the master, by earlier reports.
+    pub(super) fn judge_master(&mut self, group: &Group, led: Duration, earlier: Option<Duration>) {
         let Some(master) = group.master() else { return };
         let heard = self.of(group, master);
         // An open connection shows that the silence was watched. Without one the master may have talked to a replica
         // that is gone now.
         let is_watched = heard.is_some_and(|heard| heard.open_for.is_some());
-        let unwatched = (!is_watched).then_some(watched.leading_for);
-        let ages = [heard.map(|heard| heard.age), watched.last_heard, unwatched];
+        let unwatched = (!is_watched).then_some(led);
+        let ages = [heard.map(|heard| heard.age), earlier, unwatched];
         let silent_for = ages.into_iter().flatten().min().unwrap_or_default();
         let cause = match heard {
             Some(heard) if heard.is_stopping => Some(ElectionCause::Stopped),

@@ -9,7 +9,7 @@ use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 
 use super::calls::GroupState;
-use super::evidence::{GroupEvidence, Watched};
+use super::evidence::GroupEvidence;
 use super::heartbeats::Heard;
 use crate::liveness::address::socket_of;
 use crate::liveness::evidence::Dialled;
@@ -81,8 +81,7 @@ impl NameService {
             memory.last_heard.insert(name.clone(), (group.master_epoch, at));
         }
         let last_heard = last_heard.map(|at| now.saturating_sub(at));
-        let leading_for = now.saturating_sub(memory.since);
-        evidence.judge_master(group, Watched { leading_for, last_heard });
+        evidence.judge_master(group, now.saturating_sub(memory.since), last_heard);
     }
 
     async fn dial_masters(&self, groups: &mut [GroupState], status: &Status) {

@@ -159,15 +159,12 @@ impl Controller {
 }
 
 impl NameService {
-    /// Whether replicas may dial a member at this address. Its request has come from `origin`.
-    pub(crate) fn may_call_member(
-        &self,
-        key: &BrokerKey,
-        address: &str,
-        origin: Option<IpAddr>,
-    ) -> bool {
-        host_of(address).is_some_and(|host| {
+    /// What is known of a member at this address that has sent any request. The request has come from `origin`.
+    pub(crate) fn beat_of(&self, key: &BrokerKey, address: String, origin: Option<IpAddr>) -> Beat {
+        let is_callable = host_of(&address).is_some_and(|host| {
             (origin == Some(host) || self.liveness.may_dial(key, host)) && self.is_one_host(host)
-        })
+        });
+        let (cluster, id, timeout) = (key.cluster.clone(), key.id, Beat::TIMEOUT);
+        Beat { cluster, id, address, timeout, progress: None, priority: i32::MAX, is_callable }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use signpost_testkit::random::Random;
 use tokio::time::sleep;
 
-use super::evidence::{GroupEvidence, Watched};
+use super::evidence::GroupEvidence;
 use super::heartbeats::Heartbeats;
 use super::plan::next_change;
 use super::*;
@@ -38,14 +38,10 @@ fn closed(id: u64, seconds_ago: u32) -> Heard {
 /// Member 1 is the master in epoch 1, and members 1 to 3 of four are in sync.
 fn group() -> Group {
     let claims = (1..=4).map(|id| GroupChange::ClaimId { id, check_code: format!("a:{id};0") });
+    let members = [1, 2, 3].into();
     let changes = claims.chain([
         GroupChange::Elect { id: 1, former_epoch: 0, cause: ElectionCause::First },
-        GroupChange::SetInSync {
-            master: 1,
-            master_epoch: 1,
-            in_sync_epoch: 1,
-            members: [1, 2, 3].into(),
-        },
+        GroupChange::SetInSync { master: 1, master_epoch: 1, in_sync_epoch: 1, members },
     ]);
     let after = |group: Option<Group>, change| {
         Group::after(group.as_ref(), (1, "C", &change), None).expect("it fits")
@@ -61,7 +57,7 @@ fn judged(
 ) -> GroupEvidence {
     let mut evidence = GroupEvidence::new(group, reports);
     let last_heard = last_heard.map(|seconds| seconds * SECOND);
-    evidence.judge_master(group, Watched { leading_for: leading_for * SECOND, last_heard });
+    evidence.judge_master(group, leading_for * SECOND, last_heard);
     evidence
 }
 
@@ -98,10 +94,7 @@ fn a_master_is_gone_if_no_connection_is_left_and_two_replicas_are_refused() {
     let group = group();
     let to_dial = |reports| judged(&group, reports, 60, None).master_to_dial(&group).is_some();
     assert!(to_dial(vec![closed(1, 0), closed(1, 1)]));
-    assert!(
-        to_dial(vec![closed(1, 0), heard(1, 30)]),
-        "a firewall has dropped the other connection"
-    );
+    assert!(to_dial(vec![closed(1, 0), heard(1, 30)]), "a firewall has dropped the other one");
     assert!(!to_dial(vec![closed(1, 0), heard(1, 1)]));
     assert!(!to_dial(vec![Heard { beat: Beat { is_callable: false, ..beat(1) }, ..closed(1, 0) }]));
     for (leader, others, is_alone, is_gone) in [

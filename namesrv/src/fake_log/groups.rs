@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::FakeLog;
+use super::{FakeLog, master};
 use crate::controller::Beat;
-use crate::routes::command::RouteCommand;
+use crate::routes::command::{BrokerKey, RouteCommand};
 use crate::routes::group::{ElectionCause, GroupChange};
 use crate::service::NameService;
 
@@ -14,14 +14,10 @@ impl FakeLog {
     pub fn add_pair(&self, service: &NameService, name: &str, is_alive: bool) {
         let address = |id: u64| format!("{name}-{id}:10911");
         let claims = [1, 2].map(|id| GroupChange::ClaimId { id, check_code: address(id) });
+        let members = [1, 2].into();
         for change in claims.into_iter().chain([
             GroupChange::Elect { id: 1, former_epoch: 0, cause: ElectionCause::First },
-            GroupChange::SetInSync {
-                master: 1,
-                master_epoch: 1,
-                in_sync_epoch: 1,
-                members: [1, 2].into(),
-            },
+            GroupChange::SetInSync { master: 1, master_epoch: 1, in_sync_epoch: 1, members },
         ]) {
             let command =
                 RouteCommand::ChangeGroup { cluster: "C".into(), name: name.into(), change };
@@ -29,17 +25,8 @@ impl FakeLog {
             self.apply(RouteCommand::By { caller, time_ms: 0, command });
         }
         for id in [1, 2].into_iter().filter(|_| is_alive) {
-            let (cluster, address, timeout) = ("C".into(), address(id), Duration::from_secs(600));
-            let beat = Beat {
-                cluster,
-                id,
-                address,
-                timeout,
-                progress: None,
-                priority: 0,
-                is_callable: false,
-            };
-            service.controller.hear(0, name, beat);
+            let beat = service.beat_of(&BrokerKey { id, ..master(name) }, address(id), None);
+            service.controller.hear(0, name, Beat { timeout: Duration::from_secs(600), ..beat });
         }
     }
 }

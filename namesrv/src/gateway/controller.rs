@@ -93,7 +93,8 @@ pub(super) fn elect_master(Admitted { shared, caller, request, .. }: Admitted<'_
 pub(super) fn register(Admitted { shared, connection, caller, request }: Admitted<'_>) -> Handled {
     let header = RegisterToControllerHeader::from_ext(&request.ext)?;
     let key = member_key(&header.cluster_name, &header.broker_name, header.broker_id)?;
-    let beat = first_beat(shared, connection, &key, header.broker_address)?;
+    check_address("brokerAddr", &header.broker_address)?;
+    let beat = shared.service.beat_of(&key, header.broker_address, Some(host_of(connection)));
     let call = GroupCall::Register { id: key.id, address: beat.address.clone() };
     shared.service.controller.hear(connection.id(), &key.name, beat);
     let group = (Some(key.cluster), key.name);
@@ -285,7 +286,8 @@ pub(super) fn heartbeat(Admitted { shared, connection, request, .. }: Admitted<'
     let header = BrokerHeartbeatHeader::from_ext(&request.ext)?;
     let id = header.broker_id.ok_or(HeaderError::Missing("brokerId"))?;
     let key = member_key(&header.cluster_name, &header.broker_name, id)?;
-    let mut beat = first_beat(shared, connection, &key, header.broker_addr)?;
+    check_address("brokerAddr", &header.broker_addr)?;
+    let mut beat = shared.service.beat_of(&key, header.broker_addr, Some(host_of(connection)));
     if let Some(said) = repeated(&request.ext) {
         (beat.timeout, beat.progress, beat.priority) =
             (said.timeout, Some(said.progress), said.priority);
@@ -339,19 +341,6 @@ fn repeated(ext: &ExtFields) -> Option<RepeatedBeat<'_>> {
         },
         priority: number(ext, "electionPriority").unwrap_or(i32::MAX),
     })
-}
-
-/// What is known of a broker that has sent any request.
-fn first_beat(
-    shared: &Shared,
-    connection: &Connection,
-    key: &BrokerKey,
-    address: String,
-) -> Result<Beat, ServiceError> {
-    check_address("brokerAddr", &address)?;
-    let is_callable = shared.service.may_call_member(key, &address, Some(host_of(connection)));
-    let (cluster, id, timeout) = (key.cluster.clone(), key.id, Beat::TIMEOUT);
-    Ok(Beat { cluster, id, address, timeout, progress: None, priority: i32::MAX, is_callable })
 }
 
 fn member_key(cluster: &str, name: &str, id: u64) -> Result<BrokerKey, ServiceError> {

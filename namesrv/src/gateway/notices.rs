@@ -86,10 +86,8 @@ fn notice_of(
     let (new_id, new) = now.addresses.first_key_value()?;
     let mut header = NotifyMinBrokerIdChangeHeader {
         min_broker_id: Some(*new_id),
-        broker_name: None,
         min_broker_addr: Some(new.address.to_string()),
-        offline_broker_addr: None,
-        ha_broker_addr: None,
+        ..Default::default()
     };
     let mut recipients: Vec<_> = now.addresses.values().map(|slot| slot.address.clone()).collect();
     if new_id < old_id {

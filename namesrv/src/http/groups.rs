@@ -167,15 +167,9 @@ fn roles(request: &MemberRequest, state: &GroupState) -> types::GroupRoles {
 fn hear(request: &MemberRequest, key: &BrokerKey, log: types::MemberLog) -> Duration {
     let service = &request.api.service;
     let timeout = Beat::timeout_of(log.timeout_ms.and_then(|ms| i64::try_from(ms).ok()));
-    let beat = Beat {
-        cluster: key.cluster.clone(),
-        id: key.id,
-        is_callable: service.may_call_member(key, &log.address, request.connection.host()),
-        address: log.address,
-        timeout,
-        progress: Some(Progress { epoch: log.log_epoch, max_offset: log.max_offset }),
-        priority: i32::MAX,
-    };
+    let mut beat = service.beat_of(key, log.address, request.connection.host());
+    beat.timeout = timeout;
+    beat.progress = Some(Progress { epoch: log.log_epoch, max_offset: log.max_offset });
     service.controller.hear(request.connection.brings_heartbeats(), &key.name, beat);
     timeout
 }

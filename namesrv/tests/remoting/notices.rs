@@ -1,44 +1,37 @@
 //! 905, which is sent to brokers.
 
-use std::net::SocketAddr;
-
-use futures_util::StreamExt;
 use signpost_namesrv::fake_log::{expiry, master};
 use signpost_namesrv::routes::command::{BrokerKey, Register};
 use signpost_remoting::namesrv::NotifyMinBrokerIdChangeHeader;
-use signpost_remoting::{FrameCodec, RemotingCommand};
-use tokio::net::{TcpListener, TcpStream};
+use signpost_remoting::{RemotingCommand, Reply};
+use signpost_testkit::requests::answer_with;
+use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tokio_util::codec::Framed;
+use tokio_util::sync::DropGuard;
 
 use crate::replica::{DEADLINE, Replica, request, stock_broker};
 
 /// A broker's port.
 struct Broker {
-    listener: TcpListener,
-    address: SocketAddr,
-    /// The connection that notices come over, once there is one.
-    frames: Option<Framed<TcpStream, FrameCodec>>,
+    address: String,
+    notices: mpsc::UnboundedReceiver<RemotingCommand>,
+    _port: DropGuard,
 }
 
 impl Broker {
     async fn listen() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("bound");
-        Self { listener, address, frames: None }
+        let (heard, notices) = mpsc::unbounded_channel();
+        let (address, _port) = answer_with(move |_, notice| {
+            heard.send(notice).ok();
+            Reply::Nothing
+        })
+        .await;
+        Self { address, notices, _port }
     }
 
     /// The next notice.
     async fn hear(&mut self) -> NotifyMinBrokerIdChangeHeader {
-        let heard = async {
-            if self.frames.is_none() {
-                let (stream, _) = self.listener.accept().await.expect("a connection");
-                self.frames = Some(Framed::new(stream, FrameCodec::default()));
-            }
-            let frames = self.frames.as_mut().expect("just made");
-            frames.next().await.expect("a frame").expect("a whole one")
-        };
-        let notice: RemotingCommand = timeout(DEADLINE, heard).await.expect("a notice");
+        let notice = timeout(DEADLINE, self.notices.recv()).await.ok().flatten().expect("a notice");
         assert!(notice.code == 905 && notice.is_oneway(), "{notice:?}");
         NotifyMinBrokerIdChangeHeader::from_ext(&notice.ext).expect("its header")
     }
@@ -47,7 +40,7 @@ impl Broker {
         Register {
             ha_address: format!("ha-{id}:1"),
             enable_acting_master: Some(acting),
-            ..stock_broker("a", id, &self.address.to_string(), &["T", "U"])
+            ..stock_broker("a", id, &self.address, &["T", "U"])
         }
     }
 }
@@ -84,12 +77,12 @@ async fn who_remains_is_told_when_the_smallest_leaves_and_when_a_smaller_comes()
     expire(&replica, 1);
     let left = two.hear().await;
     assert_eq!((left.min_broker_id, left.ha_broker_addr), (Some(2), None));
-    assert_eq!(left.min_broker_addr, Some(two.address.to_string()));
-    assert_eq!(left.offline_broker_addr, Some(one.address.to_string()));
+    assert_eq!(left.min_broker_addr, Some(two.address.clone()));
+    assert_eq!(left.offline_broker_addr, Some(one.address));
     replica.register(zero.registers_as(0, true));
     let came = two.hear().await;
     assert_eq!((came.min_broker_id, came.offline_broker_addr), (Some(0), None));
-    assert_eq!(came.min_broker_addr, Some(zero.address.to_string()));
+    assert_eq!(came.min_broker_addr, Some(zero.address));
     assert_eq!(came.ha_broker_addr.as_deref(), Some("ha-0:1"));
 }
 
