@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
+use futures_util::FutureExt;
 use signpost_remoting::message::StoredMessage;
 use tokio::sync::oneshot;
 
@@ -27,16 +28,14 @@ impl Future for AppendFuture {
     type Output = Result<Vec<MessageOffsets>, StoreError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0)
-            .poll(context)
-            .map(|stored| Ok(stored.map_err(|_| writer_has_gone())??.offsets()))
+        self.0.poll_unpin(context).map(|stored| Ok(stored??.offsets()))
     }
 }
 
 impl AppendFuture {
     /// Also returns the log offset after the last of the messages.
     pub(crate) async fn with_end(self) -> Result<(Vec<MessageOffsets>, u64), StoreError> {
-        let pending = self.0.await.map_err(|_| writer_has_gone())??;
+        let pending = self.0.await??;
         let start = pending.messages.first().map_or(0, |first| first.physical_offset);
         Ok((pending.offsets(), start.cast_unsigned() + pending.bytes as u64))
     }
@@ -76,6 +75,8 @@ impl Drop for PendingMessages {
     }
 }
 
-pub(super) fn writer_has_gone() -> StoreError {
-    StoreError::Failed("the writer has gone".into())
+impl From<oneshot::error::RecvError> for StoreError {
+    fn from(_: oneshot::error::RecvError) -> Self {
+        Self::Failed("the writer has gone".into())
+    }
 }

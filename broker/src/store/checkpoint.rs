@@ -55,9 +55,8 @@ pub(super) fn decode(bytes: &[u8], log_id: u64) -> Option<(Queues, Header)> {
     let mut queues =
         Queues { log_end: rest.get_u64(), log_min: rest.get_u64(), ..Queues::default() };
     for _ in 0..rest.get_u32() {
-        let length = usize::from(*rest.first()?);
-        let topic = std::str::from_utf8(rest.get(1..=length)?).ok()?;
-        rest.advance(1 + length);
+        let length = usize::from(rest.try_get_u8().ok()?);
+        let topic = std::str::from_utf8(rest.split_off(..length)?).ok()?;
         let queue_id = rest.try_get_i32().ok()?;
         let queue = Queue {
             min: rest.try_get_i64().ok()?,

@@ -7,7 +7,6 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
 use std::time::{Duration, Instant};
 
 use super::derived::Derived;
-use super::files::Dirty;
 use super::flush::SyncProgress;
 use super::{StoreError, io_error};
 
@@ -39,7 +38,6 @@ pub(super) fn ask(checkpointer: &Sender<TaskRequest>, task: Task) -> Result<(), 
 pub(super) struct Checkpointer {
     pub(super) derived: Arc<Derived>,
     pub(super) log: Arc<SyncProgress>,
-    pub(super) dirty: Dirty,
     /// The log offset up to which the last checkpoint covers the log.
     pub(super) reached: u64,
 }
@@ -77,8 +75,8 @@ impl Checkpointer {
     }
 
     /// See [`Task::WriteOut`].
-    pub(super) fn write_out(&mut self) -> Result<(), StoreError> {
-        self.derived.write_out(&mut self.dirty).map_err(|error| self.failed(error))
+    pub(super) fn write_out(&self) -> Result<(), StoreError> {
+        self.derived.write_out().map_err(|error| self.failed(error))
     }
 
     /// See [`Task::Checkpoint`].
@@ -89,20 +87,19 @@ impl Checkpointer {
             queues.log_end != self.reached || !queues.deleted.is_empty()
         };
         if is_news {
-            let reached = self.derived.checkpoint(&mut self.dirty, Some(&self.log));
+            let reached = self.derived.checkpoint(Some(&self.log));
             self.reached = reached.map_err(|error| self.failed(error))?;
         }
         Ok(())
     }
 
     /// Removes the log before this offset, and what belongs to it.
-    pub(super) fn drop_before(&mut self, offset: u64) -> Result<(), StoreError> {
+    pub(super) fn drop_before(&self, offset: u64) -> Result<(), StoreError> {
         if offset > self.log.synced() {
             // A slave has cut its log since this was asked for.
             return Ok(());
         }
-        let dropped = self.derived.drop_before(offset, &mut self.dirty, &self.log);
-        dropped.map_err(|error| self.failed(error))
+        self.derived.drop_before(offset, &self.log).map_err(|error| self.failed(error))
     }
 
     fn failed(&self, error: io::Error) -> StoreError {

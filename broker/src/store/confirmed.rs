@@ -122,17 +122,12 @@ impl Derived {
             // The search begins at the end, where the answer usually is, and where the entries are in memory.
             let middle = (high - step).max(low + (high - low) / 2);
             step = step.saturating_mul(2);
-            match self.entry(topic, queue_id, middle)? {
-                Some(one) if one.physical_offset + u64::from(one.bytes) > log_offset => {
-                    high = middle
-                }
-                Some(_) => low = middle + 1,
+            let is_beyond = match self.entry(topic, queue_id, middle)? {
+                Some(one) => one.physical_offset + u64::from(one.bytes) > log_offset,
                 // It was removed meanwhile: as old, or with the end of its queue.
-                None if middle < self.queues().bounds(topic, queue_id).min_offset => {
-                    low = middle + 1
-                }
-                None => high = middle,
-            }
+                None => middle >= self.queues().bounds(topic, queue_id).min_offset,
+            };
+            (low, high) = if is_beyond { (low, middle) } else { (middle + 1, high) };
         }
         Ok(low)
     }

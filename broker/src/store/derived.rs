@@ -1,5 +1,5 @@
 //! Everything that is built from the log: queues and index. Recent entries are in memory, older ones in files. Many
-//! threads read. Only the thread that owns the [`Dirty`] set writes files.
+//! threads read. Only one writes files: the one that opens the store, and after that the checkpointer.
 //!
 //! The lock is held while a batch is taken in. So whoever gets the lock sees only whole batches, and a checkpoint equals
 //! what a replay of the log up to that batch would build.
@@ -14,7 +14,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use super::StoreOptions;
 use super::checkpoint::{self, CHECKPOINT_FILE};
 use super::disk::Disk;
-use super::files::{Dirty, OpenFiles};
+use super::files::OpenFiles;
 use super::flush::SyncProgress;
 use super::index::{Key, Shape};
 use super::index_files::{INDEX_DIRECTORY, Index};
@@ -31,7 +31,7 @@ pub(super) struct Derived {
     pub(super) files: OpenFiles,
     /// Size of a new file of a queue.
     pub(super) queue_file_bytes: u64,
-    log_id: u64,
+    pub(super) options: StoreOptions,
 }
 
 /// What a pass of the checkpointer writes: all entries that were only in memory when it began.
@@ -58,54 +58,50 @@ impl Derived {
             self.files.disk.replace(CHECKPOINT_FILE, b"")?;
         }
         *self.queues_mut() = Queues { log_min, log_end: log_min, ..Queues::default() };
-        let shape = self.index.lock().shape();
-        *self.index.lock() = Index::new(shape);
+        self.index.lock().clear();
         for topic in self.files.disk.directories(QUEUES_DIRECTORY)? {
             self.remove_topic(&topic)?;
         }
         self.files.remove_all(INDEX_DIRECTORY)
     }
 
-    /// Queues and index as of the last checkpoint. The log must then be replayed from `log_end` on. `None` means that
-    /// there is no checkpoint, or the files do not match it.
-    pub(super) fn open(disk: Arc<dyn Disk>, options: &StoreOptions) -> io::Result<Option<Self>> {
-        let Some(bytes) = disk.read(CHECKPOINT_FILE)? else { return Ok(None) };
-        let Some((queues, header)) = checkpoint::decode(&bytes, options.log_id) else {
+    /// Loads queues and index as of the last checkpoint. The log must then be replayed from `log_end` on. Returns false if
+    /// there is no checkpoint, or the files do not match it. Then [`Self::clear`] must follow.
+    pub(super) fn load(&self) -> io::Result<bool> {
+        let Some(bytes) = self.files.disk.read(CHECKPOINT_FILE)? else { return Ok(false) };
+        let Some((queues, header)) = checkpoint::decode(&bytes, self.options.log_id) else {
             // An empty checkpoint means that a rebuild was interrupted.
             tracing::warn!("the checkpoint is not whole, or of another log");
-            return Ok(None);
+            return Ok(false);
         };
-        let derived = Self::new(disk, options, queues);
-        let known: BTreeSet<String> =
-            derived.queues().topics.keys().map(|topic| directory_name(topic)).collect();
-        for topic in derived.files.disk.directories(QUEUES_DIRECTORY)? {
+        let known: BTreeSet<_> = queues.topics.keys().map(|topic| directory_name(topic)).collect();
+        *self.queues_mut() = queues;
+        for topic in self.files.disk.directories(QUEUES_DIRECTORY)? {
             // The topic was deleted, or created after the checkpoint.
             if !known.contains(&topic) {
-                derived.remove_topic(&topic)?;
+                self.remove_topic(&topic)?;
             }
         }
-        if let Some(wrong) = derived.first_wrong_queue()? {
+        if let Some(wrong) = self.first_wrong_queue()? {
             tracing::warn!(queue = wrong, "a consume queue is not what the checkpoint says");
-            return Ok(None);
+            return Ok(false);
         }
-        let shape = derived.index.lock().shape();
-        let Some(index) = Index::open(&derived.files, shape, header)? else {
+        let is_loaded = self.index.lock().load(&self.files, header)?;
+        if !is_loaded {
             tracing::warn!("the index is not what the checkpoint says");
-            return Ok(None);
-        };
-        *derived.index.lock() = index;
-        Ok(Some(derived))
+        }
+        Ok(is_loaded)
     }
 
-    pub(super) fn new(disk: Arc<dyn Disk>, options: &StoreOptions, queues: Queues) -> Self {
+    pub(super) fn new(disk: Arc<dyn Disk>, options: StoreOptions) -> Self {
         let slots = (options.index_entries / 2).max(1);
         let shape = Shape { slots, entries: options.index_entries.max(2) };
         Self {
-            queues: RwLock::new(queues),
+            queues: RwLock::default(),
             index: Mutex::new(Index::new(shape)),
             files: OpenFiles::new(disk),
             queue_file_bytes: u64::from(options.queue_file_entries.max(1)) * ENTRY_BYTES,
-            log_id: options.log_id,
+            options,
         }
     }
 
@@ -118,26 +114,23 @@ impl Derived {
     }
 
     /// Writes the entries that are only in memory to files, to free the memory. It does not sync them.
-    pub(super) fn write_out(&self, dirty: &mut Dirty) -> io::Result<()> {
+    pub(super) fn write_out(&self) -> io::Result<()> {
         let pass = Pass::of(&self.queues());
-        self.write_pass(&pass, dirty)
+        self.write_pass(&pass)
     }
 
     /// Writes the entries that are only in memory, syncs the files, and then writes the checkpoint. Returns the log offset
     /// that the checkpoint covers. It first syncs the `log`, which is `None` if that is synced already.
-    pub(super) fn checkpoint(
-        &self,
-        dirty: &mut Dirty,
-        log: Option<&SyncProgress>,
-    ) -> io::Result<u64> {
+    pub(super) fn checkpoint(&self, log: Option<&SyncProgress>) -> io::Result<u64> {
         let queues = self.queues();
-        let (pass, table) = (Pass::of(&queues), checkpoint::encode_queues(&queues, self.log_id));
+        let (pass, table) =
+            (Pass::of(&queues), checkpoint::encode_queues(&queues, self.options.log_id));
         let (log_end, deleted) = (queues.log_end, queues.deleted.clone());
         drop(queues);
         log.map_or(Ok(()), SyncProgress::sync).map_err(io::Error::other)?;
         // The index then holds the keys of this pass and no later ones, because no other thread writes.
-        self.write_pass(&pass, dirty)?;
-        dirty.sync(&self.files)?;
+        self.write_pass(&pass)?;
+        self.files.sync_dirty()?;
         let header = self.index.lock().header();
         self.files.disk.replace(CHECKPOINT_FILE, &checkpoint::with_checksum(table, header))?;
         for topic in &deleted {
@@ -147,8 +140,8 @@ impl Derived {
         Ok(log_end)
     }
 
-    fn write_pass(&self, pass: &Pass, dirty: &mut Dirty) -> io::Result<()> {
-        let (keys, outcome) = self.index.lock().add(&self.files, &pass.keys, dirty);
+    fn write_pass(&self, pass: &Pass) -> io::Result<()> {
+        let (keys, outcome) = self.index.lock().add(&self.files, &pass.keys);
         {
             // Keys that are in the index must not be added again if the rest fails.
             let mut queues = self.queues_mut();
@@ -158,7 +151,7 @@ impl Derived {
         outcome?;
         let mut done = 0;
         let outcome = pass.tails.iter().try_for_each(|(topic, queue_id, from, entries)| {
-            self.write_entries(topic, *queue_id, *from, entries, dirty)?;
+            self.write_entries(&queue_directory(topic, *queue_id), *from, entries)?;
             done += 1;
             Ok(())
         });
@@ -179,28 +172,21 @@ impl Derived {
         outcome
     }
 
-    fn write_entries(
-        &self,
-        topic: &str,
-        queue_id: i32,
-        from: i64,
-        entries: &[Entry],
-        dirty: &mut Dirty,
-    ) -> io::Result<()> {
-        let directory = queue_directory(topic, queue_id);
+    /// Writes entries into the files of the queue that has this directory, from the offset `from` on.
+    fn write_entries(&self, directory: &str, from: i64, entries: &[Entry]) -> io::Result<()> {
         let mut bytes = Vec::with_capacity(entries.len() * ENTRY_BYTES as usize);
         entries.iter().for_each(|entry| entry.put(&mut bytes));
         let (mut rest, mut position) = (&bytes[..], from.cast_unsigned() * ENTRY_BYTES);
         while !rest.is_empty() {
             let inside = position % self.queue_file_bytes;
             let start = position - inside;
-            let file = match if_found(self.files.get(&directory, start))? {
+            let file = match if_found(self.files.get(directory, start))? {
                 Some(file) => file,
-                None => self.files.create(&directory, start, self.queue_file_bytes)?,
+                None => self.files.create(directory, start, self.queue_file_bytes)?,
             };
             let room = usize::try_from(self.queue_file_bytes - inside).unwrap_or(usize::MAX);
             let (piece, behind) = rest.split_at(room.min(rest.len()));
-            dirty.add(&directory, start);
+            self.files.mark_dirty(directory, start);
             file.write_all_at(piece, inside)?;
             (rest, position) = (behind, position + piece.len() as u64);
         }
@@ -227,23 +213,16 @@ impl Derived {
             }
             usize::try_from(queue.written - from).unwrap_or(usize::MAX)
         };
-        self.written_entries(topic, queue_id, from, max.min(written))
+        self.written_entries(&queue_directory(topic, queue_id), from, max.min(written))
     }
 
     /// Up to `max` entries that are in a file, from the one of this offset on, as far as that file goes.
-    fn written_entries(
-        &self,
-        topic: &str,
-        queue_id: i32,
-        from: i64,
-        max: usize,
-    ) -> io::Result<Vec<Entry>> {
+    fn written_entries(&self, directory: &str, from: i64, max: usize) -> io::Result<Vec<Entry>> {
         let from = from.cast_unsigned();
         let inside = (from * ENTRY_BYTES) % self.queue_file_bytes;
         let to_end = (self.queue_file_bytes - inside) / ENTRY_BYTES;
         let count = max.min(usize::try_from(to_end).unwrap_or(usize::MAX));
-        let file =
-            self.files.get(&queue_directory(topic, queue_id), from * ENTRY_BYTES - inside)?;
+        let file = self.files.get(directory, from * ENTRY_BYTES - inside)?;
         let mut bytes = vec![0; count * ENTRY_BYTES as usize];
         file.read_exact_at(&mut bytes, inside)?;
         Ok(bytes.chunks_exact(ENTRY_BYTES as usize).map(Entry::get).collect())
@@ -265,7 +244,8 @@ impl Derived {
         for (topic, queue_id, queue) in queues.all().filter(|(.., queue)| queue.min < queue.written)
         {
             let Queue { min, written, last_physical, .. } = *queue;
-            let is_right = |offset: i64| match self.written_entries(topic, queue_id, offset, 1) {
+            let directory = queue_directory(topic, queue_id);
+            let is_right = |offset: i64| match self.written_entries(&directory, offset, 1) {
                 Err(error) if [NotFound, UnexpectedEof].contains(&error.kind()) => Ok(false),
                 Err(error) => Err(error),
                 Ok(entries) => Ok(entries.iter().all(|entry| {

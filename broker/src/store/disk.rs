@@ -15,13 +15,13 @@ use rustix::io::Errno;
 use super::{IoContext, StoreError};
 use crate::durable::{self, if_found};
 
-/// When a new file takes its room on the disk.
+/// How many bytes a new file has, and when it takes their room on the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Space {
     /// At once, so that later writes cannot fail for want of room.
-    Reserved,
+    Reserved(u64),
     /// When it is written.
-    Sparse,
+    Sparse(u64),
 }
 
 /// The files of a store.
@@ -33,15 +33,9 @@ pub(crate) trait Disk: Send + Sync + 'static {
     fn directories(&self, directory: &str) -> io::Result<Vec<String>>;
     /// Opens an existing numbered file.
     fn open(&self, directory: &str, start: u64) -> io::Result<FileHandle>;
-    /// Creates a numbered file of this many zeros, with the directories that it needs. It still exists after a crash.
+    /// Creates a numbered file of zeros, with the directories that it needs. It still exists after a crash.
     /// It replaces a file whose creation was interrupted.
-    fn create(
-        &self,
-        directory: &str,
-        start: u64,
-        bytes: u64,
-        space: Space,
-    ) -> io::Result<FileHandle>;
+    fn create(&self, directory: &str, start: u64, space: Space) -> io::Result<FileHandle>;
     /// Removes a numbered file, if it exists. It does not come back after a crash.
     fn remove(&self, directory: &str, start: u64) -> io::Result<()>;
     /// Removes an empty directory, if it exists.
@@ -59,10 +53,7 @@ pub(crate) trait Disk: Send + Sync + 'static {
 pub(crate) type FileHandle = Arc<dyn DiskFile>;
 
 /// One numbered file.
-pub(crate) trait DiskFile: Send + Sync + 'static {
-    /// Reads up to the whole buffer; 0 at the end of the file.
-    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
-    fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()>;
+pub(crate) trait DiskFile: FileExt + Send + Sync + 'static {
     /// Returns when everything that was written would survive a power cut.
     fn sync(&self) -> io::Result<()>;
     /// Overwrites the file with zeros from a position on, and gives it this length.
@@ -70,14 +61,6 @@ pub(crate) trait DiskFile: Send + Sync + 'static {
     /// Drops the file from the page cache, so that further reads see what is on the disk. After a failed sync the cache
     /// may hold data that never reached the disk. Data that was written and not synced yet may stay in the cache.
     fn forget_cache(&self) -> io::Result<()>;
-
-    /// Reads the whole buffer, or fails at the end of the file.
-    fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
-        match self.read_up_to(buffer, position)? {
-            filled if filled == buffer.len() => Ok(()),
-            _ => Err(io::ErrorKind::UnexpectedEof.into()),
-        }
-    }
 
     /// Fills the buffer, or reads up to the end of the file. Returns how many bytes were read.
     fn read_up_to(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
@@ -155,21 +138,15 @@ impl Disk for FileDisk {
         Ok(Arc::new(file))
     }
 
-    fn create(
-        &self,
-        directory: &str,
-        start: u64,
-        bytes: u64,
-        space: Space,
-    ) -> io::Result<FileHandle> {
+    fn create(&self, directory: &str, start: u64, space: Space) -> io::Result<FileHandle> {
         let path = self.path(directory, start);
         let directory = self.root.join(directory);
         durable::create_directory(&directory)?;
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create(true).truncate(true).open(&path)?;
         let made = match space {
-            Space::Reserved => reserve(&file, bytes),
-            Space::Sparse => file.set_len(bytes),
+            Space::Reserved(bytes) => reserve(&file, bytes),
+            Space::Sparse(bytes) => file.set_len(bytes),
         };
         // After a failure the room that was taken for it would be missing elsewhere.
         made.inspect_err(|_| drop(std::fs::remove_file(&path)))?;
@@ -224,14 +201,6 @@ fn reserve(file: &File, bytes: u64) -> io::Result<()> {
 }
 
 impl DiskFile for File {
-    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        FileExt::read_at(self, buffer, position)
-    }
-
-    fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
-        FileExt::write_all_at(self, bytes, position)
-    }
-
     fn sync(&self) -> io::Result<()> {
         self.sync_data()
     }

@@ -16,6 +16,8 @@ const OPEN_MAX: usize = 256;
 pub(super) struct OpenFiles {
     pub(super) disk: Arc<dyn Disk>,
     open: Mutex<Open>,
+    /// The files that a checkpoint has to sync first.
+    dirty: Mutex<BTreeSet<(String, u64)>>,
 }
 
 #[derive(Default)]
@@ -28,7 +30,7 @@ struct Open {
 
 impl OpenFiles {
     pub(super) fn new(disk: Arc<dyn Disk>) -> Self {
-        Self { disk, open: Mutex::default() }
+        Self { disk, open: Mutex::default(), dirty: Mutex::default() }
     }
 
     /// A numbered file, which must be there.
@@ -49,7 +51,7 @@ impl OpenFiles {
 
     /// Makes a numbered file.
     pub(super) fn create(&self, directory: &str, start: u64, bytes: u64) -> io::Result<FileHandle> {
-        let file = self.disk.create(directory, start, bytes, Space::Sparse)?;
+        let file = self.disk.create(directory, start, Space::Sparse(bytes))?;
         self.open.lock().put(directory, start, file.clone());
         Ok(file)
     }
@@ -67,6 +69,22 @@ impl OpenFiles {
             self.remove(directory, start)?;
         }
         self.disk.remove_directory(directory)
+    }
+
+    /// Notes that a file is being written.
+    pub(super) fn mark_dirty(&self, directory: &str, start: u64) {
+        self.dirty.lock().insert((directory.to_owned(), start));
+    }
+
+    /// Syncs all files that have been written.
+    pub(super) fn sync_dirty(&self) -> io::Result<()> {
+        let mut dirty = self.dirty.lock();
+        while let Some((directory, start)) = dirty.first() {
+            // The file is missing if its topic has been deleted since.
+            if_found(self.get(directory, *start).and_then(|file| file.sync()))?;
+            dirty.pop_first();
+        }
+        Ok(())
     }
 
     #[cfg(test)]
@@ -98,25 +116,5 @@ impl Open {
                 self.files.remove(directory);
             }
         }
-    }
-}
-
-/// The files that a checkpoint has to sync first.
-#[derive(Debug, Default)]
-pub(super) struct Dirty(BTreeSet<(String, u64)>);
-
-impl Dirty {
-    pub(super) fn add(&mut self, directory: &str, start: u64) {
-        self.0.insert((directory.to_owned(), start));
-    }
-
-    /// Syncs all of them.
-    pub(super) fn sync(&mut self, files: &OpenFiles) -> io::Result<()> {
-        while let Some((directory, start)) = self.0.first() {
-            // The file is missing if its topic has been deleted since.
-            if_found(files.get(directory, *start).and_then(|file| file.sync()))?;
-            self.0.pop_first();
-        }
-        Ok(())
     }
 }

@@ -60,25 +60,22 @@ impl Reader {
         begin_ms: i64,
         end_ms: i64,
     ) -> Result<Vec<Bytes>, StoreError> {
-        let found = || {
-            let mut found = Vec::new();
-            for physical_offset in self.candidates(topic, key, (begin_ms, end_ms))? {
-                if found.len() == max {
-                    break;
-                }
-                let Some(message) = self.present(physical_offset)? else { continue };
-                let names = [properties::UNIQ_KEY, properties::KEYS];
-                let [unique, keys] = properties::get_each(&message.properties, names);
-                if message.topic == topic
-                    && (begin_ms..=end_ms).contains(&message.store_timestamp_ms)
-                    && index::keys(unique, keys).any(|one| one == key)
-                {
-                    found.extend(encoded(&message));
-                }
+        let (mut found, what) = (Vec::new(), "search by key");
+        for physical_offset in self.candidates(topic, key, (begin_ms, end_ms)).context(what)? {
+            if found.len() == max {
+                break;
             }
-            Ok(found)
-        };
-        found().context("search by key")
+            let Some(message) = self.present(physical_offset).context(what)? else { continue };
+            let names = [properties::UNIQ_KEY, properties::KEYS];
+            let [unique, keys] = properties::get_each(&message.properties, names);
+            if message.topic == topic
+                && (begin_ms..=end_ms).contains(&message.store_timestamp_ms)
+                && index::keys(unique, keys).any(|one| one == key)
+            {
+                found.extend(encoded(&message));
+            }
+        }
+        Ok(found)
     }
 
     /// Where messages lie that may have a key, the last first.

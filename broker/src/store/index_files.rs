@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::io::ErrorKind::{NotFound, UnexpectedEof};
 
-use super::files::{Dirty, OpenFiles};
+use super::files::OpenFiles;
 use super::index::{ENTRY_BYTES, HEADER_BYTES, Header, Image, IndexEntry, Key, Shape};
 
 /// Where in the data directory the index is.
@@ -26,20 +26,16 @@ impl Index {
         Self { image: Image::new(shape), written: 0, full: BTreeMap::new() }
     }
 
-    /// The index as it was when the file being filled had this header; none if the files are not
+    /// Makes an empty index what it was when the file being filled had this header. Returns false if the files are not
     /// what was written. Later files are ignored; they are made anew.
-    pub(super) fn open(
-        files: &OpenFiles,
-        shape: Shape,
-        header: Header,
-    ) -> io::Result<Option<Self>> {
+    pub(super) fn load(&mut self, files: &OpenFiles, header: Header) -> io::Result<bool> {
+        let shape = self.image.shape;
         if header.slots != shape.slots || !(1..=shape.entries).contains(&header.count) {
-            return Ok(None);
+            return Ok(false);
         }
-        let mut index = Self::new(shape);
         if header.count == 1 {
             // No message had a key; a file is begun with its first entry.
-            return Ok(Some(index));
+            return Ok(true);
         }
         for (start, _) in files.disk.list(INDEX_DIRECTORY)? {
             if start >= header.begin_physical {
@@ -51,21 +47,22 @@ impl Index {
             let full = Header::get(&head);
             let is_full = full.count == shape.entries && full.begin_physical == start;
             if read < head.len() || !is_full || full.slots != shape.slots {
-                return Ok(None);
+                return Ok(false);
             }
-            index.full.insert(start, full);
+            self.full.insert(start, full);
         }
-        let entries = match index.read_entries(files, header.begin_physical, &header) {
-            Err(error) if [NotFound, UnexpectedEof].contains(&error.kind()) => return Ok(None),
+        let entries = match self.read_entries(files, header.begin_physical, &header) {
+            Err(error) if [NotFound, UnexpectedEof].contains(&error.kind()) => return Ok(false),
             other => other?,
         };
-        let Some(image) = Image::restore(shape, header, &entries) else { return Ok(None) };
-        Ok(Some(Self { image, written: header.count, ..index }))
+        let Some(image) = Image::restore(shape, header, &entries) else { return Ok(false) };
+        (self.image, self.written) = (image, header.count);
+        Ok(true)
     }
 
-    /// How large its files are.
-    pub(super) fn shape(&self) -> Shape {
-        self.image.shape
+    /// Forgets all keys. The files stay.
+    pub(super) fn clear(&mut self) {
+        *self = Self::new(self.image.shape);
     }
 
     /// What the file that is being filled says of itself.
@@ -74,15 +71,10 @@ impl Index {
     }
 
     /// Adds keys and writes them. Returns how many were added, and the error that stopped it.
-    pub(super) fn add(
-        &mut self,
-        files: &OpenFiles,
-        keys: &[Key],
-        dirty: &mut Dirty,
-    ) -> (usize, io::Result<()>) {
+    pub(super) fn add(&mut self, files: &OpenFiles, keys: &[Key]) -> (usize, io::Result<()>) {
         for (added, key) in keys.iter().enumerate() {
             if self.image.is_full() {
-                if let Err(error) = self.write(files, dirty) {
+                if let Err(error) = self.write(files) {
                     return (added, Err(error));
                 }
                 let header = self.image.header;
@@ -91,10 +83,10 @@ impl Index {
             }
             self.image.add(*key);
         }
-        (keys.len(), self.write(files, dirty))
+        (keys.len(), self.write(files))
     }
 
-    fn write(&mut self, files: &OpenFiles, dirty: &mut Dirty) -> io::Result<()> {
+    fn write(&mut self, files: &OpenFiles) -> io::Result<()> {
         let Header { begin_physical, count, .. } = self.image.header;
         if self.image.is_empty() || self.written == count {
             return Ok(());
@@ -103,7 +95,7 @@ impl Index {
             0 => files.create(INDEX_DIRECTORY, begin_physical, self.image.shape.bytes())?,
             _ => files.get(INDEX_DIRECTORY, begin_physical)?,
         };
-        dirty.add(INDEX_DIRECTORY, begin_physical);
+        files.mark_dirty(INDEX_DIRECTORY, begin_physical);
         let (position, entries) = self.image.entries_from(self.written.max(1));
         file.write_all_at(entries, position)?;
         file.write_all_at(self.image.head(), 0)?;
@@ -172,7 +164,7 @@ impl Index {
         if header.begin_physical >= end {
             self.full.split_off(&end);
             let Some((start, full)) = self.full.pop_last() else {
-                *self = Self::new(shape);
+                self.clear();
                 return Ok(());
             };
             (header, entries) = (full, self.read_entries(files, start, &full)?);
@@ -210,7 +202,7 @@ impl Index {
     fn read_entries(&self, files: &OpenFiles, start: u64, header: &Header) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; (header.count - 1) as usize * ENTRY_BYTES];
         let file = files.get(INDEX_DIRECTORY, start)?;
-        file.read_exact_at(&mut bytes, self.shape().entry_position(1))?;
+        file.read_exact_at(&mut bytes, self.image.shape.entry_position(1))?;
         Ok(bytes)
     }
 }

@@ -17,10 +17,8 @@ use super::checkpoint::{self, CHECKPOINT_FILE};
 use super::checkpointer::Checkpointer;
 use super::derived::{Derived, QUEUES_DIRECTORY};
 use super::disk::{Disk, FileDisk};
-use super::files::Dirty;
 use super::flush::{FatalError, Flush, SyncProgress};
 use super::own::{self, Kind};
-use super::queues::Queues;
 use super::read::Reader;
 use super::recovery::{Refusal, first_offset, replay};
 use super::replica_file::ReplicaFile;
@@ -90,16 +88,16 @@ impl Store {
             cut_log(&*disk, end, |start| disk.remove(LOG_DIRECTORY, start))?;
         }
         read_last_segment_anew(&*disk)?;
-        let (derived, rebuilt) = derived(&disk, &options)?;
+        let derived = Arc::new(Derived::new(disk.clone(), options));
+        let rebuilt = load_or_clear(&derived)?;
         let Range { start: log_min, end: from } = derived.queues().log();
         if rebuilt
             && segment::list(&*disk)?.last().is_some_and(|(start, bytes)| log_min < start + bytes)
         {
             tracing::info!("no checkpoint that fits: rebuilding queues and index from the log");
         }
-        let mut dirty = Dirty::default();
         let mut on_batch = |batch: &[StoredMessage], end: u64| {
-            take_in(&derived, &mut dirty, &options, (batch, end), replica.is_some())?;
+            take_in(&derived, batch, end, replica.is_some())?;
             batch.iter().for_each(&mut on_message);
             Ok(())
         };
@@ -125,7 +123,7 @@ impl Store {
         let mut reached = from;
         if rebuilt && end > log_min {
             // With this checkpoint the next start need not repeat a long rebuild.
-            reached = derived.checkpoint(&mut dirty, None).unwrap_or_else(|error| {
+            reached = derived.checkpoint(None).unwrap_or_else(|error| {
                 tracing::warn!(%error, "no checkpoint: the next start rebuilds again");
                 u64::MAX
             });
@@ -133,12 +131,11 @@ impl Store {
         let ages = read_ages(&*disk)?;
         let failure = FatalError::default();
         let log = Arc::new(SyncProgress::new(segment.file.clone(), end, failure.clone()));
-        let derived = Arc::new(derived);
         let reader = Reader::new(derived.clone(), log.clone());
 
         let (checkpointer, tasks) = std_mpsc::channel();
         let (appends, inbox) = mpsc::unbounded_channel();
-        let worker = Checkpointer { derived: derived.clone(), log: log.clone(), dirty, reached };
+        let worker = Checkpointer { derived: derived.clone(), log: log.clone(), reached };
         let writer = Writer {
             disk,
             options,
@@ -182,47 +179,44 @@ impl Store {
     }
 }
 
-/// Queues and index as they are before the replay, and whether that is of the whole log.
-fn derived(disk: &Arc<dyn Disk>, options: &StoreOptions) -> Result<(Derived, bool), StoreError> {
-    let failed = |error| io_error("read queues and index", error);
-    if let Some(derived) = Derived::open(disk.clone(), options).map_err(failed)? {
-        return Ok((derived, false));
+/// Makes queues and index what they are before the replay. Returns whether that is of the whole log.
+fn load_or_clear(derived: &Derived) -> Result<bool, StoreError> {
+    let (disk, what) = (&*derived.files.disk, "read queues and index");
+    if derived.load().context(what)? {
+        return Ok(false);
     }
-    let log_min = first_offset(&**disk)?;
-    if !disk.directories(QUEUES_DIRECTORY).map_err(failed)?.is_empty() {
+    let log_min = first_offset(disk)?;
+    if !disk.directories(QUEUES_DIRECTORY).context(what)?.is_empty() {
         // A rebuild removes them first. If the log is damaged the start is refused, and they have to
         // stay: whoever has moved the checkpoint away can put it back then.
-        replay(&**disk, options.log_id, log_min, log_min, &mut |_, _| Ok(()))?;
+        replay(disk, derived.options.log_id, log_min, log_min, &mut |_, _| Ok(()))?;
     }
-    let derived = Derived::new(disk.clone(), options, Queues::default());
-    derived.clear(log_min).map_err(failed)?;
-    Ok((derived, true))
+    derived.clear(log_min).context(what)?;
+    Ok(true)
 }
 
 /// Adds a batch of a replay, which ends at this log offset. `is_replica`: other masters may have written it.
 pub(super) fn take_in(
     derived: &Derived,
-    dirty: &mut Dirty,
-    options: &StoreOptions,
-    (batch, end): (&[StoredMessage], u64),
+    batch: &[StoredMessage],
+    end: u64,
     is_replica: bool,
 ) -> Result<(), Refusal> {
-    let (unwritten, has_deleted) = {
-        let mut queues = derived.queues_mut();
-        for message in batch {
-            if is_replica && queues.is_out_of_order(message) {
-                queues.begin_anew(message);
-            }
-            queues.add(message).map_err(Refusal::Wrong)?;
+    let mut queues = derived.queues_mut();
+    for message in batch {
+        if is_replica && queues.is_out_of_order(message) {
+            queues.begin_anew(message);
         }
-        queues.log_end = end;
-        (queues.unwritten, !queues.deleted.is_empty())
-    };
+        queues.add(message).map_err(Refusal::Wrong)?;
+    }
+    queues.log_end = end;
+    let (unwritten, has_deleted) = (queues.unwritten, !queues.deleted.is_empty());
+    drop(queues);
     let failed = |error| Refusal::Failed(io_error("write queues and index", error));
     if has_deleted {
-        derived.checkpoint(dirty, None).map_err(failed)?;
-    } else if unwritten >= options.write_out_at.min(options.unwritten_max) {
-        derived.write_out(dirty).map_err(failed)?;
+        derived.checkpoint(None).map_err(failed)?;
+    } else if unwritten >= derived.options.write_out_at.min(derived.options.unwritten_max) {
+        derived.write_out().map_err(failed)?;
     }
     Ok(())
 }

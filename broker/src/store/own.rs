@@ -2,8 +2,6 @@
 //! messages of topics that nobody may send to. So the log contains only RocketMQ's records, and queues can be rebuilt
 //! from the log alone.
 
-use std::net::{Ipv4Addr, SocketAddr};
-
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use signpost_remoting::message::{FIXED_BYTES, StoredMessage};
 
@@ -84,23 +82,7 @@ fn read_ends(mut body: Bytes) -> Vec<QueueEnd> {
 
 /// A message with nothing but a topic and a body.
 pub fn bare_message(topic: &str, body: Bytes) -> StoredMessage {
-    let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-    StoredMessage {
-        queue_id: 0,
-        flag: 0,
-        queue_offset: 0,
-        physical_offset: 0,
-        sys_flag: 0,
-        born_timestamp_ms: 0,
-        born_host: nowhere,
-        store_timestamp_ms: 0,
-        store_host: nowhere,
-        reconsume_times: 0,
-        prepared_transaction_offset: 0,
-        body,
-        topic: topic.to_owned(),
-        properties: String::new(),
-    }
+    StoredMessage { body, topic: topic.to_owned(), ..StoredMessage::default() }
 }
 
 /// The commit mark: a record after each batch, with the start of the batch and a checksum of its bytes. It shows whether a

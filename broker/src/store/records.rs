@@ -117,27 +117,24 @@ impl Records {
 
     /// The message that claims to begin there; none where there is nothing like one. It fails if the file ends first.
     pub(super) fn find(&self, physical_offset: u64) -> io::Result<Option<StoredMessage>> {
-        let Some(Segment { start, file, .. }) = self.segment(physical_offset)? else {
-            return Ok(None);
-        };
+        let Some(segment) = self.segment(physical_offset)? else { return Ok(None) };
         let mut size = [0; 4];
-        file.read_exact_at(&mut size, physical_offset - start)?;
+        segment.file.read_exact_at(&mut size, physical_offset - segment.start)?;
         let bytes = u32::from_be_bytes(size) as usize;
         if !(FIXED_BYTES..=MAX_APPEND_BYTES).contains(&bytes) {
             return Ok(None);
         }
         let mut record = vec![0; bytes];
-        file.read_exact_at(&mut record, physical_offset - start)?;
+        segment.file.read_exact_at(&mut record, physical_offset - segment.start)?;
         let message = StoredMessage::decode(&mut Bytes::from(record)).ok();
         Ok(message.filter(|one| one.physical_offset == physical_offset.cast_signed()))
     }
 
     /// When the record that begins there was stored, in ms since 1970.
     pub(super) fn store_time(&self, physical_offset: u64) -> io::Result<i64> {
-        let Segment { start, file, .. } =
-            self.segment(physical_offset)?.ok_or(io::ErrorKind::NotFound)?;
+        let segment = self.segment(physical_offset)?.ok_or(io::ErrorKind::NotFound)?;
         let mut head = [0; HEAD_BYTES];
-        file.read_exact_at(&mut head, physical_offset - start)?;
+        segment.file.read_exact_at(&mut head, physical_offset - segment.start)?;
         let is_v6 = (&head[SYS_FLAG_AT..]).get_i32() & sys_flag::BORN_HOST_V6 != 0;
         let at = STORE_TIME_AT + if is_v6 { IPV6_EXTRA_BYTES } else { 0 };
         Ok((&head[at..]).get_i64())

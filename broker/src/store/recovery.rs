@@ -81,7 +81,9 @@ pub(super) fn replay(
         let segment = Segment { start, bytes, file };
         let from = from.clamp(start, segment.end());
         let mut scan = Scan {
-            window: SegmentWindow { segment: &segment, bytes: Bytes::new(), offset: 0 },
+            segment: &segment,
+            window: Bytes::new(),
+            window_start: 0,
             log_id,
             offset: from,
             batch_start: from,
@@ -116,7 +118,10 @@ fn damaged(start: u64, offset: u64, reason: String) -> StoreError {
 
 /// One segment being read from its beginning.
 struct Scan<'a> {
-    window: SegmentWindow<'a>,
+    segment: &'a Segment,
+    /// The piece of the segment that was read last, and its log offset.
+    window: Bytes,
+    window_start: u64,
     log_id: u64,
     offset: u64,
     /// The start of the batch that is being read. All batches before it are valid.
@@ -143,7 +148,7 @@ enum Found {
 impl Scan<'_> {
     /// Reads up to the end of the segment. Returns a reason if the valid batches end before.
     fn run(&mut self, on_batch: OnBatch<'_>) -> Result<Option<String>, StoreError> {
-        if self.offset == self.window.segment.end() {
+        if self.offset == self.segment.end() {
             return Ok(None);
         }
         loop {
@@ -154,14 +159,14 @@ impl Scan<'_> {
                     on_batch(&batch, self.offset).map_err(|refusal| match refusal {
                         Refusal::Failed(error) => error,
                         Refusal::Wrong(reason) => {
-                            damaged(self.window.segment.start, self.batch_start, reason)
+                            damaged(self.segment.start, self.batch_start, reason)
                         }
                     })?;
                     self.batch_start = self.offset;
                     self.crc = Hasher::new();
                 }
                 Found::Blank => {
-                    self.batch_start = self.window.segment.end();
+                    self.batch_start = self.segment.end();
                     return Ok(None);
                 }
                 Found::Nothing(reason) => return Ok(Some(reason)),
@@ -170,8 +175,8 @@ impl Scan<'_> {
     }
 
     fn next(&mut self) -> Result<Found, StoreError> {
-        let rest = self.window.segment.end() - self.offset;
-        let mut head = self.window.read(self.offset, BLANK_BYTES)?;
+        let rest = self.segment.end() - self.offset;
+        let mut head = self.read(self.offset, BLANK_BYTES)?;
         if head.len() < BLANK_BYTES {
             return Ok(Found::Nothing("the segment has no end".to_owned()));
         }
@@ -184,7 +189,7 @@ impl Scan<'_> {
         if !is_record || bytes < FIXED_BYTES || u64::from(size) > rest {
             return Ok(Found::Nothing(format!("no record begins with {size:#x}, {magic:#x}")));
         }
-        let record = self.window.read(self.offset, bytes)?;
+        let record = self.read(self.offset, bytes)?;
         let message = match StoredMessage::decode(&mut record.clone()) {
             Ok(message) => message,
             Err(error) => return Ok(Found::Nothing(error.to_string())),
@@ -221,12 +226,12 @@ impl Scan<'_> {
     /// Whether anything but zeros follows the end of the log, which ends for this reason. It searches as long as there is,
     /// and then as far as a batch could reach. It fails if a commit mark proves that the log was synced beyond its end.
     fn is_torn(&mut self, reason: &str) -> Result<bool, StoreError> {
-        let (segment, end) = (self.window.segment, self.batch_start);
+        let (segment, end) = (self.segment, self.batch_start);
         let (mut offset, mut not_blank) = (end, false);
         let reach = |from: u64| segment.end().min(from + 2 * MAX_BATCH_BYTES as u64);
         let mut stop = reach(end);
         while offset < stop {
-            let bytes = self.window.read(offset, READ_BYTES)?;
+            let bytes = self.read(offset, READ_BYTES)?;
             if bytes.is_empty() {
                 break;
             }
@@ -236,7 +241,7 @@ impl Scan<'_> {
             }
             for at in mark_starts(if blank { &[] } else { &bytes }) {
                 let found = offset + at as u64;
-                let mut record = self.window.read(found, MARK_BYTES)?;
+                let mut record = self.read(found, MARK_BYTES)?;
                 let proves = StoredMessage::decode(&mut record)
                     .ok()
                     .and_then(|record| Mark::of(&record, found, self.log_id))
@@ -252,6 +257,20 @@ impl Scan<'_> {
         }
         Ok(not_blank)
     }
+
+    /// The bytes at a log offset; fewer where the file ends.
+    fn read(&mut self, offset: u64, bytes: usize) -> Result<Bytes, StoreError> {
+        let inside = offset.checked_sub(self.window_start).map_or(usize::MAX, |at| at as usize);
+        if inside.saturating_add(bytes) <= self.window.len() {
+            return Ok(self.window.slice(inside..inside + bytes));
+        }
+        let rest = self.segment.end().saturating_sub(offset);
+        let mut piece = BytesMut::zeroed(rest.min(bytes.max(READ_BYTES) as u64) as usize);
+        let filled = self.segment.file.read_up_to(&mut piece, offset - self.segment.start);
+        piece.truncate(filled.context("read a segment")?);
+        (self.window, self.window_start) = (piece.freeze(), offset);
+        Ok(self.window.slice(..bytes.min(self.window.len())))
+    }
 }
 
 /// Positions at which size and magic of a commit mark stand.
@@ -260,28 +279,4 @@ fn mark_starts(bytes: &[u8]) -> impl Iterator<Item = usize> {
     head[..4].copy_from_slice(&(MARK_BYTES as u32).to_be_bytes());
     head[4..].copy_from_slice(&MAGIC_V1.to_be_bytes());
     bytes.windows(8).enumerate().filter(move |(_, at)| *at == head).map(|(at, _)| at)
-}
-
-/// A piece of a segment in memory.
-struct SegmentWindow<'a> {
-    segment: &'a Segment,
-    bytes: Bytes,
-    /// Log offset of its first byte.
-    offset: u64,
-}
-
-impl SegmentWindow<'_> {
-    /// The bytes at a log offset; fewer where the file ends.
-    fn read(&mut self, offset: u64, bytes: usize) -> Result<Bytes, StoreError> {
-        let inside = offset.checked_sub(self.offset).map_or(usize::MAX, |at| at as usize);
-        if inside.saturating_add(bytes) <= self.bytes.len() {
-            return Ok(self.bytes.slice(inside..inside + bytes));
-        }
-        let rest = self.segment.end().saturating_sub(offset);
-        let mut piece = BytesMut::zeroed(rest.min(bytes.max(READ_BYTES) as u64) as usize);
-        let filled = self.segment.file.read_up_to(&mut piece, offset - self.segment.start);
-        piece.truncate(filled.context("read a segment")?);
-        (self.bytes, self.offset) = (piece.freeze(), offset);
-        Ok(self.bytes.slice(..bytes.min(self.bytes.len())))
-    }
 }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::append::{AppendFuture, writer_has_gone};
+use super::append::AppendFuture;
 use super::checkpointer::{self, Task};
 use super::epochs::{Epoch, Epochs};
 use super::flush::Flush;
@@ -37,7 +37,7 @@ impl Store {
             let _ = done.send(writer.failure.check().and_then(|()| work(writer)));
         };
         self.appends.send(WriterCommand::Run(Box::new(work))).map_err(|_| StoreError::Closed)?;
-        outcome.await.map_err(|_| writer_has_gone())?
+        outcome.await?
     }
 
     /// The epochs and the bounds of the log, as of one moment.

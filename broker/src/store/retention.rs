@@ -10,10 +10,8 @@ use std::time::Duration;
 use parking_lot::MutexGuard;
 use serde::{Deserialize, Serialize};
 
-use super::append::writer_has_gone;
 use super::checkpointer::{self, Task};
 use super::derived::{Derived, queue_directory};
-use super::files::Dirty;
 use super::flush::SyncProgress;
 use super::queues::ENTRY_BYTES;
 use super::{LOG_DIRECTORY, Store, StoreError, own, segment};
@@ -153,8 +151,7 @@ impl Store {
         // The log has to keep the next offsets of queues whose messages are all removed.
         let ends = self.reader.0.derived.queues().ends_before(log_offset);
         for record in own::ends(&ends) {
-            let stored = self.append_own(record)?.0;
-            match stored.blocking_recv().map_err(|_| writer_has_gone())? {
+            match self.append_own(record)?.0.blocking_recv()? {
                 // A slave gets these records from its master.
                 Ok(_) | Err(StoreError::NotMaster) => {}
                 Err(error) => return Err(error),
@@ -168,14 +165,9 @@ impl Store {
 impl Derived {
     /// Makes the log begin at a new offset, and each queue at its first message from there on. When a checkpoint has
     /// noted that, it removes the files before: segments, queue files and index files.
-    pub(super) fn drop_before(
-        &self,
-        log_offset: u64,
-        dirty: &mut Dirty,
-        log: &SyncProgress,
-    ) -> io::Result<()> {
+    pub(super) fn drop_before(&self, log_offset: u64, log: &SyncProgress) -> io::Result<()> {
         let moved = self.move_minima(log_offset)?;
-        self.checkpoint(dirty, Some(log))?;
+        self.checkpoint(Some(log))?;
         for (start, bytes) in self.files.disk.list(LOG_DIRECTORY)? {
             if start + bytes <= log_offset {
                 self.files.remove(LOG_DIRECTORY, start)?;

@@ -82,7 +82,7 @@ pub(super) fn prepare(
 /// Creates the segment that begins at the log offset `start`.
 pub(super) fn create(disk: &dyn Disk, start: u64, bytes: u64) -> Result<Segment, StoreError> {
     let file =
-        disk.create(LOG_DIRECTORY, start, bytes, Space::Reserved).context("create a segment")?;
+        disk.create(LOG_DIRECTORY, start, Space::Reserved(bytes)).context("create a segment")?;
     Ok(Segment { start, bytes, file })
 }
 

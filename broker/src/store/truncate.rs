@@ -15,7 +15,7 @@ use super::own::{self, Kind};
 use super::recovery::replay;
 use super::segment::{Segment, create, cut_log};
 use super::writer::{Writer, WriterRole};
-use super::{IoContext, LOG_DIRECTORY, Store, StoreError, StoreOptions};
+use super::{IoContext, LOG_DIRECTORY, Store, StoreError};
 
 impl Store {
     /// Makes the log end at this offset, where a record must begin. It has the master's epochs up to there afterwards.
@@ -59,11 +59,10 @@ impl Writer {
     }
 
     fn cut(&mut self, end: u64, has_deletion: bool) -> Result<(), StoreError> {
-        let options = self.options;
-        self.in_checkpointer(move |checkpointer| match has_deletion {
+        self.in_checkpointer(move |derived| match has_deletion {
             // The queues of that topic are gone, and only the log can bring them back.
-            true => checkpointer.rebuild_up_to(end, &options),
-            false => checkpointer.derived.truncate(end).context("cut the queues"),
+            true => derived.rebuild_up_to(end),
+            false => derived.truncate(end).context("cut the queues"),
         })?;
         self.change_replica(|file| file.cut_at = Some(end))?;
         let files = &self.derived.files;
@@ -77,8 +76,7 @@ impl Writer {
         }
         self.reader.confirm(|confirmed| confirmed.offset = 0);
         self.change_replica(|file| (file.trusted_to, file.confirmed) = (0, 0))?;
-        let emptied = self.in_checkpointer(move |checkpointer| {
-            let derived = &checkpointer.derived;
+        let emptied = self.in_checkpointer(move |derived| {
             let emptied = || {
                 derived.clear(offset)?;
                 // The last one goes first, so that what is left after a crash is a log.
@@ -97,11 +95,11 @@ impl Writer {
     /// Has the checkpointer change queues and index, and write a checkpoint.
     fn in_checkpointer(
         &self,
-        change: impl FnOnce(&mut Checkpointer) -> Result<(), StoreError> + Send + 'static,
+        change: impl FnOnce(&Derived) -> Result<(), StoreError> + Send + 'static,
     ) -> Result<(), StoreError> {
         let work = move |checkpointer: &mut Checkpointer| {
             checkpointer.write_out()?;
-            change(checkpointer)?;
+            change(&checkpointer.derived)?;
             checkpointer.reached = u64::MAX;
             checkpointer.checkpoint()?;
             let Derived { index, files, .. } = &*checkpointer.derived;
@@ -123,27 +121,24 @@ impl Writer {
     }
 }
 
-impl Checkpointer {
-    fn rebuild_up_to(&mut self, end: u64, options: &StoreOptions) -> Result<(), StoreError> {
-        let (derived, dirty) = (&*self.derived, &mut self.dirty);
-        let log_min = derived.queues().log_min;
+impl Derived {
+    fn rebuild_up_to(&self, end: u64) -> Result<(), StoreError> {
+        let log_min = self.queues().log_min;
         // A slave cannot write into the log where the queues end whose messages it has removed.
-        let ends = own::ends(&derived.queues().ends_before(log_min));
-        derived.clear(log_min).context("remove queues and index")?;
+        let ends = own::ends(&self.queues().ends_before(log_min));
+        self.clear(log_min).context("remove queues and index")?;
         for record in &ends {
-            let _ = derived.queues_mut().add(record);
+            let _ = self.queues_mut().add(record);
         }
         let mut on_batch = |batch: &[StoredMessage], batch_end: u64| match batch_end <= end {
-            true => take_in(derived, dirty, options, (batch, batch_end), true),
+            true => take_in(self, batch, batch_end, true),
             false => Ok(()),
         };
-        replay(&*derived.files.disk, options.log_id, log_min, log_min, &mut on_batch)?;
-        derived.queues_mut().log_end = end;
+        replay(&*self.files.disk, self.options.log_id, log_min, log_min, &mut on_batch)?;
+        self.queues_mut().log_end = end;
         Ok(())
     }
-}
 
-impl Derived {
     /// Forgets the entries and keys from this log offset on. All of them must be in files.
     fn truncate(&self, end: u64) -> io::Result<()> {
         let reaching = self.queues().names_where(|queue| queue.last_physical >= end);

@@ -7,7 +7,7 @@ use super::super::{LogState, Piece};
 use super::*;
 
 /// Small files, so that a cut reaches across several of each kind.
-const MASTER: StoreOptions = StoreOptions { queue_file_entries: 4, index_entries: 8, ..OPTIONS };
+const MASTER: StoreOptions = StoreOptions { index_entries: 8, ..SMALL_FILES };
 const SLAVE: StoreOptions = StoreOptions { log_id: 2, ..MASTER };
 
 fn raw(store: &Store) -> Vec<u8> {
@@ -53,6 +53,14 @@ impl MasterLog {
         Ok(())
     }
 
+    /// Opens a store, and makes it a copy of this log.
+    async fn slave_on(&self, disk: &SimDisk, options: StoreOptions) -> Store {
+        let (slave, _) = open(disk, options);
+        self.copy_to(&slave, &mut 0).await.unwrap();
+        self.assert_equals(&slave);
+        slave
+    }
+
     #[track_caller]
     fn assert_equals(&self, slave: &Store) {
         assert!(raw(slave) == self.bytes, "the logs differ");
@@ -86,7 +94,7 @@ impl MasterLog {
 fn cut_power(store: Store, disk: &SimDisk, seed: u64) {
     disk.state().operations_left = Some(0);
     store.close();
-    disk.power_cut(coin(seed * 2_654_435_761));
+    disk.power_cut(coin(seed));
 }
 
 async fn master_of(disk: &SimDisk, options: StoreOptions, epoch: i32) -> Store {
@@ -108,9 +116,7 @@ async fn a_store_that_had_no_group_is_copied_whole_whatever_the_size_of_segments
     assert_eq!(log.state.epochs.all(), [Epoch { number: 5, start: 0 }]);
     for segment_bytes in [1024, 4096, 1 << 15] {
         let (copy, options) = (SimDisk::default(), StoreOptions { segment_bytes, ..SLAVE });
-        let (slave, _) = open(&copy, options);
-        log.copy_to(&slave, &mut 0).await.unwrap();
-        log.assert_equals(&slave);
+        let slave = log.slave_on(&copy, options).await;
         let refused = append(&slave, 1).await.unwrap_err();
         assert!(matches!(refused, StoreError::NotMaster) && refused.is_definite());
         slave.close();
@@ -136,8 +142,7 @@ async fn a_former_master_loses_its_tail_and_nothing_else_wherever_the_power_is_c
         let (old, new) = (SimDisk::default(), SimDisk::default());
         let former = master_of(&old, SLAVE, 1).await;
         send(&former, 0..10).await;
-        let (successor, _) = open(&new, MASTER);
-        MasterLog::of(&former).await.copy_to(&successor, &mut 0).await.unwrap();
+        let successor = MasterLog::of(&former).await.slave_on(&new, MASTER).await;
         former.begin_epoch(2).await.unwrap();
         send(&former, 10..20).await;
         if deletes {
@@ -171,19 +176,15 @@ async fn what_both_have_survives_a_power_cut_of_both_between_append_copy_and_ans
                 _ => break,
             }
         }
+        assert!(!acknowledged.is_empty(), "seed {seed}");
         for (disk, store) in disks.iter().zip([master, slave]) {
             cut_power(store, disk, seed);
         }
         for (winner, loser) in [(0, 1), (1, 0)] {
             let (options, disk) = ([MASTER, SLAVE], disks[loser].copy());
             let elected = master_of(&disks[winner].copy(), options[winner], 3).await;
-            let (log, (follower, _)) = (MasterLog::of(&elected).await, open(&disk, options[loser]));
-            log.copy_to(&follower, &mut 0).await.unwrap();
-            log.assert_equals(&follower);
-            assert!(
-                !acknowledged.is_empty() && kept(&disk).starts_with(&acknowledged),
-                "seed {seed}"
-            );
+            let _follower = MasterLog::of(&elected).await.slave_on(&disk, options[loser]).await;
+            assert!(kept(&disk).starts_with(&acknowledged), "seed {seed}");
         }
     }
 }
@@ -193,9 +194,7 @@ async fn a_slave_whose_master_has_removed_what_comes_next_begins_anew() {
     let (disk, copy) = (SimDisk::default(), SimDisk::default());
     let master = master_of(&disk, MASTER, 1).await;
     send(&master, 0..5).await;
-    let (slave, _) = open(&copy, SLAVE);
-    MasterLog::of(&master).await.copy_to(&slave, &mut 0).await.unwrap();
-    slave.close();
+    MasterLog::of(&master).await.slave_on(&copy, SLAVE).await.close();
     master.begin_epoch(2).await.unwrap();
     send(&master, 5..42).await;
     master.reader().confirm(|confirmed| confirmed.offset = 4000);
@@ -226,9 +225,7 @@ async fn a_full_disk_stops_a_slave_only_until_there_is_room() {
 async fn damage_in_the_log_of_a_slave_is_not_cut_off() {
     let (master, disk) = (master_of(&SimDisk::default(), MASTER, 1).await, SimDisk::default());
     let placed = send(&master, 0..5).await;
-    let (slave, _) = open(&disk, SLAVE);
-    MasterLog::of(&master).await.copy_to(&slave, &mut 0).await.unwrap();
-    slave.close();
+    MasterLog::of(&master).await.slave_on(&disk, SLAVE).await.close();
     overwrite(&disk, 0, placed[3].physical_offset.unsigned_abs() + 100, b"?");
     let bare = log_alone(&disk);
     refused_as_damaged(&bare, SLAVE);

@@ -4,27 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use tokio::runtime::Builder;
 
 use super::*;
 
 /// Small, so that a short run has all of it; and nothing in the background, so that a seed always
 /// gives the same run.
-const SMALL: StoreOptions = StoreOptions {
-    write_out_at: usize::MAX,
-    unwritten_max: 9,
-    queue_file_entries: 4,
-    index_entries: 8,
-    ..OPTIONS
-};
+const SMALL: StoreOptions =
+    StoreOptions { write_out_at: usize::MAX, unwritten_max: 9, index_entries: 8, ..SMALL_FILES };
 
 /// What became of the messages sent, as far as the sender was told.
 #[derive(Default)]
 struct Told {
-    stored: BTreeSet<u32>,
+    /// The log offsets of those that were acknowledged.
+    stored: BTreeMap<u32, u64>,
     refused: BTreeSet<u32>,
-    /// Where in the log they lie.
-    places: BTreeMap<u32, u64>,
     /// The number of the next message.
     attempted: u32,
     /// Messages that may be gone because their segments were to go.
@@ -35,38 +28,35 @@ struct Told {
 
 /// Sends the next `count` messages, `together` at a time.
 fn send(store: &Store, count: u32, together: u32, told: &mut Told) {
-    let runtime = Builder::new_current_thread().build().unwrap();
     let first = told.attempted;
     told.attempted += count;
     for start in (first..first + count).step_by(together as usize) {
         let numbers = start..(start + together).min(first + count);
         let waiting: Vec<_> =
             numbers.map(|number| (number, store.append(vec![message(number)]).unwrap())).collect();
-        for (number, placed) in waiting {
-            match runtime.block_on(placed) {
-                Ok(placed) => {
-                    let message = message(number);
-                    let end = placed[0].queue_offset + 1;
-                    told.ends.insert((message.topic, message.queue_id), end);
-                    told.places.insert(number, placed[0].physical_offset.unsigned_abs());
-                    told.stored.insert(number)
+        for (number, append) in waiting {
+            match append.0.blocking_recv().expect("the writer answers") {
+                Ok(stored) => {
+                    let one = &stored.messages[0];
+                    told.ends.insert((one.topic.clone(), one.queue_id), one.queue_offset + 1);
+                    told.stored.insert(number, one.physical_offset.unsigned_abs());
                 }
-                Err(error) => error.is_definite() && told.refused.insert(number),
-            };
+                Err(error) => told.refused.extend(error.is_definite().then_some(number)),
+            }
         }
     }
 }
 
 /// What is wrong with a disk after a power cut, if anything: with the log, and with what is built
 /// from it, which must be what a rebuild gives.
-fn judge(disk: &SimDisk, options: StoreOptions, told: &Told) -> Result<Store, String> {
+fn judge(disk: &SimDisk, told: &Told) -> Result<Store, String> {
     let has_checkpoint = disk.read("checkpoint").unwrap().is_some_and(|bytes| !bytes.is_empty());
-    let opened = try_open(disk, options);
+    let opened = try_open(disk, SMALL);
     let (store, recovery) = opened.map_err(|error| format!("it does not open: {error}"))?;
     if has_checkpoint && recovery.rebuilt {
         return Err("queues and index are not what the checkpoint says".to_owned());
     }
-    let all = read_all_on(disk, options.log_id).map_err(|error| error.to_string())?;
+    let all = read_all_on(disk, SMALL.log_id).map_err(|error| error.to_string())?;
     if recovery.messages as usize != all.len() {
         return Err(format!("{} messages in queues, {} in the log", recovery.messages, all.len()));
     }
@@ -74,8 +64,8 @@ fn judge(disk: &SimDisk, options: StoreOptions, told: &Told) -> Result<Store, St
     if distinct.len() != all.len() {
         return Err("a message came back twice".to_owned());
     }
-    let lost: Vec<_> =
-        told.stored.difference(&distinct).filter(|one| !told.dropped.contains(one)).collect();
+    let is_lost = |one: &&u32| !distinct.contains(one) && !told.dropped.contains(one);
+    let lost: Vec<_> = told.stored.keys().filter(is_lost).collect();
     if !lost.is_empty() {
         return Err(format!("acknowledged and lost: {lost:?}"));
     }
@@ -102,8 +92,7 @@ fn judge(disk: &SimDisk, options: StoreOptions, told: &Told) -> Result<Store, St
             bare.remove("commitlog", start).unwrap();
         }
     }
-    let (rebuilt, how) =
-        try_open(&bare, options).map_err(|error| format!("no rebuild: {error}"))?;
+    let (rebuilt, how) = try_open(&bare, SMALL).map_err(|error| format!("no rebuild: {error}"))?;
     assert!(how.rebuilt);
     let expected = rebuilt.reader().contents().map_err(|error| error.to_string())?;
     let found = reader.contents().map_err(|error| error.to_string())?;
@@ -118,15 +107,13 @@ fn judge(disk: &SimDisk, options: StoreOptions, told: &Told) -> Result<Store, St
 /// judges what is there; three times over. What is wrong, if anything.
 fn cut_and_recover(
     disk: &SimDisk,
-    options: StoreOptions,
     operations: u64,
     seed: u64,
     together: u32,
 ) -> Result<(), String> {
     let mut told = Told::default();
     for round in 0..3_u64 {
-        let store =
-            judge(disk, options, &told).map_err(|wrong| format!("round {round}: {wrong}"))?;
+        let store = judge(disk, &told).map_err(|wrong| format!("round {round}: {wrong}"))?;
         disk.state().operations_left = Some(operations);
         send(&store, 30, together, &mut told);
         if seed.is_multiple_of(3) {
@@ -135,14 +122,13 @@ fn cut_and_recover(
             let of_topic = (0..told.attempted).filter(|number| message(*number).topic == topic);
             told.dropped.extend(of_topic);
             told.ends.retain(|(name, _), _| *name != topic);
-            let runtime = Builder::new_current_thread().build().unwrap();
-            let _ = runtime.block_on(async { store.delete_topic(&topic)?.await });
+            let _ = store.delete_topic(&topic).map(|deletion| deletion.0.blocking_recv());
             send(&store, 5, together, &mut told);
         }
         if !seed.is_multiple_of(2) {
             // Everything but the last segment is old.
             let (_, last) = disk.files("commitlog").pop().unwrap();
-            let old = told.places.iter().filter(|(_, place)| **place < last);
+            let old = told.stored.iter().filter(|(_, place)| **place < last);
             told.dropped.extend(old.map(|(number, _)| *number));
             store.note_ages(0);
             let _ = store.clean(i64::MAX);
@@ -153,32 +139,30 @@ fn cut_and_recover(
         store.close();
         disk.power_cut(coin(seed.wrapping_add(round)));
     }
-    judge(disk, options, &told)?.close();
+    judge(disk, &told)?.close();
     Ok(())
 }
 
 /// How many operations a round has that is not cut.
 fn operations_of_a_round(seed: u64, together: u32) -> u64 {
     let disk = SimDisk::default();
-    cut_and_recover(&disk, SMALL, u64::MAX, seed, together).unwrap();
+    cut_and_recover(&disk, u64::MAX, seed, together).unwrap();
     disk.state().operations / 3
 }
 
 #[test]
 fn every_crash_point_of_a_short_run() {
     let cut_everywhere = |seed, together| {
-        let mut points = 0;
-        for operations in 0..operations_of_a_round(seed, together) {
+        let of_a_round = operations_of_a_round(seed, together);
+        for operations in 0..of_a_round {
             let seed = seed + 6 * (operations + 1);
-            let outcome = cut_and_recover(&SimDisk::default(), SMALL, operations, seed, together);
-            outcome.unwrap_or_else(|wrong| {
-                panic!("seed {seed}, {together} together, cut after {operations}: {wrong}")
-            });
-            points += 3;
+            if let Err(wrong) = cut_and_recover(&SimDisk::default(), operations, seed, together) {
+                panic!("seed {seed}, {together} together, cut after {operations}: {wrong}");
+            }
         }
-        points
+        3 * of_a_round
     };
-    let points: u32 = std::thread::scope(|scope| {
+    let points: u64 = std::thread::scope(|scope| {
         let runs = [(1, 1), (2, 4), (3, 9), (6, 2)]
             .map(|(seed, together)| scope.spawn(move || cut_everywhere(seed, together)));
         runs.into_iter().map(|run| run.join().expect("every cut was recovered")).sum()
@@ -186,20 +170,16 @@ fn every_crash_point_of_a_short_run() {
     assert!(points >= 1000, "only {points} crash points");
 }
 
-/// Whether one of many crash points shows what a disk does that ignores some syncs.
-fn is_noticed(ignored: &'static str) -> bool {
-    (0..200).any(|operations| {
-        let disk = SimDisk::default();
-        disk.state().ignored_syncs = Some(ignored);
-        // One that opens all of it again after the first cut.
-        cut_and_recover(&disk, SMALL, operations, 2 + 6 * operations, 4).is_err()
-    })
-}
-
 #[test]
 fn without_a_sync_of_some_files_the_cuts_are_noticed() {
     for ignored in ["commitlog", "consumequeue", "index"] {
-        assert!(is_noticed(ignored), "{ignored}");
+        let is_noticed = (0..200).any(|operations| {
+            let disk = SimDisk::default();
+            disk.state().ignored_syncs = Some(ignored);
+            // With these seeds nothing is deleted or removed, so all files are needed after the cut.
+            cut_and_recover(&disk, operations, 2 + 6 * operations, 4).is_err()
+        });
+        assert!(is_noticed, "{ignored}");
     }
 }
 
@@ -208,7 +188,7 @@ proptest! {
 
     #[test]
     fn random_crash_points(operations in 0_u64..250, seed: u64, together in 1_u32..12) {
-        let outcome = cut_and_recover(&SimDisk::default(), SMALL, operations, seed >> 8, together);
+        let outcome = cut_and_recover(&SimDisk::default(), operations, seed >> 8, together);
         prop_assert!(outcome.is_ok(), "{outcome:?}");
     }
 }

@@ -5,13 +5,8 @@ use super::super::OnMessage;
 use super::super::files::OpenFiles;
 use super::*;
 
-const SMALL: StoreOptions = StoreOptions {
-    write_out_at: usize::MAX,
-    unwritten_max: 20,
-    queue_file_entries: 4,
-    index_entries: 16,
-    ..OPTIONS
-};
+const SMALL: StoreOptions =
+    StoreOptions { write_out_at: usize::MAX, unwritten_max: 20, ..SMALL_FILES };
 
 #[tokio::test]
 async fn a_start_replays_from_the_checkpoint_only() {
@@ -70,7 +65,7 @@ async fn what_is_in_memory_only_is_bounded() {
 fn open_files_are_bounded() {
     let disk = SimDisk::default();
     for start in 0..1000 {
-        disk.create("d", start, 1, Space::Sparse).unwrap();
+        disk.create("d", start, Space::Sparse(1)).unwrap();
     }
     let files = OpenFiles::new(Arc::new(disk));
     for start in 0..1000 {
@@ -159,7 +154,7 @@ async fn a_checkpoint_that_was_renamed_in_vain_can_be_renamed_back() {
     let (disk, store) = filled(SMALL, 60).await;
     let expected = store.reader().contents().unwrap();
     store.close();
-    disk.open("commitlog", 0).unwrap().write_all_at(b"?", 100).unwrap();
+    overwrite(&disk, 0, 100, b"?");
     let checkpoint = disk.read("checkpoint").unwrap().unwrap();
     disk.wipe("checkpoint");
     refused_as_damaged(&disk, SMALL);

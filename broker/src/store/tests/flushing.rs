@@ -35,7 +35,7 @@ async fn a_power_cut_takes_an_end_of_the_log_and_a_start_goes_on_from_there() {
         send(&store, 20..60).await;
         assert!(store.reader().stats().unsynced_bytes > 0);
         let disk = disk.copy();
-        disk.power_cut(coin(seed * 2 + 1));
+        disk.power_cut(coin(seed));
         // Later batches may be whole where an earlier one is torn: that is no damage here.
         let (store, _) = open(&disk, NEVER);
         let numbers = kept(&disk);

@@ -3,14 +3,6 @@
 use super::super::own::{MARK_BYTES, Mark};
 use super::*;
 
-/// Bytes of a segment of the log.
-fn read(disk: &SimDisk, start: u64, position: u64, bytes: usize) -> Vec<u8> {
-    let mut content = vec![0; bytes];
-    let file = disk.open("commitlog", start).unwrap();
-    file.read_exact_at(&mut content, position).unwrap();
-    content
-}
-
 #[tokio::test]
 async fn a_batch_torn_at_any_byte_is_cut_and_nothing_before_it() {
     let options = StoreOptions { segment_bytes: 16 * 1024, ..OPTIONS };
@@ -20,7 +12,7 @@ async fn a_batch_torn_at_any_byte_is_cut_and_nothing_before_it() {
 
     let start = placed[0].physical_offset.unsigned_abs();
     let bytes = message(5).encoded_bytes() + message(6).encoded_bytes() + MARK_BYTES;
-    let batch = read(&whole, 0, start, bytes);
+    let batch = log_bytes(&whole, 0, start, bytes);
     // What had arrived before the cut, with zeros or old bytes for the rest; and the reverse:
     // the end had arrived, the beginning had not.
     for cut in 0..=bytes {
@@ -62,8 +54,8 @@ async fn damage_before_acknowledged_messages_is_an_error_and_changes_nothing() {
             let there = log_alone(&disk);
             let inside = offset % OPTIONS.segment_bytes;
             let start = offset - inside;
-            overwrite(&there, start, inside, &[read(&there, start, inside, 1)[0] ^ 0x10]);
-            let segment = || read(&there, start, 0, OPTIONS.segment_bytes as usize);
+            overwrite(&there, start, inside, &[log_bytes(&there, start, inside, 1)[0] ^ 0x10]);
+            let segment = || log_bytes(&there, start, 0, OPTIONS.segment_bytes as usize);
             let damaged = segment();
             let error = refused_as_damaged(&there, OPTIONS);
             assert!(error.contains("restore the file from a copy"), "{error}");

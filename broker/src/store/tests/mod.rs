@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use signpost_remoting::message::StoredMessage;
+use signpost_testkit::random::Random;
 
 use self::sim::SimDisk;
 use super::disk::{Disk as _, Space};
@@ -37,6 +38,10 @@ const OPTIONS: StoreOptions = StoreOptions {
     retention: Retention { age: Duration::from_secs(3600), clean_above: 0.85, refuse_above: 0.9 },
     wall_ms: crate::clock::wall_ms,
 };
+
+/// Small files, so that a few messages fill several of each kind.
+const SMALL_FILES: StoreOptions =
+    StoreOptions { queue_file_entries: 4, index_entries: 16, ..OPTIONS };
 
 const HOUR_MS: i64 = 3_600_000;
 const ALL: Limits = Limits { messages: 1000, bytes: 1 << 20 };
@@ -99,6 +104,13 @@ fn clean_later(store: &Store) -> Cleaned {
     clean(store, 2 * HOUR_MS)
 }
 
+/// Bytes of a segment of the log.
+fn log_bytes(disk: &SimDisk, start: u64, position: u64, bytes: usize) -> Vec<u8> {
+    let mut content = vec![0; bytes];
+    disk.open("commitlog", start).unwrap().read_exact_at(&mut content, position).unwrap();
+    content
+}
+
 /// Overwrites bytes of a segment of the log.
 fn overwrite(disk: &SimDisk, start: u64, position: u64, bytes: &[u8]) {
     disk.open("commitlog", start).unwrap().write_all_at(bytes, position).unwrap();
@@ -132,15 +144,10 @@ fn rebuilt(disk: &SimDisk, options: StoreOptions) -> Contents {
     store.reader().contents().unwrap()
 }
 
-/// A coin that falls the same way for the same seed (xorshift).
-fn coin(mut state: u64) -> impl FnMut() -> bool {
-    state |= 1;
-    move || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state & 64 != 0
-    }
+/// A coin that falls the same way for the same seed.
+fn coin(seed: u64) -> impl FnMut() -> bool {
+    let mut random = Random::new(seed);
+    move || random.one_in(2)
 }
 
 /// Whether a message that was read is one that was sent, whole.

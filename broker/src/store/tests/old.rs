@@ -3,26 +3,21 @@
 use super::super::read::QueueBounds;
 use super::*;
 
-const SMALL: StoreOptions = StoreOptions { queue_file_entries: 4, index_entries: 16, ..OPTIONS };
-
 fn open(disk: &SimDisk) -> Store {
-    super::open(disk, SMALL).0
+    super::open(disk, SMALL_FILES).0
 }
 
 #[tokio::test]
 async fn old_segments_go_with_their_queue_and_index_files() {
-    let (disk, store) = filled(SMALL, 200).await;
+    let (disk, store) = filled(SMALL_FILES, 200).await;
     store.checkpoint().unwrap();
     for now_ms in [5, HOUR_MS, HOUR_MS + 5] {
         store.note_ages(now_ms);
         assert_eq!(store.clean(now_ms).unwrap(), Cleaned::default(), "none is an hour old");
     }
     let before = ["commitlog", "consumequeue", "index"].map(|name| disk.files(name).len());
-    assert_eq!(
-        clean(&store, HOUR_MS + 6).expired,
-        before[0] - 1,
-        "all but the one that is written"
-    );
+    let expired = clean(&store, HOUR_MS + 6).expired;
+    assert_eq!(expired, before[0] - 1, "all but the one that is written");
     let after = ["commitlog", "consumequeue", "index"].map(|name| disk.files(name).len());
     assert_eq!(after[0], 1);
     assert!(after[1] < before[1] / 2 && after[2] < before[2] / 2, "{before:?} {after:?}");
@@ -52,12 +47,12 @@ async fn old_segments_go_with_their_queue_and_index_files() {
     // And the rebuild knows the same from the log alone.
     let expected = store.reader().contents().unwrap();
     store.close();
-    assert_eq!(rebuilt(&disk, SMALL), expected);
+    assert_eq!(rebuilt(&disk, SMALL_FILES), expected);
 }
 
 #[tokio::test]
 async fn the_age_of_a_segment_goes_on_after_a_restart_and_never_jumps() {
-    let (disk, store) = filled(SMALL, 100).await;
+    let (disk, store) = filled(SMALL_FILES, 100).await;
     let full = disk.files("commitlog").len() - 1;
     clean(&store, 7 * HOUR_MS);
     store.close();
@@ -72,7 +67,7 @@ async fn the_age_of_a_segment_goes_on_after_a_restart_and_never_jumps() {
 
 #[tokio::test]
 async fn a_queue_whose_messages_have_all_gone_goes_on_where_it_was() {
-    let (disk, store) = filled(SMALL, 0).await;
+    let (disk, store) = filled(SMALL_FILES, 0).await;
     send(&store, [0; 5]).await;
     let only_the_other_topic = (1..200).step_by(2);
     send(&store, only_the_other_topic.clone()).await;
@@ -99,15 +94,14 @@ async fn a_queue_whose_messages_have_all_gone_goes_on_where_it_was() {
 
 #[tokio::test]
 async fn a_segment_that_a_crash_left_behind_goes_with_the_next() {
-    let (disk, store) = filled(SMALL, 60).await;
+    let (disk, store) = filled(SMALL_FILES, 60).await;
     let before = disk.copy();
     clean_later(&store);
     store.close();
     let left = before.files("commitlog")[0].1;
-    let mut content = vec![0; SMALL.segment_bytes as usize];
-    before.open("commitlog", left).unwrap().read_at(&mut content, 0).unwrap();
-    let again = disk.create("commitlog", left, SMALL.segment_bytes, Space::Reserved).unwrap();
-    again.write_all_at(&content, 0).unwrap();
+    let bytes = SMALL_FILES.segment_bytes;
+    disk.create("commitlog", left, Space::Reserved(bytes)).unwrap();
+    overwrite(&disk, left, 0, &log_bytes(&before, left, 0, bytes as usize));
     let store = open(&disk);
     assert_eq!(disk.files("commitlog")[0].1, left, "it is there again");
     assert_eq!(clean(&store, 0).expired, 1);
@@ -116,7 +110,7 @@ async fn a_segment_that_a_crash_left_behind_goes_with_the_next() {
 
 #[tokio::test]
 async fn a_filling_disk_takes_the_oldest_segments_and_then_refuses() {
-    let (disk, store) = filled(SMALL, 200).await;
+    let (disk, store) = filled(SMALL_FILES, 200).await;
     let segments = disk.files("commitlog").len();
     assert!(segments > 11);
     disk.state().used_ratio = 0.86;
@@ -138,7 +132,7 @@ async fn a_filling_disk_takes_the_oldest_segments_and_then_refuses() {
 
 #[tokio::test]
 async fn a_reader_meets_old_messages_going() {
-    let (_disk, store) = filled(SMALL, 200).await;
+    let (_disk, store) = filled(SMALL_FILES, 200).await;
     let reader = store.reader();
     let reading = tokio::task::spawn_blocking(move || {
         loop {

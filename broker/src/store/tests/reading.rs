@@ -92,10 +92,8 @@ async fn an_unreadable_message_is_passed_over_and_told() {
     let read = |from, limits| read_queue(&reader, from, limits);
     let all = read(0, ALL);
     let at = decoded(&all.records)[2].physical_offset.unsigned_abs();
-    let file = disk.open("commitlog", 0).unwrap();
-    let mut byte = [0];
     let body_at = at + 100;
-    file.read_at(&mut byte, body_at).unwrap();
+    let byte = log_bytes(&disk, 0, body_at, 1);
     let is_passed_over = |how: &str| {
         let rest = read(0, ALL);
         assert_eq!(rest.records, [&all.records[..2], &all.records[3..]].concat(), "{how}");
@@ -105,9 +103,9 @@ async fn an_unreadable_message_is_passed_over_and_told() {
         assert!(one.records.is_empty(), "{how}");
         assert_eq!(reader.stats().unreadable, 1, "{how}: told once");
     };
-    file.write_all_at(&[byte[0] ^ 1], body_at).unwrap();
+    overwrite(&disk, 0, body_at, &[byte[0] ^ 1]);
     is_passed_over("a flipped bit");
-    file.write_all_at(&byte, body_at).unwrap();
+    overwrite(&disk, 0, body_at, &byte);
     disk.make_unreadable("commitlog", 0, body_at..body_at + 1);
     is_passed_over("a bad sector");
     // A disk that is away may come back: nothing may be passed over.

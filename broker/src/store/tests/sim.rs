@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::super::disk::{Disk, DiskFile, FileHandle, Space};
@@ -160,15 +161,10 @@ impl Disk for SimDisk {
         Ok(self.file(directory, inode.ok_or(io::ErrorKind::NotFound)?))
     }
 
-    fn create(
-        &self,
-        directory: &str,
-        start: u64,
-        bytes: u64,
-        space: Space,
-    ) -> io::Result<FileHandle> {
+    fn create(&self, directory: &str, start: u64, space: Space) -> io::Result<FileHandle> {
         let mut state = self.state();
-        if space == Space::Reserved && state.room_bytes.is_some() {
+        let (Space::Reserved(bytes) | Space::Sparse(bytes)) = space;
+        if matches!(space, Space::Reserved(_)) && state.room_bytes.is_some() {
             return Err(io::ErrorKind::StorageFull.into());
         }
         // The name may be there without the length.
@@ -230,7 +226,7 @@ struct SimFile {
     directory: String,
 }
 
-impl DiskFile for SimFile {
+impl FileExt for SimFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let state = self.disk.state();
         let Inode { cached, bad, .. } = &state.inodes[self.inode];
@@ -243,7 +239,7 @@ impl DiskFile for SimFile {
         Ok(bytes)
     }
 
-    fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+    fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<usize> {
         let state = &mut *self.disk.state();
         let (start, mut taken) = (position as usize, bytes.len());
         let written = state.step();
@@ -261,12 +257,11 @@ impl DiskFile for SimFile {
         cached.resize(cached.len().max(start + taken), 0);
         cached[start..start + taken].copy_from_slice(&bytes[..taken]);
         written?;
-        match taken < bytes.len() {
-            true => Err(io::ErrorKind::StorageFull.into()),
-            false => Ok(()),
-        }
+        if taken < bytes.len() { Err(io::ErrorKind::StorageFull.into()) } else { Ok(taken) }
     }
+}
 
+impl DiskFile for SimFile {
     fn sync(&self) -> io::Result<()> {
         let state = &mut *self.disk.state();
         state.step()?;
