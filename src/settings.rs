@@ -7,28 +7,27 @@
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
-use std::path::{Path, PathBuf};
+use std::iter::successors;
+use std::path::PathBuf;
 
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 use serde::Serialize;
 
-use self::environment::{is_flag_only, with_environment};
-use self::file::{FileSettings, SERVICES, Setting, in_file};
-use self::refused::{Attempt, missing, sentence, with_place};
+use self::environment::{is_flag_only, variable_of, with_environment};
+use self::file::{SERVICES, Setting, in_file};
+use self::refused::{missing, sentence, with_place};
 use crate::cli::Cli;
 use crate::logging::LogFormat;
-use crate::text;
 
 mod environment;
 mod file;
 mod refused;
 
 pub(crate) use self::environment::doubtful_variables;
-pub(crate) use self::refused::{Refused, Source};
-
-/// No configuration file is larger.
-const FILE_BYTES_MAX: u64 = 1024 * 1024;
+pub(crate) use self::file::services_in;
+pub(crate) use self::refused::Refused;
 
 /// The command that checks files.
 const CONFIG_COMMAND: &str = "config";
@@ -52,49 +51,42 @@ pub(crate) struct OptionValue {
     pub(crate) from: Source,
 }
 
+/// Who has set an option.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, derive_more::Display)]
+#[display(rename_all = "lowercase")]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Source {
+    Default,
+    File,
+    Environment,
+    #[display("command line")]
+    CommandLine,
+}
+
 /// Reads the command line, the environment and the file.
 pub(crate) fn read(args: &[OsString]) -> Result<Settings, Refused> {
     read_without(args, &BTreeSet::new())
 }
 
-/// The same without what the file says of these options.
+/// The same without what the file and the environment say of these options.
 pub(crate) fn read_without(
     args: &[OsString],
     left_out: &BTreeSet<String>,
 ) -> Result<Settings, Refused> {
-    let tree = with_environment(Cli::command(), &BTreeSet::new());
-    let Chosen { command_path, file } = choose(&tree, args)?;
-    let found = match (&file, command_path.first()) {
-        // It looks at files that are others' configurations.
-        (Some(path), Some(run)) if run != CONFIG_COMMAND => {
-            let found =
-                text::read(path, FILE_BYTES_MAX).and_then(|text| file::read(&tree, run, &text));
-            found.map_err(|why| Refused::from(vec![in_file(path, &why)]))?
-        }
-        _ => FileSettings::default(),
-    };
-    let problems = found.problems.iter().filter_map(|why| Some(in_file(file.as_ref()?, why)));
-    let mut settings = found.settings;
-    for setting in &mut settings {
-        setting.is_refused = left_out.contains(&setting.option);
+    let mut attempt = Attempt { refused: left_out.clone(), ..Attempt::new(args)? };
+    if attempt.command_path.first().is_some_and(|run| run == CONFIG_COMMAND) {
+        // Its file is the configuration of another command.
+        attempt.refused.extend(LOG_OPTIONS.map(str::to_owned));
+    } else {
+        attempt.read_file().map_err(|why| vec![why])?;
     }
-    let mut attempt = Attempt {
-        problems: problems.collect(),
-        settings,
-        args: args.to_vec(),
-        refused: match command_path.first() {
-            Some(run) if run == CONFIG_COMMAND => LOG_OPTIONS.map(str::to_owned).into(),
-            _ => BTreeSet::new(),
-        },
-    };
     // With clap's advice, for the case that nothing else is wrong.
     let mut of_command_line = None;
     loop {
-        let error = match attempt.matches() {
+        let error = match attempt.tree().try_get_matches_from(&attempt.args) {
             Ok(matches) if attempt.problems.is_empty() => {
-                let values = values_of(&matches, &command_path, &attempt.settings);
-                let cli = Cli::from_arg_matches_mut(&mut matches.clone())?;
-                return Ok(Settings { cli, values });
+                let cli = Cli::from_arg_matches(&matches)?;
+                return Ok(Settings { cli, values: attempt.values(&matches) });
             }
             Ok(_) => {
                 let alone = of_command_line.filter(|_| attempt.problems.len() == 1);
@@ -102,7 +94,7 @@ pub(crate) fn read_without(
             }
             Err(error) => with_place(error),
         };
-        match attempt.leave_out(&error, &command_path, file.as_deref()) {
+        match attempt.leave_out(&error) {
             Some(Source::CommandLine) => of_command_line = Some(error),
             Some(_) => {}
             None if attempt.problems.is_empty() => return Err(error.into()),
@@ -114,56 +106,150 @@ pub(crate) fn read_without(
     }
 }
 
-/// How the log of a service looks whose options were refused, as far as that can be told; None: it is
-/// no service.
+/// The log format of a service whose options were refused, as far as it is known. `None` means that the command is no
+/// service.
 pub(crate) fn log_format(args: &[OsString]) -> Option<LogFormat> {
-    let tree = with_environment(Cli::command(), &BTreeSet::new());
-    let Chosen { command_path, file } = choose(&tree, args).ok()?;
-    let run = command_path.first().filter(|run| SERVICES.contains(&run.as_str()))?;
-    let text = file.and_then(|path| text::read(&path, FILE_BYTES_MAX).ok()).unwrap_or_default();
-    let found = file::read(&tree, run, &text).unwrap_or_default();
-    let of_format = found.settings.iter().filter(|setting| setting.option == "log-format");
-    let tree = of_format.fold(tree, |tree, setting| setting.apply(tree));
-    let matches = forgiving(tree, "log_format").try_get_matches_from(args).ok()?;
+    let mut attempt = Attempt::new(args).ok()?;
+    attempt.command_path.first().filter(|run| SERVICES.contains(&run.as_str()))?;
+    // A file that cannot be read sets no format.
+    let _ = attempt.read_file();
+    attempt.settings.retain(|setting| setting.option == "log-format");
+    let matches = forgiving(attempt.tree(), "log_format").try_get_matches_from(args).ok()?;
     let format = matches.try_get_one::<LogFormat>("log_format").ok().flatten();
     Some(format.copied().unwrap_or(LogFormat::Text))
 }
 
-/// The services that a file speaks of.
-pub(crate) fn services_in(path: &Path) -> Result<Vec<&'static str>, String> {
-    let services =
-        text::read(path, FILE_BYTES_MAX).and_then(|text| file::services(&Cli::command(), &text));
-    services.map_err(|why| in_file(path, &why))
-}
-
-/// What must be known before the file can be read.
-struct Chosen {
+/// The options as far as they have not been refused yet.
+#[derive(Default)]
+struct Attempt {
+    args: Vec<OsString>,
     /// The subcommand's name, and its subcommand's.
     command_path: Vec<String>,
     file: Option<PathBuf>,
+    /// What the file sets.
+    settings: Vec<Setting>,
+    /// Options for which neither the file nor the environment counts, and which may be missing.
+    refused: BTreeSet<String>,
+    problems: Vec<String>,
 }
 
-/// A first look at the command line that forgives everything but `--help` and `--version`.
-fn choose(tree: &Command, args: &[OsString]) -> Result<Chosen, clap::Error> {
-    let matches =
-        forgiving(tree.clone(), "config").try_get_matches_from(args).map_err(|error| {
-            // Its help does not name the values that an option takes.
-            match tree.clone().try_get_matches_from(args) {
-                Err(full) if full.kind() == error.kind() => full,
-                _ => error,
-            }
+impl Attempt {
+    /// Finds the command and its file. This first look forgives everything but `--help` and `--version`.
+    fn new(args: &[OsString]) -> Result<Self, clap::Error> {
+        let tree = with_environment(Cli::command(), &BTreeSet::new());
+        let matches = forgiving(tree.clone(), "config").try_get_matches_from(args);
+        // The forgiving commands' help does not name the values that an option takes.
+        let matches = matches.map_err(|error| match tree.try_get_matches_from(args) {
+            Err(full) if full.kind() == error.kind() => full,
+            _ => error,
         })?;
-    let mut file: Option<PathBuf> = matches.try_get_one("config").ok().flatten().cloned();
-    let mut command_path = Vec::new();
-    let mut level = &matches;
-    while let Some((name, next)) = level.subcommand() {
-        command_path.push(name.to_owned());
-        if let Ok(Some(path)) = next.try_get_one::<PathBuf>("config") {
-            file = Some(path.clone());
-        }
-        level = next;
+        let commands = successors(matches.subcommand(), |(_, below)| below.subcommand());
+        let command_path = commands.map(|(name, _)| name.to_owned()).collect();
+        let file = matches.try_get_one("config").ok().flatten().cloned();
+        Ok(Self { args: args.to_vec(), command_path, file, ..Self::default() })
     }
-    Ok(Chosen { command_path, file })
+
+    fn read_file(&mut self) -> Result<(), String> {
+        let (Some(path), Some(run)) = (&self.file, self.command_path.first()) else {
+            return Ok(());
+        };
+        for found in file::read(path, run)? {
+            match found {
+                Ok(setting) => self.settings.push(setting),
+                Err(why) => self.problems.push(in_file(path, &why)),
+            }
+        }
+        Ok(())
+    }
+
+    /// All commands, with the values of the environment and of the file.
+    fn tree(&self) -> Command {
+        let tree = with_environment(Cli::command(), &self.refused);
+        self.settings.iter().fold(tree, |tree, one| one.apply(tree, &one.commands, &self.refused))
+    }
+
+    /// Where the file sets this option for the command that runs.
+    fn setting(&self, option: &str) -> Option<&Setting> {
+        let mut settings = self.settings.iter();
+        settings.rfind(|one| one.option == option && self.command_path.starts_with(&one.commands))
+    }
+
+    /// The options that hold for a command, in the order of its help.
+    fn values(&self, matches: &ArgMatches) -> Vec<OptionValue> {
+        let tree = Cli::command();
+        let (mut command, mut level, mut args) = (&tree, matches, Vec::new());
+        while let Some((name, below)) = level.subcommand()
+            && let Some(next) = command.find_subcommand(name)
+        {
+            (command, level) = (next, below);
+            args.extend(command.get_opts());
+        }
+        args.extend(tree.get_opts());
+        let mut values = Vec::new();
+        for arg in args.into_iter().filter(|arg| !is_flag_only(arg)) {
+            let (id, Some(option)) = (arg.get_id().as_str(), arg.get_long()) else { continue };
+            let Ok(Some(raw)) = level.try_get_raw(id) else { continue };
+            let raw: Vec<_> = raw.map(OsStr::to_string_lossy).collect();
+            let from = match level.value_source(id) {
+                Some(ValueSource::CommandLine) => Source::CommandLine,
+                Some(ValueSource::EnvVariable) => Source::Environment,
+                _ if self.setting(option).is_some() => Source::File,
+                _ => Source::Default,
+            };
+            values.push(OptionValue { option: option.to_owned(), value: raw.join(","), from });
+        }
+        values
+    }
+
+    /// Notes a refused value and leaves it out next time, with what it hides. Returns where it stands;
+    /// `None` means that the error is another one.
+    fn leave_out(&mut self, error: &clap::Error) -> Option<Source> {
+        if !matches!(error.kind(), ErrorKind::InvalidValue | ErrorKind::ValueValidation) {
+            return None;
+        }
+        let Some(ContextValue::String(shown)) = error.get(ContextKind::InvalidArg) else {
+            return None;
+        };
+        let option = shown.split([' ', '=', '[']).next()?.strip_prefix("--")?;
+        let value = error.get(ContextKind::InvalidValue);
+        let is_bare = matches!(value, Some(ContextValue::String(value)) if value.is_empty());
+        let variable = variable_of(option);
+        let why = sentence(error);
+        let (source, problem) = if self.remove_arg(option, is_bare) {
+            (Source::CommandLine, why)
+        } else if self.refused.contains(option) {
+            return None;
+        } else if std::env::var_os(&variable).is_some_and(|value| !value.is_empty()) {
+            (Source::Environment, format!("environment variable {variable}: {why}"))
+        } else {
+            let key = &self.setting(option)?.key;
+            (Source::File, in_file(self.file.as_ref()?, &format!("{key}: {why}")))
+        };
+        self.refused.insert(option.to_owned());
+        self.problems.push(problem);
+        Some(source)
+    }
+
+    /// Takes an option and its value from the command line. `is_bare`: it has none, and what follows is
+    /// another option. `false` means that it is not there.
+    fn remove_arg(&mut self, option: &str, is_bare: bool) -> bool {
+        let tree = Cli::command();
+        let short = tree.get_opts().find(|arg| arg.get_long() == Some(option));
+        let short = short.and_then(Arg::get_short).map(|letter| format!("-{letter}"));
+        let long = format!("--{option}");
+        let is_name = |arg: &str| arg == long || short.as_deref() == Some(arg);
+        let is_it = |arg: &str| {
+            arg.split('=').next() == Some(&long)
+                || short.as_ref().is_some_and(|short| arg.starts_with(short))
+        };
+        let mut args = self.args.iter().map(|arg| arg.to_string_lossy());
+        let Some(at) = args.position(|arg| is_it(&arg)) else { return false };
+        let is_apart = is_name(&self.args[at].to_string_lossy());
+        let next = self.args.get(at + 1).filter(|next| !is_bare || next.is_empty());
+        let last = at + usize::from(is_apart && next.is_some());
+        self.args.drain(at..=last);
+        true
+    }
 }
 
 /// The same commands, which take any value for all options but one.
@@ -174,37 +260,6 @@ fn forgiving(command: Command, judged: &str) -> Command {
     };
     let command = command.ignore_errors(true).mut_args(any);
     command.mut_subcommands(|command| forgiving(command, judged))
-}
-
-/// The options that hold for a command, in the order of its help.
-fn values_of(
-    matches: &ArgMatches,
-    command_path: &[String],
-    settings: &[Setting],
-) -> Vec<OptionValue> {
-    let tree = Cli::command();
-    let (mut command, mut level, mut args) = (&tree, matches, Vec::new());
-    while let Some((name, below)) = level.subcommand()
-        && let Some(next) = command.find_subcommand(name)
-    {
-        (command, level) = (next, below);
-        args.extend(command.get_opts());
-    }
-    args.extend(tree.get_opts());
-    let mut values = Vec::new();
-    for arg in args.into_iter().filter(|arg| !is_flag_only(arg)) {
-        let (id, Some(option)) = (arg.get_id().as_str(), arg.get_long()) else { continue };
-        let Ok(Some(raw)) = level.try_get_raw(id) else { continue };
-        let raw: Vec<_> = raw.map(OsStr::to_string_lossy).collect();
-        let from = match level.value_source(id) {
-            Some(ValueSource::CommandLine) => Source::CommandLine,
-            Some(ValueSource::EnvVariable) => Source::Environment,
-            _ if settings.iter().any(|set| set.sets(option, command_path)) => Source::File,
-            _ => Source::Default,
-        };
-        values.push(OptionValue { option: option.to_owned(), value: raw.join(","), from });
-    }
-    values
 }
 
 #[cfg(test)]

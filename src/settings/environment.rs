@@ -16,7 +16,7 @@ const PREFIX: &str = "SIGNPOST_";
 
 /// Every long option may be given as `SIGNPOST_<OPTION>` too. An empty variable counts as unset:
 /// that is what container tools make of a value that nobody has filled in. Those of `refused` options
-/// are left out, and the options are not missed.
+/// are left out, and these options may be missing.
 pub(super) fn with_environment(command: Command, refused: &BTreeSet<String>) -> Command {
     let named = |arg: Arg| match arg.get_long() {
         Some(long) if refused.contains(long) => arg.required(false),
@@ -32,10 +32,6 @@ pub(super) fn with_environment(command: Command, refused: &BTreeSet<String>) -> 
 
 pub(super) fn variable_of(option: &str) -> String {
     format!("{PREFIX}{}", option.replace('-', "_").to_ascii_uppercase())
-}
-
-pub(super) fn variable_is_set(name: &str) -> bool {
-    std::env::var_os(name).is_some_and(|value| !value.is_empty())
 }
 
 /// Finds variables that are probably not meant as they are: misspelt ones, and values with quotes or

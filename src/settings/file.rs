@@ -5,13 +5,19 @@
 //! option has is an error in either, also in the tables of commands that are not being run. All that
 //! is wrong is found at once.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use clap::builder::Resettable;
-use clap::{Arg, ArgAction, Command, Id};
+use clap::{Arg, ArgAction, Command, CommandFactory as _, Id};
 use toml::{Table, Value};
 
 use super::environment::is_flag_only;
+use crate::cli::Cli;
+use crate::text;
+
+/// No configuration file is larger.
+const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The option whose value may be given by its place, too.
 const TOPIC: &str = "topic";
@@ -23,19 +29,14 @@ pub(super) const SERVICES: [&str; 2] = ["namesrv", "broker"];
 const HEALTH: &str = "health";
 const HTTP_ADDR: &str = "http-addr";
 
-/// What a file holds.
-#[derive(Debug, Default)]
-pub(super) struct FileSettings {
-    pub(super) settings: Vec<Setting>,
-    /// What is wrong with keys, with their full names.
-    pub(super) problems: Vec<String>,
-}
+/// What a key sets, or what is wrong with it.
+type Found = Result<Setting, String>;
 
 /// An option that the file sets.
 #[derive(Debug, Clone)]
 pub(super) struct Setting {
     /// The subcommands that lead to it; none: it is an option of all commands.
-    commands: Vec<String>,
+    pub(super) commands: Vec<String>,
     /// clap's id of it.
     id: String,
     /// Its long name.
@@ -43,8 +44,6 @@ pub(super) struct Setting {
     /// Where it stands, such as `namesrv.lease-ttl`.
     pub(super) key: String,
     values: Vec<String>,
-    /// Its value is left out, and the option is not missed.
-    pub(super) is_refused: bool,
 }
 
 /// Says which file an error is about.
@@ -52,10 +51,15 @@ pub(super) fn in_file(path: &Path, why: &str) -> String {
     format!("configuration file {}: {}", path.display(), why.trim_end())
 }
 
+fn load(path: &Path) -> Result<Table, String> {
+    let text = text::read(path, FILE_BYTES_MAX).map_err(|why| in_file(path, &why))?;
+    text.parse::<Table>().map_err(|error| in_file(path, &error.to_string()))
+}
+
 /// The services that a file speaks of: those that it has a table for, or else the one that has most
 /// of its keys.
-pub(super) fn services(tree: &Command, text: &str) -> Result<Vec<&'static str>, String> {
-    let table: Table = text.parse().map_err(|error: toml::de::Error| error.to_string())?;
+pub(crate) fn services_in(path: &Path) -> Result<Vec<&'static str>, String> {
+    let (tree, table) = (Cli::command(), load(path)?);
     let has_table = |service: &&str| table.get(*service).is_some_and(Value::is_table);
     let services: Vec<&str> = SERVICES.into_iter().filter(has_table).collect();
     if !services.is_empty() {
@@ -66,18 +70,17 @@ pub(super) fn services(tree: &Command, text: &str) -> Result<Vec<&'static str>, 
         table.keys().filter_map(|key| option(command?, key)).count()
     };
     let most = SERVICES.into_iter().filter(|service| keys_of(service) > 0).max_by_key(keys_of);
-    most.map(|service| vec![service]).ok_or_else(|| {
-        "it has neither a table [namesrv] or [broker] nor an option of theirs".to_owned()
-    })
+    let why = "it has neither a table [namesrv] or [broker] nor an option of theirs";
+    most.map(|service| vec![service]).ok_or_else(|| in_file(path, why))
 }
 
 /// Reads a file for the command `run`.
-pub(super) fn read(tree: &Command, run: &str, text: &str) -> Result<FileSettings, String> {
+pub(super) fn read(path: &Path, run: &str) -> Result<Vec<Found>, String> {
     if run == HEALTH {
-        return read(tree, "namesrv", text).map(with_address_for_health);
+        return read(path, "namesrv").map(with_address_for_health);
     }
-    let table: Table = text.parse().map_err(|error: toml::de::Error| error.to_string())?;
-    let mut reader = KeyReader { tree, run, found: FileSettings::default() };
+    let (tree, table) = (&Cli::command(), load(path)?);
+    let mut reader = KeyReader { tree, run, found: Vec::new() };
     let run = tree.find_subcommand(run);
     let is_of_command =
         |(key, value): &(&String, &Value)| value.is_table() && tree.find_subcommand(key).is_some();
@@ -88,9 +91,9 @@ pub(super) fn read(tree: &Command, run: &str, text: &str) -> Result<FileSettings
             // Before the options: `[namesrv]` is a table also for commands with `--namesrv`.
             reader.section(&[command], section, key);
         } else if let Some(arg) = option(tree, key) {
-            reader.set(&[], arg, key, value);
+            reader.found.push(reader.setting(&[], arg, key, value));
         } else if let Some((run, arg)) = run.and_then(|run| Some((run, option(run, key)?))) {
-            reader.set(&[run], arg, key, value);
+            reader.found.push(reader.setting(&[run], arg, key, value));
         } else {
             let names = tree.get_subcommands().map(|command| command.get_name().to_owned());
             let known =
@@ -102,12 +105,12 @@ pub(super) fn read(tree: &Command, run: &str, text: &str) -> Result<FileSettings
 }
 
 /// Gives `health` the replica's address. It comes first, so that a table `[health]` wins over it.
-fn with_address_for_health(mut found: FileSettings) -> FileSettings {
+fn with_address_for_health(mut found: Vec<Found>) -> Vec<Found> {
     let is_address =
         |setting: &&Setting| setting.option == HTTP_ADDR && setting.commands == ["namesrv"];
-    if let Some(address) = found.settings.iter().rfind(is_address) {
+    if let Some(address) = found.iter().flatten().rfind(is_address) {
         let of_health = Setting { commands: vec![HEALTH.to_owned()], ..address.clone() };
-        found.settings.insert(0, of_health);
+        found.insert(0, Ok(of_health));
     }
     found
 }
@@ -115,7 +118,7 @@ fn with_address_for_health(mut found: FileSettings) -> FileSettings {
 struct KeyReader<'a> {
     tree: &'a Command,
     run: &'a str,
-    found: FileSettings,
+    found: Vec<Found>,
 }
 
 impl<'a> KeyReader<'a> {
@@ -125,16 +128,15 @@ impl<'a> KeyReader<'a> {
         for (key, value) in section {
             let path = format!("{path}.{key}");
             if let Some(arg) = option(command, key) {
-                self.set(commands, arg, &path, value);
+                self.found.push(self.setting(commands, arg, &path, value));
             } else if let (Some(next), Value::Table(section)) =
                 (command.find_subcommand(key), value)
             {
                 self.section(&[commands, &[next]].concat(), section, &path);
             } else if let Some(arg) = option(self.tree, key) {
-                match self.setting(&[], arg, &path, value) {
-                    Ok(_) if commands[0].get_name() != self.run => {}
-                    Ok(setting) => self.found.settings.push(setting),
-                    Err(why) => self.found.problems.push(why),
+                let found = self.setting(&[], arg, &path, value);
+                if found.is_err() || commands[0].get_name() == self.run {
+                    self.found.push(found);
                 }
             } else {
                 let names = command.get_subcommands().map(|command| command.get_name().to_owned());
@@ -143,20 +145,7 @@ impl<'a> KeyReader<'a> {
         }
     }
 
-    fn set(&mut self, commands: &[&Command], arg: &Arg, path: &str, value: &Value) {
-        match self.setting(commands, arg, path, value) {
-            Ok(setting) => self.found.settings.push(setting),
-            Err(why) => self.found.problems.push(why),
-        }
-    }
-
-    fn setting(
-        &self,
-        commands: &[&Command],
-        arg: &Arg,
-        path: &str,
-        value: &Value,
-    ) -> Result<Setting, String> {
+    fn setting(&self, commands: &[&Command], arg: &Arg, path: &str, value: &Value) -> Found {
         if let Value::Table(table) = value {
             let owners = commands.iter().copied().chain([self.tree]);
             let strays = owners.flat_map(option_names).filter(|name| table.contains_key(name));
@@ -178,7 +167,6 @@ impl<'a> KeyReader<'a> {
             option: arg.get_long().unwrap_or_default().to_owned(),
             key: path.to_owned(),
             values,
-            is_refused: false,
         })
     }
 
@@ -191,40 +179,30 @@ impl<'a> KeyReader<'a> {
             (None, Some(name)) => format!("the nearest known one is {name:?}"),
             (None, None) => "there is none here".to_owned(),
         };
-        self.found.problems.push(format!("unknown key {path:?}; {advice}"));
+        self.found.push(Err(format!("unknown key {path:?}; {advice}")));
     }
 }
 
 impl Setting {
-    /// Whether it sets this option of the command that this path leads to.
-    pub(super) fn sets(&self, option: &str, command_path: &[String]) -> bool {
-        self.option == option && command_path.starts_with(&self.commands)
-    }
-
-    /// Makes its values the defaults of its option.
-    pub(super) fn apply(&self, tree: Command) -> Command {
-        self.apply_below(tree, &self.commands)
-    }
-
-    fn apply_below(&self, command: Command, path: &[String]) -> Command {
-        match path.split_first() {
-            Some((next, path)) => {
-                command.mut_subcommand(next, |command| self.apply_below(command, path))
-            }
-            None => {
-                let command = command.mut_arg(&self.id, |arg| {
-                    let arg = arg.required(false);
-                    if self.is_refused { arg } else { arg.default_values(self.values.clone()) }
-                });
-                // A topic may also be given by its place, and clap misses it there: to it a default is
-                // nothing that was given.
-                let is_met = |arg: &Arg| self.option == TOPIC && arg.is_positional();
-                command.mut_args(|arg| match is_met(&arg) {
-                    true => arg.required_unless_present(Resettable::<Id>::Reset),
-                    false => arg,
-                })
-            }
+    /// Makes its values the defaults of its option, unless that is `refused`. `path` leads to the option's command.
+    pub(super) fn apply(
+        &self,
+        at: Command,
+        path: &[String],
+        refused: &BTreeSet<String>,
+    ) -> Command {
+        if let Some((next, path)) = path.split_first() {
+            return at.mut_subcommand(next, |command| self.apply(command, path, refused));
         }
+        let command = at.mut_arg(&self.id, |arg| match refused.contains(&self.option) {
+            true => arg,
+            false => arg.required(false).default_values(self.values.clone()),
+        });
+        // A topic may also be given by its place. clap would require it there, because a default does not count as given.
+        command.mut_args(|arg| match self.option == TOPIC && arg.is_positional() {
+            true => arg.required_unless_present(Resettable::<Id>::Reset),
+            false => arg,
+        })
     }
 }
 

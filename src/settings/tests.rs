@@ -31,19 +31,15 @@ fn with_file(text: &str, line: &str) -> Result<Cli, clap::Error> {
 }
 
 fn namesrv(cli: Cli) -> crate::serve::namesrv::NamesrvArgs {
-    match cli.command {
-        Run::Namesrv(options) => *options,
-        other => panic!("another command: {other:?}"),
-    }
+    let Run::Namesrv(options) = cli.command else { panic!("another command") };
+    *options
 }
 
-fn refused(text: &str, line: &str) -> String {
-    with_file(text, line).expect_err("must be refused").to_string()
-}
-
-#[test]
-fn the_tree_of_commands_is_sound() {
-    with_environment(Cli::command(), &BTreeSet::new()).debug_assert();
+/// The line must be refused with all of these words. Returns what was said.
+fn refused(text: &str, line: &str, expected: &[&str]) -> String {
+    let said = with_file(text, line).expect_err(text).to_string();
+    assert!(expected.iter().all(|words| said.contains(words)), "{expected:?}: {said}");
+    said
 }
 
 #[test]
@@ -93,74 +89,45 @@ fn each_command_has_a_table_and_peers_may_be_one() {
 }
 
 #[test]
-fn an_unknown_key_is_named_with_the_nearest_known_one() {
-    let flat = refused(&format!("{REPLICA}lease-tll = \"3s\"\n"), "namesrv");
-    assert!(flat.contains("\"lease-tll\"") && flat.contains("\"lease-ttl\""), "{flat}");
-    let section = refused("[namesrv]\nscan_interval = \"3s\"\n", "namesrv");
-    assert!(section.contains("\"namesrv.scan_interval\""), "{section}");
-    assert!(section.contains("\"scan-interval\""), "{section}");
-    let other = refused(&format!("{REPLICA}[broker]\nnaem = \"a\"\n"), "namesrv");
-    assert!(other.contains("\"broker.naem\"") && other.contains("\"name\""), "{other}");
-    let table = refused(&format!("{REPLICA}[namesrc]\n"), "namesrv");
-    assert!(table.contains("\"namesrv\""), "{table}");
-    let hidden = refused("[namesrv]\nexit-on-stdin-close = true\n", "namesrv");
-    assert!(hidden.contains("unknown key"), "{hidden}");
-}
-
-#[test]
-fn a_bad_value_is_refused_with_what_was_expected_and_where_it_stands() {
-    let text = format!("{REPLICA}lease-ttl = 120\n");
-    let said = refused(&text, "namesrv");
-    assert!(said.contains("unit") && said.contains("--lease-ttl"), "{said}");
-    assert!(said.contains("configuration file"), "{said}");
-    let said = refused(&format!("{REPLICA}lease-ttl = [\"1s\", \"2s\"]\n"), "namesrv");
-    assert!(said.contains("lease-ttl: expected one value, got 2"), "{said}");
-    let said = refused("node-id = = 1", "namesrv");
-    assert!(said.contains("configuration file"), "{said}");
+fn a_wrong_key_or_value_is_refused_with_its_place_and_what_would_be_right() {
+    for (text, expected) in [
+        ("lease-tll = '3s'", &["\"lease-tll\"", "\"lease-ttl\""][..]),
+        ("[namesrv]\nscan_interval = '3s'", &["\"namesrv.scan_interval\"", "\"scan-interval\""]),
+        ("[broker]\nnaem = 'a'", &["\"broker.naem\"", "\"name\""]),
+        ("[namesrc]", &["\"namesrv\""]),
+        ("[namesrv]\nexit-on-stdin-close = true", &["unknown key"]),
+        ("[namesrv]\nretention = '100h'", &["\"namesrv.retention\"", "[broker]"]),
+        ("[peers]\n2 = 'b:1'\nlease-ttl = '60s'", &["peers.lease-ttl", "above the line [peers]"]),
+        ("lease-ttl = 120", &["unit", "--lease-ttl", "configuration file"]),
+        ("lease-ttl = ['1s', '2s']", &["lease-ttl: expected one value, got 2"]),
+        ("lease-ttl = = 1", &["configuration file"]),
+    ] {
+        refused(&format!("{REPLICA}{text}"), "namesrv", expected);
+    }
 }
 
 #[test]
 fn all_that_is_wrong_is_said_at_once() {
     let text = "node-id = 0\nlease-ttl = \"2 min.\"\nlease-tll = \"2m\"\nscan-interval = [1, 2]\n\
                 brake-share = 0.5\nlog = \"inof\"\n";
-    let said = refused(text, "namesrv --data-dir d");
-    for wrong in
-        ["node-id: ", "lease-ttl: ", "\"lease-tll\"", "scan-interval: ", "log: ", "--cluster-id"]
-    {
-        assert!(said.contains(wrong), "{wrong}: {said}");
-    }
+    let wrong =
+        ["node-id: ", "lease-ttl: ", "\"lease-tll\"", "scan-interval: ", "log: ", "--cluster-id"];
+    let said = refused(text, "namesrv --data-dir d", &wrong);
     assert!(!said.contains("brake-share"), "{said}");
     // What stands on the command line is told with the rest, and hides what the file says of it.
-    let said = refused(text, "namesrv --cluster-id c --data-dir d --lease-ttl 1 --node-id 1");
-    assert!(
-        said.contains("invalid value '1' for '--lease-ttl") && said.contains("log: "),
-        "{said}"
-    );
+    let line = "namesrv --cluster-id c --data-dir d --lease-ttl 1 --node-id 1";
+    let said = refused(text, line, &["invalid value '1' for '--lease-ttl", "log: "]);
     assert!(!said.contains("2 min."), "{said}");
 }
 
 #[test]
 fn a_refused_value_is_sought_where_it_was_given() {
     // As from `--node-id $ID` when there is no such variable.
-    let said = parse(&words("namesrv --node-id --cluster-id c --data-dir d"));
-    let said = said.expect_err("no number").to_string();
-    assert!(said.contains("a value is required for '--node-id"), "{said}");
+    let line = "namesrv --node-id --cluster-id c --data-dir d";
+    let said = refused("", line, &["a value is required for '--node-id"]);
     assert!(!said.contains("unexpected"), "the next option is not its value: {said}");
-    let said = refused("output = \"json\"\n", "brokers -o xml");
-    assert!(said.contains("'xml'") && !said.contains("configuration file"), "{said}");
-}
-
-#[test]
-fn a_key_in_the_wrong_table_is_sent_to_the_right_one_or_understood() {
-    let peers = format!("{REPLICA}[peers]\n2 = \"b:1\"\nlease-ttl = \"60s\"\n");
-    let said = refused(&peers, "namesrv");
-    assert!(said.contains("peers.lease-ttl") && said.contains("above the line [peers]"), "{said}");
-    let said = refused("[namesrv]\nretention = \"100h\"\n", "namesrv");
-    assert!(said.contains("\"namesrv.retention\"") && said.contains("[broker]"), "{said}");
-    let text =
-        format!("log = \"warn\"\n[namesrv]\nlog = \"debug\"\n{REPLICA}[broker]\nlog = \"off\"\n");
-    let cli = with_file(&text, "namesrv").expect("an option of all commands");
-    assert_eq!(cli.global.log.as_deref(), Some("debug"), "that of the service wins");
+    let said = refused("output = \"json\"\n", "brokers -o xml", &["'xml'"]);
+    assert!(!said.contains("configuration file"), "{said}");
 }
 
 #[test]
@@ -169,7 +136,7 @@ fn a_topic_may_stand_in_a_file() {
         with_file("topic = \"orders\"\n", line).expect(line);
         let table = format!("[{line}]\ntopic = \"orders\"\n");
         with_file(&table, line).expect("in the command's table");
-        assert!(refused("timeout = \"1s\"\n", line).contains("TOPIC"), "{line}");
+        refused("timeout = '1s'", line, &["TOPIC"]);
     }
     let cli = with_file("topic = \"orders\"\n", "produce").expect("a topic");
     let Run::Produce(options) = cli.command else { panic!("another command") };
@@ -198,11 +165,14 @@ fn a_file_is_read_however_it_was_saved() {
 
 #[test]
 fn a_commands_table_wins_over_what_stands_above_it() {
-    let both = |ttl, scan| format!("lease-ttl = \"{ttl}\"\nscan-interval = \"{scan}\"\n");
-    let text = format!("{}[namesrv]\n{REPLICA}{}", both("60s", "5s"), both("90s", "1s"));
-    let options = namesrv(with_file(&text, "namesrv").expect("read"));
-    let told = (options.timings.lease_ttl.as_secs(), options.timings.scan_interval.as_secs());
-    assert_eq!(told, (90, 1));
+    let text = format!(
+        "log = 'warn'\nlease-ttl = '60s'\nscan-interval = '5s'\n[broker]\nlog = 'off'\n\
+         [namesrv]\nlog = 'debug'\nlease-ttl = '90s'\nscan-interval = '1s'\n{REPLICA}"
+    );
+    let cli = with_file(&text, "namesrv").expect("read");
+    assert_eq!(cli.global.log.as_deref(), Some("debug"), "also for an option of all commands");
+    let timings = namesrv(cli).timings;
+    assert_eq!((timings.lease_ttl.as_secs(), timings.scan_interval.as_secs()), (90, 1));
 }
 
 #[test]
@@ -267,8 +237,7 @@ fn a_refused_service_keeps_its_log_format() {
 fn a_missing_file_and_a_missing_option_are_said() {
     let said = parse(&words("namesrv --config /does/not/exist")).expect_err("no file").to_string();
     assert!(said.contains("/does/not/exist"), "{said}");
-    let said = refused("lease-ttl = \"3s\"\n", "namesrv");
-    assert!(said.contains("--node-id") && said.contains("--data-dir"), "{said}");
+    refused("lease-ttl = '3s'", "namesrv", &["--node-id", "--data-dir"]);
 }
 
 #[test]
@@ -280,8 +249,9 @@ fn help_names_the_values_that_an_option_takes() {
 }
 
 #[test]
-fn every_option_has_a_variable_named_after_it() {
+fn the_commands_are_sound_and_every_option_has_a_variable_named_after_it() {
     let tree = with_environment(Cli::command(), &BTreeSet::new());
+    tree.clone().debug_assert();
     let namesrv = tree.find_subcommand("namesrv").expect("a command");
     let arg = namesrv.get_arguments().find(|arg| arg.get_id() == "lease_ttl").expect("an option");
     assert_eq!(arg.get_env().and_then(|name| name.to_str()), Some("SIGNPOST_LEASE_TTL"));
@@ -311,11 +281,10 @@ fn what_is_asked_for_may_be_said_before_or_after_the_subcommand() {
         "topic delete orders --namesrv http://a:1 --timeout 1s",
         "topic --namesrv http://a:1 list",
     ] {
-        let cli = parse(&words(line));
-        cli.unwrap_or_else(|error| panic!("{line}: {error}"));
+        parse(&words(line)).expect(line);
     }
     let text = "[topic.create]\nread-queues = 8\n[cluster]\ntimeout = \"9s\"\n";
     with_file(text, "topic create orders").expect("tables of subcommands");
-    let said = refused("[topic.create]\nread-queue = 8\n", "topic create orders");
-    assert!(said.contains("\"topic.create.read-queue\"") && said.contains("\"read-queues\""));
+    let expected = ["\"topic.create.read-queue\"", "\"read-queues\""];
+    refused("[topic.create]\nread-queue = 8", "topic create orders", &expected);
 }

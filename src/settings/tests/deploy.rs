@@ -45,13 +45,10 @@ fn values_that_are_commented_out_are_the_defaults() {
     ] {
         let tree = Cli::command();
         let command = tree.find_subcommand(command).expect("a command");
-        for line in text.lines() {
-            let Some((key, value)) = line.strip_prefix("# ").and_then(|l| l.split_once(" = "))
-            else {
-                continue;
-            };
-            let arg = command.get_opts().chain(tree.get_opts());
-            let arg = arg.into_iter().find(|arg| arg.get_long() == Some(key));
+        let commented = text.lines().filter_map(|line| line.strip_prefix("# ")?.split_once(" = "));
+        for (key, value) in commented {
+            let mut options = command.get_opts().chain(tree.get_opts());
+            let arg = options.find(|arg| arg.get_long() == Some(key));
             let arg = arg.unwrap_or_else(|| panic!("{key} is no option"));
             let default = arg.get_default_values().first().and_then(|value| value.to_str());
             if let Some(default) = default {
