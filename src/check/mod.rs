@@ -1,11 +1,7 @@
 //! `signpost config check`: would a service start with this file, and with what?
 //!
-//! | module | holds |
-//! | --- | --- |
-//! | [`surroundings`] | what a start would find out later: addresses, directories, names |
-//!
 //! The options are read by [`settings`], and judged by the functions that turn them into the services'
-//! configurations: those that a start calls.
+//! configurations: those that a start calls. [`surroundings`] looks at addresses, directories and names.
 
 mod surroundings;
 
@@ -19,7 +15,6 @@ use clap::error::ErrorKind;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 
-use self::surroundings::Findings;
 use crate::cli::Command;
 use crate::failure::{Failure, OK, USAGE};
 use crate::output::{self, Format, Table};
@@ -72,20 +67,28 @@ struct CheckReport {
     /// All services would start.
     ok: bool,
     file: String,
-    services: Vec<ServiceVerdict>,
+    services: Vec<Verdict>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct ServiceVerdict {
+struct Verdict {
     service: &'static str,
     ok: bool,
-    #[serde(flatten)]
-    found: Findings,
+    /// Why it would not start.
+    problems: Vec<String>,
+    /// What may be meant so, or may be otherwise where and when the service starts.
+    warnings: Vec<String>,
     /// Options that the command line must add.
     left_open: Vec<String>,
     /// What it would run with.
     options: Vec<OptionValue>,
+}
+
+impl Verdict {
+    fn is_open(&self, option: &str) -> bool {
+        self.left_open.iter().any(|open| open == option)
+    }
 }
 
 pub(crate) async fn run(
@@ -122,15 +125,15 @@ pub(crate) async fn run(
 
 /// Reads options as the service would, and again without those that were refused, until nothing more
 /// is found.
-async fn judge(service: &'static str, mut args: Vec<OsString>) -> ServiceVerdict {
-    let (mut found, mut left_open) = (Findings::default(), Vec::new());
+async fn judge(service: &'static str, mut args: Vec<OsString>) -> Verdict {
+    let mut found = Verdict { service, ..Verdict::default() };
     let (mut refused, mut options) = (BTreeSet::new(), None);
     loop {
         match settings::read_without(&args, &refused) {
             Ok(Settings { mut cli, values }) => {
                 options.get_or_insert_with(|| values.clone());
-                let Some(problem) = problem_of(&mut cli.command, &left_open).await else {
-                    surroundings::look(&cli.command, &left_open, &mut found).await;
+                let Some(problem) = problem_of(&mut cli.command, &found).await else {
+                    surroundings::look(&cli.command, &mut found).await;
                     break;
                 };
                 found.problems.push(problem.clone());
@@ -143,9 +146,8 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> ServiceVerdict
                 }
             }
             Err(error) => {
-                let open =
-                    BY_UNIT.iter().filter(|(name, _)| error.missing.iter().any(|m| m == name));
-                let open: Vec<_> = open.collect();
+                let mut open = BY_UNIT.to_vec();
+                open.retain(|(name, _)| error.missing.iter().any(|missing| missing == name));
                 if open.is_empty() {
                     // An option that must be given is not missing if its value was left out as wrong.
                     let is_missing = error.error.kind() == ErrorKind::MissingRequiredArgument;
@@ -156,23 +158,22 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> ServiceVerdict
                 }
                 for (name, value) in open {
                     args.push(format!("--{name}={value}").into());
-                    left_open.push((*name).to_owned());
+                    found.left_open.push(name.to_owned());
                 }
             }
         }
     }
     let mut options = options.unwrap_or_default();
-    options.retain(|value| !left_open.contains(&value.option));
-    ServiceVerdict { service, ok: found.problems.is_empty(), found, left_open, options }
+    options.retain(|value| !found.is_open(&value.option));
+    Verdict { ok: found.problems.is_empty(), options, ..found }
 }
 
 /// What the service itself would have against its options.
-async fn problem_of(command: &mut Command, left_open: &[String]) -> Option<String> {
+async fn problem_of(command: &mut Command, found: &Verdict) -> Option<String> {
     match command {
         Command::Namesrv(options) => {
             // A replica that was added later may have a file without peers.
-            let is_open = left_open.iter().any(|option| option == "node-id");
-            let ids = match is_open && !options.peers.is_empty() {
+            let ids = match found.is_open("node-id") && !options.peers.is_empty() {
                 true => options.peers.iter().map(|peer| peer.id).collect(),
                 false => vec![options.node_id],
             };
@@ -182,11 +183,11 @@ async fn problem_of(command: &mut Command, left_open: &[String]) -> Option<Strin
             })
         }
         Command::Broker(options) => {
-            let mut config = serve::broker::config(options).await;
+            let mut config = serve::broker::prepare(options).await;
             // Where the broker starts, hosts may be resolved that are not here: those are doubtful only.
             if config.as_ref().is_err_and(|why| why.code != USAGE) {
                 options.config.advertise = Some(options.config.listen.clone());
-                config = serve::broker::config(options).await;
+                config = serve::broker::prepare(options).await;
                 options.config.advertise = None;
             }
             config.err().map(|why| why.message)
@@ -197,27 +198,24 @@ async fn problem_of(command: &mut Command, left_open: &[String]) -> Option<Strin
 
 impl fmt::Display for CheckReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for verdict in &self.services {
-            let ServiceVerdict { service, ok, .. } = verdict;
+        for Verdict { service, ok, problems, warnings, left_open, options } in &self.services {
             let not = if *ok { "" } else { "not " };
             write!(f, "{service} would {not}start with {}", self.file)?;
-            let open: Vec<String> =
-                verdict.left_open.iter().map(|option| format!("--{option}")).collect();
-            if !open.is_empty() {
-                write!(f, " and {} on its command line", open.join(", "))?;
+            if !left_open.is_empty() {
+                write!(f, " and --{} on its command line", left_open.join(", --"))?;
             }
             writeln!(f)?;
-            for problem in &verdict.found.problems {
+            for problem in problems {
                 writeln!(f, "  wrong: {}", problem.replace('\n', "\n    "))?;
             }
-            for warning in &verdict.found.warnings {
+            for warning in warnings {
                 writeln!(f, "  doubtful: {warning}")?;
             }
             let mut table = Table::new(["OPTION", "VALUE", "FROM"]);
-            for OptionValue { option, value, from } in &verdict.options {
+            for OptionValue { option, value, from } in options {
                 table.row([option, value, from]);
             }
-            if !verdict.options.is_empty() {
+            if !options.is_empty() {
                 writeln!(f, "\n{table}")?;
             }
         }

@@ -1,5 +1,5 @@
-//! What a start would find out later, as far as it can be seen without changing anything: one place
-//! may be another machine, or another hour, than the start's, so most of it is a warning.
+//! What a start would find out later, as far as it can be seen without changing anything. The service may start on
+//! another machine or at another time, so most findings are warnings.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,6 +9,7 @@ use rustix::fs::{Access, access};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
+use super::Verdict;
 use crate::cli::Command;
 use crate::serve::{broker, namesrv};
 use crate::units::{exact_duration, host_of, is_every_address, is_loopback, port_of};
@@ -18,19 +19,11 @@ const LOOKUP_PATIENCE: Duration = Duration::from_secs(3);
 /// Where RocketMQ's own protocol is served by default.
 const REMOTING_PORT: &str = "9876";
 
-#[derive(Debug, Default, serde::Serialize)]
-pub(super) struct Findings {
-    /// Why it would not start.
-    pub(super) problems: Vec<String>,
-    /// What may be meant so, or may be otherwise where and when the service starts.
-    pub(super) warnings: Vec<String>,
-}
-
-/// Looks around for a service. Options in `left_open` have no value of their own.
-pub(super) async fn look(command: &Command, left_open: &[String], found: &mut Findings) {
+/// Adds to the verdict what it finds for this service.
+pub(super) async fn look(command: &Command, found: &mut Verdict) {
     let data_dir = match command {
         Command::Namesrv(options) => {
-            of_replica(options, left_open, found).await;
+            of_replica(options, found).await;
             &options.data_dir
         }
         Command::Broker(options) => {
@@ -39,12 +32,12 @@ pub(super) async fn look(command: &Command, left_open: &[String], found: &mut Fi
         }
         _ => return,
     };
-    if !left_open.iter().any(|option| option == "data-dir") {
+    if !found.is_open("data-dir") {
         found.warnings.extend(unwritable(data_dir).map(|why| format!("data-dir: {why}")));
     }
 }
 
-async fn of_replica(options: &namesrv::NamesrvArgs, left_open: &[String], found: &mut Findings) {
+async fn of_replica(options: &namesrv::NamesrvArgs, found: &mut Verdict) {
     let listens = [
         ("http-addr", &options.http_addr),
         ("peer-addr", &options.peer_addr),
@@ -56,7 +49,7 @@ async fn of_replica(options: &namesrv::NamesrvArgs, left_open: &[String], found:
             found.problems.push(format!("{option}: {address} is taken by {other}"));
         }
     }
-    let is_known = !left_open.iter().any(|option| option == "node-id");
+    let is_known = !found.is_open("node-id");
     for peer in options.peers.iter().filter(|peer| !is_known || peer.id == options.node_id) {
         let (told, own) = (port_of(&peer.address), port_of(&options.peer_addr));
         if told != own {
@@ -94,10 +87,10 @@ async fn of_replica(options: &namesrv::NamesrvArgs, left_open: &[String], found:
     let mut named: Vec<_> = options.peers.iter().map(|peer| ("peers", &*peer.address)).collect();
     named.extend(options.http_advertise.as_deref().map(|at| ("http-advertise", at)));
     named.extend(options.remoting_advertise.as_deref().map(|at| ("remoting-advertise", at)));
-    unresolved(named.into_iter(), found).await;
+    unresolved(named.into_iter().collect(), found).await;
 }
 
-async fn of_broker(options: &broker::BrokerArgs, found: &mut Findings) {
+async fn of_broker(options: &broker::BrokerArgs, found: &mut Verdict) {
     // A start has refused them if they cannot be read.
     let replicas = options.replicas().unwrap_or_default();
     let remoting = replicas.iter().filter(|replica| port_of(replica) == REMOTING_PORT);
@@ -112,7 +105,7 @@ async fn of_broker(options: &broker::BrokerArgs, found: &mut Findings) {
         found.warnings.push(format!("advertise: only this machine can reach {advertised}"));
     }
     let names = replicas.iter().map(|replica| ("namesrv", &**replica));
-    unresolved(names.chain([("advertise", &**advertised)]), found).await;
+    unresolved(names.chain([("advertise", &**advertised)]).collect(), found).await;
 }
 
 /// Would the second of two listeners find its port taken?
@@ -123,8 +116,7 @@ fn overlap(one: &str, other: &str) -> bool {
 }
 
 /// Looks up the hosts of addresses, all at once.
-async fn unresolved<'a>(addresses: impl Iterator<Item = (&'a str, &'a str)>, found: &mut Findings) {
-    let addresses: BTreeSet<_> = addresses.collect();
+async fn unresolved<'a>(addresses: BTreeSet<(&'a str, &'a str)>, found: &mut Verdict) {
     let look = |(option, address): (&'a str, &'a str)| async move {
         let why = match timeout(LOOKUP_PATIENCE, lookup_host(address.to_owned())).await {
             Ok(Ok(_)) => return None,

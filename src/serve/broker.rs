@@ -54,8 +54,9 @@ impl BrokerArgs {
     }
 }
 
-/// What connects a broker to others.
-struct Connections {
+/// What a broker is started with.
+pub(crate) struct Prepared {
+    config: BrokerConfig,
     keys: Option<TlsKeys>,
     names: Client,
     /// Connects to single replicas as `names` does.
@@ -65,10 +66,8 @@ struct Connections {
 }
 
 pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
-    let config = config(options).await?;
+    let Prepared { config, keys, names, dialer, security } = prepare(options).await?;
     let mut background = JoinSet::new();
-    let Connections { keys, names, dialer, security } =
-        connections(options).map_err(Failure::usage)?;
     if let Some(keys) = keys {
         background.spawn(keys.clone().keep_fresh());
         // The log says it. A broker has no alarms.
@@ -114,21 +113,17 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     }
 }
 
-/// Reads certificates and token. Nothing is connected to yet.
-fn connections(options: &BrokerArgs) -> Result<Connections, String> {
-    let (keys, replicas) = (options.access.tls.load()?, listed(&options.config.namesrv));
-    let security = PortProtocol::choose("listen-tls", options.listen_tls, keys.as_ref())?;
-    let dialer = dialer(keys.clone(), &replicas)?;
-    let names = Client::with_dialer(&replicas, ClientOptions::default(), Arc::clone(&dialer));
-    let names = names.map_err(|error| error.to_string())?;
-    names.set_token(options.access.token()?);
-    Ok(Connections { keys, names, dialer, security })
-}
-
-/// What a broker is started with.
-pub(crate) async fn config(options: &BrokerArgs) -> Result<BrokerConfig, Failure> {
+/// Checks the options, and reads certificates and token. Nothing is connected to yet.
+pub(crate) async fn prepare(options: &BrokerArgs) -> Result<Prepared, Failure> {
     let namesrv = options.replicas().map_err(Failure::usage)?;
-    connections(options).map_err(Failure::usage)?;
+    let keys = options.access.tls.load().map_err(Failure::usage)?;
+    let security = PortProtocol::choose("listen-tls", options.listen_tls, keys.as_ref())
+        .map_err(Failure::usage)?;
+    let replicas = listed(&options.config.namesrv);
+    let dialer = dialer(keys.clone(), &replicas).map_err(Failure::usage)?;
+    let names = Client::with_dialer(&replicas, ClientOptions::default(), Arc::clone(&dialer))
+        .map_err(Failure::usage)?;
+    names.set_token(options.access.token().map_err(Failure::usage)?);
     let BrokerConfig { listen, advertise, .. } = &options.config;
     let advertise = match advertise {
         Some(address) => address.clone(),
@@ -146,7 +141,7 @@ pub(crate) async fn config(options: &BrokerArgs) -> Result<BrokerConfig, Failure
     };
     let config = BrokerConfig { namesrv, advertise: Some(advertise), ..options.config.clone() };
     config.check().map_err(Failure::usage)?;
-    Ok(config)
+    Ok(Prepared { config, keys, names, dialer, security })
 }
 
 /// The address of this machine that its way to the name cluster begins at: what RocketMQ's brokers
@@ -170,8 +165,8 @@ mod tests {
     use super::*;
     use crate::cli::fixtures::{certificate_dir, parse};
 
-    fn options(more: &str) -> BrokerArgs {
-        parse(&format!("--name a --data-dir d {more}"))
+    async fn config(more: &str) -> Result<BrokerConfig, Failure> {
+        Ok(prepare(&parse(&format!("--name a --data-dir d {more}"))).await?.config)
     }
 
     #[tokio::test]
@@ -187,7 +182,7 @@ mod tests {
             ("--advertise a.example:1", "a.example:1"),
         ] {
             let line = format!("--namesrv http://{} {more}", replicas.join(";"));
-            let config = config(&options(&line)).await.expect(more);
+            let config = config(&line).await.expect(more);
             assert_eq!(config.advertise.as_deref(), Some(advertised), "{more}");
             assert_eq!(config.namesrv, replicas);
         }
@@ -197,15 +192,14 @@ mod tests {
     async fn what_does_not_fit_together_is_refused_before_the_start() {
         let dir = certificate_dir();
         let mixed = format!("--namesrv http://127.0.0.1:2 --tls-dir {}", dir.path().display());
-        let refused = config(&options(&mixed)).await.expect_err("plain text with TLS");
+        let refused = config(&mixed).await.expect_err("plain text with TLS");
         assert!(refused.message.contains("https://"), "{refused}");
         for (more, named) in [
             ("--id 1", "`id` "),
             ("--listen-tls tls", "listen-tls: "),
             ("--token-file /does/not/exist", "token-file: "),
         ] {
-            let line = format!("--namesrv 127.0.0.1:1 {more}");
-            let refused = config(&options(&line)).await.expect_err(more);
+            let refused = config(&format!("--namesrv 127.0.0.1:1 {more}")).await.expect_err(more);
             assert!(refused.message.starts_with(named), "{refused}");
         }
     }

@@ -138,13 +138,13 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
     let mut node_config = node_config(options, &security, &raft_config.remoting_advertise);
     // These tasks end with the replica.
     let mut background = JoinSet::new();
+    let (remoting, limits) = (&mut node_config.remoting, &mut node_config.limits);
     let wanted = [
-        ("--remoting-connections-max", node_config.remoting.connections),
-        ("--connections-max", node_config.limits.connections),
+        ("--remoting-connections-max", remoting.connections),
+        ("--connections-max", limits.connections),
     ];
-    let [remoting_connections, http_connections] = open_files::provide_for(wanted, &mut background);
-    node_config.remoting.connections = remoting_connections;
-    node_config.limits.connections = http_connections;
+    [remoting.connections, limits.connections] = open_files::provide_for(wanted, &mut background);
+    let limits = ServeLimits { connections_max: limits.connections, ..ServeLimits::default() };
     let stop = stop::on_signals_or_stdin(options.process.exit_on_stdin_close)?;
     let _pid_file = options.process.pid_file.as_deref().map(pid_file::take).transpose()?;
 
@@ -182,7 +182,6 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
         node_id = options.node_id, http = %http_addr, peers = %options.peer_addr,
         advertised = %http_advertise, data_dir = %options.data_dir.display(), "serving"
     );
-    let limits = ServeLimits { connections_max: http_connections, ..ServeLimits::default() };
     let disk_of = replica.clone();
     let storage = move || Storage::of(&disk_of);
     let router = http::router_with_storage(Arc::clone(&service), token, storage);

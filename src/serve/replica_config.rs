@@ -166,19 +166,13 @@ mod tests {
         parse(&format!("--node-id 2 --cluster-id c --data-dir d {more}"))
     }
 
-    fn service_config(options: &NamesrvArgs, advertise: &str) -> NodeConfig {
-        let security = options.security.load().expect("there are no files to read");
-        node_config(options, &security, advertise)
-    }
-
     #[test]
     fn the_defaults_fit_together() {
         let options = options("--peers 1=a:7876,2=b:7876,3=c:7876");
         let raft = raft_config(&options).expect("valid");
         assert_eq!(raft.http_advertise, "b:8876", "its own host as the peers know it");
         assert_eq!(raft.remoting_advertise, "b:9876");
-        let node = service_config(&options, &raft.remoting_advertise);
-        node.validate().expect("valid");
+        check(&options).expect("valid");
         let e_max = raft.election_timeout_max;
         assert!(2 * e_max + Duration::from_millis(100) <= Duration::from_millis(600));
     }
@@ -197,25 +191,33 @@ mod tests {
     }
 
     #[test]
-    fn options_that_do_not_fit_together_are_refused() {
+    fn only_options_that_do_not_fit_together_are_refused() {
         for (more, named) in [
             ("--peers 2=a:1,2=b:1", "peers"),
             ("--peers 2=a:1 --heartbeat-interval 200ms", "heartbeat"),
+            ("--peers 2=a:1 --brake-share 1.5", "brake-share"),
             ("--join", "http-advertise"),
             ("--peers 2=0.0.0.0:1", "http-advertise"),
         ] {
-            let said = raft_config(&options(more)).expect_err(more);
+            let said = check(&options(more)).expect_err(more);
             assert!(said.contains(named), "{said}");
         }
-        for (more, named) in [("--http-tls tls", "http-tls: "), ("--tls-dir /none", "tls-dir: ")] {
-            let said = check(&options(&format!("--peers 2=a:1 {more}"))).expect_err(more);
-            assert!(said.starts_with(named), "{said}");
+        for (option, value) in [
+            ("remoting-tls", "both"),
+            ("http-tls", "both"),
+            ("http-tls", "tls"),
+            ("peer-tls", "both"),
+            ("tls-dir", "/none"),
+            ("secrets-key-file", "/none"),
+        ] {
+            let line = format!("--peers 2=a:1 --{option} {value}");
+            let said = check(&options(&line)).expect_err(&line);
+            assert!(said.starts_with(&format!("{option}: ")), "{said}");
         }
-        check(&options("--peers 2=a:1")).expect("plain text");
-        let mut config = service_config(&options("--peers 2=a:1 --brake-share 1.5"), "a:9876");
-        assert!(config.validate().is_err());
-        config.brake.share = 1.0;
-        config.validate().expect("valid");
+        let short_times = "--lease-ttl 100ms --scan-interval 5ms --first-scan 1ms";
+        for more in ["", "--brake-share 1", short_times] {
+            check(&options(&format!("--peers 2=a:1 {more}"))).expect(more);
+        }
     }
 
     #[test]
@@ -229,15 +231,10 @@ mod tests {
         assert!(said.contains("secrets-key-file"), "{said}");
         std::fs::write(file.path(), STANDARD.encode([7; 32])).expect("written");
         check(&options(&line)).expect("a key");
-        let remoting = service_config(&options(&line), "a:9876").remoting;
+        let security = options(&line).security.load().expect("a key");
+        let remoting = node_config(&options(&line), &security, "a:9876").remoting;
         assert_eq!(remoting.secrets_key_file.as_deref(), Some(file.path()));
         assert_eq!(remoting.trusted_networks.len(), 2);
-    }
-
-    #[test]
-    fn short_ttls_for_tests_are_fine() {
-        let short = options("--peers 2=a:1 --lease-ttl 100ms --scan-interval 5ms --first-scan 1ms");
-        service_config(&short, "a:9876").validate().expect("valid");
     }
 
     fn load(line: &str) -> Result<ReplicaSecurity, String> {
@@ -245,15 +242,11 @@ mod tests {
     }
 
     #[test]
-    fn without_a_certificate_everything_is_as_it_was() {
+    fn without_a_certificate_all_ports_serve_plain_text() {
         let security = load("").expect("nothing to read");
         assert!(security.keys.is_none() && security.secrets_key_file.is_none());
         let ports = [security.remoting, security.http, security.peers].each_ref().map(served);
         assert_eq!(ports, [PortProtocol::Plain; 3]);
-        for option in ["remoting-tls", "http-tls", "peer-tls"] {
-            let said = load(&format!("--{option} both")).expect_err(option);
-            assert!(said.starts_with(option), "{said}");
-        }
     }
 
     #[test]
@@ -268,8 +261,6 @@ mod tests {
         let key = dir.path().join(SECRETS_KEY_FILE);
         std::fs::write(&key, "").expect("written");
         assert_eq!(load(&given).expect("read").secrets_key_file, Some(key));
-        let said = load("--secrets-key-file /does/not/exist").expect_err("no file");
-        assert!(said.starts_with("secrets-key-file: "), "{said}");
     }
 
     #[test]
