@@ -53,11 +53,7 @@ impl DevCluster {
         let token = share_token(&local).map_err(in_dir)?;
         let client = match &plan.security {
             None => local.client(ClientOptions::default())?,
-            Some(files) => {
-                let replicas = plan.encrypted_replicas();
-                files.make(&replicas.join(","))?;
-                files.client(&replicas)?
-            }
+            Some(files) => files.make(&plan.encrypted_replicas())?,
         };
         client.set_token(Some(token.secret().into()));
         Ok(Self { plan, local, client, is_new })
@@ -67,7 +63,7 @@ impl DevCluster {
     /// control, if this cluster is to have it. That comes before the brokers, which show that they are let in.
     pub(crate) async fn set_up(&self) -> Result<(), Failure> {
         match &self.plan.security {
-            None if self.is_new => patiently(|| self.client.finish_upgrade()).await.map(drop),
+            None if self.is_new => patiently(|| self.client.finish_upgrade()).await,
             None => Ok(()),
             Some(files) => files.enforce(&self.client).await,
         }

@@ -202,11 +202,11 @@ fn introduction(cluster: &DevCluster, now: &Picture) -> String {
     if let Some(files) = &plan.security {
         text += &format!(
             "to change something, mqadmin needs -Dtls.enable=true and, as conf/tools.yml, {}\n",
-            files.signing_key().display()
+            files.signing_key.display()
         );
     }
-    let doubt = plan.doubt_of_ports().map(|doubt| format!("Beware: {doubt}.\n\n"));
-    format!("{text}\n{}{}", suggestions(cluster, now), doubt.unwrap_or_default())
+    let warning = plan.port_warning().map(|warning| format!("Beware: {warning}.\n\n"));
+    format!("{text}\n{}{}", suggestions(cluster, now), warning.unwrap_or_default())
 }
 
 /// What to try next, as lines to copy.
@@ -223,8 +223,8 @@ fn suggestions(cluster: &DevCluster, now: &Picture) -> String {
     let broker = cluster.local.pid(SINGLES[0].process);
     let master = now.groups.get(BROKERS[0]).and_then(|group| cluster.local.pid(group.master?));
     let kill = |pid: u32| format!("kill -9 {pid}");
-    let config = plan.security.as_ref().map(SecurityFiles::config);
-    let identify = |file: PathBuf| format!("export SIGNPOST_CONFIG='{}'", file.display());
+    let config = plan.security.as_ref().map(|files| files.config.display());
+    let identify = |file| format!("export SIGNPOST_CONFIG='{file}'");
     let when_secure = |line: String| plan.security.is_some().then_some(line);
     let anonymous = format!(
         "SIGNPOST_CONFIG= {signpost} topic create mine --namesrv http://{}",

@@ -117,14 +117,9 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_told_twice() {
-        let now = picture(Some((2, 1)), &[1, 2, 3], [Some(5), Some(6)]);
-        assert!(differences(&now, &now, None).is_empty());
-    }
-
-    #[test]
     fn a_killed_leader_and_its_successor_are_told_with_what_to_do() {
         let before = picture(Some((2, 1)), &[1, 2, 3], [Some(5), Some(6)]);
+        assert!(differences(&before, &before, None).is_empty(), "nothing is told twice");
         let mut dead = picture(None, &[2, 3], [Some(5), Some(6)]);
         let end = ("killed by signal 9".to_owned(), "signpost namesrv --node-id 1".to_owned());
         dead.ends.insert(replica_name(1), end);
@@ -158,6 +153,10 @@ mod tests {
         let again = picture(Some((2, 1)), &[1, 2, 3], [Some(9), Some(6)]);
         assert_eq!(differences(&gone, &again, None), ["a is registered anew (epoch 9)"]);
         assert_eq!(differences(&before, &again, None), ["a is registered anew (epoch 9)"]);
+        // Brokers are not gone only because no replica tells of them.
+        let blind = Picture { registered_is_known: false, ..gone };
+        assert!(differences(&before, &blind, None).is_empty());
+        assert!(differences(&blind, &before, None).is_empty());
     }
 
     #[test]
@@ -171,14 +170,5 @@ mod tests {
         assert_eq!(differences(&well, &dead, None), ["a has no master that serves"]);
         let told = differences(&dead, &with(Some("a-2"), 2, &["a-2"]), None);
         assert_eq!(told, ["a-2 is the master of a, in epoch 2", "in sync in a: a-2"]);
-    }
-
-    #[test]
-    fn silence_about_brokers_is_not_their_absence() {
-        let before = picture(Some((2, 1)), &[1, 2, 3], [Some(5), Some(6)]);
-        let mut blind = picture(Some((2, 1)), &[1, 2, 3], [None, None]);
-        blind.registered_is_known = false;
-        assert!(differences(&before, &blind, None).is_empty());
-        assert!(differences(&blind, &before, None).is_empty());
     }
 }

@@ -195,15 +195,15 @@ impl Plan {
             Some(offset) => format!(", e.g. with --port-offset {offset}"),
             None => " with another --port-offset".to_owned(),
         };
-        let doubt = self.doubt_of_ports().map(|doubt| format!("\n{doubt}")).unwrap_or_default();
+        let warning = self.port_warning().map(|text| format!("\n{text}")).unwrap_or_default();
         Err(format!(
-            "these ports cannot be used:\n{}\nstop what listens there, or shift all ports{other}{doubt}",
+            "these ports cannot be used:\n{}\nstop what listens there, or shift all ports{other}{warning}",
             taken.join("\n")
         ))
     }
 
     /// A warning, if the system may give one of the ports to an outgoing connection.
-    pub(crate) fn doubt_of_ports(&self) -> Option<String> {
+    pub(crate) fn port_warning(&self) -> Option<String> {
         let first = first_port_handed_out();
         let is_handed_out = self.listeners().iter().any(|(_, address)| address.port() >= first);
         is_handed_out.then(|| {
@@ -218,7 +218,7 @@ impl Plan {
     fn free_offset(&self) -> Option<u16> {
         (0..PORT_OFFSET_MAX).step_by(100).find(|&port_offset| {
             let plan = Plan { port_offset, ..self.clone() };
-            plan.doubt_of_ports().is_none() && plan.taken_ports().next().is_none()
+            plan.port_warning().is_none() && plan.taken_ports().next().is_none()
         })
     }
 }

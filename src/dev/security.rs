@@ -34,54 +34,45 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The files of a cluster with access control.
 #[derive(Debug, Clone)]
 pub(crate) struct SecurityFiles {
-    data_dir: PathBuf,
+    /// The options with which commands reach the cluster as its operator, for `--config`.
+    pub(super) config: PathBuf,
+    /// The operator's signing key, as `mqadmin` takes it.
+    pub(super) signing_key: PathBuf,
+    authority: PathBuf,
+    /// The operator's certificate.
+    of_operator: PathBuf,
 }
 
 impl SecurityFiles {
     /// Those in the data directory of a cluster.
     pub(crate) fn in_dir(data_dir: &Path) -> Self {
-        Self { data_dir: data_dir.to_owned() }
+        let (config, signing_key) = (data_dir.join("signpost.toml"), data_dir.join("tools.yml"));
+        let authority = data_dir.join("certificates");
+        let of_operator = authority.join(format!("client-{OPERATOR}"));
+        Self { config, signing_key, authority, of_operator }
     }
 
     /// Whether an earlier start has made them. Then the name cluster refuses brokers without a certificate.
     pub(crate) fn exist(&self) -> bool {
-        self.authority().exists()
-    }
-
-    /// The options with which commands reach the cluster as its operator, for `--config`.
-    pub(crate) fn config(&self) -> PathBuf {
-        self.data_dir.join("signpost.toml")
-    }
-
-    /// The operator's signing key, as `mqadmin` takes it.
-    pub(crate) fn signing_key(&self) -> PathBuf {
-        self.data_dir.join("tools.yml")
-    }
-
-    fn authority(&self) -> PathBuf {
-        self.data_dir.join("certificates")
+        self.authority.exists()
     }
 
     /// The certificate of a replica, with the key for signing secrets.
     pub(super) fn of_replica(&self, id: u64) -> PathBuf {
-        self.authority().join(format!("replica-{id}"))
+        self.authority.join(format!("replica-{id}"))
     }
 
     /// The certificate of a broker.
     pub(super) fn of_broker(&self, name: &str) -> PathBuf {
-        self.authority().join(format!("broker-{name}"))
+        self.authority.join(format!("broker-{name}"))
     }
 
-    fn of_operator(&self) -> PathBuf {
-        self.authority().join(format!("client-{OPERATOR}"))
-    }
-
-    /// Makes the files that are not there yet. `namesrv` are the replicas, as `--namesrv` takes them.
-    pub(super) fn make(&self, namesrv: &str) -> Result<(), Failure> {
+    /// Makes the files that are not there yet. Returns a client of the replicas that shows the operator's certificate.
+    pub(super) fn make(&self, replicas: &[String]) -> Result<Client, Failure> {
         if !self.exist() {
-            make_files(&CertsAction::Init { dir: self.authority() })?;
+            make_files(&CertsAction::Init { dir: self.authority.clone() })?;
         }
-        let issue = || Issue { authority: self.authority(), ..defaults() };
+        let issue = || Issue { authority: self.authority.clone(), ..defaults() };
         let hosts = || Hosts { hosts: HOSTS.map(str::to_owned).to_vec() };
         for id in REPLICAS.into_iter().filter(|id| !self.of_replica(*id).exists()) {
             make_files(&CertsAction::Replica { id, hosts: hosts(), issue: issue() })?;
@@ -89,16 +80,11 @@ impl SecurityFiles {
         for name in BROKERS.into_iter().filter(|name| !self.of_broker(name).exists()) {
             make_files(&CertsAction::Broker { name: name.into(), hosts: hosts(), issue: issue() })?;
         }
-        if !self.of_operator().exists() {
+        if !self.of_operator.exists() {
             make_files(&CertsAction::Client { name: OPERATOR.into(), issue: issue() })?;
         }
-        fs::write(self.config(), config_text(namesrv, &self.of_operator()))?;
-        Ok(())
-    }
-
-    /// A client that shows the operator's certificate.
-    pub(super) fn client(&self, replicas: &[String]) -> Result<Client, Failure> {
-        let keys = TlsKeys::load(TlsFiles::in_dir(&self.of_operator())).map_err(Failure::failed)?;
+        fs::write(&self.config, config_text(&replicas.join(","), &self.of_operator))?;
+        let keys = TlsKeys::load(TlsFiles::in_dir(&self.of_operator)).map_err(Failure::failed)?;
         let dialer = dialer(Some(keys), replicas).map_err(Failure::failed)?;
         Client::with_dialer(replicas, ClientOptions::default(), dialer).map_err(Failure::failed)
     }
@@ -114,7 +100,7 @@ impl SecurityFiles {
             patiently(|| client.add_proof(name, &certificate)).await
         };
         admit(OPERATOR, "client", AccessRole::Admin, Vec::new()).await?;
-        let file = self.signing_key();
+        let file = self.signing_key.clone();
         let key = match file.exists() {
             true => ProofOptions { import: Some(file), ..ProofOptions::default() },
             false => ProofOptions { out: Some(file), ..ProofOptions::default() },
@@ -126,17 +112,16 @@ impl SecurityFiles {
             admit(name, "broker", AccessRole::Broker, brokers).await?;
         }
         let enforced = PutAccessMode { mode: AccessMode::Enforced, ..PutAccessMode::default() };
-        patiently(|| client.set_access_mode(&enforced)).await?;
-        Ok(())
+        patiently(|| client.set_access_mode(&enforced)).await
     }
 }
 
 /// Repeats a call that is refused while replicas have not found each other yet. It must be one that may be made twice.
-pub(super) async fn patiently<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
+pub(super) async fn patiently<T, F>(call: impl Fn() -> F) -> Result<(), Failure>
 where
     F: Future<Output = CallResult<T>>,
 {
-    Ok(retry(PATIENCE, PAUSE, call).await?.value)
+    Ok(retry(PATIENCE, PAUSE, call).await.map(drop)?)
 }
 
 /// The tables of all commands below this one that ask the name cluster, such as `route` and `backup.save`.
@@ -178,11 +163,12 @@ mod tests {
         let files = SecurityFiles::in_dir(dir.path());
         assert!(!files.exist());
         for _start in 0..2 {
-            files.make("https://127.0.0.1:8876,https://127.0.0.1:8886").expect("made");
+            files
+                .make(&[8876, 8886].map(|port| format!("https://127.0.0.1:{port}")))
+                .expect("made");
         }
         assert!(files.exist() && files.of_replica(3).join("secrets.key").exists());
-        files.client(&["https://127.0.0.1:8876".to_owned()]).expect("a client");
-        let config = files.config().display().to_string();
+        let config = files.config.display().to_string();
         for line in [
             "produce --topic t",
             "consume t",
