@@ -1,10 +1,12 @@
 //! Structured logs to stderr, as text or as JSON.
 //!
-//! A service must go on whatever becomes of its log: its lines go through a [`queue`], and so do a
-//! panic's words and the last ones of the process. Other commands write to stderr themselves.
+//! A service must go on whatever becomes of its log: its lines go through a [`queue`], and so do the
+//! message of a panic and the final error. Other commands write to stderr themselves.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::io::{self, IsTerminal as _, Write};
+use std::fs::File;
+use std::io::{self, IsTerminal as _};
+use std::os::fd::AsFd as _;
 use std::panic::PanicHookInfo;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -112,7 +114,9 @@ fn cannot_start(error: impl fmt::Display) -> String {
 
 fn start_queue(format: LogFormat) -> io::Result<Arc<LogQueue>> {
     let notice = move |count, why: &str| format.line(Level::WARN, &lost(count, why));
-    let queue = LogQueue::start(Stderr, Box::new(notice))?;
+    // As a file, stderr has no lock. Holding std's lock while nobody reads would hold up all other threads that print.
+    let stderr = File::from(io::stderr().as_fd().try_clone_to_owned()?);
+    let queue = LogQueue::start(stderr, Box::new(notice))?;
     let service = SERVICE.get_or_init(|| ServiceLog { queue: Arc::clone(&queue), format });
     std::panic::set_hook(Box::new(|info| service.panicked(info)));
     Ok(queue)
@@ -176,20 +180,6 @@ pub(crate) fn end(failure: Option<&Failure>) {
         service.queue.put_urgent(line.into_bytes());
     }
     service.queue.flush(LAST_LINES_PATIENCE);
-}
-
-/// The process' stderr, without the lock and the buffer that std puts before it: who holds that
-/// lock while nobody reads would hold up everybody else.
-struct Stderr;
-
-impl Write for Stderr {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        Ok(rustix::io::write(io::stderr(), bytes)?)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 use std::time::Instant;
 
 use signpost_testkit::lock;
-use signpost_testkit::wait::PATIENCE;
+use signpost_testkit::wait::{PATIENCE, until_true};
 
 use super::*;
 
@@ -17,38 +17,32 @@ enum Behaviour {
     NotNow,
 }
 
-/// What the log does, and what has been written to it.
-type Contents = (Behaviour, Vec<u8>);
-
 #[derive(Debug, Clone)]
-struct Log(Arc<(Mutex<Contents>, Condvar)>);
+struct Log {
+    behaviour: Arc<Mutex<Behaviour>>,
+    written: Arc<Mutex<Vec<u8>>>,
+}
 
 impl Log {
     fn set(&self, behaviour: Behaviour) {
-        lock(&self.0.0).0 = behaviour;
-        self.0.1.notify_all();
+        *lock(&self.behaviour) = behaviour;
     }
 
-    /// What has been written, once it is what is wanted.
-    fn once(&self, wanted: impl Fn(&str) -> bool) -> String {
-        let begun = Instant::now();
-        loop {
-            let text = String::from_utf8(lock(&self.0.0).1.clone()).expect("text");
-            if wanted(&text) {
-                return text;
-            }
-            assert!(begun.elapsed() < PATIENCE, "seen last: {} bytes", text.len());
-            thread::sleep(Duration::from_millis(1));
-        }
+    fn text(&self) -> String {
+        String::from_utf8(lock(&self.written).clone()).expect("text")
+    }
+
+    async fn until_it_ends_with(&self, end: &str) {
+        until_true(end, || self.text().ends_with(end)).await;
     }
 }
 
 impl Write for Log {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let state = lock(&self.0.0);
-        let mut state =
-            self.0.1.wait_while(state, |state| state.0 == Behaviour::Blocks).expect("sound");
-        let taken = match &mut state.0 {
+        while *lock(&self.behaviour) == Behaviour::Blocks {
+            thread::sleep(Duration::from_millis(1));
+        }
+        let taken = match &mut *lock(&self.behaviour) {
             Behaviour::NotNow => return Err(io::ErrorKind::WouldBlock.into()),
             Behaviour::Full(0) => return Err(io::ErrorKind::StorageFull.into()),
             Behaviour::Full(room) => {
@@ -58,8 +52,7 @@ impl Write for Log {
             }
             _ => bytes.len(),
         };
-        state.1.extend_from_slice(&bytes[..taken]);
-        Ok(taken)
+        lock(&self.written).write(&bytes[..taken])
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -68,7 +61,7 @@ impl Write for Log {
 }
 
 fn start(behaviour: Behaviour) -> (Log, Arc<LogQueue>) {
-    let log = Log(Arc::new((Mutex::new((behaviour, Vec::new())), Condvar::new())));
+    let log = Log { behaviour: Arc::new(behaviour.into()), written: Arc::default() };
     let notice = Box::new(|count, why: &str| format!("{count} lost: {why}\n"));
     (log.clone(), LogQueue::start(log, notice).expect("a thread"))
 }
@@ -83,11 +76,11 @@ fn lines_arrive_in_their_order_and_a_flush_waits_for_them() {
     let lines: String = (0..1000).map(|n| format!("line {n}\n")).collect();
     lines.split_inclusive('\n').for_each(|line| say(&queue, line));
     queue.flush(PATIENCE);
-    assert_eq!(log.once(|_| true), lines);
+    assert_eq!(log.text(), lines);
 }
 
-#[test]
-fn who_logs_never_waits_for_a_reader_and_what_is_lost_is_counted_in_its_place() {
+#[tokio::test]
+async fn who_logs_never_waits_for_a_reader_and_what_is_lost_is_counted_in_its_place() {
     let (log, queue) = start(Behaviour::Blocks);
     let long = "x".repeat(1023);
     let all = 3 * WAITING_BYTES_MAX / (long.len() + 1);
@@ -97,18 +90,19 @@ fn who_logs_never_waits_for_a_reader_and_what_is_lost_is_counted_in_its_place() 
     queue.flush(Duration::from_millis(20));
     assert!(begun.elapsed() < PATIENCE, "a flush ends although nobody reads");
     log.set(Behaviour::Takes);
-    let text = log.once(|text| text.ends_with("the last words\n"));
+    log.until_it_ends_with("the last words\n").await;
+    let text = log.text();
     let arrived = text.lines().filter(|line| *line == long).count();
     assert!(arrived * (long.len() + 1) <= WAITING_BYTES_MAX + long.len() + 1, "{arrived} waited");
     let notice = format!("{} lost: they were not read in time", all - arrived);
     assert_eq!(text.lines().nth(arrived), Some(&*notice), "after what came before them");
     // It is as good as new.
     say(&queue, "and on\n");
-    log.once(|text| text.ends_with("the last words\nand on\n"));
+    log.until_it_ends_with("the last words\nand on\n").await;
 }
 
-#[test]
-fn urgent_lines_are_bounded_too() {
+#[tokio::test]
+async fn urgent_lines_are_bounded_too() {
     let (log, queue) = start(Behaviour::Blocks);
     let line = format!("{}\n", "x".repeat(1023));
     // Each request that ends in a panic brings one.
@@ -120,31 +114,28 @@ fn urgent_lines_are_bounded_too() {
     assert!(waiting <= 2 * WAITING_BYTES_MAX + line.len(), "{waiting} bytes wait");
     queue.flush(Duration::ZERO);
     log.set(Behaviour::Takes);
-    log.once(|text| text.ends_with(" lost: they were not read in time\n"));
+    log.until_it_ends_with(" lost: they were not read in time\n").await;
 }
 
-#[test]
-fn a_full_disk_fails_nobody_and_is_told_when_there_is_room_again() {
+#[tokio::test]
+async fn a_full_disk_fails_nobody_and_is_told_when_there_is_room_again() {
     let (log, queue) = start(Behaviour::Full(7));
     say(&queue, "one\n");
     say(&queue, "two is cut off\n");
     say(&queue, "three\n");
     queue.flush(PATIENCE);
-    assert_eq!(log.once(|_| true), "one\ntwo");
+    assert_eq!(log.text(), "one\ntwo");
     log.set(Behaviour::Takes);
     // By itself, for it may be long until there is something to log again.
-    let told = log.once(|text| text.contains("lost"));
-    assert_eq!(
-        told,
-        format!("one\ntwo\n2 lost: {}\n", io::Error::from(io::ErrorKind::StorageFull))
-    );
+    let told = format!("one\ntwo\n2 lost: {}\n", io::Error::from(io::ErrorKind::StorageFull));
+    until_true(&told, || log.text() == told).await;
     log.set(Behaviour::Full(0));
     say(&queue, "four\n");
     queue.flush(PATIENCE);
     log.set(Behaviour::Takes);
     say(&queue, "five\n");
     queue.flush(PATIENCE);
-    assert!(log.once(|_| true).ends_with("\nfive\n"), "{told}");
+    assert!(log.text().ends_with("\nfive\n"), "{}", log.text());
 }
 
 #[test]
@@ -154,5 +145,5 @@ fn a_file_that_does_not_block_gets_its_lines_when_it_has_room() {
     queue.flush(Duration::from_millis(20));
     log.set(Behaviour::Takes);
     queue.flush(PATIENCE);
-    assert_eq!(log.once(|_| true), "one\n");
+    assert_eq!(log.text(), "one\n");
 }
