@@ -56,7 +56,15 @@ pub(super) async fn run(
     let stock = server::stock_servers(option, given, options.stock, target)?;
     let namespaces = kv_file::namespaces(&options.namespaces)?;
     let replicas = replicas(options, target).await?;
-    refuse_own(option, &stock, &replicas).await?;
+    // Compared with itself, Signpost would always be ready.
+    let peers = join_all(stock.iter().chain(&replicas).map(NameServer::peer)).await;
+    let (of_stock, own) = peers.split_at(stock.len());
+    if let Some(at) = of_stock.iter().position(|peer| peer.is_some() && own.contains(peer)) {
+        return Err(Failure::usage(format!(
+            "--{option} {}: this is one of Signpost's own replicas; name only the stock name servers",
+            stock[at].address
+        )));
+    }
     let servers: Vec<_> = stock.into_iter().chain(replicas).collect();
 
     let (states, differences) = survey(&servers, source, &namespaces).await;
@@ -79,23 +87,6 @@ async fn replicas(options: &MigrateCheck, target: &Target) -> Result<Vec<NameSer
     let addresses = members.into_iter().map(|member| member.remoting);
     let known = addresses.filter(|address| !address.is_empty());
     Ok(known.map(|at| NameServer::new(at, Side::Signpost, &client, target.timeout)).collect())
-}
-
-/// Compared with itself, Signpost would always be ready.
-async fn refuse_own(
-    option: &str,
-    stock: &[NameServer],
-    replicas: &[NameServer],
-) -> Result<(), Failure> {
-    let peers = join_all(stock.iter().chain(replicas).map(NameServer::peer)).await;
-    let (of_stock, own) = peers.split_at(stock.len());
-    match stock.iter().zip(of_stock).find(|(_, peer)| peer.is_some() && own.contains(peer)) {
-        Some((server, _)) => Err(Failure::usage(format!(
-            "--{option} {}: this is one of Signpost's own replicas; name only the stock name servers",
-            server.address
-        ))),
-        None => Ok(()),
-    }
 }
 
 /// How the servers stand, and what differs at every look.
@@ -167,13 +158,9 @@ fn answer(server: &NameServer, facts: Facts) -> Answer<'_> {
     Answer { server: &server.address, side: server.side, facts }
 }
 
-fn compare_tables(
-    servers: &[NameServer],
-    source: Side,
-    tables: &[Option<Tables>],
-) -> Vec<Difference> {
+fn compare_tables(servers: &[NameServer], source: Side, all: &[Option<Tables>]) -> Vec<Difference> {
     let of_kind = |kind, facts_of: fn(&Tables) -> Facts| {
-        let answered = servers.iter().zip(tables);
+        let answered = servers.iter().zip(all);
         let answers =
             answered.filter_map(|(one, tables)| Some(answer(one, facts_of(tables.as_ref()?))));
         compare(kind, source, &answers.collect::<Vec<_>>())

@@ -33,16 +33,19 @@ pub(super) enum Kind {
 }
 
 /// How something differs, the worst first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
 #[serde(rename_all = "camelCase")]
+#[display(rename_all = "lowercase")]
 pub(super) enum Finding {
     /// The source has it, and a server of the destination does not.
     Missing,
     /// The two sides have other values.
     Different,
     /// The destination has it as the source does, but some servers of the source lack it.
+    #[display("not on all servers that clients leave (harmless)")]
     Incomplete,
     /// Only the destination has it.
+    #[display("only where clients go (harmless)")]
     Extra,
 }
 

@@ -133,15 +133,13 @@ impl fmt::Display for Outcome<'_> {
         }
         write!(f, "{namespaces}\n{table}\n{conflicts}")?;
         let planned: usize = self.destinations.iter().map(|plan| plan.writes.len()).sum();
-        match (self.refused, self.dry_run) {
-            (true, _) => writeln!(
-                f,
-                "Nothing was written, because keys have other values. Choose --overwrite or --keep-existing."
-            ),
-            (_, true) => {
-                writeln!(f, "Nothing was written (--dry-run). Values to write: {planned}.")
-            }
-            _ => writeln!(f, "Values written: {}.", self.written),
+        if self.refused {
+            let advice = "Choose --overwrite or --keep-existing.";
+            writeln!(f, "Nothing was written, because keys have other values. {advice}")
+        } else if self.dry_run {
+            writeln!(f, "Nothing was written (--dry-run). Values to write: {planned}.")
+        } else {
+            writeln!(f, "Values written: {}.", self.written)
         }
     }
 }
@@ -179,14 +177,12 @@ pub(super) async fn export(
     format: Format,
 ) -> Result<u8, Failure> {
     let how = options.writing;
-    let servers = match (options.to.is_empty(), &options.out) {
-        (false, None) => server::stock_servers("to", &options.to, options.stock, target)?,
-        (true, Some(_)) => Vec::new(),
-        _ => {
-            return Err(Failure::usage(
-                "give either --to old1:9876,old2:9876 or --out kvConfig.json",
-            ));
-        }
+    if options.to.is_empty() == options.out.is_none() {
+        return Err(Failure::usage("give either --to old1:9876,old2:9876 or --out kvConfig.json"));
+    }
+    let servers = match options.out {
+        None => server::stock_servers("to", &options.to, options.stock, target)?,
+        Some(_) => Vec::new(),
     };
     let namespaces = kv_file::namespaces(&options.namespaces)?;
     let wanted = read_ours(&target.client()?, &namespaces).await?;

@@ -198,16 +198,10 @@ impl Report {
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let finding = match self.finding {
-            Finding::Missing => "missing",
-            Finding::Different => "different",
-            Finding::Incomplete => "not on all servers that clients leave (harmless)",
-            Finding::Extra => "only where clients go (harmless)",
-        };
         let (kind, name, part) = (self.kind, printable(&self.name), printable(&self.part));
         let comma = if part.is_empty() { "" } else { ", " };
         let among = if self.stock_disagrees { "; the stock name servers disagree" } else { "" };
-        writeln!(f, "{kind} {name}{comma}{part}: {finding}{among}")?;
+        writeln!(f, "{kind} {name}{comma}{part}: {}{among}", self.finding)?;
         for seen in &self.seen {
             let who = match self.seen.iter().filter(|other| other.side == seen.side).count() {
                 1 => seen.side.to_string(),
@@ -254,8 +248,8 @@ impl fmt::Display for Report {
         )?;
         self.notes.iter().try_for_each(|note| writeln!(f, "{}", printable(note)))?;
         let may = if self.ready { "may" } else { "may NOT yet" };
-        let whither = if self.source == Side::Stock { "to Signpost" } else { "back" };
-        writeln!(f, "\nClients {may} be moved {whither}. Next:")?;
+        let direction = if self.source == Side::Stock { "to Signpost" } else { "back" };
+        writeln!(f, "\nClients {may} be moved {direction}. Next:")?;
         let mut steps = self.next.iter().zip(1..);
         steps.try_for_each(|(step, number)| writeln!(f, "  {number}. {}", printable(step)))
     }

@@ -1,29 +1,25 @@
 //! `signpost migrate` on real processes. Replicas that are each a cluster of their own play the stock name servers: like
 //! those, they know nothing of each other. The interop suite has the real ones.
-//!
-//! | file | shows |
-//! | --- | --- |
-//! | `check` | each step that the check asks for brings it nearer to its success; TLS and access control |
-//! | `kv` | the KV configuration is copied whole or not at all, in both directions |
-//! | `live` | a name server whose routes change, or that ends, while it is compared |
 
-mod check;
-mod kv;
-mod live;
-
+use std::fs;
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use signpost_client::{Client, Options, ReadMode};
-use signpost_testkit::wait::until;
+use signpost_remoting::{RemotingCommand, Reply, request, response};
+use signpost_testkit::requests::answer_with;
+use signpost_testkit::wait::{PATIENCE, until};
 
-use crate::support::cluster::Cluster;
+use crate::support::brokers::register;
+use crate::support::calls::client;
+use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
+use crate::support::program::Ended;
+use crate::support::security::Certificates;
 
 const ORDER: &str = "ORDER_TOPIC_CONFIG";
-
-/// For commands on a busy machine.
-const PATIENT: &str = "--timeout 30s";
 
 /// One of the name servers that the installation has had so far.
 struct Old {
@@ -50,13 +46,277 @@ impl Old {
 }
 
 fn patient() -> Options {
-    let patience = signpost_testkit::wait::PATIENCE;
-    Options { call_timeout: patience, attempt_timeout: patience, ..Options::default() }
+    Options { call_timeout: PATIENCE, attempt_timeout: PATIENCE, ..Options::default() }
+}
+
+/// Runs `signpost migrate`, with time enough for a busy machine.
+async fn run(cluster: &Cluster, words: &str) -> Ended {
+    cluster.signpost(&format!("migrate {words} --timeout 30s")).await
 }
 
 /// The exit code and the answer of `signpost migrate … -o json`.
 async fn migrate(cluster: &Cluster, words: &str) -> (i32, Value) {
-    let ended = cluster.signpost(&format!("migrate {words} {PATIENT} -o json")).await;
+    let ended = run(cluster, &format!("{words} -o json")).await;
     let answer = serde_json::from_str(&ended.stdout).unwrap_or_else(|_| panic!("{ended:?}"));
     (ended.code, answer)
+}
+
+/// Leases that outlast the test.
+fn settings() -> Settings {
+    Settings::default().option("lease-ttl", "1h")
+}
+
+/// Each difference in a line.
+fn differences(report: &Value) -> Vec<String> {
+    let line = |one: &Value| {
+        let words = ["finding", "kind", "name", "part"].map(|field| one[field].as_str().unwrap());
+        words.join(" ").trim().to_owned()
+    };
+    report["differences"].as_array().unwrap().iter().map(line).collect()
+}
+
+#[tokio::test]
+async fn clients_may_move_when_nothing_is_missing_and_back_when_nothing_is_missing_there() {
+    let mut cluster = Cluster::start(settings()).await;
+    let one = Old::start(&mut cluster, "one", "").await;
+    let mut two = Old::start(&mut cluster, "two", "").await;
+    let ours = cluster.client_with(patient());
+    for client in [&one.client, &two.client, &ours] {
+        register(client, "a", &["orders"], (1, 1)).await.unwrap();
+    }
+    for old in [&one, &two] {
+        old.client.put_kv("own", "k", "v", None).await.unwrap();
+    }
+    // The second has never heard of this broker.
+    register(&one.client, "b", &["orders"], (1, 1)).await.unwrap();
+    let file = cluster.path("kvConfig.json");
+    fs::write(&file, r#"{"configTable":{"own":{"k":"v"}}}"#).unwrap();
+    let stock = format!("{};{} --namespaces-of {}", one.address, two.address, file.display());
+
+    let (code, report) = migrate(&cluster, &format!("check --from {stock}")).await;
+    let expected =
+        ["missing kv own key k", "missing broker b id 0", "missing route orders broker b"];
+    assert_eq!((code, differences(&report)), (1, expected.map(str::to_owned).to_vec()));
+    assert_eq!(report["counts"]["broker"], json!({"blocking": 1, "harmless": 0, "amongStock": 1}));
+    assert_eq!(report["counts"]["kv"]["amongStock"], 0);
+    assert_eq!(report["namespaces"], json!([ORDER, "own"]));
+
+    assert_eq!(migrate(&cluster, &format!("kv {}", file.display())).await.0, 0);
+    register(&ours, "b", &["orders"], (1, 1)).await.unwrap();
+    let (leader, [down, _]) = cluster.roles().await;
+    cluster.kill(down);
+    let ended = run(&cluster, &format!("check --from {stock}")).await;
+    ended.says(&[
+        "the stock name servers disagree",
+        &format!("The replica {} was not compared", cluster.remoting(down)),
+        &format!("NAMESRV_ADDR='{}'", cluster.namesrv_addr()),
+    ]);
+    ended.ok();
+
+    // What harms nobody on the way in is in the way of those who return to the second.
+    let (code, report) = migrate(&cluster, &format!("check --to {stock}")).await;
+    assert_eq!((code, differences(&report)), (1, expected.map(str::to_owned)[1..].to_vec()));
+    register(&two.client, "b", &["orders"], (1, 1)).await.unwrap();
+    let (code, report) = migrate(&cluster, &format!("check --to {stock}")).await;
+    assert_eq!((code, &report["ready"], differences(&report)), (0, &json!(true), Vec::new()));
+
+    two.process.kill();
+    let ended = run(&cluster, &format!("check --from {stock}")).await;
+    ended.exits(1, &["cannot connect", &format!("Get an answer from {}", two.address), "may NOT"]);
+
+    // The last replica still answers stock clients, but nobody is to be moved to it.
+    cluster.kill(leader);
+    let ended =
+        cluster.signpost(&format!("migrate check --from {} --timeout 1s", one.address)).await;
+    assert_eq!((ended.code, &*ended.stdout), (1, ""), "{ended:?}");
+}
+
+#[tokio::test]
+async fn wrong_addresses_are_named() {
+    let cluster = Cluster::start(Settings { replicas: 1, ..settings() }).await;
+    let own = cluster.remoting(1);
+    for (words, code, said) in [
+        ("check".to_owned(), 64, "either --from"),
+        (format!("check --from {own} --to {own}"), 64, "either --from"),
+        ("check --from old1".to_owned(), 64, "--from old1: expected host:port"),
+        ("check --to ;".to_owned(), 64, "--to names no name server"),
+        (format!("check --from localhost:{}", own.port()), 64, "Signpost's own replicas"),
+        ("kv-back".to_owned(), 64, "either --to"),
+    ] {
+        run(&cluster, &words).await.exits(code, &[said]);
+    }
+}
+
+#[tokio::test]
+async fn both_sides_may_speak_tls_alone_and_ours_may_refuse_strangers() {
+    let certificates = Certificates::create().await;
+    let settings = settings().certified(&certificates).option("remoting-tls", "tls");
+    let mut cluster = Cluster::start(Settings { replicas: 1, ..settings }).await;
+    let tls = format!("--tls-dir {} --remoting-tls tls", certificates.dir("replica 1").display());
+    let old = Old::start(&mut cluster, "old", &tls).await;
+    for client in [&old.client, &cluster.client_with(patient())] {
+        register(client, "a", &["orders"], (1, 1)).await.unwrap();
+    }
+    cluster.command(1, "finish-upgrade").await.unwrap();
+    let key = cluster.mint("tools.yml", "add reader --role reader --mint signing-key").await;
+    cluster.access("mode enforced --anonymous-reads off --force").await.ok();
+
+    let check = format!(
+        "check --from {} --stock-tls --namesrv https://{} --tls-ca {} --token-file {}",
+        old.address,
+        cluster.http(1),
+        certificates.authority().join("ca.crt").display(),
+        cluster.token_file(1).display()
+    );
+    let (code, report) = migrate(&cluster, &check).await;
+    assert!(code == 1 && report["next"].to_string().contains("--signing-key-file"), "{report}");
+    let signed = format!("{check} --signing-key-file {}", key.display());
+    let (code, report) = migrate(&cluster, &signed).await;
+    assert_eq!(code, 0, "{report}");
+}
+
+/// Its own answer to a request, given how many routes it was asked for before.
+type Script = fn(&RemotingCommand, usize) -> Option<RemotingCommand>;
+
+/// Checks against a server that answers what a replica answers, except where its script has another answer. Returns the
+/// exit code, the report, and how many routes the server was asked for.
+async fn check(cluster: &Cluster, script: Script) -> (i32, Value, usize) {
+    let (replica, client) = (cluster.remoting(1).to_string(), client());
+    let routes_asked = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&routes_asked);
+    let (mirror, _port) = answer_with(move |_, asked| {
+        let is_route = asked.code == request::GET_ROUTEINFO_BY_TOPIC;
+        let before = counted.fetch_add(usize::from(is_route), Ordering::Relaxed);
+        if let Some(answer) = script(&asked, before) {
+            return Reply::Now(answer);
+        }
+        let (client, replica) = (client.clone(), replica.clone());
+        Reply::later(async move { client.invoke(&replica, asked, PATIENCE).await.unwrap() })
+    })
+    .await;
+    let (code, report) = migrate(cluster, &format!("check --from {mirror}")).await;
+    (code, report, routes_asked.load(Ordering::Relaxed))
+}
+
+fn other_route() -> RemotingCommand {
+    let route = r#"{"queueDatas":[{"brokerName":"a","perm":4}]}"#;
+    RemotingCommand::response(response::SUCCESS).with_body(route)
+}
+
+#[tokio::test]
+async fn only_lasting_differences_count_and_an_unfinished_comparison_fails() {
+    const TOPICS: usize = 1000;
+    let cluster = Cluster::start(Settings::single().option("lease-ttl", "1h")).await;
+    let topics: Vec<String> = (0..TOPICS).map(|n| format!("t-{n}")).collect();
+    let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
+    register(&cluster.client_with(patient()), "a", &topics, (1, 1)).await.unwrap();
+
+    let passing = check(&cluster, |asked, before| {
+        (asked.ext.contains("topic") && before < 100).then(other_route)
+    });
+    let lasting =
+        check(&cluster, |asked, _| asked.ext.get("topic")?.ends_with('7').then(other_route));
+    let ending = check(&cluster, |_, before| {
+        (before >= 100).then(|| RemotingCommand::error(response::SYSTEM_ERROR, "going down"))
+    });
+    let unlisted = check(&cluster, |asked, _| {
+        let is_list = asked.code == request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
+        is_list.then(|| RemotingCommand::error(response::SYSTEM_ERROR, "disable"))
+    });
+    let (passing, lasting, ending, unlisted) = tokio::join!(passing, lasting, ending, unlisted);
+
+    let (code, report, asked) = passing;
+    assert_eq!((code, &report["differences"], asked), (0, &json!([]), TOPICS + 100), "{report}");
+
+    let (code, report, _) = lasting;
+    assert_eq!((code, &report["counts"]["route"]["blocking"]), (1, &json!(TOPICS / 10)));
+    assert_eq!(report["differences"].as_array().unwrap().len(), 10);
+
+    let (code, report, asked) = ending;
+    assert!(code == 1 && report["servers"][0].to_string().contains("going down"), "{report}");
+    assert!(asked < TOPICS, "it was asked {asked} times");
+
+    let (code, report, _) = unlisted;
+    assert!(code == 1 && report.to_string().contains("enableAllTopicList"), "{report}");
+}
+
+async fn values(client: &Client, namespace: &str) -> Value {
+    let answer = client.kv_namespace(namespace, ReadMode::Linearizable).await.unwrap();
+    json!(answer.value.unwrap_or_default().values)
+}
+
+#[tokio::test]
+async fn a_file_is_checked_before_anything_is_written_and_may_be_given_twice() {
+    let cluster = Cluster::start(Settings::default()).await;
+    cluster.kill(cluster.follower().await);
+    let ours = cluster.client_with(patient());
+    let file = cluster.path("kvConfig.json");
+    let kv = |options: &str| format!("kv {} {options}", file.display());
+    // As an editor on Windows saves it.
+    let save = |table: Value| {
+        let text = format!("\u{FEFF}{:#}", json!({ "configTable": table })).replace('\n', "\r\n");
+        fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
+            .unwrap();
+    };
+
+    run(&cluster, &kv("")).await.says(&["kvConfig.json", "never had a KV value"]);
+    save(json!({ORDER: {"orders": "a:4"}, "own": {"": "no key"}}));
+    let ended = run(&cluster, &kv("")).await;
+    ended.says(&["nothing was written", "namespace \"own\", key \"\""]);
+    assert_eq!((ended.code, values(&ours, ORDER).await), (1, json!({})));
+
+    let odd = json!({"..": "", "50% ?#": "\"\n", "a/b": "订单", "taken": "theirs"});
+    save(json!({ORDER: {"orders": "a:4"}, "größe/x": odd}));
+    ours.put_kv("größe/x", "taken", "ours", None).await.unwrap();
+    let (code, told) = migrate(&cluster, &kv("")).await;
+    assert_eq!((code, &told["destinations"][0]["conflicts"][0]["existing"]), (1, &json!("ours")));
+    let (code, told) = migrate(&cluster, &kv("--overwrite --dry-run")).await;
+    assert_eq!((code, &told["destinations"][0]["new"]), (0, &json!(4)));
+    assert_eq!(values(&ours, ORDER).await, json!({}));
+    assert_eq!(values(&ours, "größe/x").await, json!({"taken": "ours"}));
+
+    for (options, written, taken) in
+        [("--keep-existing", 4, "ours"), ("--overwrite", 1, "theirs"), ("", 0, "theirs")]
+    {
+        let (code, told) = migrate(&cluster, &kv(options)).await;
+        assert_eq!((code, &told["written"]), (0, &json!(written)), "{options}");
+        assert_eq!(values(&ours, "größe/x").await["taken"], taken, "{options}");
+    }
+    assert_eq!(values(&ours, "größe/x").await, odd);
+    assert_eq!(values(&ours, ORDER).await, json!({"orders": "a:4"}));
+}
+
+#[tokio::test]
+async fn the_way_back_leads_to_all_name_servers_or_to_a_new_file() {
+    let mut cluster = Cluster::start(Settings::single()).await;
+    let one = Old::start(&mut cluster, "one", "").await;
+    let two = Old::start(&mut cluster, "two", "").await;
+    let ours = cluster.client_with(patient());
+    ours.put_kv("own", "k", "größe", None).await.unwrap();
+
+    let file = cluster.path("kvConfig.json");
+    let out = format!("migrate kv-back --namespace own --out {}", file.display());
+    cluster.signpost(&format!("{out} --dry-run")).await.ok();
+    cluster.signpost(&out).await.ok();
+    ours.put_kv(ORDER, "orders", "a:4", None).await.unwrap();
+    cluster.signpost(&out).await.says(&["is not overwritten"]);
+    let expected = r#"{"configTable":{"own":{"k":"gr\u00f6\u00dfe"}}}"#;
+    assert_eq!(fs::read_to_string(&file).unwrap().trim(), expected);
+
+    let back = format!("kv-back --namespace own --to {},{}", one.address, two.address);
+    let nobody = cluster.port();
+    let ended = cluster.signpost(&format!("migrate {back},{nobody}")).await;
+    ended.says(&["cannot connect", "nothing was written"]);
+    two.client.put_kv(ORDER, "orders", "a:8", None).await.unwrap();
+    assert_eq!(migrate(&cluster, &back).await.0, 1);
+    assert_eq!(values(&one.client, ORDER).await, json!({}));
+
+    for written in [4, 0] {
+        let (code, told) = migrate(&cluster, &format!("{back} --overwrite")).await;
+        assert_eq!((code, &told["written"]), (0, &json!(written)));
+    }
+    for old in [&one, &two] {
+        assert_eq!(values(&old.client, ORDER).await, json!({"orders": "a:4"}));
+        assert_eq!(values(&old.client, "own").await, json!({"k": "größe"}));
+    }
 }
