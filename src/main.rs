@@ -69,11 +69,7 @@ fn main() -> ExitCode {
     let cli = match settings::read(&args) {
         Ok(settings) => settings.cli,
         // Help and version are "errors" that succeed.
-        Err(refused) if !refused.error.use_stderr() => {
-            // Nothing else to do if nobody reads it.
-            let _ = refused.error.print();
-            return ExitCode::from(OK);
-        }
+        Err(refused) if !refused.error.use_stderr() => refused.error.exit(),
         Err(refused) => {
             logging::refuse(&refused.error, &refused.problems, settings::log_format(&args));
             return ExitCode::from(USAGE);
@@ -140,10 +136,7 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
             check::run(&options, cli.global.config.as_deref(), format).await
         }
     };
-    let went_wrong = match &ended {
-        Ok(code) => *code != OK,
-        Err(failure) => failure.code != USAGE,
-    };
+    let went_wrong = ended.as_ref().map_or_else(|why| why.code != USAGE, |code| *code != OK);
     if let Some(target) = target.filter(|_| went_wrong) {
         target.tell_wrong_ports(tells_answers).await;
     }

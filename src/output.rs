@@ -111,14 +111,10 @@ mod tests {
     #[test]
     fn columns_are_aligned_and_lines_end_with_their_last_letter() {
         let mut table = Table::new(["ID", "ROLE", "HTTP"]);
+        assert_eq!(table.to_string(), "ID  ROLE  HTTP\n", "without rows it shows its headers");
         table.row([&1, &"leader", &"127.0.0.1:8876"]);
         table.row([&12, &"", &"é"]);
         let expected = "ID  ROLE    HTTP\n1   leader  127.0.0.1:8876\n12  -       é\n";
         assert_eq!(table.to_string(), expected);
-    }
-
-    #[test]
-    fn a_table_without_rows_still_says_what_it_would_show() {
-        assert_eq!(Table::new(["TOPIC"]).to_string(), "TOPIC\n");
     }
 }

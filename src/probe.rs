@@ -74,10 +74,8 @@ impl Prober {
         // whoever listens.
         let is_safe = self.dialer.is_encrypted() || is_loopback(host_of(replica));
         let token = self.token.clone().filter(|_| is_safe);
-        ReplicaDialer { dial: Arc::clone(&self.dialer), token }
-            .caller()
-            .get(replica, path, within)
-            .await
+        let dialer = ReplicaDialer { dial: Arc::clone(&self.dialer), token };
+        dialer.caller().get(replica, path, within).await
     }
 }
 

@@ -1,8 +1,10 @@
-//! The wish to stop: SIGTERM, Ctrl-C, or the end of the parent.
+//! What stops a command: SIGTERM, Ctrl-C, or the end of the parent.
 
 use std::io::{self, Read as _};
+use std::pin::pin;
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use futures_util::future::select;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use crate::failure::CUT_SHORT;
@@ -15,10 +17,10 @@ pub(crate) fn on_signals() -> io::Result<CancellationToken> {
     let stop = CancellationToken::new();
     let token = stop.clone();
     tokio::spawn(async move {
-        either(&mut terminate, &mut interrupt).await;
+        select(pin!(terminate.recv()), pin!(interrupt.recv())).await;
         token.cancel();
         tracing::info!("stopping; a second signal ends it at once");
-        either(&mut terminate, &mut interrupt).await;
+        select(pin!(terminate.recv()), pin!(interrupt.recv())).await;
         logging::end(None);
         std::process::exit(i32::from(CUT_SHORT));
     });
@@ -39,11 +41,4 @@ pub(crate) fn on_signals_or_stdin(on_stdin_close: bool) -> io::Result<Cancellati
         })?;
     }
     Ok(stop)
-}
-
-async fn either(terminate: &mut Signal, interrupt: &mut Signal) {
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
 }

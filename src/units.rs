@@ -54,8 +54,7 @@ impl FromStr for DurationRange {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (min, max) =
-            text.split_once("..").ok_or("expected MIN..MAX, such as 150ms..250ms".to_owned())?;
+        let (min, max) = text.split_once("..").ok_or("expected MIN..MAX, such as 150ms..250ms")?;
         let (min, max) = (parse_duration(min)?, parse_duration(max)?);
         if min.is_zero() || max <= min {
             return Err("expected MIN..MAX with MIN above 0 and MAX above MIN".to_owned());
@@ -185,25 +184,21 @@ mod tests {
 
     #[test]
     fn peers_name_each_replica_once() {
-        let entries: Vec<PeerEntry> = ["1=a:7876", " 2 = [::1]:7876 ", "3=c.svc:7876"]
-            .map(|text| text.parse().expect(text))
-            .to_vec();
-        let peers = peers_by_id(&entries).expect("three peers");
+        let read = |list: &str| {
+            peers_by_id(&Vec::from_iter(list.split(',').map(|text| text.parse().expect(text))))
+        };
+        let peers = read("1=a:7876, 2 = [::1]:7876 ,3=c.svc:7876").expect("three peers");
         assert_eq!(peers[&2], "[::1]:7876");
         for text in ["", "1", "a:1", "0=a:1", "1=a", "1=:1", "1=a:70000", "x=a:1", "1=http://a:1"] {
             assert!(text.parse::<PeerEntry>().is_err(), "{text:?} must be refused");
         }
-        let entry = |id, address: &str| PeerEntry { id, address: address.to_owned() };
-        assert!(peers_by_id(&[entry(1, "a:1"), entry(1, "b:1")]).is_err());
-        assert!(peers_by_id(&[entry(1, "a:1"), entry(2, "a:1")]).is_err());
+        assert!(read("1=a:1,1=b:1").is_err() && read("1=a:1,2=a:1").is_err());
     }
 
     #[test]
     fn lists_have_the_separators_of_rocketmq_too() {
-        for given in
-            [vec!["a:1;b:1"], vec!["a:1", " b:1 ", ""], vec!["a:1, b:1,"], vec!["a:1\nb:1"]]
-        {
-            let given: Vec<String> = given.into_iter().map(str::to_owned).collect();
+        for given in [&["a:1;b:1"][..], &["a:1", " b:1 ", ""], &["a:1, b:1,"], &["a:1\nb:1"]] {
+            let given: Vec<String> = given.iter().map(ToString::to_string).collect();
             assert_eq!(listed(&given), ["a:1", "b:1"], "{given:?}");
         }
         for (wrong, said) in [("1=a:1;2=b:1", "a comma"), ("1=http://a:1", "without http://")] {

@@ -66,14 +66,9 @@ pub fn parse_host_port(text: &str) -> Result<String, String> {
     }
     let (host, port) = text.rsplit_once(':').ok_or(EXPECTED)?;
     let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-    let host_is_sound = match bracketed {
-        Some(v6) => v6.parse::<std::net::Ipv6Addr>().is_ok(),
-        None => {
-            !host.is_empty()
-                && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b))
-        }
-    };
-    if !host_is_sound || port.parse::<u16>().is_err() {
+    let is_name = host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
+    let is_v6 = bracketed.is_some_and(|v6| v6.parse::<std::net::Ipv6Addr>().is_ok());
+    if host.is_empty() || !(is_name || is_v6) || port.parse::<u16>().is_err() {
         return Err(EXPECTED.to_owned());
     }
     Ok(text.to_owned())
@@ -121,10 +116,8 @@ mod tests {
             ("2m", 120_000),
             ("1h", 3_600_000),
             (" 5 s ", 5_000),
-            ("1500us", 1), // and a half, see below
         ] {
-            let read = parse_duration(text).expect(text);
-            assert_eq!(read.as_millis(), millis, "{text}");
+            assert_eq!(parse_duration(text), Ok(Duration::from_millis(millis)), "{text}");
         }
         assert_eq!(parse_duration("1500us"), Ok(Duration::from_micros(1500)));
         for text in ["", "120", "s", "-1s", "1d", "1e3s", "1.2.3s", "1s..2s", "9e99h", "1 0s"] {

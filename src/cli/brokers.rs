@@ -1,7 +1,7 @@
 //! `signpost brokers`: the live registrations.
 
 use clap::Args;
-use signpost_client::types::{BrokerEntry, BrokerList};
+use signpost_client::types::BrokerEntry;
 
 use super::target::{Freshness, Target};
 use crate::failure::{Failure, OK};
@@ -18,19 +18,13 @@ pub(crate) struct BrokersArgs {
 
 /// Lists them, as of one index.
 pub(crate) async fn run(options: &BrokersArgs, format: Format) -> Result<u8, Failure> {
-    let freshness = options.freshness;
-    let answer = options.target.client()?.brokers(freshness.mode()).await;
-    let list = freshness.value_of(answer)?;
-    output::answer(format, &list, || table(&list))?;
-    Ok(OK)
-}
-
-fn table(list: &BrokerList) -> String {
-    let headers = ["CLUSTER", "BROKER", "ID", "ADDRESS", "EPOCH", "TTL_MS", "TOPICS"];
-    let mut table = Table::new(headers);
+    let answer = options.target.client()?.brokers(options.freshness.mode()).await;
+    let list = options.freshness.value_of(answer)?;
+    let mut table = Table::new(["CLUSTER", "BROKER", "ID", "ADDRESS", "EPOCH", "TTL_MS", "TOPICS"]);
     for BrokerEntry { cluster, name, id, address, epoch, lease_ttl_ms, topics, .. } in &list.brokers
     {
         table.row([cluster, name, id, address, epoch, lease_ttl_ms, &cell(*topics)]);
     }
-    table.to_string()
+    output::answer(format, &list, || table.to_string())?;
+    Ok(OK)
 }

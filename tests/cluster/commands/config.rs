@@ -73,8 +73,7 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
     let words = more.split_whitespace().chain([file, "--", "--node-id=1", "--brake-share=0.5"]);
     let timeout = ["--election-timeout=150ms..250ms"];
     let checked = run(words.clone().chain(timeout), &[]).await;
-    assert_eq!(checked.code, 64, "two listeners on one port");
-    checked.says(&[&format!("remoting-addr: {http} is taken by http-addr")]);
+    checked.exits(64, &[&format!("remoting-addr: {http} is taken by http-addr")]);
     let elsewhere = [timeout[0], &at_port];
     run(words.chain(elsewhere), &[]).await.exits(0, &["namesrv would start", "command line"]);
 }

@@ -4,10 +4,9 @@
 use std::fs::{self, File};
 
 use signpost_local::log::LogOutput;
-use tempfile::TempDir;
 
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::process::Process;
+use crate::support::program::signpost;
 
 #[tokio::test]
 async fn services_go_on_whatever_becomes_of_their_logs() {
@@ -50,19 +49,12 @@ async fn a_replica_serves_although_its_journal_is_damaged() {
 
 #[tokio::test]
 async fn the_last_line_of_a_service_looks_like_its_log() {
-    let dir = TempDir::new().expect("a directory");
-    let file = dir.path().join("file");
-    File::create(&file).expect("a file");
+    let line = "namesrv --node-id 1 --cluster-id c --peers 1=127.0.0.1:1 --data-dir /dev/null/d";
     let mut messages = Vec::new();
     for format in ["json", "text"] {
-        let log = dir.path().join(format);
-        let line = format!(
-            "namesrv --node-id 1 --cluster-id c --peers 1=127.0.0.1:1 --data-dir {} --log-format={format}",
-            file.display()
-        );
-        let mut process = Process::signpost(format, &line, &log);
-        assert_eq!(process.ended().await.code(), Some(1));
-        messages.push(process.log().lines().last().expect("a last line").to_owned());
+        let ended = signpost(&format!("{line} --log-format={format}"), &[]).await;
+        ended.exits(1, &[]);
+        messages.push(ended.stderr.lines().last().expect("a last line").to_owned());
     }
     let json: serde_json::Value = serde_json::from_str(&messages[0]).expect("JSON");
     assert_eq!(json["level"], "ERROR");

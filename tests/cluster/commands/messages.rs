@@ -80,10 +80,8 @@ async fn without_a_quorum_messages_are_shown_and_other_answers_say_how_to_read_a
     let shown = cluster.signpost("consume orders").await;
     assert_eq!((shown.code, &*shown.stderr), (0, ""), "{shown:?}");
     let (time, rest) = shown.stdout.split_once(' ').expect("columns");
-    assert!(
-        time.starts_with("20") && time.ends_with('Z') && rest.ends_with("  hello\n"),
-        "{shown:?}"
-    );
+    assert!(time.starts_with("20") && time.ends_with('Z'), "{shown:?}");
+    assert!(rest.ends_with("  hello\n"), "{shown:?}");
 
     let (leader, _) = cluster.leader().await;
     for other in cluster.others(leader) {

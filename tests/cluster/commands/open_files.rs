@@ -17,11 +17,10 @@ async fn health_checks_are_answered_while_clients_hold_all_connections_that_ther
         cluster.launch_by(1, ["sh", "-c", &script].map(str::to_owned));
         cluster.ready(1).await;
         // The port opens once the replica has data, which may be a moment after it says that it is ready.
-        let connect = || async { TcpStream::connect(cluster.remoting(1)).await };
+        let connect = || TcpStream::connect(cluster.remoting(1));
         let mut clients = vec![until("port 9876 is open", connect).await];
         for _ in 1..CLIENTS {
-            let client = TcpStream::connect(cluster.remoting(1)).await;
-            clients.push(client.expect("accepted, or in the backlog"));
+            clients.push(connect().await.expect("accepted, or in the backlog"));
         }
         let max = cluster.metric(1, "signpost_remoting_connections_max").await.expect("a number");
         assert_eq!(max > CLIENTS, has_room, "{ulimit}: {max}");
