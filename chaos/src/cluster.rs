@@ -3,16 +3,16 @@
 //! and access control.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use std::{fs, io};
 
 use signpost_client::{Client, Options, Secret};
 use signpost_local::cluster::{BROKER_CLUSTER, LocalCluster, START_TIMEOUT};
 use signpost_local::log::{LogOutput, tail};
-use signpost_local::plan::{CommandOptions, Membership, ReplicaPlan, options};
+use signpost_local::plan::{Membership, ProcessName, ReplicaPlan, options};
 use signpost_local::process::describe_exit;
 use signpost_local::{Error, lock};
 use signpost_namesrv::http::{ADMIN_TOKEN_FILE, admin_token};
@@ -21,6 +21,7 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 use crate::access::operator::AccessOperator;
 use crate::access::proofs::{BROKERS, OPERATORS, SECRETS_KEY, token_of};
+use crate::checks::findings::Violation;
 use crate::network::{Network, namespaces};
 use crate::scenario::RunRequest;
 use crate::workload::settings::{Names, OWN_PREFIX, Replica, ReplicaDialer};
@@ -69,7 +70,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Prepares directories and network; nothing runs yet. Small disks need namespaces.
     pub(crate) async fn prepare(request: &RunRequest, small_disks: bool) -> Result<Cluster, Error> {
-        let RunRequest { scenario, seed, program, dir, inside, .. } = request;
+        let RunRequest { scenario, seed, program, dir, .. } = request;
         let mut options = options([
             ("cluster-id", "chaos".to_owned()),
             ("lease-ttl", format!("{}ms", scenario.lease_ttl_ms)),
@@ -77,12 +78,15 @@ impl Cluster {
             ("first-scan", format!("{}ms", scenario.scan_interval_ms)),
         ]);
         options.extend(scenario.options.clone());
-        let round_trip = Duration::from_millis(scenario.round_trip_ms);
-        let network = Network::create(scenario.network, *inside, round_trip).await?;
+        let network = Network::create(request).await?;
         let enforces_access = scenario.enforces_access(*seed);
         fs::create_dir_all(dir)?;
         if enforces_access {
-            options.extend(prepare_access(dir, network.range())?);
+            let key_file = dir.join(SECRETS_KEY_FILE);
+            fs::write(&key_file, SECRETS_KEY)?;
+            fs::write(dir.join(TOKEN_FILE), token_of(BROKERS))?;
+            options.insert("secrets-key-file".to_owned(), key_file.display().to_string());
+            options.insert("trusted-networks".to_owned(), network.range().to_owned());
         }
         let local = LocalCluster::new(program, dir, options)?;
         admin_token(dir)?;
@@ -110,11 +114,7 @@ impl Cluster {
         // Every replica gets the same token before it would create its own, so it does not matter who leads.
         // `copy` keeps the mode: only the owner may read the file.
         fs::copy(self.dir.join(ADMIN_TOKEN_FILE), dir.join(ADMIN_TOKEN_FILE))?;
-        let options = options([
-            ("journal", self.journal(id).display().to_string()),
-            ("http-advertise", plan.http.to_string()),
-        ]);
-        self.local.plan_replica(id, ReplicaPlan { membership, options, ..plan });
+        self.local.plan_replica(id, ReplicaPlan { membership, ..plan });
         lock(&self.expected).insert(id, Expected::default());
         Ok(())
     }
@@ -122,9 +122,7 @@ impl Cluster {
     /// Starts everything and waits until all replicas are ready and all brokers registered. Access control is set up
     /// while the brokers start.
     pub(crate) async fn start(&self) -> Result<(), Error> {
-        for id in self.nodes() {
-            self.start_replica(id, None).await?;
-        }
+        self.start_replicas(&self.nodes()).await?;
         for id in self.nodes() {
             self.until_ready(id, START_TIMEOUT).await?;
         }
@@ -145,7 +143,7 @@ impl Cluster {
 
     /// Waits until this replica is ready. If it ended instead, it can be started again.
     pub(crate) async fn until_ready(&self, id: NodeId, within: Duration) -> Result<(), Error> {
-        self.local.until_ready(id, within).await.inspect_err(|_| drop(self.end_of(id)))
+        self.local.until_ready(id, within).await.inspect_err(|_| drop(self.reap(id)))
     }
 
     /// The replicas that are meant to be members.
@@ -193,13 +191,16 @@ impl Cluster {
         self.dir.join(format!("journal-{id}"))
     }
 
-    /// Starts a replica, unless it runs. Its monotonic clock is `clock_ahead_s` seconds ahead, if that is
-    /// given.
-    pub(crate) async fn start_replica(
-        &self,
-        id: NodeId,
-        clock_ahead_s: Option<u64>,
-    ) -> Result<(), Error> {
+    /// Starts those of these replicas that do not run.
+    pub(crate) async fn start_replicas(&self, ids: &[NodeId]) -> Result<(), Error> {
+        for id in ids {
+            self.start_replica(*id, None).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts a replica, unless it runs. Its monotonic clock jumps ahead by `jump_s` seconds, if that is given.
+    pub(crate) async fn start_replica(&self, id: NodeId, jump_s: Option<u64>) -> Result<(), Error> {
         let _locked = self.lock_replica(id).await;
         let plan = self.local.plan(id).filter(|_| self.local.pid(id).is_none());
         let Some(mut plan) = plan else { return Ok(()) };
@@ -209,11 +210,11 @@ impl Cluster {
         peers.insert(id, plan.peer);
         let peers: Vec<String> = peers.iter().map(|(id, peer)| format!("{id}={peer}")).collect();
         plan.options.insert("peers".to_owned(), peers.join(","));
+        plan.options.insert("http-advertise".to_owned(), plan.http.to_string());
+        plan.options.insert("journal".to_owned(), self.journal(id).display().to_string());
         self.expected(id, |replica| replica.is_outdated = false);
         self.network.open(id, &plan).await?;
-        let Some(ahead) = clock_ahead_s else {
-            return Ok(self.local.start_replica_as(id, &plan)?);
-        };
+        let Some(ahead) = jump_s else { return Ok(self.local.start_replica_as(id, &plan)?) };
         let ahead = ahead.to_string();
         let words = ["unshare", "-T", "--fork", "--kill-child", "--monotonic", &ahead];
         plan.launcher.extend(words.into_iter().chain(["--boottime", &ahead]).map(str::to_owned));
@@ -237,9 +238,7 @@ impl Cluster {
         let _locked = self.lock_replica(id).await;
         self.end(id).await;
         let Some(old) = self.local.plan(id) else { return Ok(()) };
-        let mut plan = self.network.move_replica(id, old).await?;
-        plan.options.insert("http-advertise".to_owned(), plan.http.to_string());
-        self.local.plan_replica(id, plan);
+        self.local.plan_replica(id, self.network.moved(id, old).await?);
         lock(&self.expected).values_mut().for_each(|replica| replica.is_outdated = true);
         Ok(())
     }
@@ -255,8 +254,7 @@ impl Cluster {
     /// Starts the members again that were started before another one moved.
     pub(crate) async fn restart_with_new_peers(&self) -> Result<(), Error> {
         for id in self.members_where(|replica| replica.is_outdated) {
-            self.stop_replica(id).await;
-            self.start_replica(id, None).await?;
+            self.restart(id).await?;
         }
         Ok(())
     }
@@ -283,25 +281,30 @@ impl Cluster {
         ended.map(describe_exit)
     }
 
-    /// How a replica ended by itself, if it did. It can be started again afterwards.
-    pub(crate) fn end_of(&self, id: NodeId) -> Option<String> {
-        let end = self.local.exit_status(id)?;
-        self.local.take(id);
+    /// The same, and starts it again.
+    pub(crate) async fn restart(&self, id: NodeId) -> Result<Option<String>, Error> {
+        let ended = self.stop_replica(id).await;
+        self.start_replica(id, None).await.map(|()| ended)
+    }
+
+    /// Forgets a process that has ended by itself, so that it can be started again. Returns how it ended.
+    pub(crate) fn reap(&self, process: impl Into<ProcessName> + Copy) -> Option<String> {
+        let end = self.local.exit_status(process)?;
+        self.local.take(process);
         Some(describe_exit(end))
     }
 
     /// The members that have ended by themselves although no fault explains it.
-    pub(crate) fn unexpected_ends(&self) -> Vec<(NodeId, String)> {
-        let must_run = self.members_where(|replica| replica.ends_allowed == 0);
-        let ends = must_run.into_iter().filter_map(|id| Some((id, self.end_of(id)?)));
-        ends.map(|(id, end)| (id, format!("{end}:\n{}", tail(&self.local.log_path(id))))).collect()
+    pub(crate) fn unexpected_ends(&self) -> impl Iterator<Item = Violation> {
+        self.members_where(|replica| replica.ends_allowed == 0).into_iter().filter_map(|id| {
+            let (end, log) = (self.reap(id)?, tail(&self.local.log_path(id)));
+            Some(Violation::new("process", format!("replica {id} ended by itself: {end}:\n{log}")))
+        })
     }
 
     /// Starts a broker, unless it runs.
     pub(crate) fn start_broker(&self, name: &str) -> Result<(), Error> {
-        if self.local.exit_status(name).is_some() {
-            self.local.take(name);
-        }
+        self.reap(name);
         let mut options = options([("namesrv", self.http_hosts().join(","))]);
         if self.enforces_access {
             options.insert("token-file".into(), self.dir.join(TOKEN_FILE).display().to_string());
@@ -333,12 +336,4 @@ impl Cluster {
             }
         }
     }
-}
-
-/// Writes the files that processes need. Returns options with which replicas believe signatures from this network.
-fn prepare_access(dir: &Path, network: &str) -> io::Result<CommandOptions> {
-    let key_file = dir.join(SECRETS_KEY_FILE);
-    fs::write(&key_file, SECRETS_KEY)?;
-    fs::write(dir.join(TOKEN_FILE), token_of(BROKERS))?;
-    Ok(options([("secrets-key-file", &*key_file.to_string_lossy()), ("trusted-networks", network)]))
 }

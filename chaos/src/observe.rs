@@ -34,11 +34,11 @@ const PAUSE_MS_MIN: u64 = 100;
 /// So long that no lease ends because this process was slow.
 const LEASE_TTL: Duration = Duration::from_secs(30);
 /// How long a replica may take to tell its status.
-const GREETING: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long taking everything away may take.
-const CLEANING: Duration = Duration::from_secs(60);
+const CLEAN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a write may still arrive after it was given up.
-const STRAGGLERS: Duration = Duration::from_secs(2);
+const LATE_WRITES: Duration = Duration::from_secs(2);
 
 /// What is to be observed, and how.
 #[derive(Clone)]
@@ -88,7 +88,7 @@ pub async fn observe(
     // A run whose writes are all refused would judge nothing. So a key is deleted that does not exist.
     let deletion = Request::new(Method::DELETE, format!("/v1/kv/{prefix}/none"), None);
     for (node, address) in &named {
-        let answer = dialer.caller().send(address, &deletion, GREETING).await;
+        let answer = dialer.caller().send(address, &deletion, STATUS_TIMEOUT).await;
         // Any other trouble is for the run to see.
         if let Ok(Answer { status: 401 | 403, .. }) = answer {
             return Err(Error::new(format!(
@@ -149,20 +149,18 @@ async fn find(urls: &[String], dialer: &ReplicaDialer) -> Result<Vec<Replica>, E
     let (mut named, mut cluster) = (BTreeMap::new(), None);
     let scheme = if dialer.dial.is_encrypted() { "https://" } else { "http://" };
     for url in urls {
-        let refuse = |why: &dyn std::fmt::Display| Error::new(format!("{url}: {why}"));
+        let refuse = |why: &str| Error::new(format!("{url}: {why}"));
         let host = url.strip_prefix(scheme).unwrap_or(url).trim_end_matches('/');
         if host.contains("://") || host.contains('/') {
             return Err(refuse(&format!(
                 "give {scheme}host:port, where a replica serves HTTP; https goes with --tls-ca or --tls-dir, and http without them"
             )));
         }
-        let said = dialer.caller().status(host, GREETING).await.map_err(|why| refuse(&why))?;
-        if said.cluster.is_none() || cluster.as_ref().is_some_and(|known| *known != said.cluster) {
-            return Err(refuse(
-                &"it belongs to no cluster, or to another one than those before it",
-            ));
+        let said =
+            dialer.caller().status(host, STATUS_TIMEOUT).await.map_err(|why| refuse(&why))?;
+        if said.cluster.is_none() || *cluster.get_or_insert(said.cluster.clone()) != said.cluster {
+            return Err(refuse("it belongs to no cluster, or to another one than those before it"));
         }
-        cluster = Some(said.cluster);
         if named.insert(said.node_id, host.to_owned()).is_some() {
             return Err(refuse(&format!("it is replica {}, named twice", said.node_id)));
         }
@@ -186,8 +184,8 @@ async fn clean(ClientSettings { http, dialer, names, .. }: &ClientSettings) -> R
             Err(why) => Err(format!("whether anything named {prefix} is left is not known: {why}")),
         }
     };
-    sleep(STRAGGLERS).await;
-    retry(CLEANING, STRAGGLERS, attempt).await
+    sleep(LATE_WRITES).await;
+    retry(CLEAN_TIMEOUT, LATE_WRITES, attempt).await
 }
 
 /// Asks to remove everything that has the run's names, and returns what that was. The next call shows whether it is

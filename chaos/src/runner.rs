@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_local::{Error, lock};
+use signpost_local::{Error, lock, retry};
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_producer::{Producer, ProducerConfig};
 use signpost_raft::store::journal::read_journal;
@@ -37,7 +37,7 @@ use crate::workload::stock::intrude;
 use crate::workload::workers::{Workers, backoff};
 
 /// No fault begins in the first moment, so that there is something to break.
-const GOOD_TIMES: Duration = Duration::from_millis(1_500);
+const WARM_UP: Duration = Duration::from_millis(1_500);
 /// How long all replicas may take to be ready once no fault is left.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Claim 10 speaks of election times. This is the product's own default, its longest.
@@ -61,7 +61,7 @@ pub async fn run(
 ) -> Result<Run, Error> {
     let (kinds, left_out) = possible_faults(&request).await?;
     let mut run = Run { left_out, ..Run::begin(request.scenario.clone(), request.seed) };
-    let small_disks = request.inside && kinds.contains(&FaultKind::DiskFull);
+    let small_disks = kinds.contains(&FaultKind::DiskFull);
     let cluster = Arc::new(Cluster::prepare(&request, small_disks).await?);
     let made = async {
         cluster.start().await?;
@@ -166,7 +166,7 @@ async fn play(
         let intruder = intrude(clients.names.broker("intruder"), address, clients);
         workers.spawn(|stop| async move { stop.run_until_cancelled(intruder).await.unwrap_or(()) });
     }
-    sleep(GOOD_TIMES).await;
+    sleep(WARM_UP).await;
     run.struck.0 = testbed.now();
     inject_faults(testbed, kinds, stop, run).await;
     run.struck.1 = testbed.now();
@@ -219,7 +219,7 @@ async fn inject_faults(
     let mut next_used = Duration::ZERO;
     while testbed.now() < until && !stop.is_cancelled() && !testbed.clients.recorder.is_full() {
         ticks.tick().await;
-        note_unexpected_ends(testbed, run);
+        run.violations.extend(testbed.cluster.unexpected_ends());
         if testbed.now() >= next_used {
             next_used = testbed.now() + USED_INTERVAL;
             let local = &testbed.cluster.local;
@@ -230,14 +230,7 @@ async fn inject_faults(
     end.cancel();
     // This passes a panic on. A run whose faults have stopped early proves nothing.
     lanes.join_all().await;
-    note_unexpected_ends(testbed, run);
-}
-
-fn note_unexpected_ends(testbed: &Testbed, run: &mut Run) {
-    for (node, end) in testbed.cluster.unexpected_ends() {
-        let text = format!("replica {node} ended by itself: {end}");
-        run.violations.push(Violation::new("process", text));
-    }
+    run.violations.extend(testbed.cluster.unexpected_ends());
 }
 
 /// Ends all faults; then a new registration must be acknowledged soon (claim 10).
@@ -267,18 +260,10 @@ fn auditor(testbed: &Testbed, run: &Run, which: u64) -> ClientSession {
 /// Waits until all replicas have the same leader and the same tables (claim 10), and reads everything at each of them.
 async fn converge(testbed: &Testbed, when: &str, run: &mut Run) {
     // Brokers that have just fallen silent expire first.
-    let deadline = testbed.now() + CONVERGED_WITHIN + 2 * run.scenario.lease_ttl();
-    let (replicas, failed) = loop {
-        let replicas = replica_states(testbed).await;
-        let complete = replicas.len() == testbed.cluster.nodes().len();
-        if complete && is_uniform(&replicas) {
-            break (replicas, None);
-        }
-        if testbed.now() >= deadline {
-            break (replicas, Some("they did not come to the same state in time".to_owned()));
-        }
-        sleep(Duration::from_millis(50)).await;
-    };
+    let within = CONVERGED_WITHIN + 2 * run.scenario.lease_ttl();
+    let states = retry(within, Duration::from_millis(50), || uniform_states(testbed)).await;
+    let failed = states.is_err().then(|| "they did not come to the same state in time".to_owned());
+    let (Ok(replicas) | Err(replicas)) = states;
     let (auditor, at) = (auditor(testbed, run, 1), testbed.now());
     run.evidence.convergences.push(Convergence { when: when.to_owned(), at, failed, replicas });
     let names = testbed.clients.names.shared(run.struck.1);
@@ -288,13 +273,14 @@ async fn converge(testbed: &Testbed, when: &str, run: &mut Run) {
     }
 }
 
-/// The state of each member that answers.
-async fn replica_states(testbed: &Testbed) -> Vec<ReplicaState> {
+/// The state of each member that answers. It is an error unless all answer, and agree.
+async fn uniform_states(testbed: &Testbed) -> Result<Vec<ReplicaState>, Vec<ReplicaState>> {
     let (statuses, members) = (testbed.cluster.local.statuses().await, testbed.cluster.nodes());
     let states = statuses.into_iter().filter_map(|(node, status)| {
         let status = status.filter(|_| members.contains(&node))?;
         let digest = u128::from_str_radix(&status.digest, 16).ok()?;
         Some(ReplicaState { node, leader: status.leader, applied: status.applied, digest })
     });
-    states.collect()
+    let states: Vec<_> = states.collect();
+    if states.len() == members.len() && is_uniform(&states) { Ok(states) } else { Err(states) }
 }

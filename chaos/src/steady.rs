@@ -116,13 +116,11 @@ mod tests {
         assert_eq!(found(&[fault(Split, &[1], 5, 6)]), [s(0)..s(5), s(9)..s(30)]);
         let two = [fault(KillFollower, &[2], 5, 6), fault(KillFollower, &[3], 8, 10)];
         assert_eq!(found(&two), [s(0)..s(8), s(9)..s(30)], "3 dies before 2 is back for sure");
-        // Who was meant for a follower may lead by now.
+        // The replica that was chosen as a follower may lead by now.
         assert_eq!(found(&[fault(PauseFollower, &[1], 5, 6)]), [s(0)..s(5), s(9)..s(30)]);
-        let mut failed = fault(KillFollower, &[2], 5, 6);
-        failed.failed = true;
+        let failed = FaultRecord { failed: true, ..fault(KillFollower, &[2], 5, 6) };
         assert_eq!(found(&[failed]), [s(0)..s(5), s(9)..s(30)]);
-        let mut going_on = fault(Ring, &[1, 2, 3], 20, 0);
-        going_on.ended = None;
+        let going_on = FaultRecord { ended: None, ..fault(Ring, &[1, 2, 3], 20, 0) };
         assert_eq!(found(&[going_on]), [s(0)..s(20)]);
     }
 

@@ -68,7 +68,8 @@ impl Watch {
             ticks.tick().await;
             looking.retain(|_, look| !look.is_finished());
             let replicas = (self.clients.http)();
-            lock(&self.seen).leave(self.now(), |node| replicas.iter().all(|(id, _)| *id != node));
+            lock(&self.seen)
+                .note_gone(self.now(), |node| replicas.iter().all(|(id, _)| *id != node));
             for (node, address) in replicas {
                 let look = self.clone().look(node, address);
                 looking.entry(node).or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(look)));
@@ -121,24 +122,24 @@ impl Seen {
     fn note(&mut self, node: NodeId, at: Duration, status: Option<ClusterStatus>) {
         let (role, term) =
             status.as_ref().map_or(("silent", 0), |said| (said.role.as_str(), said.term));
-        let last = self.role_changes.iter().rev().find(|change| change.node == node);
-        if last.is_none_or(|last| (last.role.as_str(), last.term) != (role, term)) {
-            self.role_changes.push(RoleChange { at, node, role: role.to_owned(), term });
-        }
+        self.note_role(node, at, role, term);
         if let Some(said) = &status {
             self.compare(node, said);
         }
         self.latest.insert(node, (at, status));
     }
 
+    fn note_role(&mut self, node: NodeId, at: Duration, role: &str, term: Term) {
+        let last = self.role_changes.iter().rev().find(|change| change.node == node);
+        if last.is_none_or(|last| (last.role.as_str(), last.term) != (role, term)) {
+            self.role_changes.push(RoleChange { at, node, role: role.to_owned(), term });
+        }
+    }
+
     /// Records which replicas are gone. They are not asked any more, so their last role would seem to last.
-    fn leave(&mut self, at: Duration, is_gone: impl Fn(NodeId) -> bool) {
-        let latest: BTreeMap<NodeId, &str> =
-            self.role_changes.iter().map(|change| (change.node, change.role.as_str())).collect();
-        let left = latest.into_iter().filter(|(node, role)| *role != GONE && is_gone(*node));
-        let gone = |(node, _)| RoleChange { at, node, role: GONE.to_owned(), term: 0 };
-        let gone: Vec<RoleChange> = left.map(gone).collect();
-        self.role_changes.extend(gone);
+    fn note_gone(&mut self, at: Duration, is_gone: impl Fn(NodeId) -> bool) {
+        let gone: Vec<NodeId> = self.latest.keys().copied().filter(|node| is_gone(*node)).collect();
+        gone.into_iter().for_each(|node| self.note_role(node, at, GONE, 0));
     }
 
     fn are_metrics_due(&self, node: NodeId, now: Duration) -> bool {
@@ -162,23 +163,18 @@ impl Seen {
         if said.applied == 0 {
             return;
         }
-        match self.digests.get(&said.applied) {
-            None => {
-                if self.digests.len() >= DIGESTS_MAX {
-                    self.digests.pop_first();
-                }
-                self.digests.insert(said.applied, (said.digest.clone(), node));
-            }
-            Some((digest, other)) if *digest == said.digest => {
-                self.compared += u64::from(*other != node);
-            }
-            Some((digest, other)) => {
-                let text = format!(
-                    "at index {} replica {other} has the digest {digest}, and replica {node} {}",
-                    said.applied, said.digest
-                );
-                self.violations.push(Violation::new("digests", text));
-            }
+        let ClusterStatus { applied, digest: own, .. } = said;
+        let (digest, other) = &*self.digests.entry(*applied).or_insert_with(|| (own.clone(), node));
+        if digest == own {
+            self.compared += u64::from(*other != node);
+        } else {
+            let text = format!(
+                "at index {applied} replica {other} has the digest {digest}, and replica {node} {own}"
+            );
+            self.violations.push(Violation::new("digests", text));
+        }
+        if self.digests.len() > DIGESTS_MAX {
+            self.digests.pop_first();
         }
     }
 }
@@ -216,7 +212,7 @@ mod tests {
         seen.note(1, at(0), said("leader", 1, 5, "a"));
         seen.note(2, at(0), said("follower", 1, 5, "a"));
         for look in 1..4 {
-            seen.leave(at(look), |node| node == 1);
+            seen.note_gone(at(look), |node| node == 1);
         }
         seen.note(1, at(9), said("follower", 2, 5, "a"));
         let of_one = seen.role_changes.iter().filter(|change| change.node == 1);

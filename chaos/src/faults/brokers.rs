@@ -6,28 +6,18 @@ use std::time::Duration;
 use signpost_local::Error;
 
 use super::ActiveFault;
-use super::kind::FaultKind;
 use crate::workload::crowds;
 
 /// How long a stock broker that has died is looked for: longer than its lease.
 const GONE_TIMEOUT: Duration = Duration::from_secs(12);
 
-pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
-    match fault.planned.kind {
-        FaultKind::BrokerChurn => churn(fault).await,
-        FaultKind::StockBrokerCrash => crash(fault).await,
-        FaultKind::BalancerRestart => {
-            let balancer = &fault.testbed.balancer;
-            balancer.stop().await;
-            fault.lasts([], "all connections through it closed").await;
-            Ok(balancer.start().await?)
-        }
-        FaultKind::LargeRegistration => register_much(fault).await,
-        _ => kill_leader_in_storm(fault).await,
-    }
+pub(super) async fn restart_balancer(fault: &ActiveFault<'_>) -> Result<(), Error> {
+    fault.testbed.balancer.stop().await;
+    fault.lasts([], "all connections through it closed").await;
+    Ok(fault.testbed.balancer.start().await?)
 }
 
-async fn churn(fault: &ActiveFault<'_>) -> Result<(), Error> {
+pub(super) async fn churn(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let cluster = &fault.testbed.cluster;
     let names: Vec<&String> = cluster.brokers.keys().collect();
     let name = names[(fault.planned.choice % names.len() as u64) as usize];
@@ -37,7 +27,7 @@ async fn churn(fault: &ActiveFault<'_>) -> Result<(), Error> {
 }
 
 /// One in four is back at once; of the others it is seen how long they stay in the routes.
-async fn crash(fault: &ActiveFault<'_>) -> Result<(), Error> {
+pub(super) async fn crash(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (stock, choice) = (&fault.testbed.stock, fault.planned.choice);
     let process = &stock[choice as usize % stock.len()];
     let name = &process.broker.key.name;
@@ -54,7 +44,7 @@ async fn crash(fault: &ActiveFault<'_>) -> Result<(), Error> {
     process.start().await
 }
 
-async fn register_much(fault: &ActiveFault<'_>) -> Result<(), Error> {
+pub(super) async fn register_much(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (testbed, clients) = (fault.testbed, &fault.testbed.clients);
     let (number, bytes) = (testbed.next_storm(), testbed.scenario.large_bytes);
     let serves_at = testbed.cluster.network.own_address()?;
@@ -65,9 +55,9 @@ async fn register_much(fault: &ActiveFault<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-async fn kill_leader_in_storm(fault: &ActiveFault<'_>) -> Result<(), Error> {
+pub(super) async fn kill_leader_in_storm(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let testbed = fault.testbed;
-    let (leader, _) = testbed.leader_and_others(fault.planned.choice)?;
+    let (leader, ..) = fault.targets()?;
     testbed.cluster.kill(leader).await;
     let (number, count) = (testbed.next_storm(), testbed.scenario.storm_brokers);
     let restart = async {

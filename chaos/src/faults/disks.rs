@@ -34,8 +34,8 @@ const PLACE_BYTES: usize = 512;
 /// stopped is started in vain, as a supervisor does; one that stops later is started again, too.
 pub(super) async fn fill(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (testbed, cluster) = (fault.testbed, &fault.testbed.cluster);
-    let (leader, others) = testbed.leader_and_others(fault.planned.choice)?;
-    let node = if fault.planned.choice.is_multiple_of(3) { leader } else { others[0] };
+    let (leader, follower, _) = fault.targets()?;
+    let node = if fault.planned.choice.is_multiple_of(3) { leader } else { follower };
     cluster.expected(node, |replica| replica.ends_allowed += 1);
     let filler = cluster.local.data_dir(node).join(FILLER);
     let path = filler.clone();
@@ -74,13 +74,14 @@ async fn await_end(testbed: &Testbed, node: NodeId) -> Option<String> {
     let begun = Instant::now();
     let mut well_since = None;
     while begun.elapsed() < SHOW_TIMEOUT {
-        if let Some(end) = testbed.cluster.end_of(node) {
+        if let Some(end) = testbed.cluster.reap(node) {
             return Some(end);
         }
         if !testbed.cluster.local.is_up(node) {
             return None;
         }
-        if !http::is_ready(testbed.cluster.local.plan(node)?.http, WELL_FOR).await {
+        let ready = http::get(testbed.cluster.local.plan(node)?.http, "/readyz", WELL_FOR).await;
+        if !ready.is_ok_and(|answer| answer.status == 200) {
             well_since = None;
         } else if well_since.get_or_insert_with(Instant::now).elapsed() >= WELL_FOR {
             return None;
@@ -95,8 +96,7 @@ async fn await_end(testbed: &Testbed, node: NodeId) -> Option<String> {
 pub(super) async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (testbed, cluster, choice) = (fault.testbed, &fault.testbed.cluster, fault.planned.choice);
     members::refill(testbed).await?;
-    let (_, others) = testbed.leader_and_others(choice)?;
-    let node = others[0];
+    let (_, node, _) = fault.targets()?;
     cluster.expected(node, |replica| replica.ends_allowed += 1);
     cluster.kill(node).await;
     let dir = cluster.local.data_dir(node).join("raft");
@@ -112,7 +112,7 @@ pub(super) async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
     };
     // What it has can no longer be trusted, noticed or not.
     cluster.kill(node).await;
-    let new = members::replace(testbed, node, true).await?;
+    let new = members::replace(testbed, node).await?;
     let file = file.file_name().unwrap_or_default().display();
     let what =
         format!("{bytes} bytes of replica {node}'s {file} damaged; {said}; {new} took its place");

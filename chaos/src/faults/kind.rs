@@ -153,7 +153,7 @@ pub(crate) enum Lane {
     Cluster,
     /// What takes long: membership, storms.
     Members,
-    /// The embedded brokers.
+    /// Brokers and their load balancer. These faults leave the replicas alone.
     Brokers,
     /// What an operator does beside all that.
     Access,
@@ -166,15 +166,8 @@ impl Lane {
 impl FaultKind {
     /// Whether such a fault must neither cost the leader its place nor delay clients.
     pub(crate) fn is_harmless(self) -> bool {
-        matches!(
-            self,
-            FaultKind::AccessMode
-                | FaultKind::BalancerRestart
-                | FaultKind::BrokerChurn
-                | FaultKind::FarLinks
-                | FaultKind::LargeRegistration
-                | FaultKind::StockBrokerCrash
-        )
+        let others = [Self::AccessMode, Self::FarLinks, Self::LargeRegistration];
+        self.lane() == Lane::Brokers || others.contains(&self)
     }
 
     /// The kinds that a name stands for: that of one, or of a group, or `all` or `none`. The error says which names

@@ -17,9 +17,7 @@ const FLAP_MS: (u64, u64) = (200, 600);
 
 pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (testbed, choice) = (fault.testbed, fault.planned.choice);
-    let (leader, others) = testbed.leader_and_others(choice)?;
-    let all: Vec<NodeId> = std::iter::once(leader).chain(others.iter().copied()).collect();
-    let follower = others[0];
+    let (leader, follower, all) = fault.targets()?;
     let (nodes, links, how): (Vec<NodeId>, Vec<Link>, Trouble) = match fault.planned.kind {
         FaultKind::MinorityLeader => (vec![leader], isolated(leader, &all), Trouble::Cut),
         FaultKind::IsolatedFollower => (vec![follower], isolated(follower, &all), Trouble::Cut),

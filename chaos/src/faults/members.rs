@@ -28,25 +28,28 @@ const VOTERS_MIN: usize = 3;
 pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let testbed = fault.testbed;
     refill(testbed).await?;
-    let (leader, others) = testbed.leader_and_others(fault.planned.choice)?;
-    let follower = others[0];
+    let (leader, follower, all) = fault.targets()?;
     match fault.planned.kind {
         FaultKind::ReplaceDead => {
             testbed.cluster.kill(follower).await;
-            let remove_first = fault.planned.choice.is_multiple_of(2);
-            let new = replace(testbed, follower, remove_first).await?;
+            let new = if fault.planned.choice.is_multiple_of(2) {
+                replace(testbed, follower).await?
+            } else {
+                let new = add(testbed).await?;
+                remove(testbed, follower).await.map(|()| new)?
+            };
             let what = format!("replica {follower} died, {new} took its place");
             fault.lasts([follower, new], what).await;
         }
         FaultKind::ReplaceLeader => {
-            let new = replace(testbed, leader, true).await?;
+            let new = replace(testbed, leader).await?;
             let what = format!("replica {leader} was removed while it led, {new} added");
             fault.lasts([leader, new], what).await;
         }
         FaultKind::Shrink => {
             remove(testbed, follower).await?;
             // Two are made three at once: with one of two gone there is no quorum.
-            if others.len() >= VOTERS_MIN {
+            if all.len() > VOTERS_MIN {
                 fault.lasts([follower], "").await;
             }
             let new = add(testbed).await?;
@@ -70,19 +73,10 @@ pub(super) async fn refill(testbed: &Testbed) -> Result<(), Error> {
     Ok(())
 }
 
-/// Removes one replica and adds a new one, in this order or the other.
-pub(super) async fn replace(
-    testbed: &Testbed,
-    old: NodeId,
-    remove_first: bool,
-) -> Result<NodeId, Error> {
-    if remove_first {
-        remove(testbed, old).await?;
-        return add(testbed).await;
-    }
-    let new = add(testbed).await?;
+/// Removes a replica, and then adds a new one. Returns its number.
+pub(super) async fn replace(testbed: &Testbed, old: NodeId) -> Result<NodeId, Error> {
     remove(testbed, old).await?;
-    Ok(new)
+    add(testbed).await
 }
 
 /// Starts an empty replica under a new number, and has it added and promoted; answers its number.

@@ -6,14 +6,13 @@
 //! | `schedule` | which fault when, from the seed alone (pure) |
 //! | `testbed` | the cluster and everything around it that faults act upon |
 //! | this file | makes the faults of each lane, one after the other; the fault that goes on |
-//! | `processes`, `links`, `disks`, `logs`, `members`, `brokers` | the faults, by what they affect: how each begins and ends |
+//! | `processes`, `links`, `disks`, `members`, `brokers` | the faults, by what they affect: how each begins and ends |
 //! | [`record`] | which fault affected which replicas, and when |
 
 mod brokers;
 mod disks;
 pub mod kind;
 mod links;
-mod logs;
 pub(crate) mod members;
 mod processes;
 pub mod record;
@@ -32,6 +31,7 @@ use self::kind::{FaultKind, Group};
 use self::record::FaultRecord;
 use self::schedule::PlannedFault;
 use self::testbed::Testbed;
+use crate::random::Random;
 
 /// A fault whose beginning and end take longer together is given up, and recorded as failed.
 const INJECTION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -49,26 +49,39 @@ struct ActiveFault<'a> {
 }
 
 impl ActiveFault<'_> {
+    /// The leader (any voter while nobody leads), a follower, and all voters. These begin with those two, and the fault's
+    /// choice decides their order.
+    fn targets(&self) -> Result<(NodeId, NodeId, Vec<NodeId>), Error> {
+        let mut voters = self.testbed.voters();
+        Random::fork(self.planned.choice, 1).shuffle(&mut voters);
+        let leader = self.testbed.watch.leader().map(|(_, leader)| leader);
+        voters.sort_by_key(|node| Some(*node) != leader);
+        match voters[..] {
+            [leader, follower, ..] => Ok((leader, follower, voters)),
+            _ => Err(Error::new("there are not two voters")),
+        }
+    }
+
     fn change_record(&self, change: impl FnOnce(&mut FaultRecord)) {
         change(&mut lock(&self.testbed.clients.recorder.faults)[self.record]);
     }
 
     /// Records which replicas it affects, and what happens.
-    fn begins(&self, nodes: impl Into<Vec<NodeId>>, what: impl AsRef<str>) {
-        self.change_record(|record| {
-            record.nodes = nodes.into();
-            record.note = what.as_ref().to_owned();
-        });
+    fn begins(&self, nodes: impl Into<Vec<NodeId>>, what: impl Into<String>) {
+        self.change_record(|record| (record.nodes, record.note) = (nodes.into(), what.into()));
     }
 
     /// The same, and lets it last for its time.
-    async fn lasts(&self, nodes: impl Into<Vec<NodeId>>, what: impl AsRef<str>) {
+    async fn lasts(&self, nodes: impl Into<Vec<NodeId>>, what: impl Into<String>) {
         self.begins(nodes, what);
         self.stop.run_until_cancelled(sleep(self.planned.hold)).await;
     }
 
     fn add_note(&self, what: &str) {
-        self.change_record(|record| record.add_note(what));
+        self.change_record(|record| {
+            let separator = if record.note.is_empty() { "" } else { "; " };
+            record.note.extend([separator, what]);
+        });
     }
 }
 
@@ -102,21 +115,18 @@ pub(crate) async fn run_lane(
 
 /// Makes a fault, from its beginning to its end.
 async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
-    match fault.planned.kind.group() {
-        Group::Network => links::make(fault).await,
-        Group::Disk if fault.planned.kind == FaultKind::DiskFull => disks::fill(fault).await,
-        Group::Disk => disks::damage(fault).await,
-        Group::Members => members::make(fault).await,
-        Group::Brokers => brokers::make(fault).await,
-        Group::Logs => logs::make(fault).await,
-        Group::Access => relax_access(fault).await,
-        Group::Kill
-        | Group::Restart
-        | Group::Transfer
-        | Group::Pause
-        | Group::Snapshot
-        | Group::Clock
-        | Group::Addresses => processes::make(fault).await,
+    match fault.planned.kind {
+        FaultKind::DiskFull => disks::fill(fault).await,
+        FaultKind::DiskDamaged => disks::damage(fault).await,
+        FaultKind::BrokerChurn => brokers::churn(fault).await,
+        FaultKind::StockBrokerCrash => brokers::crash(fault).await,
+        FaultKind::BalancerRestart => brokers::restart_balancer(fault).await,
+        FaultKind::LargeRegistration => brokers::register_much(fault).await,
+        FaultKind::RegisterStorm => brokers::kill_leader_in_storm(fault).await,
+        FaultKind::AccessMode => relax_access(fault).await,
+        kind if kind.group() == Group::Network => links::make(fault).await,
+        kind if kind.group() == Group::Members => members::make(fault).await,
+        _ => processes::make(fault).await,
     }
 }
 

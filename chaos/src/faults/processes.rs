@@ -1,17 +1,24 @@
-//! Faults of whole processes: replicas that are killed, paused or starved, and such that start again on other ports
-//! or by another clock.
+//! Faults of whole processes: replicas that are killed, paused or starved, and such that start again on other ports,
+//! by another clock, or without their log.
 
 use std::time::Duration;
 
+use signpost_local::log::LogOutput;
 use signpost_local::{Error, http, retry};
 use signpost_raft::machine::NodeId;
+use tokio::time::{Instant, sleep};
 
 use super::ActiveFault;
 use super::kind::FaultKind;
 use super::testbed::Testbed;
 
-/// How long a replica that was restarted in turn may take to be ready.
+/// How long a replica that was restarted may take to be ready, and then to lead.
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
+const LEAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// Between two tries.
+const AGAIN: Duration = Duration::from_millis(100);
+/// The words of [`signpost_local::process::describe_exit`] for a replica that stopped in order.
+const AS_ASKED: &str = "stopped as asked";
 /// How long the log may take to be cut above what a starved follower has.
 const STARVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long one replica may take to return its metrics.
@@ -21,9 +28,7 @@ const JUMP_S: (u64, u64) = (60, 1_000_000);
 
 pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (cluster, choice) = (&fault.testbed.cluster, fault.planned.choice);
-    let (leader, others) = fault.testbed.leader_and_others(choice)?;
-    let follower = others[0];
-    let all: Vec<NodeId> = std::iter::once(leader).chain(others).collect();
+    let (leader, follower, all) = fault.targets()?;
     let majority = &all[..all.len() / 2 + 1];
     let is_even = choice.is_multiple_of(2);
     let either = if is_even { leader } else { follower };
@@ -51,6 +56,9 @@ pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
         FaultKind::NewAddress => move_away(fault, &[either]).await,
         FaultKind::NewAddresses if is_even => move_away(fault, &all).await,
         FaultKind::NewAddresses => move_away(fault, majority).await,
+        FaultKind::LogFull => break_log(fault, either, LogOutput::FullDevice).await,
+        FaultKind::LogClosed => break_log(fault, either, LogOutput::ClosedPipe).await,
+        FaultKind::LogStalled => break_log(fault, either, LogOutput::StalledPipe).await,
         _ => starve(fault, follower).await,
     }
 }
@@ -60,14 +68,7 @@ async fn kill(fault: &ActiveFault<'_>, nodes: &[NodeId]) -> Result<(), Error> {
         fault.testbed.cluster.kill(*node).await;
     }
     fault.lasts(nodes, "").await;
-    start(fault, nodes).await
-}
-
-async fn start(fault: &ActiveFault<'_>, nodes: &[NodeId]) -> Result<(), Error> {
-    for node in nodes {
-        fault.testbed.cluster.start_replica(*node, None).await?;
-    }
-    Ok(())
+    fault.testbed.cluster.start_replicas(nodes).await
 }
 
 async fn pause(fault: &ActiveFault<'_>, node: NodeId) -> Result<(), Error> {
@@ -83,8 +84,7 @@ async fn rolling_restart(fault: &ActiveFault<'_>, all: &[NodeId]) -> Result<(), 
     fault.begins(all, "one after the other, the leader at last");
     let cluster = &fault.testbed.cluster;
     for node in all.iter().rev() {
-        cluster.stop_replica(*node).await;
-        cluster.start_replica(*node, None).await?;
+        cluster.restart(*node).await?;
         // Another fault may keep it from that; the next one is stopped all the same.
         let _ = cluster.until_ready(*node, READY_TIMEOUT).await;
     }
@@ -97,7 +97,7 @@ async fn move_away(fault: &ActiveFault<'_>, nodes: &[NodeId]) -> Result<(), Erro
         fault.testbed.cluster.move_replica(*node).await?;
     }
     fault.lasts(nodes, "to other ports").await;
-    start(fault, nodes).await
+    fault.testbed.cluster.start_replicas(nodes).await
 }
 
 /// Kills a follower and waits until the leader has cut its log above all that the follower has.
@@ -107,12 +107,12 @@ async fn starve(fault: &ActiveFault<'_>, follower: NodeId) -> Result<(), Error> 
     let had = had.ok_or_else(|| Error::new(format!("replica {follower} is not to be seen")))?;
     testbed.cluster.kill(follower).await;
     let look = || async { purged(testbed).await.filter(|purged| *purged > had).ok_or(()) };
-    let what = match retry(STARVE_TIMEOUT, Duration::from_millis(100), look).await {
+    let what = match retry(STARVE_TIMEOUT, AGAIN, look).await {
         Ok(purged) => format!("replica {follower} has {had}, the log begins above {purged}"),
         Err(()) => "the log was not cut in time".to_owned(),
     };
     fault.lasts([follower], what).await;
-    start(fault, &[follower]).await
+    testbed.cluster.start_replica(follower, None).await
 }
 
 /// The index up to which the leader's log is gone.
@@ -121,4 +121,47 @@ async fn purged(testbed: &Testbed) -> Option<u64> {
     let address = testbed.cluster.local.plan(leader)?.http;
     let metrics = http::get(address, "/metrics", METRICS_TIMEOUT).await.ok()?;
     metrics.metric("signpost_log_purged_index")
+}
+
+/// Starts a replica again with a log that cannot be written. It must start, lead, and stop when it is asked to, like any
+/// other. Then it is started again with its usual log.
+async fn break_log(fault: &ActiveFault<'_>, node: NodeId, output: LogOutput) -> Result<(), Error> {
+    let (testbed, cluster) = (fault.testbed, &fault.testbed.cluster);
+    cluster.set_log_output(node, output);
+    cluster.restart(node).await?;
+    // From here on it is to be ended whatever happens, or it would keep that log.
+    let failure = if let Err(error) = cluster.until_ready(node, READY_TIMEOUT).await {
+        Some(format!("did not come up without its log: {error}"))
+    } else if leads(testbed, node).await {
+        None
+    } else {
+        Some("did not come to lead without its log".to_owned())
+    };
+    if let Some(failure) = &failure {
+        testbed.judge_log(Err(format!("replica {node} {failure}")));
+    }
+    fault.lasts([node], failure.as_deref().unwrap_or("it came to lead")).await;
+
+    cluster.set_log_output(node, LogOutput::File);
+    let Some(ended) = cluster.restart(node).await? else { return Ok(()) };
+    fault.add_note(&ended);
+    let wrong = format!("replica {node} was asked to stop, without its log: {ended}");
+    testbed.judge_log(if ended == AS_ASKED { Ok(()) } else { Err(wrong) });
+    Ok(())
+}
+
+/// Hands it the leadership until it has it.
+async fn leads(testbed: &Testbed, node: NodeId) -> bool {
+    let begun = Instant::now();
+    while begun.elapsed() < LEAD_TIMEOUT {
+        if testbed.watch.leader().is_some_and(|(_, leader)| leader == node) {
+            return true;
+        }
+        if let Ok(client) = testbed.cluster.client() {
+            // One that is refused is tried again.
+            let _ = client.transfer_leadership(node).await;
+        }
+        sleep(AGAIN).await;
+    }
+    false
 }

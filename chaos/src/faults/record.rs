@@ -27,11 +27,7 @@ pub struct FaultRecord {
 
 impl FaultRecord {
     /// A fault that has just begun.
-    pub(crate) fn new(
-        kind: FaultKind,
-        leader: Option<(Term, NodeId)>,
-        began: Duration,
-    ) -> FaultRecord {
+    pub(crate) fn new(kind: FaultKind, leader: Option<(Term, NodeId)>, began: Duration) -> Self {
         let (nodes, note) = (Vec::new(), String::new());
         FaultRecord { kind, nodes, leader, began, ended: None, note, failed: false }
     }
@@ -49,12 +45,5 @@ impl FaultRecord {
     /// The replicas concerned, as a report lists them.
     pub(crate) fn listed_nodes(&self) -> String {
         self.nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-    }
-
-    pub(super) fn add_note(&mut self, what: &str) {
-        if !self.note.is_empty() {
-            self.note += "; ";
-        }
-        self.note += what;
     }
 }

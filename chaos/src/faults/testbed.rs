@@ -12,7 +12,6 @@ use super::kind::Lane;
 use crate::cluster::Cluster;
 use crate::network::Trouble;
 use crate::network::balancer::Balancer;
-use crate::random::Random;
 use crate::scenario::Scenario;
 use crate::watch::Watch;
 use crate::workload::settings::ClientSettings;
@@ -89,20 +88,6 @@ impl Testbed {
         if voters.is_empty() { known } else { voters }
     }
 
-    /// The leader, or any voter while nobody leads, and the other voters, in an order that `choice` decides. There
-    /// must be two voters at least.
-    pub(super) fn leader_and_others(&self, choice: u64) -> Result<(NodeId, Vec<NodeId>), Error> {
-        let mut voters = self.voters();
-        if voters.len() < 2 {
-            return Err(Error::new("there are not two voters"));
-        }
-        Random::fork(choice, 1).shuffle(&mut voters);
-        let leader = self.watch.leader().map(|(_, leader)| leader);
-        let leader = leader.filter(|leader| voters.contains(leader)).unwrap_or(voters[0]);
-        voters.retain(|node| *node != leader);
-        Ok((leader, voters))
-    }
-
     /// The number of the next storm, or of the next large registration.
     pub(super) fn next_storm(&self) -> u64 {
         self.storms.fetch_add(1, Ordering::Relaxed)
@@ -119,9 +104,6 @@ impl Testbed {
             self.cluster.local.resume(node)?;
             self.cluster.start_replica(node, None).await?;
         }
-        for name in self.cluster.brokers.keys() {
-            self.cluster.start_broker(name)?;
-        }
-        Ok(())
+        self.cluster.brokers.keys().try_for_each(|name| self.cluster.start_broker(name))
     }
 }

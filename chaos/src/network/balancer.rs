@@ -39,11 +39,18 @@ impl Balancer {
     /// Starts it, unless it runs.
     pub(crate) async fn start(&self) -> io::Result<()> {
         let mut running = self.running.lock().await;
-        if running.is_empty() {
-            let listener = TcpListener::bind(self.at).await?;
-            let (behind, turn) = (Arc::clone(&self.behind), Arc::clone(&self.turn));
-            running.spawn(serve(listener, self.host, behind, turn));
+        if !running.is_empty() {
+            return Ok(());
         }
+        let listener = TcpListener::bind(self.at).await?;
+        let (host, behind, turn) = (self.host, Arc::clone(&self.behind), Arc::clone(&self.turn));
+        running.spawn(async move {
+            let mut passing = JoinSet::new();
+            while let Ok((client, _)) = listener.accept().await {
+                while passing.try_join_next().is_some() {}
+                passing.spawn(pass(client, host, behind(), turn.fetch_add(1, Ordering::Relaxed)));
+            }
+        });
         Ok(())
     }
 
@@ -53,35 +60,21 @@ impl Balancer {
     }
 }
 
-async fn serve(listener: TcpListener, host: IpAddr, behind: Replicas, turn: Arc<AtomicUsize>) {
-    let mut passing = JoinSet::new();
-    while let Ok((mut client, _)) = listener.accept().await {
-        while passing.try_join_next().is_some() {}
-        let (behind, turn) = (Arc::clone(&behind), turn.fetch_add(1, Ordering::Relaxed));
-        passing.spawn(async move {
-            if let Some(mut replica) = dial(&behind(), host, turn).await {
-                // Whatever ends it, both ends learn of it when the streams are dropped.
-                let _ = copy_bidirectional(&mut client, &mut replica).await;
-            }
-        });
-    }
-}
-
-/// The first that accepts, beginning with the one whose turn it is.
-async fn dial(behind: &[Replica], host: IpAddr, turn: usize) -> Option<TcpStream> {
-    for at in 0..behind.len() {
-        let (_, replica) = &behind[(turn + at) % behind.len()];
-        if let Ok(Ok(stream)) = timeout(DIAL_TIMEOUT, from(host, replica.parse().ok()?)).await {
-            return Some(stream);
+/// Passes a connection on to the first replica that accepts it, beginning with the one whose turn it is.
+async fn pass(mut client: TcpStream, host: IpAddr, behind: Vec<Replica>, turn: usize) {
+    for (_, replica) in behind.iter().cycle().skip(turn).take(behind.len()) {
+        if let Ok(Ok(mut replica)) = timeout(DIAL_TIMEOUT, dial_from(host, replica)).await {
+            // Whatever ends it, both ends learn of it when the streams are dropped.
+            let _ = copy_bidirectional(&mut client, &mut replica).await;
+            return;
         }
     }
-    None
 }
 
-async fn from(host: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
+async fn dial_from(host: IpAddr, to: &str) -> io::Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.bind((host, 0).into())?;
-    let stream = socket.connect(to).await?;
+    let stream = socket.connect(to.parse().map_err(io::Error::other)?).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }

@@ -13,6 +13,7 @@ pub mod namespaces;
 mod proxy;
 pub mod shapes;
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ use signpost_raft::machine::NodeId;
 
 use self::namespaces::Namespaces;
 use self::proxy::Proxies;
+use crate::scenario::RunRequest;
 
 /// One direction between two replicas.
 pub type Link = (NodeId, NodeId);
@@ -39,6 +41,9 @@ pub(crate) enum Trouble {
     /// Data crawls. Proxies delay it; namespaces narrow the link, and delay it where the kernel can.
     Slow,
 }
+
+/// The links that do not work as usual.
+type Troubles = BTreeMap<Link, Trouble>;
 
 /// How the network is to be made.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,15 +65,11 @@ pub(crate) enum Network {
 }
 
 impl Network {
-    /// Makes a network without replicas. `inside`: this process is inside namespaces of its own
-    /// ([`namespaces::enter`]). `round_trip` is the time that a message takes to another replica and back.
-    pub(crate) async fn create(
-        kind: NetworkKind,
-        inside: bool,
-        round_trip: Duration,
-    ) -> Result<Network, Error> {
-        match kind {
-            NetworkKind::Auto | NetworkKind::Namespaces if inside => {
+    /// Makes the network of a run, without replicas.
+    pub(crate) async fn create(request: &RunRequest) -> Result<Network, Error> {
+        let round_trip = Duration::from_millis(request.scenario.round_trip_ms);
+        match request.scenario.network {
+            NetworkKind::Auto | NetworkKind::Namespaces if request.inside => {
                 Ok(Network::Namespaces(Namespaces::create().await?))
             }
             NetworkKind::Namespaces => Err(Error::new(
@@ -94,11 +95,7 @@ impl Network {
     }
 
     /// Gives a replica ports that it never had before.
-    pub(crate) async fn move_replica(
-        &self,
-        id: NodeId,
-        old: ReplicaPlan,
-    ) -> Result<ReplicaPlan, Error> {
+    pub(crate) async fn moved(&self, id: NodeId, old: ReplicaPlan) -> Result<ReplicaPlan, Error> {
         let next = |at: SocketAddr| SocketAddr::new(at.ip(), at.port().saturating_add(1));
         let new = match self {
             Network::Namespaces(_) => {
@@ -153,8 +150,8 @@ impl Network {
     pub(crate) async fn set(&self, links: &[Link], trouble: Trouble) -> Result<(), Error> {
         let troubles = links.iter().map(|link| (*link, trouble)).collect();
         match self {
-            Network::Namespaces(namespaces) => namespaces.set(&troubles).await?,
-            Network::Proxies(proxies) => drop(proxies.troubles.send_replace(troubles)),
+            Network::Namespaces(namespaces) => namespaces.set(troubles).await?,
+            Network::Proxies(proxies) => drop(proxies.links.troubles.send_replace(troubles)),
         }
         Ok(())
     }

@@ -4,7 +4,7 @@
 //! ([`enter`]), so that nothing of the machine is touched and nothing is left behind, however the
 //! run ends. Root is not needed where users may make namespaces.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Stdio;
@@ -17,7 +17,7 @@ use signpost_raft::machine::NodeId;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
-use super::{Link, Trouble};
+use super::{Trouble, Troubles};
 
 /// The network of all addresses; nothing outside the namespaces sees it.
 pub(super) const RANGE: &str = "10.66.0.0/24";
@@ -79,7 +79,7 @@ pub(crate) struct Namespaces {
 #[derive(Debug, Default)]
 struct State {
     nodes: BTreeSet<NodeId>,
-    troubles: BTreeMap<Link, Trouble>,
+    troubles: Troubles,
 }
 
 impl Namespaces {
@@ -116,7 +116,7 @@ impl Namespaces {
         run("ip", ["-n", &name, "link", "set", "lo", "up"]).await?;
         let table = "add table inet chaos\n\
             add chain inet chaos in { type filter hook input priority 0; }\n";
-        nft(node, table).await?;
+        nft(node, table.to_owned()).await?;
         self.state.lock().await.nodes.insert(node);
         let [http, remoting, peer] = REPLICA_PORTS.map(|port| (host, port).into());
         let launcher = ["ip", "netns", "exec", &name].map(str::to_owned).to_vec();
@@ -124,16 +124,15 @@ impl Namespaces {
     }
 
     /// From now on these links are in trouble, and no other.
-    pub(super) async fn set(&self, troubles: &BTreeMap<Link, Trouble>) -> Result<(), Error> {
+    pub(super) async fn set(&self, troubles: Troubles) -> Result<(), Error> {
         let mut state = self.state.lock().await;
+        let wanted = state.nodes.iter().map(|node| (*node, rules(&troubles, *node)));
+        let changed = wanted.filter(|(node, wanted)| *wanted != rules(&state.troubles, *node));
+        let changes: Vec<_> = changed.map(|(node, rules)| nft(node, rules)).collect();
         // All at once: on a busy machine each call may take most of a second.
-        let is_changed =
-            |node: &&NodeId| incoming(&state.troubles, **node) != incoming(troubles, **node);
-        let changed: Vec<NodeId> = state.nodes.iter().filter(is_changed).copied().collect();
-        let apply = |node| async move { nft(node, &rules(&incoming(troubles, node))).await };
-        try_join_all(changed.into_iter().map(apply)).await?;
+        try_join_all(changes).await?;
         for node in state.nodes.clone() {
-            let (was, is) = (is_slow(&state.troubles, node), is_slow(troubles, node));
+            let (was, is) = (is_slow(&state.troubles, node), is_slow(&troubles, node));
             if is && !was {
                 let add = ["-n", &namespace(node), "qdisc", "add", "dev", "eth0", "root"];
                 if run("tc", [&add, DELAYED].concat()).await.is_err() {
@@ -143,25 +142,19 @@ impl Namespaces {
                 run("tc", ["-n", &namespace(node), "qdisc", "del", "dev", "eth0", "root"]).await?;
             }
         }
-        state.troubles.clone_from(troubles);
+        state.troubles = troubles;
         Ok(())
     }
 }
 
-/// What disturbs the way to this replica, by who sends.
-fn incoming(troubles: &BTreeMap<Link, Trouble>, node: NodeId) -> BTreeMap<NodeId, Trouble> {
-    let to = troubles.iter().filter(|((_, to), _)| *to == node);
-    to.map(|((from, _), trouble)| (*from, *trouble)).collect()
-}
-
-fn is_slow(troubles: &BTreeMap<Link, Trouble>, from: NodeId) -> bool {
+fn is_slow(troubles: &Troubles, from: NodeId) -> bool {
     troubles.iter().any(|((sender, _), trouble)| *sender == from && *trouble == Trouble::Slow)
 }
 
-/// The rules of a replica's own namespace.
-fn rules(troubles: &BTreeMap<NodeId, Trouble>) -> String {
+/// The rules of a replica's own namespace. They drop what others send to it.
+fn rules(troubles: &Troubles, node: NodeId) -> String {
     let mut rules = "flush chain inet chaos in\n".to_owned();
-    for (from, trouble) in troubles {
+    for ((from, _), trouble) in troubles.iter().filter(|((_, to), _)| *to == node) {
         let share = match trouble {
             Trouble::Cut => String::new(),
             Trouble::Lossy(share) => format!("numgen random mod 100 < {share} "),
@@ -173,8 +166,8 @@ fn rules(troubles: &BTreeMap<NodeId, Trouble>) -> String {
     rules
 }
 
-async fn nft(node: NodeId, rules: &str) -> Result<(), Error> {
-    run("ip", ["netns", "exec", &namespace(node), "nft", rules]).await
+async fn nft(node: NodeId, rules: String) -> Result<(), Error> {
+    run("ip", ["netns", "exec", &namespace(node), "nft", &rules]).await
 }
 
 async fn run(program: &str, arguments: impl IntoIterator<Item = &str>) -> Result<(), Error> {
@@ -209,17 +202,14 @@ mod tests {
 
     #[test]
     fn rules_are_made_for_the_receiving_end() {
-        let troubles = BTreeMap::from([
+        let troubles = Troubles::from([
             ((1, 2), Trouble::Cut),
             ((2, 1), Trouble::Lossy(30)),
             ((3, 2), Trouble::Slow),
         ]);
-        let cut = rules(&incoming(&troubles, 2));
-        assert_eq!(
-            cut,
-            "flush chain inet chaos in\nadd rule inet chaos in ip saddr 10.66.0.1 drop\n"
-        );
-        let lossy = rules(&incoming(&troubles, 1));
+        let cut = "flush chain inet chaos in\nadd rule inet chaos in ip saddr 10.66.0.1 drop\n";
+        assert_eq!(rules(&troubles, 2), cut);
+        let lossy = rules(&troubles, 1);
         assert!(lossy.ends_with("10.66.0.2 numgen random mod 100 < 30 drop\n"), "{lossy}");
         assert!(is_slow(&troubles, 3) && !is_slow(&troubles, 2));
     }

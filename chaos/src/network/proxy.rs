@@ -22,7 +22,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Link, Trouble};
+use super::{Link, Trouble, Troubles};
 
 /// The largest first frame that is looked into; the replicas' own limit.
 const HELLO_BYTES_MAX: usize = 64 * 1024;
@@ -39,13 +39,17 @@ const FAR: Duration = Duration::from_millis(40);
 /// How long a lossy link keeps a piece whose packets it has "lost": the sender's next try.
 const LOST: Duration = Duration::from_millis(200);
 
-type Troubles = BTreeMap<Link, Trouble>;
+/// The state of all links. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Links {
+    /// How long a message takes from one replica to another while the link works.
+    usual: Duration,
+    pub(super) troubles: watch::Sender<Troubles>,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Proxies {
-    /// How long a message takes from one replica to another while the link works.
-    one_way: Duration,
-    pub(super) troubles: watch::Sender<Troubles>,
+    pub(super) links: Links,
     /// The ports of all processes.
     pub(super) ports: Mutex<Ports>,
     /// Only for replicas that run: the port of any other refuses, so its proxy must.
@@ -56,7 +60,7 @@ pub(crate) struct Proxies {
 impl Proxies {
     /// Proxies before replicas that are so far from each other, there and back.
     pub(super) fn new(round_trip: Duration) -> Proxies {
-        Proxies { one_way: round_trip / 2, ..Proxies::default() }
+        Proxies { links: Links { usual: round_trip / 2, ..Links::default() }, ..Proxies::default() }
     }
 
     /// Refuses connections to a replica that has ended. Its open connections end by themselves.
@@ -71,13 +75,12 @@ impl Proxies {
         self.close(node).await;
         let Some(behind) = plan.peer_listen else { return Ok(()) };
         let listener = TcpListener::bind(plan.peer).await?;
-        let (troubles, usual) = (self.troubles.subscribe(), self.one_way);
-        let wires = Arc::clone(&self.wires);
+        let (links, wires) = (self.links.clone(), Arc::clone(&self.wires));
         lock(&self.listening).entry(node).or_default().spawn(async move {
             while let Ok((from, _)) = listener.accept().await {
                 let mut wires = lock(&wires);
                 // Whatever ends it, both ends learn of it when the wire is dropped.
-                wires.spawn(pass(node, from, behind, troubles.clone(), usual));
+                wires.spawn(pass(node, from, behind, links.clone()));
                 while wires.try_join_next().is_some() {}
             }
         });
@@ -85,31 +88,22 @@ impl Proxies {
     }
 }
 
-async fn pass(
-    node: NodeId,
-    mut from: TcpStream,
-    to: SocketAddr,
-    troubles: watch::Receiver<Troubles>,
-    usual: Duration,
-) -> io::Result<()> {
+async fn pass(node: NodeId, mut from: TcpStream, to: SocketAddr, links: Links) -> io::Result<()> {
     from.set_nodelay(true)?;
     let (hello, who) = first_frame(&mut from).await?;
     // Dialling takes packets both ways.
-    for link in [(who, node), (node, who)] {
-        wait_while_cut(&mut troubles.clone(), link).await;
-    }
+    wait_while_cut(&links, (who, node)).await;
+    wait_while_cut(&links, (node, who)).await;
     // A connection takes one way there and back before anything passes over it.
-    let far = troubles.borrow().get(&(who, node)) == Some(&Trouble::Far);
-    sleep(if far { FAR } else { usual } * 2).await;
+    let far = links.troubles.borrow().get(&(who, node)) == Some(&Trouble::Far);
+    sleep(if far { FAR } else { links.usual } * 2).await;
     let mut to = TcpStream::connect(to).await?;
     to.set_nodelay(true)?;
     to.write_all(&hello).await?;
     let ((from_read, from_write), (to_read, to_write)) = (from.split(), to.split());
-    tokio::try_join!(
-        one_way(from_read, to_write, troubles.clone(), (who, node), usual),
-        one_way(to_read, from_write, troubles, (node, who), usual),
-    )?;
-    Ok(())
+    let there = one_way(from_read, to_write, &links, (who, node));
+    let back = one_way(to_read, from_write, &links, (node, who));
+    tokio::try_join!(there, back).map(drop)
 }
 
 /// The bytes of the handshake's first frame, and the replica that sent it.
@@ -131,52 +125,47 @@ async fn first_frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(Vec<u8>
 async fn one_way(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
-    mut troubles: watch::Receiver<Troubles>,
+    links: &Links,
     link: Link,
-    usual: Duration,
 ) -> io::Result<()> {
     let (put, mut take) = mpsc::channel::<(Instant, Vec<u8>)>(PIECES_MAX);
-    let mut count = 0_u64;
-    let delays = troubles.clone();
     let reading = async move {
-        loop {
+        for count in 1_u64.. {
             let mut piece = vec![0; PIECE_BYTES];
             let length = from.read(&mut piece).await?;
             if length == 0 {
-                return Ok::<_, io::Error>(());
+                break;
             }
             piece.truncate(length);
-            count = count.wrapping_add(1);
-            let delay = match delays.borrow().get(&link) {
+            let delay = match links.troubles.borrow().get(&link) {
                 Some(Trouble::Slow) => SLOW,
                 Some(Trouble::Far) => FAR,
                 // Spread evenly and not at random: the count decides which piece is held up.
                 Some(Trouble::Lossy(share)) if count * 37 % 100 < u64::from(*share) => LOST,
-                _ => usual,
+                _ => links.usual,
             };
             if put.send((Instant::now() + delay, piece)).await.is_err() {
-                return Ok(());
+                break;
             }
         }
+        Ok::<_, io::Error>(())
     };
     let writing = async move {
         while let Some((due, piece)) = take.recv().await {
             sleep_until(due).await;
-            wait_while_cut(&mut troubles, link).await;
+            wait_while_cut(links, link).await;
             to.write_all(&piece).await?;
         }
-        wait_while_cut(&mut troubles, link).await;
+        wait_while_cut(links, link).await;
         to.shutdown().await
     };
     tokio::try_join!(reading, writing).map(|_| ())
 }
 
-async fn wait_while_cut(troubles: &mut watch::Receiver<Troubles>, link: Link) {
+async fn wait_while_cut(links: &Links, link: Link) {
     let is_whole = |troubles: &Troubles| troubles.get(&link) != Some(&Trouble::Cut);
-    if troubles.wait_for(is_whole).await.is_err() {
-        // The run is over: nothing is to pass any more.
-        sleep(Duration::from_secs(3600)).await;
-    }
+    // This cannot fail, because `links` holds the sender.
+    let _ = links.troubles.subscribe().wait_for(is_whole).await;
 }
 
 #[cfg(test)]
@@ -185,10 +174,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_cut_holds_one_direction_up_and_loses_nothing() {
-        let troubles = watch::Sender::new(Troubles::default());
+        let links = Links::default();
+        let troubles = links.troubles.clone();
         let (mut near, from) = tokio::io::duplex(64);
         let (to, mut far) = tokio::io::duplex(64);
-        let passing = tokio::spawn(one_way(from, to, troubles.subscribe(), (1, 2), Duration::ZERO));
+        let passing = tokio::spawn(async move { one_way(from, to, &links, (1, 2)).await });
         near.write_all(b"before").await.expect("written");
         let mut read = [0; 6];
         far.read_exact(&mut read).await.expect("passed");

@@ -43,18 +43,12 @@ pub(crate) fn ring(all: &[NodeId]) -> Vec<Link> {
     if count < 5 {
         return all.get(..2).map_or_else(Vec::new, |two| between(&two[..1], &two[1..]));
     }
-    let apart = |a: usize, b: usize| {
-        let gap = a.abs_diff(b);
-        gap != 1 && gap != count - 1
-    };
-    let pairs = (0..count).flat_map(|a| (0..count).map(move |b| (a, b)));
-    pairs.filter(|(a, b)| a != b && apart(*a, *b)).map(|(a, b)| (all[a], all[b])).collect()
+    let to_distant = |at: usize| (2..count - 1).map(move |gap| (all[at], all[(at + gap) % count]));
+    (0..count).flat_map(to_distant).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     fn reaches(cut: &[Link], all: &[NodeId], from: NodeId) -> Vec<NodeId> {
@@ -86,18 +80,8 @@ mod tests {
     #[test]
     fn in_a_ring_of_five_each_sees_a_majority_of_its_own() {
         let all = [1, 2, 3, 4, 5];
-        let cut = ring(&all);
-        let seen: BTreeSet<Vec<NodeId>> = all
-            .iter()
-            .map(|one| {
-                let mut seen = reaches(&cut, &all, *one);
-                assert_eq!(seen.len(), 2, "two neighbours of {one}");
-                seen.push(*one);
-                seen.sort_unstable();
-                seen
-            })
-            .collect();
-        assert_eq!(seen.len(), 5);
+        let seen = all.map(|one| reaches(&ring(&all), &all, one));
+        assert_eq!(seen, [[2, 5], [1, 3], [2, 4], [3, 5], [1, 4]]);
         assert_eq!(ring(&[1, 2, 3]), [(1, 2), (2, 1)]);
     }
 }
