@@ -41,7 +41,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failure> {
     if let [addresses, handled] = &options.as_consumer[..] {
         let stop = stop::on_signals_or_stdin(options.exit_on_stdin_close)?;
-        messages::consumer::work(addresses, handled.as_ref(), stop).await?;
+        messages::clients::consume(addresses, handled.as_ref(), stop).await?;
         return Ok(OK);
     }
     if options.seeds.is_some() || options.scenario.as_deref() == Some(ALL) {

@@ -83,6 +83,11 @@ type Choices = (&'static [Action], (u64, u64), (u64, u64));
 impl Injector<'_> {
     fn choices(&self, target: &Target) -> Choices {
         use Action::{CutFromAll, Freeze, Kill, Stop};
+        let of_members: &[Action] = if self.processes.can_cut_brokers() {
+            &OF_MEMBERS
+        } else {
+            &[Kill, Kill, Stop, Freeze]
+        };
         match (&target.program, self.processes.kind) {
             (Program::Consumer(_), Consumers) => (&[Kill, Kill, Stop], (1000, 7000), (100, 2000)),
             (Program::Consumer(_), BrokerFailover) => (&[Kill], (5000, 25_000), (100, 2000)),
@@ -91,15 +96,9 @@ impl Injector<'_> {
                 (&[Kill, Freeze, CutFromAll], (2000, 18_000), (300, 3000))
             }
             // The longer ones outlast a lease.
-            (Program::Broker(_), Consumers) => (&[Kill], (1500, 6000), (100, 3000)),
+            (Program::Broker(..), Consumers) => (&[Kill], (1500, 6000), (100, 3000)),
             // Most outlast the time after which a silent master or slave is given up.
-            (Program::Broker(_), BrokerFailover) => {
-                let actions = match self.processes.can_cut_brokers() {
-                    true => &OF_MEMBERS[..],
-                    false => &[Kill, Kill, Stop, Freeze],
-                };
-                (actions, (1500, 12_000), (1000, 5000))
-            }
+            (Program::Broker(..), BrokerFailover) => (of_members, (1500, 12_000), (1000, 5000)),
         }
     }
 
@@ -126,9 +125,8 @@ impl Injector<'_> {
             let struck = Struck { began, hold, process: target.name.clone(), what };
             (self.told)(&struck);
             lock(&self.struck).push(struck);
-            self.begin(target, action).await?;
-            stop.run_until_cancelled(sleep(hold)).await;
-            self.end(target, action).await?;
+            let lasts = async { stop.run_until_cancelled(sleep(hold)).await };
+            self.make(target, action, lasts).await?;
         }
     }
 
@@ -142,7 +140,8 @@ impl Injector<'_> {
         self.processes.start(target).await
     }
 
-    async fn begin(&self, target: &Target, action: Action) -> Result<(), Error> {
+    /// Begins a fault, waits while it `lasts`, and ends it.
+    async fn make(&self, target: &Target, action: Action, lasts: impl Future) -> Result<(), Error> {
         let (processes, name) = (self.processes, target.name.as_str());
         let is_broker = |other: &Target| other.broker().is_some();
         match action {
@@ -158,33 +157,29 @@ impl Injector<'_> {
                 processes.kill(target).await;
             }
         }
-        Ok(())
-    }
-
-    async fn end(&self, target: &Target, action: Action) -> Result<(), Error> {
+        lasts.await;
         match action {
-            Action::Kill | Action::Stop => self.processes.start(target).await,
-            Action::Freeze => Ok(self.processes.cluster.local.resume(target.name.as_str())?),
+            Action::Kill | Action::Stop => processes.start(target).await,
+            Action::Freeze => Ok(processes.cluster.local.resume(name)?),
             Action::CutThenKill => {
-                self.processes.cut(target, |_| false).await?;
-                self.processes.start(target).await
+                processes.cut(target, |_| false).await?;
+                processes.start(target).await
             }
-            _ => self.processes.cut(target, |_| false).await,
+            _ => processes.cut(target, |_| false).await,
         }
     }
 
     /// What a process is now. A member of a group is just a broker while the name cluster does not answer.
     async fn role(&self, target: &Target) -> &'static str {
-        let broker = match &target.program {
+        let address = match &target.program {
             Program::Replica(_) => return "name replica",
             Program::Consumer(_) => return "consumer",
-            Program::Broker(_) if self.processes.kind == Consumers => return "broker",
-            Program::Broker(broker) => broker,
+            Program::Broker(..) if self.processes.kind == Consumers => return "broker",
+            Program::Broker(_, plan) => plan.remoting.to_string(),
         };
         let Ok(Ok(told)) = timeout(ROLE_TIMEOUT, self.names.groups()).await else {
             return "broker";
         };
-        let address = broker.address.to_string();
         let is_master = told.value.groups.iter().any(|group| {
             group.members.iter().any(|one| group.master == Some(one.id) && one.address == address)
         });

@@ -6,44 +6,31 @@ use super::events::Event;
 use super::{GROUP, MessageRun, MessageRunKind};
 use crate::checks::findings::{CheckResults, Judged};
 use crate::checks::messages;
-use crate::claims::Row;
 use crate::judge::Judgement;
 use crate::verdict::Counters;
 
-const PROMISES: [Row; 8] = [
+/// What is promised, the checks of it, and what they judge. These promises have no numbers.
+const PROMISES: [(&str, &[&str], &str); 8] = [
     (
-        "–",
         "an acknowledged message is where its broker said; a refused one is nowhere",
         &["kept"],
         "sends",
     ),
-    ("–", "no message is stored twice", &["once"], "messages in the logs"),
-    ("–", "nothing that a consumer saw disappears or changes", &["seen"], "deliveries"),
+    ("no message is stored twice", &["once"], "messages in the logs"),
+    ("nothing that a consumer saw disappears or changes", &["seen"], "deliveries"),
     (
-        "–",
         "the members of a group end with equal logs",
         &["copies"],
         "messages compared with another copy",
     ),
+    ("every acknowledged message is handled at least once", &["handled"], "acknowledged messages"),
     (
-        "–",
-        "every acknowledged message is handled at least once",
-        &["handled"],
-        "acknowledged messages",
-    ),
-    (
-        "–",
         "a group's progress passes no message that was not handled",
         &["skips"],
         "offsets told by brokers",
     ),
-    ("–", "acknowledged progress is not lost", &["progress"], "offsets read back after a commit"),
-    (
-        "–",
-        "no process ends by itself, and all serve again after the faults",
-        &["recovery"],
-        "faults",
-    ),
+    ("acknowledged progress is not lost", &["progress"], "offsets read back after a commit"),
+    ("no process ends by itself, and all serve again after the faults", &["recovery"], "faults"),
 ];
 
 /// Judges a run.
@@ -86,7 +73,8 @@ pub fn judge(run: &MessageRun) -> Judgement {
         results.doubt("recovery", "the run was too short for a fault of a broker");
     }
     let not_made = BTreeMap::from([(left_out, why.to_owned())]);
-    Judgement { coverage, ..Judgement::new(&PROMISES, results, &not_made) }
+    let rows = PROMISES.map(|(says, checks, of)| ("–", says, checks, of));
+    Judgement { coverage, ..Judgement::new(&rows, results, &not_made) }
 }
 
 fn coverage(run: &MessageRun) -> Counters {

@@ -7,12 +7,10 @@
 //! | [`events`] | what producers and consumers were told, and what the logs hold in the end |
 //! | `processes` | replicas, brokers and consumers: start, kill, cut off |
 //! | [`faults`] | which faults strike a process, and when |
-//! | `clients` | the producers, and the readers of progress |
-//! | [`consumer`] | the program of a consumer process, and its file of handled messages |
+//! | [`clients`] | the producers, the readers of progress, and the program of a consumer process |
 //! | [`judge`] | its verdict |
 
-mod clients;
-pub mod consumer;
+pub mod clients;
 pub mod events;
 pub mod faults;
 pub mod judge;
@@ -30,8 +28,7 @@ use signpost_mq::ProducerConfig;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use self::clients::{connect, pull, send, watch_group};
-use self::consumer::HandledFile;
+use self::clients::{HandledFile, connect, pull, send, watch_group};
 use self::events::{Entry, Event, History, Logs, Place, Record};
 use self::faults::{Injector, Struck};
 use self::processes::Processes;
@@ -172,9 +169,9 @@ async fn play(
     }
     let quiet = Instant::now();
     let is_level = |group: &GroupEntry, member: &GroupMember| {
-        let is_news =
+        let is_fresh =
             member.heard_ms.is_some_and(|ms| u128::from(ms) < quiet.elapsed().as_millis());
-        is_news && member.max_offset == group.members[0].max_offset
+        is_fresh && member.max_offset == group.members[0].max_offset
     };
     let elections = until(|| in_sync(processes, &names, is_level)).await;
     let elections = elections.map_err(not_recovered).unwrap_or(0);
@@ -238,10 +235,8 @@ async fn inject(
 /// Whether every broker has acknowledged one of these sends.
 fn all_acknowledge(processes: &Processes, entries: &[Entry]) -> Result<(), String> {
     let has = |broker: &str, entry: &Entry| matches!(&entry.event, Event::Acknowledged { place, .. } if place.broker == broker);
-    match processes.brokers().find(|(_, broker)| !entries.iter().any(|entry| has(broker, entry))) {
-        Some((_, broker)) => Err(format!("{broker} acknowledges no send")),
-        None => Ok(()),
-    }
+    let idle = processes.brokers().find(|(_, broker)| !entries.iter().any(|one| has(broker, one)));
+    idle.map_or(Ok(()), |(_, broker)| Err(format!("{broker} acknowledges no send")))
 }
 
 /// Whether all members of all groups are alive, in sync, and as `also` wants them. Returns the number of elections after

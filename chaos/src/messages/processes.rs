@@ -1,11 +1,10 @@
 //! The processes of a run that judges messages: name replicas, brokers and consumers.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use signpost_local::Error;
-use signpost_local::plan::{CommandOptions, ReplicaPlan, on_any_disk, options, replica_name};
+use signpost_local::plan::{ReplicaPlan, on_any_disk, options, replica_name};
 use signpost_local::process::{Process, signpost};
 use signpost_raft::machine::NodeId;
 use tokio::sync::Mutex;
@@ -35,24 +34,16 @@ pub(super) struct Target {
 #[derive(Debug)]
 pub(super) enum Program {
     Replica(NodeId),
-    Broker(BrokerPlan),
+    /// A broker with its name in routes. It gets the addresses that a replica would get at its node.
+    Broker(String, Box<ReplicaPlan>),
     /// A consumer that finds its brokers at these addresses.
     Consumer(String),
 }
 
-/// How a broker is started.
-#[derive(Debug)]
-pub(super) struct BrokerPlan {
-    /// Its name in routes.
-    pub(super) name: String,
-    pub(super) address: SocketAddr,
-    launcher: Vec<String>,
-    options: CommandOptions,
-}
-
 impl Target {
-    pub(super) fn broker(&self) -> Option<&BrokerPlan> {
-        if let Program::Broker(broker) = &self.program { Some(broker) } else { None }
+    /// Its name in routes, if it is a broker.
+    pub(super) fn broker(&self) -> Option<&str> {
+        if let Program::Broker(name, _) = &self.program { Some(name) } else { None }
     }
 }
 
@@ -93,10 +84,10 @@ impl Processes {
                 MessageRunKind::BrokerFailover => 2 + number % 2,
             };
             for member in 1..=members {
-                let broker =
-                    broker(kind, format!("broker-{letter}"), cluster.network.add(node).await?);
-                let name = format!("{}-{member}", broker.name);
-                targets.push(Target { name, program: Program::Broker(broker), node: Some(node) });
+                let plan = Box::new(cluster.network.add(node).await?);
+                let program = Program::Broker(format!("broker-{letter}"), plan);
+                let name = format!("broker-{letter}-{member}");
+                targets.push(Target { name, program, node: Some(node) });
                 node += 1;
             }
         }
@@ -113,7 +104,7 @@ impl Processes {
 
     /// The name of each broker process, and its name in routes.
     pub(super) fn brokers(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.targets.iter().filter_map(|one| Some((&*one.name, &*one.broker()?.name)))
+        self.targets.iter().filter_map(|one| Some((&*one.name, one.broker()?)))
     }
 
     pub(super) fn consumers(&self) -> impl Iterator<Item = &Target> {
@@ -130,8 +121,15 @@ impl Processes {
         let (local, name) = (&self.cluster.local, target.name.as_str());
         match &target.program {
             Program::Replica(id) => self.cluster.start_replica(*id, None).await?,
-            Program::Broker(BrokerPlan { address, launcher, options, .. }) => {
-                local.start_broker_with_launcher(launcher, name, *address, options.clone())?;
+            Program::Broker(in_routes, plan) => {
+                let mut own = on_any_disk();
+                own.insert("name".to_owned(), in_routes.clone());
+                if self.kind == MessageRunKind::BrokerFailover {
+                    // A silent master is given up after its lease, and a silent slave as soon.
+                    own.extend(options([("replicate", "sync"), ("slave-lag-max", "2s")]));
+                    own.insert("ha-listen".to_owned(), plan.http.to_string());
+                }
+                local.start_broker_with_launcher(&plan.launcher, name, plan.remoting, own)?;
             }
             Program::Consumer(addresses) => {
                 let handled = self.handled.display().to_string();
@@ -164,16 +162,4 @@ impl Processes {
         let links = cuts.iter().flat_map(|(node, others)| between(&[*node], others));
         self.cluster.network.set(&links.collect::<Vec<_>>(), Trouble::Cut).await
     }
-}
-
-/// A broker gets the addresses that a replica would get at its node.
-fn broker(kind: MessageRunKind, name: String, plan: ReplicaPlan) -> BrokerPlan {
-    let mut own = on_any_disk();
-    own.insert("name".to_owned(), name.clone());
-    if kind == MessageRunKind::BrokerFailover {
-        // A silent master is given up after its lease, and a silent slave as soon.
-        own.extend(options([("replicate", "sync"), ("slave-lag-max", "2s")]));
-        own.insert("ha-listen".to_owned(), plan.http.to_string());
-    }
-    BrokerPlan { name, address: plan.remoting, launcher: plan.launcher, options: own }
 }
