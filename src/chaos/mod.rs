@@ -5,6 +5,7 @@ mod options;
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -63,7 +64,11 @@ pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failu
         && scenario.network != network::NetworkKind::Proxies
         && let Some(words) = namespaces::enter().await
     {
-        return inside(&words).await;
+        // The same command replaces this process, so that a signal for this process reaches the run.
+        let mut command = std::process::Command::new(&words[0]);
+        command.args(&words[1..]).arg(std::env::current_exe()?);
+        command.args(std::env::args_os().skip(1)).arg("--inside-namespaces");
+        return Err(command.exec().into());
     }
     let mut dir = DataDir::new(options.data_dir.as_deref(), "chaos")?;
     output::complain(format!("seed {seed}; data and logs in {}", dir.path.display()));
@@ -206,17 +211,6 @@ fn exit_code(verdict: Verdict) -> u8 {
 
 fn in_words(verdict: Verdict) -> String {
     format!("{}: {}", verdict.to_string().to_uppercase(), verdict.meaning())
-}
-
-/// The same command again, inside namespaces; answers its exit code.
-async fn inside(words: &[String]) -> Result<u8, Failure> {
-    let mut command = tokio::process::Command::new(&words[0]);
-    command.args(&words[1..]).arg(std::env::current_exe()?);
-    command.args(std::env::args_os().skip(1)).arg("--inside-namespaces");
-    // Ctrl-C at the terminal reaches both: the one inside stops in order, this one waits for it.
-    let status = command.status().await?;
-    let code = status.code().and_then(|code| u8::try_from(code).ok());
-    Ok(code.unwrap_or(FAILED))
 }
 
 /// Writes what clients did and were told, if that is asked for.
