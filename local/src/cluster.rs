@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::http::{Answer, Caller, read_status};
 use crate::log::{LogOutput, tail};
-use crate::plan::{CommandOptions, ProcessName, ReplicaPlan, arguments, options, replica_args};
+use crate::plan::{CommandOptions, Membership, ProcessName, ReplicaPlan, arguments, options};
 use crate::process::{Process, describe_exit, signpost};
 use crate::{Error, lock};
 
@@ -53,14 +53,9 @@ impl LocalCluster {
     /// A cluster without replicas. Its processes run `program` with these options, and write below `dir`.
     pub fn new(program: &Path, dir: &Path, options: CommandOptions) -> io::Result<LocalCluster> {
         fs::create_dir_all(dir.join("logs"))?;
-        Ok(LocalCluster {
-            program: program.to_owned(),
-            dir: dir.to_owned(),
-            options,
-            replicas: Mutex::default(),
-            processes: Mutex::default(),
-            callers: Mutex::default(),
-        })
+        let (program, dir) = (program.to_owned(), dir.to_owned());
+        let (replicas, processes, callers) = Default::default();
+        Ok(LocalCluster { program, dir, options, replicas, processes, callers })
     }
 
     /// Adds a replica, or changes how one is started from its next start on.
@@ -126,8 +121,30 @@ impl LocalCluster {
 
     /// The arguments with which a replica is started by this plan: `namesrv`, and its options.
     #[must_use]
-    pub fn replica_args(&self, id: u64, plan: &ReplicaPlan) -> Vec<String> {
-        replica_args(id, &lock(&self.replicas), plan, &self.data_dir(id), &self.options)
+    pub fn replica_args(&self, id: u64, replica: &ReplicaPlan) -> Vec<String> {
+        let is_named = |other: u64, plan: &ReplicaPlan| match plan.membership {
+            Membership::Bootstrapping => true,
+            Membership::Joining => other == id,
+            Membership::Joined => false,
+        };
+        let replicas = lock(&self.replicas);
+        let peers = replicas.iter().filter(|(other, plan)| is_named(**other, plan));
+        let peers: Vec<String> = peers.map(|(id, plan)| format!("{id}={}", plan.peer)).collect();
+        let mut own = options([
+            ("node-id", id.to_string()),
+            ("data-dir", self.data_dir(id).display().to_string()),
+            ("http-addr", replica.http.to_string()),
+            ("remoting-addr", replica.remoting.to_string()),
+            ("peer-addr", replica.peer_listen.unwrap_or(replica.peer).to_string()),
+            ("peers", peers.join(",")),
+        ]);
+        own.extend(self.options.clone());
+        own.extend(replica.options.clone());
+        let mut args = arguments("namesrv", own);
+        if replica.membership == Membership::Joining {
+            args.push("--join".to_owned());
+        }
+        args
     }
 
     /// Starts a broker that serves at `address`, unless its process is there already.
@@ -335,4 +352,30 @@ impl LocalCluster {
 pub fn leader_of(statuses: &BTreeMap<u64, Option<ClusterStatus>>) -> Option<(u64, u64)> {
     let leading = statuses.values().flatten().filter(|status| status.role == "leader");
     leading.map(|status| (status.term, status.node_id)).max()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn peers_are_told_who_bootstraps_and_who_joins_is_told_of_itself() {
+        let address = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
+        let memberships = [Membership::Bootstrapping, Membership::Joining, Membership::Joined];
+        let dir = tempfile::tempdir().expect("a directory of the test's own");
+        let cluster = LocalCluster::new(Path::new(""), dir.path(), options([("lease-ttl", "1s")]));
+        let cluster = cluster.expect("its directories are made");
+        for (id, membership) in (1..=3).zip(memberships) {
+            let plan = ReplicaPlan::new(address(80), address(90), address(id));
+            cluster.plan_replica(id.into(), ReplicaPlan { membership, ..plan });
+        }
+        let args = |id| cluster.replica_args(id, &cluster.plan(id).expect("it is planned"));
+        let peers = |id| args(id).iter().skip_while(|arg| *arg != "--peers").nth(1).cloned();
+        assert_eq!(peers(1).as_deref(), Some("1=127.0.0.1:1"));
+        assert_eq!(peers(2).as_deref(), Some("1=127.0.0.1:1,2=127.0.0.1:2"));
+        assert_eq!(peers(3).as_deref(), Some("1=127.0.0.1:1"));
+        let joins = [1, 2, 3].map(|id| args(id).contains(&"--join".to_owned()));
+        assert_eq!(joins, [false, true, false]);
+        assert!(args(1).windows(2).any(|pair| pair == ["--lease-ttl", "1s"]));
+    }
 }

@@ -158,7 +158,7 @@ impl Reply {
 
 /// Makes one request over a connection of its own.
 pub async fn send(
-    address: impl Display + Send,
+    address: impl Display,
     request: &Request,
     within: Duration,
 ) -> Result<Answer, String> {
@@ -166,17 +166,8 @@ pub async fn send(
 }
 
 /// Reads `path` over a connection of its own.
-pub async fn get(
-    address: impl Display + Send,
-    path: &str,
-    within: Duration,
-) -> Result<Answer, String> {
+pub async fn get(address: impl Display, path: &str, within: Duration) -> Result<Answer, String> {
     send(address, &Request::get(path), within).await
-}
-
-/// Whether a replica says that it is ready.
-pub async fn is_ready(address: impl Display + Send, within: Duration) -> bool {
-    get(address, "/readyz", within).await.is_ok_and(|answer| answer.status == 200)
 }
 
 /// Reads the status in an answer to `GET /v1/cluster`.
@@ -234,7 +225,7 @@ impl<C: Connect> Caller<C> {
     /// Makes a request, which the replica must answer within `deadline`.
     pub async fn ask(
         &mut self,
-        address: impl Display + Send,
+        address: impl Display,
         request: &Request,
         deadline: Duration,
     ) -> Reply {
@@ -262,7 +253,7 @@ impl<C: Connect> Caller<C> {
     /// more, over a new one.
     pub async fn get(
         &mut self,
-        address: impl Display + Send,
+        address: impl Display,
         path: &str,
         within: Duration,
     ) -> Result<Answer, String> {
@@ -277,7 +268,7 @@ impl<C: Connect> Caller<C> {
     /// Makes a request as [`Caller::get`] does. It must be one that may arrive twice.
     pub async fn send(
         &mut self,
-        address: impl Display + Send,
+        address: impl Display,
         request: &Request,
         within: Duration,
     ) -> Result<Answer, String> {

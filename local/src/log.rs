@@ -1,9 +1,9 @@
 //! The log of a child process: where it is written, and its end.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, PipeReader, PipeWriter, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, PipeReader, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::process::Stdio;
 
 use rustix::io::ioctl_fionbio;
 
@@ -25,32 +25,28 @@ pub enum LogOutput {
 }
 
 impl LogOutput {
-    /// Opens stdout and stderr, and the end of a pipe that must stay open as long as the process runs.
-    pub(crate) fn open(self, log: &Path) -> io::Result<(Stdio, Stdio, Option<PipeReader>)> {
+    /// Opens the output, and the end of a pipe that must stay open as long as the process runs.
+    pub(crate) fn open(self, log: &Path) -> io::Result<(OwnedFd, Option<PipeReader>)> {
         let file = match self {
             LogOutput::File => OpenOptions::new().create(true).append(true).open(log)?,
             LogOutput::FullDevice => OpenOptions::new().write(true).open("/dev/full")?,
-            LogOutput::ClosedPipe | LogOutput::StalledPipe => {
-                let (reader, mut writer) = io::pipe()?;
-                let unread = (self == LogOutput::StalledPipe).then_some(reader);
-                if unread.is_some() {
-                    fill(&mut writer)?;
-                }
-                return Ok((writer.try_clone()?.into(), writer.into(), unread));
-            }
+            LogOutput::ClosedPipe => return Ok((io::pipe()?.1.into(), None)),
+            LogOutput::StalledPipe => return full_pipe(),
         };
-        Ok((file.try_clone()?.into(), file.into(), None))
+        Ok((file.into(), None))
     }
 }
 
-/// Writes until the next byte would have to wait.
-fn fill(pipe: &mut PipeWriter) -> io::Result<()> {
-    ioctl_fionbio(&*pipe, true)?;
+/// Both ends of a pipe in which the next byte would have to wait.
+fn full_pipe() -> io::Result<(OwnedFd, Option<PipeReader>)> {
+    let (unread, mut pipe) = io::pipe()?;
+    ioctl_fionbio(&pipe, true)?;
     for piece in [&[0_u8; 4096][..], &[0; 1]] {
         while pipe.write(piece).is_ok() {}
     }
     // The child shares this setting, and its writes must block.
-    Ok(ioctl_fionbio(&*pipe, false)?)
+    ioctl_fionbio(&pipe, false)?;
+    Ok((pipe.into(), Some(unread)))
 }
 
 /// The last lines of a file, or why it cannot be read.

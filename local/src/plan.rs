@@ -1,10 +1,8 @@
-//! How the processes of a cluster are started: where each replica listens, which member it is, and its arguments.
-//! Pure.
+//! How the processes of a cluster are started: where each replica listens, and which member it is. Pure.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
 
 use crate::log::LogOutput;
 use crate::ports::Ports;
@@ -103,67 +101,8 @@ pub fn replica_name(id: u64) -> String {
     format!("namesrv-{id}")
 }
 
-/// The arguments of replica `id`. `cluster` are the options of all replicas.
-pub(crate) fn replica_args(
-    id: u64,
-    replicas: &BTreeMap<u64, ReplicaPlan>,
-    replica: &ReplicaPlan,
-    data_dir: &Path,
-    cluster: &CommandOptions,
-) -> Vec<String> {
-    let is_named = |other: u64, plan: &ReplicaPlan| match plan.membership {
-        Membership::Bootstrapping => true,
-        Membership::Joining => other == id,
-        Membership::Joined => false,
-    };
-    let peers = replicas.iter().filter(|(other, plan)| is_named(**other, plan));
-    let peers: Vec<String> = peers.map(|(id, plan)| format!("{id}={}", plan.peer)).collect();
-    let mut own = options([
-        ("node-id", id.to_string()),
-        ("data-dir", data_dir.display().to_string()),
-        ("http-addr", replica.http.to_string()),
-        ("remoting-addr", replica.remoting.to_string()),
-        ("peer-addr", replica.peer_listen.unwrap_or(replica.peer).to_string()),
-        ("peers", peers.join(",")),
-    ]);
-    own.extend(cluster.clone());
-    own.extend(replica.options.clone());
-    let mut args = arguments("namesrv", own);
-    if replica.membership == Membership::Joining {
-        args.push("--join".to_owned());
-    }
-    args
-}
-
 /// `command --name value …`
 pub(crate) fn arguments(command: &str, options: CommandOptions) -> Vec<String> {
     let options = options.into_iter().flat_map(|(name, value)| [format!("--{name}"), value]);
     std::iter::once(command.to_owned()).chain(options).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn peers_are_told_who_bootstraps_and_who_joins_is_told_of_itself() {
-        let address = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
-        let memberships = [Membership::Bootstrapping, Membership::Joining, Membership::Joined];
-        let replicas: BTreeMap<u64, ReplicaPlan> = (1..=3)
-            .zip(memberships)
-            .map(|(id, membership)| {
-                let plan = ReplicaPlan::new(address(80), address(90), address(id));
-                (id.into(), ReplicaPlan { membership, ..plan })
-            })
-            .collect();
-        let cluster = options([("lease-ttl", "1s")]);
-        let args = |id| replica_args(id, &replicas, &replicas[&id], Path::new("data"), &cluster);
-        let peers = |id| args(id).iter().skip_while(|arg| *arg != "--peers").nth(1).cloned();
-        assert_eq!(peers(1).as_deref(), Some("1=127.0.0.1:1"));
-        assert_eq!(peers(2).as_deref(), Some("1=127.0.0.1:1,2=127.0.0.1:2"));
-        assert_eq!(peers(3).as_deref(), Some("1=127.0.0.1:1"));
-        let joins = [1, 2, 3].map(|id| args(id).contains(&"--join".to_owned()));
-        assert_eq!(joins, [false, true, false]);
-        assert!(args(1).windows(2).any(|pair| pair == ["--lease-ttl", "1s"]));
-    }
 }

@@ -29,16 +29,10 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 /// start it.
 #[must_use]
 pub fn signpost(program: &Path, launcher: &[String], args: &[String]) -> Command {
-    let mut command = match launcher.split_first() {
-        None => Command::new(program),
-        Some((first, others)) => {
-            let mut command = Command::new(first);
-            command.args(others).arg(program);
-            command
-        }
-    };
+    let words: Vec<&Path> = launcher.iter().map(Path::new).chain([program]).collect();
+    let mut command = Command::new(words[0]);
     // Ctrl-C at the terminal is for the parent, which stops its children in order.
-    command.args(args).arg(EXIT_WITH_PARENT).process_group(0);
+    command.args(&words[1..]).args(args).arg(EXIT_WITH_PARENT).process_group(0);
     remove_own_variables(&mut command);
     command
 }
@@ -81,8 +75,8 @@ impl Process {
         log: &Path,
         output: LogOutput,
     ) -> io::Result<Process> {
-        let (stdout, stderr, unread) = output.open(log)?;
-        let child = command.stdin(Stdio::piped()).stdout(stdout).stderr(stderr).spawn();
+        let (out, unread) = output.open(log)?;
+        let child = command.stdin(Stdio::piped()).stdout(out.try_clone()?).stderr(out).spawn();
         let child = child.map_err(|error| {
             let program = command.get_program().display();
             io::Error::new(error.kind(), format!("{name} cannot be started: {program}: {error}"))

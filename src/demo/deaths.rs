@@ -58,41 +58,28 @@ impl Story<'_> {
         let tally = Counts::of_sends(&calls);
         let slowest = readable_duration(tally.slowest);
         say(format!("Messages meanwhile: {} sent; the slowest took {slowest}.", tally.done));
-        self.verdict.add(
-            "sends go on while the leader dies",
-            tally.is_clean(),
-            format!("{}; slowest {slowest}", tally.figures()),
-        );
-        let (mut answered, mut failures) = (0, Vec::new());
-        for id in survivors {
-            let is_read = |call: &Operation| call.read().is_some() && call.replica == id;
-            let reads = Counts::of(&calls, is_read);
-            answered += reads.done;
+        let figures = format!("{}; slowest {slowest}", tally.figures());
+        self.verdict.add("sends go on while the leader dies", tally.is_clean(), figures);
+        let of_survivor = |id| {
+            let reads = Counts::of(&calls, |call| call.read().is_some() && call.replica == id);
             let failed = reads.failed + reads.unknown;
-            if failed > 0 {
-                failures.push(format!("{failed} at replica {id} ({})", reads.last_failure));
-            }
-        }
+            (failed > 0).then(|| format!("{failed} at replica {id} ({})", reads.last_failure))
+        };
+        let failures: Vec<String> = survivors.into_iter().filter_map(of_survivor).collect();
+        let answered = Counts::of(&calls, |call| call.read().is_some()).done;
         let failed = if failures.is_empty() { "0".to_owned() } else { failures.join(", ") };
-        self.verdict.add(
-            "no local read at a survivor fails",
-            failures.is_empty() && answered > 0,
-            format!("{answered} answered, {failed} failed"),
-        );
-        let writes = Counts::of(&calls, |call| call.write().is_some());
+        let figures = format!("{answered} answered, {failed} failed");
+        let kept = failures.is_empty() && answered > 0;
+        self.verdict.add("no local read at a survivor fails", kept, figures);
+        let Counts { done, failed, unknown, .. } =
+            Counts::of(&calls, |call| call.write().is_some());
         let lost = lost_writes(&self.cluster.client, &calls).await?;
         say(format!(
-            "Writes to the name service: {} acknowledged, {} refused, {} of unknown outcome.",
-            writes.done, writes.failed, writes.unknown
+            "Writes to the name service: {done} acknowledged, {failed} refused, {unknown} of unknown outcome."
         ));
-        self.verdict.add(
-            "no acknowledged write is lost",
-            lost == 0 && writes.done > 0,
-            format!(
-                "{} acknowledged, {lost} lost; writes went on {took} after the kill",
-                writes.done
-            ),
-        );
+        let figures =
+            format!("{done} acknowledged, {lost} lost; writes went on {took} after the kill");
+        self.verdict.add("no acknowledged write is lost", lost == 0 && done > 0, figures);
         self.sends.extend(calls);
         Ok(leader)
     }
@@ -156,12 +143,9 @@ impl Story<'_> {
         }
         sleep(BEFORE_KILL / 2).await;
         let calls = traffic.stop().await?;
-        let tally = Counts::of_sends(&calls);
+        let tally @ Counts { done, retried, .. } = Counts::of_sends(&calls);
         self.sends.extend(calls);
-        say(format!(
-            "Messages meanwhile: {} sent, {} of them at the second attempt.",
-            tally.done, tally.retried
-        ));
+        say(format!("Messages meanwhile: {done} sent, {retried} of them at the second attempt."));
         self.verdict.add(
             "a killed broker is gone everywhere, within its lease and two scans at the latest",
             last <= limit && told.is_some_and(|after| after <= limit),
@@ -214,15 +198,11 @@ impl Story<'_> {
         cluster.local.stop(slave).await;
         let stored = stored::ids(&cluster.local, slave, PAIR_TOPIC).await?;
         let ids = acknowledged(&calls).remove(name).unwrap_or_default();
-        let lost = ids.difference(&stored).count();
-        self.verdict.add(
-            "a slave takes over with every acknowledged message",
-            lost == 0 && !ids.is_empty(),
-            format!(
-                "{} acknowledged, {lost} missing; sends went on {took} after the kill",
-                ids.len()
-            ),
-        );
+        let (sent, lost) = (ids.len(), ids.difference(&stored).count());
+        let figures =
+            format!("{sent} acknowledged, {lost} missing; sends went on {took} after the kill");
+        let kept = lost == 0 && sent > 0;
+        self.verdict.add("a slave takes over with every acknowledged message", kept, figures);
         Ok(())
     }
 }

@@ -157,11 +157,8 @@ impl<'a> Story<'a> {
         let (tally, brokers) = (Counts::of_sends(&calls), acknowledged(&calls).len());
         self.sends.extend(calls);
         say(format!("{} messages are sent, to {brokers} brokers.", tally.done));
-        self.verdict.add(
-            "no send fails while all is well",
-            tally.is_clean() && brokers == BROKERS.len(),
-            tally.figures(),
-        );
+        let kept = tally.is_clean() && brokers == BROKERS.len();
+        self.verdict.add("no send fails while all is well", kept, tally.figures());
         self.compare_routes("all replicas answer the route with the same bytes").await?;
         Ok(producer)
     }

@@ -136,14 +136,11 @@ impl Counts {
                     tally.retried += u64::from(answer.attempts > 1);
                     tally.slowest = tally.slowest.max(operation.ended - operation.began);
                 }
-                Outcome::Refused(why) => {
-                    tally.failed += 1;
-                    tally.last_failure.clone_from(why);
-                }
-                Outcome::Unknown(why) => {
-                    tally.unknown += 1;
-                    tally.last_failure.clone_from(why);
-                }
+                Outcome::Refused(_) => tally.failed += 1,
+                Outcome::Unknown(_) => tally.unknown += 1,
+            }
+            if let Outcome::Refused(why) | Outcome::Unknown(why) = &operation.outcome {
+                tally.last_failure.clone_from(why);
             }
         }
         tally
