@@ -1,6 +1,5 @@
-//! A broker on 9876 that closes its connection to one replica and keeps the others stays; once the
-//! last is closed it is gone everywhere, long before its lease has ended. When a load balancer closes
-//! every connection, the brokers that are still alive stay in the routes.
+//! A broker on 9876 stays in the routes while it lives, whichever of its connections are closed. When its process ends, it is
+//! gone from all replicas about a second later, long before its lease has ended.
 
 use std::time::Duration;
 
@@ -10,6 +9,12 @@ use crate::support::scripted::ScriptedBroker;
 
 /// So long a broker has for coming back, and once more.
 const TWO_GRACES: Duration = Duration::from_millis(2_500);
+/// Several times the grace for those who come back.
+const SPAN: Duration = Duration::from_secs(5);
+/// More than die in one test.
+const ALIVE: usize = 9;
+/// Long enough for the leader to ask about a connection that was closed.
+const QUIET: Duration = Duration::from_secs(2);
 
 #[tokio::test]
 async fn who_closes_one_connection_stays_and_who_closes_all_goes() {
@@ -34,9 +39,6 @@ async fn who_closes_one_connection_stays_and_who_closes_all_goes() {
     cluster.until_routed("stock", false).await;
 }
 
-/// Several times the grace for those who come back.
-const SPAN: Duration = Duration::from_secs(5);
-
 /// A load balancer that restarts closes every connection of every broker. They live, and come back with
 /// their next registration, 30 s later: nobody is taken away meanwhile.
 #[tokio::test]
@@ -59,4 +61,63 @@ async fn a_load_balancer_that_closes_every_connection_takes_nobody_away() {
     // One ends before it has come back: nobody has a connection that could tell.
     brokers.pop().expect("there are three").kill_until_gone(&cluster).await;
     cluster.until_routed("one", true).await;
+}
+
+#[tokio::test]
+async fn a_killed_broker_goes_whatever_replicas_it_was_connected_to_and_while_one_is_down() {
+    let cluster = Cluster::start(Settings::default()).await;
+    let (leader, [stays, dies]) = cluster.roles().await;
+    let (to_leader, to_follower) = (cluster.remoting(leader), cluster.remoting(stays));
+    let (to_both, to_all) = ([to_leader, to_follower], cluster.name_servers());
+    // Others live on: when most of all brokers are missing, nobody's lease is ended.
+    let mut alive = Vec::new();
+    for number in 0..ALIVE {
+        alive.push(ScriptedBroker::routed(&cluster, &format!("alive-{number}"), &to_both).await);
+    }
+    for (name, known) in [("leader", to_leader), ("follower", to_follower)] {
+        ScriptedBroker::routed(&cluster, name, &[known]).await.kill_until_gone(&cluster).await;
+    }
+    let before = ScriptedBroker::routed(&cluster, "registered-before", &to_all).await;
+    cluster.kill(dies);
+    before.kill_until_gone(&cluster).await;
+    for (name, known) in [("leader-alone", to_leader), ("follower-alone", to_follower)] {
+        ScriptedBroker::routed(&cluster, name, &[known]).await.kill_until_gone(&cluster).await;
+    }
+    // One that was restarted since never had a connection of it.
+    let after = ScriptedBroker::routed(&cluster, "registered-after", &to_both).await;
+    cluster.start_replica(dies).await;
+    after.kill_until_gone(&cluster).await;
+    for number in 0..ALIVE {
+        cluster.until_routed(&format!("alive-{number}"), true).await;
+    }
+}
+
+#[tokio::test]
+async fn a_killed_broker_goes_when_a_replica_was_replaced_by_one_that_it_does_not_know() {
+    let mut cluster = Cluster::start(Settings::default().allow_removals()).await;
+    let (leader, [_, lost]) = cluster.roles().await;
+    let broker = ScriptedBroker::routed(&cluster, "broker", &cluster.name_servers()).await;
+    cluster.kill(lost);
+    cluster.command(leader, &format!("remove {lost}")).await.unwrap();
+    cluster.add(leader, 4).await;
+    cluster.command(leader, "promote 4").await.unwrap();
+    cluster.ready(4).await;
+    broker.kill_until_gone(&cluster).await;
+}
+
+#[tokio::test]
+async fn a_killed_broker_goes_when_one_of_its_connections_was_closed_twice() {
+    let cluster = Cluster::start(Settings::default()).await;
+    let mut name_servers = cluster.name_servers();
+    let proxy = Proxy::start(&name_servers[2..]).await;
+    name_servers[2] = proxy.address;
+    let broker = ScriptedBroker::start("broker", &name_servers).await;
+    broker.register(0).await;
+    proxy.close_all().await;
+    // The new connection begins an epoch, which the others have not renewed when it is closed, too.
+    broker.register(0).await;
+    proxy.close_all().await;
+    cluster.until_routed("broker", true).await;
+    cluster.stay_routed(QUIET, &["broker"]).await;
+    broker.kill_until_gone(&cluster).await;
 }

@@ -71,9 +71,8 @@ async fn a_replica_whose_disk_was_full_comes_back_with_all_that_was_acknowledged
 
     cluster.start_replica(full).await;
     for key in 0..acknowledged {
-        let path = format!("/v1/kv/ns/key-{key}");
-        let found = cluster.read(full, &path).await;
-        assert_eq!(found.status, 200, "{path}: {}", found.text());
+        let found = cluster.read(full, &format!("/v1/kv/ns/key-{key}")).await;
+        assert_eq!(found.status, 200, "key-{key}: {}", found.text());
     }
     until("its vote counts again", || cluster.status(full)).await;
 }

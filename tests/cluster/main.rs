@@ -1,9 +1,9 @@
 //! Three real processes of the name service on loopback, killed, paused and started again: what the
-//! claims of docs/GUARANTEES.md look like from outside. One behaviour, one file.
+//! claims of docs/GUARANTEES.md look like from outside. Each file has one subject.
 //!
 //! ```text
 //! cargo test --test cluster              all
-//! cargo test --test cluster expiry       one
+//! cargo test --test cluster leases       one
 //! ```
 //!
 //! Every test also fails on an unexpected warning in a replica's log, on a replica that ends by
@@ -21,7 +21,6 @@ mod addresses;
 mod all_killed;
 mod backup;
 mod bootstrap;
-mod brake;
 mod broker_and_producer;
 mod closed_connection;
 mod commands;
@@ -29,26 +28,21 @@ mod console;
 mod consumers;
 mod deposed_leader;
 mod drain_and_history;
-mod expiry;
 mod expiry_race;
 mod failover;
 mod full_disk;
 mod graceful_stop;
 mod groups;
-mod heartbeats;
-mod inherited_expiry;
-mod killed_broker;
 mod lagging;
 mod late_writes;
+mod leases;
 mod migrate;
 mod new_leader;
 mod paused;
 mod released;
 mod replication;
-mod restart_race;
 mod restored_disk;
 mod rollout;
 mod topics;
 mod when_brokers_leave;
-mod when_our_brokers_leave;
 mod wiped_replica;

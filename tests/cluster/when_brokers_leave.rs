@@ -1,33 +1,37 @@
-//! When brokers on 9876 leave the routes of all replicas: the table of docs/GUARANTEES.md, "Closed
+//! When brokers on 9876, and embedded ones, leave the routes of all replicas: the table of docs/GUARANTEES.md, "Closed
 //! connections", row by row, for brokers that know every replica and for those that know one address
 //! before them, with all replicas up and with one that has died since.
 
 use std::time::Duration;
 
-use tokio::time::{Instant, interval};
+use signpost_client::ReadMode;
+use tokio::time::{Instant, interval, sleep};
 
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::process::Process;
 use crate::support::proxy::Proxy;
 use crate::support::scripted::{GONE_WITHIN, ScriptedBroker};
 
-/// What some of the brokers ask for.
+/// What some of the scripted brokers ask for.
 const TTL: Duration = Duration::from_secs(6);
-/// Long enough for the replicas to tell each other who is connected to them.
+/// A killed broker that is gone within [`GONE_WITHIN`] has not waited for this lease.
+const EMBEDDED_TTL: Duration = Duration::from_secs(10);
+/// Long enough for the leader to ask about a closed connection, and for the replicas to tell each other of new ones.
 const QUIET: Duration = Duration::from_secs(2);
 /// Longer than all of it takes.
 const LONG: Duration = Duration::from_secs(600);
 
 #[tokio::test]
-async fn while_all_replicas_are_up() {
-    row_by_row(false).await;
+async fn scripted_brokers_while_all_replicas_are_up() {
+    scripted_rows(false).await;
 }
 
 #[tokio::test]
-async fn while_one_replica_is_down() {
-    row_by_row(true).await;
+async fn scripted_brokers_while_one_replica_is_down() {
+    scripted_rows(true).await;
 }
 
-async fn row_by_row(one_dies: bool) {
+async fn scripted_rows(one_dies: bool) {
     // Leases are looked at more often than this, because some are shorter than usual.
     let cluster = Cluster::start(Settings::default().scan_every(TTL)).await;
     let name_servers = cluster.name_servers();
@@ -42,7 +46,7 @@ async fn row_by_row(one_dies: bool) {
     if one_dies {
         cluster.kill(cluster.follower().await);
     }
-    tokio::join!(leave(&cluster, direct), leave(&cluster, proxied));
+    tokio::join!(end_scripted(&cluster, direct), end_scripted(&cluster, proxied));
 }
 
 /// Brokers that know the same addresses, one for each row.
@@ -57,7 +61,7 @@ async fn start(group: &str, servers: &[std::net::SocketAddr]) -> [ScriptedBroker
     [killed, leaving, start("frozen", Some(TTL)).await, start("living", Some(TTL)).await]
 }
 
-async fn leave(cluster: &Cluster, [killed, leaving, frozen, living]: [ScriptedBroker; 4]) {
+async fn end_scripted(cluster: &Cluster, [killed, leaving, frozen, living]: [ScriptedBroker; 4]) {
     let rows = async {
         // The last that is heard of it, though it keeps its connections and its port.
         frozen.register(0).await;
@@ -87,4 +91,62 @@ async fn leave(cluster: &Cluster, [killed, leaving, frozen, living]: [ScriptedBr
         () = renewals => {}
         () = cluster.stay_routed(LONG, &living_topic) => {}
     }
+}
+
+#[tokio::test]
+async fn embedded_brokers_while_all_replicas_are_up() {
+    embedded_rows(false).await;
+}
+
+#[tokio::test]
+async fn embedded_brokers_while_one_replica_is_down() {
+    embedded_rows(true).await;
+}
+
+async fn embedded_rows(one_dies: bool) {
+    // Half of the brokers go, so one that is slow would be enough for the brake.
+    let settings = Settings::ttl(EMBEDDED_TTL).option("brake-share", "1.0");
+    let mut cluster = Cluster::start(settings).await;
+    let proxy = Proxy::start(&cluster.http_servers()).await;
+    let mut rows = Vec::new();
+    for (way, namesrv) in [("direct", cluster.namesrv()), ("proxied", proxy.address.to_string())] {
+        let row = ["killed", "stopped", "frozen", "living"].map(|row| {
+            let (name, address) = (format!("{row}-{way}"), cluster.port());
+            let process = cluster.start_broker(&name, address, &[("namesrv", &namesrv)]);
+            (name, process)
+        });
+        for (name, _) in &row {
+            cluster.until_routed(name, true).await;
+        }
+        rows.push(row);
+    }
+    let names: Vec<&str> = rows.iter().flatten().map(|(name, _)| &**name).collect();
+    proxy.close_all().await;
+    cluster.stay_routed(QUIET, &names).await;
+    if one_dies {
+        cluster.kill(cluster.follower().await);
+    }
+    let [direct, proxied] = &mut rows[..] else { unreachable!("there are two ways") };
+    let leaving = async {
+        tokio::join!(end_embedded(&cluster, direct), end_embedded(&cluster, proxied));
+        // A living broker that had stopped renewing with the others would be gone by then.
+        sleep(EMBEDDED_TTL / 4).await;
+    };
+    tokio::select! {
+        () = leaving => {}
+        () = cluster.stay_routed(10 * EMBEDDED_TTL, &["living-direct", "living-proxied"]) => {}
+    }
+}
+
+async fn end_embedded(cluster: &Cluster, brokers: &mut [(String, Process); 4]) {
+    let [killed, stopped, frozen, _living] = brokers;
+    let at = Instant::now();
+    killed.1.kill();
+    frozen.1.pause().await;
+    stopped.1.stop().await;
+    let route = cluster.client().route(&stopped.0, ReadMode::Linearizable).await;
+    assert_eq!(route.expect("an answer").value, None, "it has unregistered before its end");
+    cluster.until_gone(&killed.0, at, GONE_WITHIN).await;
+    // A leader that has stalled gives every lease its full ttl again.
+    cluster.until_gone(&frozen.0, at, 2 * EMBEDDED_TTL + GONE_WITHIN).await;
 }

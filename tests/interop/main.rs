@@ -18,8 +18,7 @@
 //! | [`promotion`] | a slave that comes back as master takes the master's place at one index |
 //! | [`roles`] | after random changes of role, crashes and stops, a stock name server and the replicas list the same addresses |
 //! | [`failovers`] | leaders die, replicas restart, the quorum is lost: no send fails, no live broker leaves; programs find the cluster by its address server, too |
-//! | [`deaths`] | a killed broker leaves at once, though a replica is down, and a frozen one in time; a replica's end, or a cut wire to it, takes nobody away |
-//! | [`leaving`] | a load balancer that closes all connections takes nobody away; brokers behind it leave when they are gone |
+//! | [`deaths`] | a killed broker leaves at once, though a replica is down, and a frozen one in time; a replica's end, a cut wire to it, or a load balancer that closes all connections, takes nobody away |
 //! | [`migration`] | an installation under load is moved from stock name servers and back: no send fails, no message is lost |
 //! | [`our_broker`] | stock producers, push consumers and `mqadmin` with the embedded broker |
 //! | [`consumers`] | our consumers with stock brokers and name servers, and in one group with stock consumers |
@@ -39,7 +38,6 @@ mod controller;
 mod deaths;
 mod differential;
 mod failovers;
-mod leaving;
 mod migration;
 mod our_broker;
 mod promotion;

@@ -74,8 +74,7 @@ async fn read(replica: SocketAddr, states: Arc<Mutex<States>>) {
     let mut path = local.clone();
     loop {
         let seen = http::get(replica, &path).await.expect("a replica that nobody harms");
-        let (modified, index) =
-            (seen.modified().expect("it says so"), seen.index().expect("it says so"));
+        let (modified, index) = seen.modified().zip(seen.index()).expect("it says so");
         let shown = if seen.status == 200 { addresses(&seen.json()) } else { BTreeMap::new() };
         let known = lock(&states).entry(modified).or_insert_with(|| shown.clone()).clone();
         assert_eq!(known, shown, "{replica} at index {modified}");

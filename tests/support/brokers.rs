@@ -1,7 +1,5 @@
 //! Registrations as tests make them.
 
-use std::time::Duration;
-
 use signpost_client::types::{BrokerEntry, Heartbeat, Registered, Registration, TopicConfig};
 use signpost_client::{
     BrokerIdentity, CallError, Client, LeaseKeeper, LeaseOptions, LeaseStatus, ReadMode,
@@ -49,29 +47,6 @@ pub(crate) async fn register(
 pub(crate) async fn heartbeat(client: &Client, name: &str, epoch: u64) -> Result<(), CallError> {
     let heartbeat = Heartbeat { incarnation: Some(1), epoch };
     client.heartbeat(&identity(name), heartbeat).await.map(drop)
-}
-
-/// A heartbeat around the end of the lease: it is acknowledged, and the broker stays for a whole `ttl`, or it is refused,
-/// and the broker is gone. Answers whether it was acknowledged.
-pub(crate) async fn renewed_or_gone(
-    client: &Client,
-    name: &str,
-    epoch: u64,
-    ttl: Duration,
-) -> bool {
-    let invoked = Instant::now();
-    match heartbeat(client, name, epoch).await {
-        Ok(()) => {
-            listed_until(client, name, epoch, invoked + ttl, "an acknowledged heartbeat").await;
-            true
-        }
-        Err(gone) if gone.status() == Some(410) => {
-            let route = client.route(name, ReadMode::Linearizable).await.expect("an answer");
-            assert_eq!(route.value, None, "{name} was refused as expired, and is still there");
-            false
-        }
-        Err(other) => panic!("{name}: {other}"),
-    }
 }
 
 /// A broker that keeps its registration alive, and is registered.
