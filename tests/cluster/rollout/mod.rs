@@ -5,7 +5,6 @@ mod health;
 mod manuals;
 mod metrics;
 mod pods;
-mod systemd;
 mod upgrade;
 
 use std::fs;

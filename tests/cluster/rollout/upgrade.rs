@@ -22,6 +22,14 @@ enum Release {
     Present,
 }
 
+impl Release {
+    /// Words before a command that make it run the program of this release.
+    fn launcher(self) -> Vec<String> {
+        let former = ["sh", "-c", r#"shift; exec "$0" "$@""#, &former_program()].map(str::to_owned);
+        if matches!(self, Release::Former) { former.into() } else { Vec::new() }
+    }
+}
+
 /// How a replica is taken down, and how it catches up.
 #[derive(Debug, Clone, Copy)]
 enum Restart {
@@ -41,37 +49,37 @@ async fn up_and_back_and_up_again_under_load() {
     let mut cluster = Cluster::prepare(settings).await;
     start_former(&cluster).await;
     let address = cluster.port();
-    let _former_broker = cluster.start_broker_by(&former_launcher(), "former", address, &[]);
+    let _former = cluster.start_broker_by(&Release::Former.launcher(), "former", address, &[]);
     cluster.registered_at("former", address).await;
-    let _present_broker = cluster.registered_broker("present").await;
+    let _present = cluster.registered_broker("present").await;
     let _keeper = keep(cluster.client(), "kept", &["kept"]).await;
-    let load = UpgradeLoad::start(&cluster).await;
+    let mut upgrade = Upgrade::start(&cluster).await;
     let before = epochs(&cluster).await;
 
     for restart in [Restart::Graceful, Restart::Killed] {
         for id in cluster.ids() {
             let early = cluster.command(id, "finish-upgrade").await;
             early.expect_err("a replica runs the former release");
-            replace(&cluster, &load, id, Release::Present, restart).await;
+            upgrade.replace(&cluster, id, Release::Present, restart).await;
         }
         // Only this release changes topics on the brokers, and it notes that in the log.
         cluster.signpost(&format!("topic create stays-{restart:?}")).await.ok();
         cluster.signpost("topic create goes").await.ok();
         cluster.signpost("topic delete goes").await.ok();
         for id in cluster.ids() {
-            replace(&cluster, &load, id, Release::Former, restart).await;
+            upgrade.replace(&cluster, id, Release::Former, restart).await;
         }
         cluster.until_routed(&format!("stays-{restart:?}"), true).await;
         cluster.until_routed("goes", false).await;
     }
     for id in cluster.ids() {
-        replace(&cluster, &load, id, Release::Present, Restart::Graceful).await;
+        upgrade.replace(&cluster, id, Release::Present, Restart::Graceful).await;
     }
     cluster.command(1, "finish-upgrade").await.expect("all run this release");
-    load.writes.until_more(50).await;
+    upgrade.writes.until_more(50).await;
 
     assert_eq!(epochs(&cluster).await, before, "no broker had to register again");
-    load.judge(&cluster).await;
+    upgrade.judge(&cluster).await;
     cluster.signpost("produce stays-Killed --count 100").await.ok();
     cluster.converged().await;
 }
@@ -103,12 +111,12 @@ async fn the_former_program_stops_once_the_upgrade_is_finished() {
             }
         }
         cluster.terminate(3).ended().await;
-        launch(&cluster, 3, Release::Former);
+        cluster.launch_by(3, Release::Former.launcher());
         stops_unserved(&cluster, 3, unreadable).await;
 
         cluster.launch_joining(newcomer);
         cluster.kill(newcomer);
-        launch(&cluster, newcomer, Release::Former);
+        cluster.launch_by(newcomer, Release::Former.launcher());
         until("the new replica serves", || cluster.status(newcomer)).await;
         let added = cluster.command(1, &format!("add {newcomer} {}", cluster.peer(newcomer))).await;
         eprintln!("adding replica {newcomer}: {added:?}");
@@ -117,53 +125,9 @@ async fn the_former_program_stops_once_the_upgrade_is_finished() {
     cluster.converged().await;
 }
 
-/// Words before a command that run the former program in the place of the present one.
-fn former_launcher() -> Vec<String> {
-    ["sh", "-c", r#"shift; exec "$0" "$@""#, &former_program()].map(str::to_owned).into()
-}
-
-fn launch(cluster: &Cluster, id: u64, release: Release) {
-    match release {
-        Release::Former => cluster.launch_by(id, former_launcher()),
-        Release::Present => cluster.launch(id),
-    }
-}
-
 async fn start_former(cluster: &Cluster) {
-    cluster.ids().into_iter().for_each(|id| launch(cluster, id, Release::Former));
+    cluster.ids().into_iter().for_each(|id| cluster.launch_by(id, Release::Former.launcher()));
     cluster.start_all().await;
-}
-
-/// Restarts one replica with this release. Then each replica leads for a while, so that each release serves the other.
-async fn replace(
-    cluster: &Cluster,
-    load: &UpgradeLoad,
-    id: u64,
-    release: Release,
-    restart: Restart,
-) {
-    eprintln!("replica {id}: {restart:?}, then {release:?}");
-    match restart {
-        Restart::Graceful => cluster.take(id).stop().await,
-        Restart::Killed => {
-            let_lead(cluster, id).await;
-            let killed = Instant::now();
-            cluster.kill(id);
-            let (leader, _) = cluster.leader().await;
-            load.note_failover(killed);
-            let missed = cluster.status(leader).await.expect("a status").applied + 10;
-            for other in cluster.others(id) {
-                let purged = || cluster.metric(other, "signpost_log_purged_index");
-                until_seen("what the replica lacks is purged", purged, |at| *at > missed).await;
-            }
-        }
-    }
-    launch(cluster, id, release);
-    cluster.answers(id, "/readyz?quorum", 200).await;
-    for leader in cluster.ids() {
-        let_lead(cluster, leader).await;
-        load.writes.until_more(15).await;
-    }
 }
 
 async fn let_lead(cluster: &Cluster, id: u64) {
@@ -187,7 +151,7 @@ async fn stops_unserved(cluster: &Cluster, id: u64, unreadable: &str) {
             if let Ok(answer) = http::get(cluster.http(id), "/v1/kv/after/key").await {
                 assert!(answer.status >= 500, "replica {id} answers {}", answer.text());
             }
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            sleep(Duration::from_millis(5)).await;
         }
     };
     let ended = tokio::select! {
@@ -208,8 +172,8 @@ const NAMESPACE: &str = "upgrade";
 /// Between two calls of one task. It leaves the replicas time to start.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Clients with the library's default deadlines, which keep calling.
-struct UpgradeLoad {
+/// An upgrade under load: clients with the library's default deadlines keep calling while replicas are replaced.
+struct Upgrade {
     /// The keys whose writes were acknowledged. Each one's value is its own name.
     written: Arc<Mutex<Vec<String>>>,
     writes: Load<Call>,
@@ -218,13 +182,13 @@ struct UpgradeLoad {
     /// Whether a single replica has answered.
     direct_reads: Load<bool>,
     /// From each kill of a leader until there was another one.
-    failovers: Mutex<Vec<Range<Instant>>>,
+    failovers: Vec<Range<Instant>>,
 }
 
 /// From when to when a call lasted, and its error.
 type Call = (Range<Instant>, Option<String>);
 
-impl UpgradeLoad {
+impl Upgrade {
     async fn start(cluster: &Cluster) -> Self {
         let client = cluster.client();
         client.put_kv(NAMESPACE, "first", "first", None).await.expect("a write");
@@ -238,12 +202,33 @@ impl UpgradeLoad {
         let (replicas, keys) = (cluster.http_servers(), Arc::clone(&written));
         let direct_reads =
             Load::start(3, move |task, _| read_at(replicas[task as usize], latest(&keys)));
-        Self { written, writes, reads, registrations, direct_reads, failovers: Mutex::default() }
+        Self { written, writes, reads, registrations, direct_reads, failovers: Vec::new() }
     }
 
-    /// There has been no leader from then until now.
-    fn note_failover(&self, since: Instant) {
-        self.failovers.lock().unwrap().push(since..Instant::now());
+    /// Restarts one replica with this release. Then each replica leads for a while, so that each release serves the other.
+    async fn replace(&mut self, cluster: &Cluster, id: u64, release: Release, restart: Restart) {
+        eprintln!("replica {id}: {restart:?}, then {release:?}");
+        match restart {
+            Restart::Graceful => cluster.take(id).stop().await,
+            Restart::Killed => {
+                let_lead(cluster, id).await;
+                let killed = Instant::now();
+                cluster.kill(id);
+                let (leader, _) = cluster.leader().await;
+                self.failovers.push(killed..Instant::now());
+                let missed = cluster.status(leader).await.expect("a status").applied + 10;
+                for other in cluster.others(id) {
+                    let purged = || cluster.metric(other, "signpost_log_purged_index");
+                    until_seen("what the replica lacks is purged", purged, |at| *at > missed).await;
+                }
+            }
+        }
+        cluster.launch_by(id, release.launcher());
+        cluster.answers(id, "/readyz?quorum", 200).await;
+        for leader in cluster.ids() {
+            let_lead(cluster, leader).await;
+            self.writes.until_more(15).await;
+        }
     }
 
     /// Ends it. No read may have failed outside a failover, and every replica must have every acknowledged write.
@@ -252,9 +237,8 @@ impl UpgradeLoad {
         let changed = self.registrations.stop().await.into_iter().flatten().max();
         let direct = self.direct_reads.stop().await;
         let written = self.written.lock().unwrap().clone();
-        let failovers = self.failovers.into_inner().expect("no task has failed");
         let is_apart = |(call, _): &&Call| {
-            failovers.iter().all(|gap| call.end < gap.start || gap.end < call.start)
+            self.failovers.iter().all(|gap| call.end < gap.start || gap.end < call.start)
         };
         for (what, calls) in [("writes", &writes), ("reads", &reads)] {
             let has_failed = |(_, error): &&Call| error.is_some();
@@ -268,7 +252,7 @@ impl UpgradeLoad {
             );
         }
         let answered = direct.iter().filter(|is_answered| **is_answered).count();
-        let gaps: Vec<_> = failovers.iter().map(|gap| gap.end - gap.start).collect();
+        let gaps: Vec<_> = self.failovers.iter().map(|gap| gap.end - gap.start).collect();
         eprintln!("{answered} reads answered by single replicas; failovers took {gaps:?}");
         let changed = changed.expect("a registration was acknowledged");
         for id in cluster.up() {
