@@ -27,26 +27,19 @@ fn is_wanted(name: &str) -> bool {
 /// Runs those that the command line wants, one after the other.
 pub fn run(tests: &[Test]) -> ExitCode {
     let begun = Instant::now();
-    let (mut passed, mut failed, mut filtered_out) = (0, 0, 0);
-    for &(name, test) in tests {
-        if !is_wanted(name) {
-            filtered_out += 1;
-            continue;
-        }
+    let wanted: Vec<_> = tests.iter().filter(|(name, _)| is_wanted(name)).collect();
+    let mut failed = 0;
+    for &&(name, test) in &wanted {
         // A thread of its own has the test's name, and a panic ends no other test.
-        let ended = thread::Builder::new().name(name.to_owned()).spawn(test);
-        match ended.expect("a thread can be had").join() {
-            Ok(Ok(())) => {
-                passed += 1;
-                println!("test {name} ... ok");
-            }
-            ended => {
-                failed += 1;
-                let why = ended.map_or_else(|_| "it panicked".to_owned(), |said| said.unwrap_err());
-                println!("test {name} ... FAILED\n{why}");
-            }
+        let running = thread::Builder::new().name(name.to_owned()).spawn(test).expect("a thread");
+        if let Err(why) = running.join().unwrap_or_else(|_| Err("it panicked".to_owned())) {
+            failed += 1;
+            println!("test {name} ... FAILED\n{why}");
+        } else {
+            println!("test {name} ... ok");
         }
     }
+    let (passed, filtered_out) = (wanted.len() - failed, tests.len() - wanted.len());
     let word = if failed == 0 { "ok" } else { "FAILED" };
     println!(
         "\ntest result: {word}. {passed} passed; {failed} failed; 0 ignored; 0 measured; \

@@ -28,13 +28,13 @@ use super::{http, logs};
 /// Tests that measure times run alone; all others share the machine.
 static MACHINE: RwLock<()> = RwLock::const_new(());
 
-/// What any replica may say: openraft names each call that found nobody, which is what happens when
-/// peers are killed, paused and started; in the moment between bootstrapping a cluster and naming it the
-/// first calls of the bootstrapping replica are refused, by peers that learn of it right after; and on a busy
-/// machine a leader with short leases may be out of touch for a quarter of one, which harms nobody.
+/// Warnings that any replica may log.
 const ALLOWED_ALWAYS: &[&str] = &[
+    // openraft logs each call that reaches nobody, as happens when peers are killed, paused and started.
     " WARN openraft::",
+    // Peers refuse the first calls of the bootstrapping replica, until they learn the cluster's name.
     "this replica belongs to no cluster yet, and was not expected in yours",
+    // On a busy machine a leader may be out of touch for a quarter of a short lease, which harms nobody.
     " WARN signpost_raft::status: no quorum: ",
     "no quorum confirmed this leader for a while: each broker has its full ttl again",
     "no leader speaks to this replica",
@@ -241,9 +241,8 @@ impl Cluster {
 
     /// Runs `signpost produce` with so much patience that it sends no message a second time.
     pub(crate) async fn produce_once(&self, words: &str) {
-        self.signpost(&format!("produce {words} --attempt-timeout 30s --send-timeout 30s"))
-            .await
-            .ok();
+        let line = format!("produce {words} --attempt-timeout 30s --send-timeout 30s");
+        self.signpost(&line).await.ok();
     }
 
     /// Runs `signpost` as whoever can read the admin token of this replica.
@@ -296,7 +295,7 @@ impl Cluster {
         let options = [("segment-size", "8MiB")].iter().chain(more);
         let options = options.map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
         self.local.start_broker_with_launcher(launcher, name, at, options).expect("it starts");
-        self.local.take(name).expect("it was started").into()
+        Process(self.local.take(name).expect("it was started"))
     }
 
     /// Starts such a broker at a new port, with its data from before if there is any, and waits until it is

@@ -15,13 +15,10 @@ pub(crate) struct Load<T> {
 
 impl<T: Send + 'static> Load<T> {
     /// Starts so many tasks. `work` gets the number of its task, and how often that has worked before.
-    pub(crate) fn start<F>(
+    pub(crate) fn start<F: Future<Output = T> + Send>(
         tasks: u64,
         work: impl Fn(u64, u64) -> F + Clone + Send + 'static,
-    ) -> Self
-    where
-        F: Future<Output = T> + Send,
-    {
+    ) -> Self {
         let mut load = Self { stop: Arc::default(), done: Arc::default(), tasks: JoinSet::new() };
         for task in 0..tasks {
             let (work, stop, done) = (work.clone(), Arc::clone(&load.stop), Arc::clone(&load.done));

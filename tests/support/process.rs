@@ -5,7 +5,7 @@ use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use signpost_local::process;
-use signpost_testkit::wait::{PATIENCE, until};
+use signpost_testkit::wait::{PATIENCE, until_true};
 use tokio::time::timeout;
 
 /// How long a process may take to say something. Several JVMs that start at once share two cores.
@@ -13,13 +13,7 @@ const SAID_WITHIN: Duration = Duration::from_secs(180);
 
 /// A running process. It is killed when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Process(process::Process);
-
-impl From<process::Process> for Process {
-    fn from(started: process::Process) -> Self {
-        Self(started)
-    }
-}
+pub(crate) struct Process(pub(super) process::Process);
 
 impl Process {
     /// Starts any program that stops when its stdin ends. Its output is appended to the file `log`.
@@ -49,7 +43,7 @@ impl Process {
     /// SIGSTOP; returns when all its threads have stopped.
     pub(crate) async fn pause(&mut self) {
         self.0.pause().expect("our own child");
-        until("it stops", || async { self.0.is_stopped().then_some(()).ok_or("it runs") }).await;
+        until_true("it stops", || self.0.is_stopped()).await;
     }
 
     /// SIGCONT.

@@ -112,6 +112,6 @@ impl Cluster {
 
     /// A process that is about to end, or has ended, by itself.
     pub(crate) fn take(&self, id: u64) -> Process {
-        self.local.take(id).unwrap_or_else(|| panic!("replica {id} does not run")).into()
+        Process(self.local.take(id).unwrap_or_else(|| panic!("replica {id} does not run")))
     }
 }

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use serde_json::Value;
 use signpost_client::types::SigningKey;
+use signpost_local::log::tail;
 use signpost_testkit::wait::{PATIENCE, until, until_within};
 use tokio::process::{Child, ChildStdin};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::artifacts::Version;
-use super::java::{Memory, java};
-use super::program::{Program, tell};
+use super::java::{Memory, Version, java};
+use super::program::{Program, next_object, tell};
 
 /// For what consumers are to receive. A rebalance takes a moment, but it gives the subscription a new
 /// version too. The client tells the broker by a heartbeat of its own, and skips that one when another
@@ -63,7 +63,7 @@ impl Heard {
         self.received.iter().filter(meant).cloned().collect()
     }
 
-    fn heard(&mut self, said: Value) {
+    fn note(&mut self, said: Value) {
         if let Some(body) = said["sent"].as_str() {
             self.sent.insert(body.to_owned(), said);
         } else if said["received"].is_string() {
@@ -136,14 +136,14 @@ impl Clients {
     async fn launch(version: Version, command: Command, home: &Path) -> Self {
         let title = format!("stock clients {}", version.number());
         let program = Program::start(&title, command, &home.join("clients.log")).await;
-        let Program { stdin, mut output, child } = program;
+        let Program { stdin, mut stdout, log, child } = program;
         let (telling, heard) = watch::channel(Heard::default());
         tokio::spawn(async move {
-            while let Some(said) = output.next().await {
-                telling.send_modify(|heard| heard.heard(said));
+            while let Some(said) = next_object(&mut stdout).await {
+                telling.send_modify(|heard| heard.note(said));
             }
             if !telling.is_closed() {
-                eprintln!("ended: {}", output.tail());
+                eprintln!("ended: {}:\n{}", log.display(), tail(&log));
             }
             telling.send_modify(|heard| heard.ended = true);
         });

@@ -4,8 +4,7 @@ use std::time::{Duration, Instant};
 
 use signpost_remoting::body::TopicRouteData;
 
-use super::artifacts::Version;
-use super::java::{Memory, add_options, java};
+use super::java::{Memory, Version, add_options, java};
 use super::program::Program;
 use crate::support::cluster::Cluster;
 

@@ -14,14 +14,9 @@ use tokio::time::{Duration, timeout};
 #[derive(Debug)]
 pub(crate) struct Program {
     pub(super) stdin: ChildStdin,
-    pub(super) output: Output,
+    pub(super) stdout: Lines<BufReader<ChildStdout>>,
+    pub(super) log: PathBuf,
     pub(super) child: Child,
-}
-
-#[derive(Debug)]
-pub(super) struct Output {
-    log: PathBuf,
-    stdout: Lines<BufReader<ChildStdout>>,
 }
 
 impl Program {
@@ -37,8 +32,7 @@ impl Program {
             .unwrap_or_else(|error| panic!("{name}: {error}"));
         let stdin = child.stdin.take().expect("it is piped");
         let stdout = BufReader::new(child.stdout.take().expect("it is piped")).lines();
-        let output = Output { log: log.to_owned(), stdout };
-        let mut program = Self { stdin, output, child };
+        let mut program = Self { stdin, stdout, log: log.to_owned(), child };
         let first = program.answer(Duration::from_secs(60)).await;
         assert_eq!(first["ready"], true, "{name}: {first}");
         program
@@ -51,25 +45,17 @@ impl Program {
     }
 
     async fn answer(&mut self, within: Duration) -> Value {
-        let answer = timeout(within, self.output.next()).await;
-        answer.ok().flatten().unwrap_or_else(|| panic!("no answer: {}", self.output.tail()))
+        let answer = timeout(within, next_object(&mut self.stdout)).await.ok().flatten();
+        answer.unwrap_or_else(|| panic!("no answer: {}:\n{}", self.log.display(), tail(&self.log)))
     }
 }
 
-impl Output {
-    /// The next line that is JSON, for stock classes print others too; or None when the program has ended.
-    pub(super) async fn next(&mut self) -> Option<Value> {
-        loop {
-            let line = self.stdout.next_line().await.ok()??;
-            if let Ok(value @ Value::Object(_)) = serde_json::from_str(&line) {
-                return Some(value);
-            }
+/// The next line that is JSON, for stock classes print others too; or None when the program has ended.
+pub(super) async fn next_object(stdout: &mut Lines<BufReader<ChildStdout>>) -> Option<Value> {
+    loop {
+        if let Ok(value @ Value::Object(_)) = stdout.next_line().await.ok()??.parse() {
+            return Some(value);
         }
-    }
-
-    /// The end of its log, for whoever expected something else.
-    pub(super) fn tail(&self) -> String {
-        format!("{}:\n{}", self.log.display(), tail(&self.log))
     }
 }
 

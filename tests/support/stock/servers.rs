@@ -3,8 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use super::artifacts::Version;
-use super::java::{ATTACHED, Memory, boot, java};
+use super::java::{ATTACHED, Memory, Version, boot, java};
 use crate::support::cluster::Pairs;
 use crate::support::process::Process;
 
