@@ -4,8 +4,9 @@
 //! What was tried is kept as a 128-bit sum over the calls taken, not as a set: two sets of one sum
 //! would hide an order, once in about 2^100 searches.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::hash::Hash;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use crate::random::Random;
@@ -29,6 +30,14 @@ pub(crate) enum Found {
     CutShort,
 }
 
+/// The begin of a call, or its answer. At equal times begins sort first, so such calls overlap.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Event {
+    at: Duration,
+    is_answer: bool,
+    call: usize,
+}
+
 /// Looks for an order, in at most so many steps. The object begins in its default state. `step` returns its state after
 /// a call, or `None` when it would not have answered so.
 pub(crate) fn search<S: Clone + Default + Eq + Hash, C>(
@@ -36,7 +45,11 @@ pub(crate) fn search<S: Clone + Default + Eq + Hash, C>(
     step: impl Fn(&S, &C) -> Option<S>,
     steps_max: u64,
 ) -> Found {
-    let mut list = Events::new(calls);
+    let begin_of = |call: usize| Event { at: calls[call].began, is_answer: false, call };
+    let answer_of = |call: usize| calls[call].ended.map(|at| Event { at, is_answer: true, call });
+    let events_of = |call| [begin_of(call)].into_iter().chain(answer_of(call));
+    // The events of the calls that are not taken.
+    let mut events: BTreeSet<Event> = (0..calls.len()).flat_map(events_of).collect();
     let mut state = S::default();
     let mut tried: HashSet<(u128, S)> = HashSet::new();
     let mut sum: u128 = 0;
@@ -44,28 +57,30 @@ pub(crate) fn search<S: Clone + Default + Eq + Hash, C>(
     let mut taken: Vec<(usize, S)> = Vec::new();
     let mut answers_left = calls.iter().filter(|call| call.ended.is_some()).count();
     let mut furthest = (usize::MAX, 0);
-    let mut at = list.next[HEAD];
+    let mut after = Unbounded;
     for _ in 0..steps_max {
         if answers_left == 0 {
             return Found::Order;
         }
-        let call = call_at(at);
-        if at == begin_of(call) {
+        let event = *events.range((after, Unbounded)).next().expect("an answer is left");
+        let call = event.call;
+        if !event.is_answer {
+            after = Excluded(event);
             if let Some(next) = step(&state, &calls[call].call)
                 && tried.insert((sum ^ mark(call), next.clone()))
             {
                 sum ^= mark(call);
                 taken.push((call, std::mem::replace(&mut state, next)));
                 answers_left -= usize::from(calls[call].ended.is_some());
-                list.take(call);
-                at = list.next[HEAD];
-            } else {
-                at = list.next[at];
+                for event in events_of(call) {
+                    events.remove(&event);
+                }
+                after = Unbounded;
             }
             continue;
         }
-        // An answer, or the end, before which nothing more can be taken: take the latest back.
-        if at != HEAD && answers_left < furthest.0 {
+        // No further call can be taken before this answer, so the latest one is taken back.
+        if answers_left < furthest.0 {
             furthest = (answers_left, call);
         }
         let Some((call, before)) = taken.pop() else {
@@ -74,8 +89,8 @@ pub(crate) fn search<S: Clone + Default + Eq + Hash, C>(
         state = before;
         sum ^= mark(call);
         answers_left += usize::from(calls[call].ended.is_some());
-        list.put_back(call);
-        at = list.next[begin_of(call)];
+        events.extend(events_of(call));
+        after = Excluded(begin_of(call));
     }
     if answers_left == 0 { Found::Order } else { Found::CutShort }
 }
@@ -84,58 +99,4 @@ pub(crate) fn search<S: Clone + Default + Eq + Hash, C>(
 fn mark(call: usize) -> u128 {
     let mut random = Random::fork(0, call as u64);
     u128::from(random.next()) << 64 | u128::from(random.next())
-}
-
-/// The place in [`Events`] that is before the first event and behind the last one.
-const HEAD: usize = 0;
-
-/// The place of a call's begin. Its answer has the next one.
-fn begin_of(call: usize) -> usize {
-    2 * call + 1
-}
-
-/// The call whose begin or answer is at this place. [`HEAD`] belongs to no call, and gives 0.
-fn call_at(place: usize) -> usize {
-    place.saturating_sub(1) / 2
-}
-
-/// Begins and answers in the order of time, as a doubly linked ring without the calls taken. The place of an answer
-/// that never came is linked only to itself.
-struct Events {
-    next: Vec<usize>,
-    previous: Vec<usize>,
-}
-
-impl Events {
-    fn new<C>(calls: &[Timed<C>]) -> Events {
-        // At one time begins come first: such calls overlap.
-        let mut order: Vec<(Duration, u8, usize)> = Vec::new();
-        for (number, call) in calls.iter().enumerate() {
-            order.push((call.began, 0, begin_of(number)));
-            order.extend(call.ended.map(|ended| (ended, 1, begin_of(number) + 1)));
-        }
-        order.sort_unstable();
-        let mut next: Vec<usize> = (0..=2 * calls.len()).collect();
-        let (mut previous, mut last) = (next.clone(), HEAD);
-        for place in order.into_iter().map(|(_, _, place)| place).chain([HEAD]) {
-            (next[last], previous[place]) = (place, last);
-            last = place;
-        }
-        Events { next, previous }
-    }
-
-    fn take(&mut self, call: usize) {
-        for place in [begin_of(call), begin_of(call) + 1] {
-            let (previous, next) = (self.previous[place], self.next[place]);
-            (self.next[previous], self.previous[next]) = (next, previous);
-        }
-    }
-
-    /// Undoes the latest `take`: each place still knows its neighbours.
-    fn put_back(&mut self, call: usize) {
-        for place in [begin_of(call) + 1, begin_of(call)] {
-            let (previous, next) = (self.previous[place], self.next[place]);
-            (self.next[previous], self.previous[next]) = (place, place);
-        }
-    }
 }
