@@ -90,12 +90,9 @@ fn snapshots_installed(run: &Run) -> u64 {
     for journal in run.evidence.journals.values() {
         let own: BTreeSet<u64> = journal.iter().map(|record| record.index).collect();
         let Some(last) = own.last() else { continue };
-        let mut missing = false;
-        for index in commands.range(..=*last) {
-            let lacks = !own.contains(index);
-            installed += u64::from(lacks && !missing);
-            missing = lacks;
-        }
+        let mut gaps: Vec<bool> = commands.range(..=*last).map(|at| !own.contains(at)).collect();
+        gaps.dedup();
+        installed += gaps.into_iter().map(u64::from).sum::<u64>();
     }
     installed
 }

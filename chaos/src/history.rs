@@ -32,10 +32,7 @@ pub struct Operation {
 
 /// What was asked for.
 #[derive(Debug, Clone, Serialize)]
-#[allow(
-    clippy::large_enum_variant,
-    reason = "a history is a list of calls that are kept to the end anyway"
-)]
+#[allow(clippy::large_enum_variant, reason = "all calls are kept to the end")]
 pub enum Call {
     /// A write, as the log should hold it.
     Write(RouteCommand),
@@ -170,6 +167,13 @@ pub struct Answer {
     pub cluster: Option<String>,
 }
 
+impl Answer {
+    /// The body. It is `null` if it is no JSON.
+    pub(crate) fn json(&self) -> serde_json::Value {
+        serde_json::from_slice(&self.body).unwrap_or_default()
+    }
+}
+
 /// A body in a file of JSON: as text.
 fn as_text<S: Serializer>(body: &[u8], to: S) -> Result<S::Ok, S::Error> {
     to.serialize_str(&String::from_utf8_lossy(body))
@@ -257,9 +261,8 @@ impl Operation {
 pub(crate) fn is_same_write(asked: &RouteCommand, logged: &RouteCommand) -> bool {
     match (asked, logged) {
         (RouteCommand::Register(asked), RouteCommand::Register(logged)) => {
-            asked.key == logged.key
-                && asked.claim == logged.claim
-                && asked.address == logged.address
+            (&asked.key, asked.claim, &asked.address)
+                == (&logged.key, logged.claim, &logged.address)
         }
         _ => asked == logged,
     }

@@ -63,8 +63,11 @@ impl ClientProof {
 
     /// The token that a call over HTTP carries.
     pub(crate) fn token(self, call: &Call) -> Option<String> {
-        let credential = match self {
-            ClientProof::Own if needs_operator(call) => OPERATORS,
+        use RouteCommand::{Patch, Register, Unregister};
+        let credential = match call {
+            Call::Write(Register(_) | Patch(_) | Unregister(_)) => self.credential()?,
+            // Other writes change what belongs to no broker.
+            Call::Write(_) if self == ClientProof::Own => OPERATORS,
             _ => self.credential()?,
         };
         Some(token_of(credential))
@@ -76,20 +79,6 @@ impl ClientProof {
             SigningKey::new(credential, &token_of(credential)).sign(request);
         }
     }
-}
-
-/// Whether a call writes what belongs to no broker.
-fn needs_operator(call: &Call) -> bool {
-    matches!(
-        call,
-        Call::Write(
-            RouteCommand::SetWritePermission { .. }
-                | RouteCommand::PutTopic { .. }
-                | RouteCommand::DeleteTopic { .. }
-                | RouteCommand::PutKv { .. }
-                | RouteCommand::DeleteKv { .. }
-        )
-    )
 }
 
 #[cfg(test)]

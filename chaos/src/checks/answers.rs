@@ -43,17 +43,15 @@ fn write(
         };
     }
     // A retry: the log already had this write, and the registration that it made is still alive.
-    if let RouteCommand::Register(register) = command {
-        return match tables.registration(&register.key) {
-            Some(live)
-                if (register.claim, answer.epoch) == (Some(live.claim), Some(live.epoch)) =>
-            {
-                Ok(())
-            }
-            live => Err(format!("neither in the log at its index nor alive there: {live:?}")),
-        };
+    let RouteCommand::Register(register) = command else {
+        return Err("not in the log at its index".into());
+    };
+    match tables.registration(&register.key) {
+        Some(live) if register.claim == Some(live.claim) && answer.epoch == Some(live.epoch) => {
+            Ok(())
+        }
+        live => Err(format!("neither in the log at its index nor alive there: {live:?}")),
     }
-    Err("not in the log at its index".into())
 }
 
 fn read(tables: &RouteTables, what: &ReadTarget, answer: &Answer) -> Result<(), String> {
@@ -65,34 +63,25 @@ fn read(tables: &RouteTables, what: &ReadTarget, answer: &Answer) -> Result<(), 
             let parts: Vec<String> = topics.iter().map(part).collect();
             same(&format!("{{\"routes\":{{{}}}}}", parts.join(",")), answer)
         }
-        ReadTarget::Kv(namespace, key) => match (tables.kv(namespace, key), answer.found) {
-            (None, false) => Ok(()),
-            (None, true) => Err("the key does not exist at this index".into()),
-            (Some(row), _) => {
-                let expected = json!({ "value": &*row.value, "modified": row.modified });
-                let told = serde_json::from_slice::<Value>(&answer.body).ok();
-                if answer.found && told.as_ref() == Some(&expected) {
-                    return Ok(());
-                }
-                Err(format!("the tables say {expected}"))
-            }
-        },
+        ReadTarget::Kv(namespace, key) => {
+            let Some(row) = tables.kv(namespace, key) else { return absent("key", answer) };
+            let expected = json!({ "value": &*row.value, "modified": row.modified });
+            let is_told = answer.found && answer.json() == expected;
+            if is_told { Ok(()) } else { Err(format!("the tables say {expected}")) }
+        }
         ReadTarget::Brokers => brokers(tables, answer),
     }
 }
 
 fn route(tables: &RouteTables, topic: &str, answer: &Answer) -> Result<(), String> {
-    match (tables.route(topic, false), answer.found) {
-        (None, false) => Ok(()),
-        (None, true) => Err("the topic does not exist at this index".into()),
-        (Some(route), _) => {
-            same(&text(&route), answer)?;
-            if answer.modified == Some(route.modified) {
-                return Ok(());
-            }
-            Err(format!("the route's last change is {}", route.modified))
-        }
-    }
+    let Some(route) = tables.route(topic, false) else { return absent("topic", answer) };
+    same(&text(&route), answer)?;
+    let is_told = answer.modified == Some(route.modified);
+    if is_told { Ok(()) } else { Err(format!("the route's last change is {}", route.modified)) }
+}
+
+fn absent(what: &str, answer: &Answer) -> Result<(), String> {
+    if answer.found { Err(format!("the {what} does not exist at this index")) } else { Ok(()) }
 }
 
 fn brokers(tables: &RouteTables, answer: &Answer) -> Result<(), String> {

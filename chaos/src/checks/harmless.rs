@@ -89,11 +89,7 @@ fn is_prompt_read(call: &Call) -> bool {
 /// The longest time in which nothing was acknowledged, and when it began.
 fn longest_gap(written: &[Duration], from: Duration, until: Duration) -> (Duration, Duration) {
     let within = written.iter().copied().filter(|at| (from..until).contains(at));
-    let mut longest = (Duration::ZERO, from);
-    let mut last = from;
-    for at in within.chain([until]) {
-        longest = longest.max((at - last, last));
-        last = at;
-    }
-    longest
+    let starts = [from].into_iter().chain(within.clone());
+    let gaps = starts.zip(within.chain([until])).map(|(start, end)| (end - start, start));
+    gaps.max().unwrap_or_default()
 }

@@ -32,11 +32,7 @@ pub(super) type LeaseRenewals<'a> = BTreeMap<&'a BrokerKey, Vec<LeaseRenewal<'a>
 
 /// Claim 7. With a [`Truth`] the log's expiries are judged, too. A leader's clock may be too quick by so
 /// many percent: its leases are that much shorter.
-pub(crate) fn early(
-    operations: &[Operation],
-    truth: Option<&Truth>,
-    quick_percent: u32,
-) -> Vec<String> {
+pub(crate) fn early(operations: &[Operation], truth: Option<&Truth>, quick_percent: u32) -> Judged {
     let renewals = renewals(operations, quick_percent);
     let mut violations =
         truth.map(|truth| expired(truth, operations, &renewals)).unwrap_or_default();
@@ -44,7 +40,8 @@ pub(crate) fn early(
     violations.extend(missing(operations, &renewals, |key, renewal, read| {
         renewal.epoch.is_some() && may_have_left.get(key).is_none_or(|since| read.ended < *since)
     }));
-    violations
+    let over_http = renewals.values().flatten().filter(|renewal| renewal.epoch.is_some());
+    Judged { violations, judged: over_http.count() as u64 }
 }
 
 /// Lists that lack a broker, although it had a lease until after the read, and was `expected` with that.
@@ -56,7 +53,7 @@ pub(super) fn missing(
     let mut violations = Vec::new();
     for (read, list) in lists(operations) {
         for (key, renewals) in renewals {
-            if !list.brokers.iter().any(|entry| is_of(key, entry))
+            if !is_listed(key, &list)
                 && let Some(renewal) = held(renewals, read.began, read.ended)
                 && expected(key, renewal, read)
             {
@@ -77,16 +74,6 @@ pub(super) fn held<'a, 'b>(
     held.max_by_key(|one| one.until)
 }
 
-/// When a broker made a call.
-struct CallTime {
-    began: Duration,
-    /// When it was over. One whose outcome is unknown may still be under way; so its broker is left
-    /// alone.
-    over: Duration,
-    /// It unregistered.
-    left: bool,
-}
-
 /// Claim 8, in the `steady` times: those with one leader that a quorum hears, and without the mass-expiry brake. The
 /// `slack` is two scans and a commit.
 pub(crate) fn late(
@@ -94,38 +81,38 @@ pub(crate) fn late(
     steady: &[Range<Duration>],
     slack: Duration,
 ) -> Judged {
-    // Whatever came of them.
-    let mut calls: BTreeMap<&BrokerKey, Vec<CallTime>> = BTreeMap::new();
-    let mut longest: BTreeMap<&BrokerKey, Duration> = BTreeMap::new();
+    // The calls of each broker, whatever came of them, and its longest ttl.
+    let mut brokers: BTreeMap<&BrokerKey, (Vec<&Operation>, Duration)> = BTreeMap::new();
     for operation in operations {
-        let Some((key, left)) = caller(operation) else { continue };
-        let over = match operation.outcome {
-            Outcome::Unknown(_) => Duration::MAX,
-            _ => operation.ended,
-        };
-        calls.entry(key).or_default().push(CallTime { began: operation.began, over, left });
-        let ttl = longest.entry(key).or_default();
-        *ttl = ttl_of(operation).map_or(*ttl, |new| new.max(*ttl));
+        let Some(key) = caller(operation) else { continue };
+        let (calls, ttl) = brokers.entry(key).or_default();
+        calls.push(operation);
+        *ttl = ttl_of(operation).unwrap_or_default().max(*ttl);
     }
-    let mut late = Judged::default();
+    // A call whose outcome is unknown may still be under way, so its broker never counts as silent.
+    let over = |call: &Operation| match call.outcome {
+        Outcome::Unknown(_) => Duration::MAX,
+        _ => call.ended,
+    };
+    let mut violations = Vec::new();
     let mut judged: BTreeSet<(&BrokerKey, Duration)> = BTreeSet::new();
     for (read, list) in lists(operations) {
         let Some(steady) = steady_time_of(read, steady) else { continue };
-        for (key, calls) in &calls {
+        for (key, (calls, ttl)) in &brokers {
             let made = calls.iter().filter(|call| call.began <= read.ended);
-            let Some(last) = made.max_by_key(|call| call.over) else { continue };
-            let (silent_since, ttl) = (last.over, longest[key]);
+            let Some(last) = made.max_by_key(|call| over(call)) else { continue };
+            let silent_since = over(last);
             // A new leader gives every lease its full ttl again.
-            let gone_by = silent_since.max(steady.start).saturating_add(ttl + slack);
-            if ttl == Duration::ZERO || read.began <= gone_by {
+            let gone_by = silent_since.max(steady.start).saturating_add(*ttl + slack);
+            if ttl.is_zero() || read.began <= gone_by {
                 continue;
             }
-            if !last.left {
+            if !matches!(last.write(), Some(RouteCommand::Unregister(_))) {
                 judged.insert((key, silent_since));
             }
-            if list.brokers.iter().any(|entry| is_of(key, entry)) {
+            if is_listed(key, &list) {
                 let (cluster, name, id) = (&key.cluster, &key.name, key.id);
-                late.violations.push(format!(
+                violations.push(format!(
                     "{cluster}/{name}/{id} was silent since {silent_since:?}, should have gone by \
                      {gone_by:?}, and is listed:\n    {}",
                     read.line()
@@ -133,17 +120,7 @@ pub(crate) fn late(
             }
         }
     }
-    late.judged = judged.len() as u64;
-    late
-}
-
-/// How many acknowledged registrations and renewals there are, each of which begins a lease that must not end early: of
-/// brokers over HTTP, and of stock ones.
-pub(super) fn count(operations: &[Operation]) -> (u64, u64) {
-    let renewals = renewals(operations, 0);
-    let (over_http, stock): (Vec<_>, Vec<_>) =
-        renewals.values().flatten().partition(|renewal| renewal.epoch.is_some());
-    (over_http.len() as u64, stock.len() as u64)
+    Judged { violations, judged: judged.len() as u64 }
 }
 
 pub(super) fn renewals(operations: &[Operation], quick_percent: u32) -> LeaseRenewals<'_> {
@@ -175,13 +152,13 @@ fn ttl_of(operation: &Operation) -> Option<Duration> {
     granted.or(asked).map(Duration::from_millis)
 }
 
-/// The broker that made a call, and whether that ended its registration.
-fn caller(operation: &Operation) -> Option<(&BrokerKey, bool)> {
+/// The broker that made a call over HTTP.
+fn caller(operation: &Operation) -> Option<&BrokerKey> {
     match &operation.call {
-        Call::Heartbeat(beat) => Some((&beat.key, false)),
-        Call::Write(RouteCommand::Register(write)) => Some((&write.key, false)),
-        Call::Write(RouteCommand::Patch(write)) => Some((&write.key, false)),
-        Call::Write(RouteCommand::Unregister(write)) => Some((&write.key, true)),
+        Call::Heartbeat(beat) => Some(&beat.key),
+        Call::Write(RouteCommand::Register(write)) => Some(&write.key),
+        Call::Write(RouteCommand::Patch(write)) => Some(&write.key),
+        Call::Write(RouteCommand::Unregister(write)) => Some(&write.key),
         _ => None,
     }
 }
@@ -240,9 +217,9 @@ pub(super) fn steady_time_of<'a>(
     steady.iter().find(|steady| steady.contains(&read.began) && steady.contains(&read.ended))
 }
 
-/// Whether an entry of the list is this broker's.
-pub(super) fn is_of(key: &BrokerKey, entry: &signpost_client::types::BrokerEntry) -> bool {
-    (&entry.cluster, &entry.name, entry.id) == (&key.cluster, &key.name, key.id)
+pub(super) fn is_listed(key: &BrokerKey, list: &BrokerList) -> bool {
+    let wanted = (&key.cluster, &key.name, key.id);
+    list.brokers.iter().any(|entry| (&entry.cluster, &entry.name, entry.id) == wanted)
 }
 
 pub(super) fn ended_early(what: &str, renewal: &LeaseRenewal<'_>, seen: &Operation) -> String {

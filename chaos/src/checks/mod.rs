@@ -81,9 +81,10 @@ pub fn all(evidence: &Evidence, first_replicas: u64) -> CheckResults {
     add("min_index", min_index::check(operations), with_min_index);
     let (searched, cut_short) = linearizable::check(operations, linearizable::STEPS_MAX);
     add("linearizable", searched.violations, searched.judged);
-    let (over_http, of_stock) = leases::count(operations);
-    add("leases", leases::early(operations, truth, *clocks_quick_percent), over_http);
-    add("live_brokers", stock::early(operations, lifetimes, truth), of_stock);
+    let early = leases::early(operations, truth, *clocks_quick_percent);
+    add("leases", early.violations, early.judged);
+    let early = stock::early(operations, lifetimes, truth);
+    add("live_brokers", early.violations, early.judged);
     add("convergence", convergence::check(convergences), convergences.len() as u64);
     if let Some(truth) = truth {
         add("answers", answers::check(truth, operations), answers(|_| true));

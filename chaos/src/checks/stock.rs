@@ -17,7 +17,7 @@ use signpost_namesrv::routes::command::{BrokerKey, RouteCommand, RouteOutcome};
 use super::agreement::Truth;
 use super::findings::Judged;
 use super::leases::{
-    LeaseRenewal, LeaseRenewals, ended_early, held, is_of, lists, missing, renewals, steady_time_of,
+    LeaseRenewal, ended_early, held, is_listed, lists, missing, renewals, steady_time_of,
 };
 use super::order::Moments;
 use crate::history::{BrokerLifetime, Operation, Outcome};
@@ -40,7 +40,7 @@ pub(super) fn early(
     operations: &[Operation],
     lifetimes: &[BrokerLifetime],
     truth: Option<&Truth>,
-) -> Vec<String> {
+) -> Judged {
     let renewals = renewals(operations, 0);
     // Whether the process that renewed a lease of a stock broker lived until the end of this call.
     let lived = |key: &BrokerKey, renewal: &LeaseRenewal<'_>, seen: &Operation| {
@@ -53,9 +53,8 @@ pub(super) fn early(
             })
     };
     let mut violations = missing(operations, &renewals, lived);
-    let Some(truth) = truth else { return violations };
     let moments = Moments::new(operations);
-    for (index, entry) in truth.entries() {
+    for (index, entry) in truth.into_iter().flat_map(Truth::entries) {
         if let RouteCommand::Expire(expire) = &entry.command
             && entry.outcome == RouteOutcome::Expired
             && let Some(from) = moments.not_yet(index)
@@ -69,7 +68,8 @@ pub(super) fn early(
             violations.push(ended_early(&what, renewal, seen));
         }
     }
-    violations
+    let of_stock = renewals.values().flatten().filter(|renewal| renewal.epoch.is_none());
+    Judged { violations, judged: of_stock.count() as u64 }
 }
 
 /// Whether a registration of this broker got no answer between these two calls. It closes that connection then.
@@ -96,8 +96,11 @@ pub fn late(
         let Some((closing, closed)) = life.ended else { continue };
         let mut after = lifetimes[at + 1..].iter().filter(|next| next.key == life.key);
         let back = after.next().map_or(Duration::MAX, |next| next.began);
-        let may_be_dialled =
-            life.may_be_dialled && is_known(&life.key, closing, &renewals, &bounds.all_stopped);
+        // After a stop of all replicas, none knows the broker's host until a registration is acknowledged.
+        let stopped = bounds.all_stopped.iter().filter(|stopped| **stopped <= closing).max();
+        let mut calls = renewals.get(&life.key).into_iter().flatten().map(|one| one.operation);
+        let is_known =
+            stopped.is_none_or(|at| calls.any(|call| *at <= call.began && call.ended <= closing));
         let mut gone_at: Option<Duration> = None;
         let mut judged = false;
         for (read, list) in &lists {
@@ -105,11 +108,11 @@ pub fn late(
                 continue;
             }
             let Some(steady) = steady_time_of(read, &bounds.steady) else { continue };
-            let refused = steady.contains(&closing) && may_be_dialled;
+            let refused = steady.contains(&closing) && life.may_be_dialled && is_known;
             // A new leader gives every lease its full ttl again.
             let silent = closed.max(steady.start) + life.lease_ttl + bounds.silent;
             let gone_by = if refused { silent.min(closed + bounds.refused) } else { silent };
-            let listed = list.brokers.iter().any(|entry| is_of(&life.key, entry));
+            let listed = is_listed(&life.key, list);
             if !listed && steady.contains(&closing) {
                 let soonest = gone_at.get_or_insert(read.ended);
                 *soonest = read.ended.min(*soonest);
@@ -132,19 +135,4 @@ pub fn late(
         took.extend(gone_at.map(|at| at - closed));
     }
     (late, took)
-}
-
-/// Whether some replica knows this broker's host at this time. After a stop of all replicas, that needs an acknowledged
-/// registration.
-fn is_known(
-    key: &BrokerKey,
-    at: Duration,
-    renewals: &LeaseRenewals<'_>,
-    all_stopped: &[Duration],
-) -> bool {
-    let Some(stopped) = all_stopped.iter().filter(|stopped| **stopped <= at).max() else {
-        return true;
-    };
-    let mut calls = renewals.get(key).into_iter().flatten().map(|renewal| renewal.operation);
-    calls.any(|call| *stopped <= call.began && call.ended <= at)
 }

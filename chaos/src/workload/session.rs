@@ -241,10 +241,8 @@ impl ClientSession {
                 self.modified.remove(key);
             }
             (Call::Read(Read { what: ReadTarget::Kv(_, key), .. }), Outcome::Answered(answer)) => {
-                let body: serde_json::Value =
-                    serde_json::from_slice(&answer.body).unwrap_or_default();
                 // An index of 0 requires that the key does not exist.
-                self.modified.insert(key.clone(), body["modified"].as_u64().unwrap_or(0));
+                self.modified.insert(key.clone(), answer.json()["modified"].as_u64().unwrap_or(0));
             }
             _ => {}
         }

@@ -34,25 +34,19 @@ pub(super) enum BrokerCall {
 
 pub(super) fn step(now: &BrokerState, call: &BrokerCall) -> Option<BrokerState> {
     let order = |claim: &Claim| Some((claim.incarnation, claim.seq));
-    let alive = |claim| Some(BrokerState { highest: order(claim), alive: true });
+    let alive = |claim| BrokerState { highest: order(claim), alive: true };
     match call {
-        BrokerCall::Register(claim) if order(claim) > now.highest => alive(claim),
-        // A retry, or a patch sent again.
-        BrokerCall::Register(claim) | BrokerCall::Patch(claim)
-            if now.alive && order(claim) == now.highest =>
-        {
-            alive(claim)
+        BrokerCall::Register(claim) if order(claim) > now.highest => Some(alive(claim)),
+        // With an equal claim it is a retry.
+        BrokerCall::Register(claim) | BrokerCall::Patch(claim) => {
+            (now.alive && order(claim) >= now.highest).then(|| alive(claim))
         }
-        BrokerCall::Patch(claim) if now.alive && order(claim) > now.highest => alive(claim),
-        BrokerCall::Register(_) | BrokerCall::Patch(_) => None,
         BrokerCall::Unregister(claim) => {
             let claim = claim.as_ref().and_then(order);
             Some(BrokerState { highest: now.highest.max(claim), alive: false })
         }
         BrokerCall::Listed(None) => Some(BrokerState { alive: false, ..now.clone() }),
-        BrokerCall::Listed(Some(claim)) => {
-            (now.alive && order(claim) == now.highest).then(|| now.clone())
-        }
+        BrokerCall::Listed(Some(claim)) => (*now == alive(claim)).then(|| now.clone()),
         BrokerCall::Routed => now.alive.then(|| now.clone()),
     }
 }
@@ -86,7 +80,7 @@ pub(super) fn by_key(operations: &[Operation]) -> BTreeMap<BrokerKey, Calls<'_, 
                 }
             }
             ReadTarget::Route(_) | ReadTarget::Routes(_) => {
-                for key in routed(&answer.body) {
+                for key in routed(&answer.json()) {
                     if let Some(calls) = brokers.get_mut(&key) {
                         calls.push(timed(BrokerCall::Routed, operation));
                     }
@@ -111,12 +105,10 @@ fn listed(body: &[u8]) -> BTreeMap<BrokerKey, BrokerCall> {
 }
 
 /// The brokers whose addresses stand in a route, or in some.
-fn routed(body: &[u8]) -> BTreeSet<BrokerKey> {
-    let body: Value = serde_json::from_slice(body).unwrap_or_default();
+fn routed(body: &Value) -> BTreeSet<BrokerKey> {
     let many = body["routes"].as_object().into_iter().flat_map(|routes| routes.values());
     let mut keys = BTreeSet::new();
-    for broker in many.chain([&body]).filter_map(|route| route["brokerDatas"].as_array()).flatten()
-    {
+    for broker in many.chain([body]).filter_map(|route| route["brokerDatas"].as_array()).flatten() {
         for id in broker["brokerAddrs"].as_object().into_iter().flat_map(|ids| ids.keys()) {
             let text = |field: &str| broker[field].as_str().unwrap_or_default().to_owned();
             let Ok(id) = id.parse() else { continue };

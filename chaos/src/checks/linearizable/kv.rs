@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_raft::machine::Index;
 
@@ -17,24 +16,17 @@ pub(super) type Key = (String, String);
 
 /// What a key holds: a value, or nothing.
 type Held = Option<String>;
+type Versions = BTreeMap<(Key, Index), Held>;
 
-/// A call to one key.
-#[derive(Debug, Clone)]
-pub(super) enum KvCall {
-    /// Sets or deletes; with what must have been there, as far as that is known.
-    Set {
-        to: Held,
-        from: Option<Held>,
-    },
-    Read(Held),
+/// A call to one key. A read requires the value that it was told, and leaves it.
+pub(super) struct KvCall {
+    /// What the key must have held, if that is known.
+    from: Option<Held>,
+    to: Held,
 }
 
 pub(super) fn step(held: &Held, call: &KvCall) -> Option<Held> {
-    match call {
-        KvCall::Set { from: Some(from), .. } if from != held => None,
-        KvCall::Set { to, .. } => Some(to.clone()),
-        KvCall::Read(told) => (told == held).then(|| held.clone()),
-    }
+    call.from.as_ref().is_none_or(|from| from == held).then(|| call.to.clone())
 }
 
 /// Writes and linearizable reads, key by key. Unknown writes of values that nobody ever saw are left
@@ -45,8 +37,8 @@ pub(super) fn by_key(operations: &[Operation]) -> BTreeMap<Key, Calls<'_, KvCall
     let mut keys: BTreeMap<Key, Calls<'_, KvCall>> = BTreeMap::new();
     for operation in operations {
         let Some((key, call)) = call_of(operation, &versions) else { continue };
-        let may_matter = match (&operation.outcome, &call) {
-            (Outcome::Unknown(_), KvCall::Set { to, .. }) => to.is_none() || seen.contains(to),
+        let may_matter = match operation.outcome {
+            Outcome::Unknown(_) => call.to.is_none() || seen.contains(&call.to),
             _ => operation.answer().is_some(),
         };
         if may_matter {
@@ -57,7 +49,7 @@ pub(super) fn by_key(operations: &[Operation]) -> BTreeMap<Key, Calls<'_, KvCall
 }
 
 /// What a client knows a version to be: from acknowledged writes, and from any read.
-fn versions(operations: &[Operation]) -> BTreeMap<(Key, Index), Held> {
+fn versions(operations: &[Operation]) -> Versions {
     let mut versions = BTreeMap::new();
     for operation in operations {
         let Some(answer) = operation.answer() else { continue };
@@ -81,16 +73,13 @@ fn told(answer: &Answer) -> (Held, Option<Index>) {
     if !answer.found {
         return (None, None);
     }
-    let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    let body = answer.json();
     // What cannot be read equals no value that was ever written.
     let value = body["value"].as_str().unwrap_or("an unreadable answer").to_owned();
     (Some(value), body["modified"].as_u64())
 }
 
-fn call_of(
-    operation: &Operation,
-    versions: &BTreeMap<(Key, Index), Held>,
-) -> Option<(Key, KvCall)> {
+fn call_of(operation: &Operation, versions: &Versions) -> Option<(Key, KvCall)> {
     let set = |namespace: &str, key: &str, to: Held, if_index: &Option<Index>| {
         let key = (namespace.to_owned(), key.to_owned());
         let from = match if_index {
@@ -98,7 +87,7 @@ fn call_of(
             Some(index) => versions.get(&(key.clone(), *index)).cloned(),
             None => None,
         };
-        Some((key, KvCall::Set { to, from }))
+        Some((key, KvCall { to, from }))
     };
     match &operation.call {
         Call::Write(RouteCommand::PutKv { namespace, key, value, if_index }) => {
@@ -109,7 +98,7 @@ fn call_of(
         }
         Call::Read(Read { what: ReadTarget::Kv(namespace, key), linearizable: true, .. }) => {
             let (held, _) = told(operation.answer()?);
-            Some(((namespace.clone(), key.clone()), KvCall::Read(held)))
+            Some(((namespace.clone(), key.clone()), KvCall { from: Some(held.clone()), to: held }))
         }
         _ => None,
     }

@@ -1,29 +1,22 @@
 use signpost_namesrv::routes::command::RouteCommand;
 
-use super::story::{NOTHING, put, read, register, saw, truth, wrote};
-use crate::checks::agreement::Truth;
+use super::story::{put, read, register, saw, truth, wrote};
 use crate::checks::answers::check;
 use crate::history::{Operation, ReadTarget};
 
-fn true_sequence() -> Truth {
-    truth(&[(2, put("k", "a")), (3, register("b", 1)), (5, put("k", "c"))])
-}
-
+/// How many violations this answer is, against a short log.
 fn wrong(operation: Operation) -> usize {
-    check(&true_sequence(), &[operation]).len()
+    let truth = truth(&[(2, put("k", "a")), (3, register("b", 1)), (5, put("k", "c"))]);
+    check(&truth, &[operation]).len()
 }
 
 #[test]
 fn answers_from_the_replay_are_fine() {
-    let history = [
-        wrote(put("k", "a"), 2, 0, 1),
-        wrote(register("b", 1), 3, 0, 1),
-        read(None, 1, 0, 1),
-        read(Some(("a", 2)), 2, 0, 1),
-        read(Some(("a", 2)), 4, 0, 1),
-        read(Some(("c", 5)), 9, 0, 1),
-    ];
-    assert_eq!(check(&true_sequence(), &history), NOTHING);
+    assert_eq!(wrong(wrote(put("k", "a"), 2, 0, 1)), 0);
+    assert_eq!(wrong(wrote(register("b", 1), 3, 0, 1)), 0);
+    for (held, at) in [(None, 1), (Some(("a", 2)), 2), (Some(("a", 2)), 4), (Some(("c", 5)), 9)] {
+        assert_eq!(wrong(read(held, at, 0, 1)), 0, "at index {at}");
+    }
 }
 
 #[test]
@@ -54,10 +47,7 @@ fn a_read_of_something_else_is_caught() {
 
 #[test]
 fn lists_and_routes_are_compared_too() {
-    let truth = true_sequence();
-    let answered = |what: ReadTarget, body: &str| {
-        check(&truth, &[saw(what, Some(body.to_owned()), 5, 0, 1)]).len()
-    };
+    let answered = |what, body: &str| wrong(saw(what, Some(body.to_owned()), 5, 0, 1));
     let live = r#"{"brokers":[{"name":"b","epoch":3,"incarnation":1,"seq":1}]}"#;
     assert_eq!(answered(ReadTarget::Brokers, live), 0);
     assert_eq!(answered(ReadTarget::Brokers, r#"{"brokers":[]}"#), 1);

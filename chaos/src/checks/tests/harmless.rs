@@ -23,22 +23,18 @@ fn found(faults: &[FaultRecord], election: Option<u64>, operations: &[Operation]
 }
 
 #[test]
-fn a_steady_leader_and_steady_writes_are_fine() {
-    let large = fault(FaultKind::LargeRegistration, 5_000, 9_000);
-    assert_eq!(found(std::slice::from_ref(&large), None, &writes(0..0)), (0, 1));
-    assert_eq!(found(&[large], Some(9_500), &writes(9_000..12_000)), (0, 1));
-}
-
-#[test]
 fn a_lost_leader_and_writes_that_wait_are_caught() {
-    let large = [fault(FaultKind::LargeRegistration, 5_000, 9_000)];
-    assert_eq!(found(&large, Some(6_000), &writes(0..0)), (1, 1));
-    let restart = [fault(FaultKind::BalancerRestart, 5_000, 9_000)];
-    assert_eq!(found(&restart, None, &writes(5_500..8_500)), (1, 1));
-    // Beside a registration of this size they may wait for two more seconds.
-    let large = [fault(FaultKind::LargeRegistration, 5_000, 12_000)];
-    assert_eq!(found(&large, None, &writes(5_500..8_500)), (0, 1));
-    assert_eq!(found(&large, None, &writes(5_500..9_500)), (1, 1));
+    let large = |until| fault(FaultKind::LargeRegistration, 5_000, until);
+    for (case, fault, election, silent, violations) in [
+        ("all is steady", large(9_000), None, 0..0, 0),
+        ("trouble comes later", large(9_000), Some(9_500), 9_000..12_000, 0),
+        ("the leader is lost", large(9_000), Some(6_000), 0..0, 1),
+        ("writes wait", fault(FaultKind::BalancerRestart, 5_000, 9_000), None, 5_500..8_500, 1),
+        ("this size allows two more seconds", large(12_000), None, 5_500..8_500, 0),
+        ("they wait longer than that", large(12_000), None, 5_500..9_500, 1),
+    ] {
+        assert_eq!(found(&[fault], election, &writes(silent)), (violations, 1), "{case}");
+    }
 }
 
 #[test]

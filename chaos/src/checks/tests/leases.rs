@@ -20,12 +20,12 @@ fn listed(there: bool, began: u64, ended: u64) -> Operation {
 }
 
 fn gone(cause: ExpiryCause, history: &[Operation]) -> usize {
-    early(history, Some(&expired(cause)), 0).len()
+    early(history, Some(&expired(cause)), 0).violations.len()
 }
 
 #[test]
 fn leases_that_last_are_fine() {
-    let found = |history: &[Operation]| early(history, None, 0);
+    let found = |history: &[Operation]| early(history, None, 0).violations;
     assert_eq!(found(&[registered(), listed(true, 500, 600)]), NOTHING);
     assert_eq!(found(&[registered(), listed(false, 950, 1_001)]), NOTHING, "it may have ended");
     assert_eq!(found(&[listed(false, 5, 7), registered()]), NOTHING, "not yet acknowledged");
@@ -40,15 +40,15 @@ fn leases_that_last_are_fine() {
 #[test]
 fn a_quick_clock_may_end_a_lease_by_so_much_earlier() {
     let history = |at| [registered(), listed(false, at - 10, at)];
-    assert_eq!(early(&history(950), None, 10), NOTHING);
-    assert_eq!(early(&history(900), None, 10).len(), 1);
+    assert_eq!(early(&history(950), None, 10).violations, NOTHING);
+    assert_eq!(early(&history(900), None, 10).violations.len(), 1);
 }
 
 #[test]
 fn leases_that_end_early_are_caught() {
-    assert_eq!(early(&[registered(), listed(false, 500, 600)], None, 0).len(), 1);
+    assert_eq!(early(&[registered(), listed(false, 500, 600)], None, 0).violations.len(), 1);
     let renewed = [registered(), beat(800, 810), listed(false, 1_500, 1_600)];
-    assert_eq!(early(&renewed, None, 0).len(), 1);
+    assert_eq!(early(&renewed, None, 0).violations.len(), 1);
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(900)]), 1);
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), beat(500, 510), seen(1_300)]), 1);
     // Acknowledged after the expiry had been applied, even: nobody may be told so.
@@ -63,35 +63,26 @@ fn overdue(history: &[Operation], steady: &[(u64, u64)]) -> (usize, u64) {
 }
 
 #[test]
-fn silent_brokers_that_go_in_time_are_fine() {
-    let found = |history: &[Operation]| overdue(history, &[(0, 9_000)]);
-    assert_eq!(found(&[registered(), listed(true, 1_200, 1_210)]), (0, 0), "not yet");
-    assert_eq!(found(&[registered(), listed(false, 2_000, 2_010)]), (0, 1));
-    assert_eq!(found(&[registered(), beat(900, 910), listed(true, 2_000, 2_010)]), (0, 0));
-    let twice = [registered(), listed(false, 2_000, 2_010), listed(false, 3_000, 3_010)];
-    assert_eq!(found(&twice), (0, 1), "one silence");
-    // One that has unregistered is no silent one.
-    let history = [registered(), wrote(unregister(2), 4, 100, 110), listed(false, 4_000, 4_010)];
-    assert_eq!(found(&history), (0, 0));
-    // The last heartbeat of this broker may still be under way.
-    let lost =
-        Operation { outcome: Outcome::Unknown("no answer in time".into()), ..beat(900, 910) };
-    assert_eq!(found(&[registered(), lost, listed(true, 4_000, 4_010)]), (0, 0));
-}
-
-#[test]
-fn silent_brokers_that_stay_are_caught() {
-    let found = |history: &[Operation]| overdue(history, &[(0, 9_000)]);
-    assert_eq!(found(&[registered(), listed(true, 2_000, 2_010)]), (1, 1));
-    assert_eq!(found(&[registered(), beat(900, 910), listed(true, 2_200, 2_210)]), (1, 1));
-    // A refused heartbeat renews nothing.
+fn silent_brokers_go_in_time_or_are_caught() {
+    let (there, gone) = (|at| listed(true, at, at + 10), |at| listed(false, at, at + 10));
+    let left = || wrote(unregister(2), 4, 100, 110);
+    let lost = Operation { outcome: Outcome::Unknown("no answer".into()), ..beat(900, 910) };
     let refused = Operation { outcome: Outcome::Refused("410".into()), ..beat(900, 910) };
-    assert_eq!(found(&[registered(), refused, listed(true, 2_200, 2_210)]), (1, 1));
-    // It comes back although nobody registered it.
-    let back = [registered(), listed(false, 2_000, 2_010), listed(true, 3_000, 3_010)];
-    assert_eq!(found(&back), (1, 1));
-    let left = [registered(), wrote(unregister(2), 4, 100, 110), listed(true, 4_000, 4_010)];
-    assert_eq!(found(&left).0, 1, "after it has unregistered, too");
+    for (case, calls, found) in [
+        ("it need not be gone yet", vec![there(1_200)], (0, 0)),
+        ("it is gone", vec![gone(2_000)], (0, 1)),
+        ("it has renewed", vec![beat(900, 910), there(2_000)], (0, 0)),
+        ("one silence counts once", vec![gone(2_000), gone(3_000)], (0, 1)),
+        ("one that has unregistered is not silent", vec![left(), gone(4_000)], (0, 0)),
+        ("its last heartbeat may be under way", vec![lost, there(4_000)], (0, 0)),
+        ("it stays", vec![there(2_000)], (1, 1)),
+        ("it stays too long after a heartbeat", vec![beat(900, 910), there(2_200)], (1, 1)),
+        ("a refused heartbeat renews nothing", vec![refused, there(2_200)], (1, 1)),
+        ("it is back, and nobody registered it", vec![gone(2_000), there(3_000)], (1, 1)),
+        ("it stays after it has unregistered", vec![left(), there(4_000)], (1, 0)),
+    ] {
+        assert_eq!(overdue(&[vec![registered()], calls].concat(), &[(0, 9_000)]), found, "{case}");
+    }
 }
 
 #[test]

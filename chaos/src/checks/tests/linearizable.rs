@@ -165,29 +165,23 @@ fn generated(random: &mut Random, length: u64) -> Vec<Timed<RegisterCall>> {
 }
 
 #[test]
-#[allow(clippy::print_stdout, reason = "a seed and a rate, for whoever runs it")]
 fn what_a_true_object_answers_always_has_an_order_and_what_is_changed_mostly_has_none() {
-    const SEED: u64 = 11;
-    println!("seed {SEED}");
-    let mut random = Random::fork(SEED, 0);
-    let (mut changed, mut caught) = (0, 0);
+    let (mut random, mut caught) = (Random::fork(11, 0), 0);
     for _ in 0..500 {
         let mut calls = generated(&mut random, 60);
         assert_eq!(search(&calls, step, STEPS_MAX), Found::Order, "{calls:?}");
         let reads: Vec<usize> = (0..calls.len())
             .filter(|place| matches!(calls[*place].call, RegisterCall::Read(_)))
             .collect();
-        let place = reads[random.below(reads.len() as u64) as usize];
+        let place = *random.pick(&reads);
         let RegisterCall::Read(told) = calls[place].call else { unreachable!() };
         // Another value that was written at some time.
         let other = (told + 1 + random.below(59)) % 60;
         calls[place].call = RegisterCall::Read(other);
-        changed += 1;
         let found = search(&calls, step, STEPS_MAX);
         assert_ne!(found, Found::CutShort);
         caught += u64::from(found != Found::Order);
     }
-    println!("{caught} of {changed} changed histories have no order");
     // The rest are still explained by another order.
-    assert!(caught * 100 >= changed * 80, "{caught} of {changed}");
+    assert!(caught >= 400, "{caught} of 500 changed histories have no order");
 }

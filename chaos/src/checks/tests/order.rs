@@ -2,20 +2,11 @@ use super::story::{NOTHING, local, put, read, wrote};
 use crate::checks::order::check;
 
 #[test]
-fn indices_that_follow_time_are_fine() {
-    let history = [
-        wrote(put("k", "a"), 2, 0, 10),
-        read(Some(("a", 2)), 2, 20, 30),
-        read(Some(("a", 2)), 3, 20, 40),
-        wrote(put("k", "b"), 4, 41, 50),
-    ];
-    assert_eq!(check(&history), NOTHING);
-}
-
-#[test]
 fn a_call_is_judged_against_those_that_ended_before_it() {
     let write = |index, began, ended| wrote(put("k", "a"), index, began, ended);
     let look = |index, began, ended| read(None, index, began, ended);
+    let in_order = [write(2, 0, 10), look(2, 20, 30), look(3, 20, 40), write(4, 41, 50)];
+    assert_eq!(check(&in_order), NOTHING);
     for (case, history, found) in [
         ("calls that overlap", [write(5, 0, 100), look(4, 99, 200)], 0),
         ("a local read that is old", [write(5, 0, 10), local(look(4, 11, 20), None)], 0),

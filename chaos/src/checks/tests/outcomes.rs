@@ -1,23 +1,13 @@
-use super::story::{NOTHING, put, refused, register, truth, unknown, wrote};
+use super::story::{put, refused, register, truth, unknown, wrote};
 use crate::checks::outcomes::check;
-
-#[test]
-fn each_outcome_as_it_should_be() {
-    let truth = truth(&[(2, put("k", "a")), (3, put("k", "b"))]);
-    let history = [
-        wrote(put("k", "a"), 2, 0, 1),
-        unknown(put("k", "b")),
-        unknown(put("k", "never")),
-        refused(put("k", "no")),
-    ];
-    assert_eq!(check(&truth, &history), NOTHING);
-}
 
 #[test]
 fn each_write_in_the_log_is_judged_against_its_tries() {
     let (a, b) = (|| put("k", "a"), || put("k", "b"));
     let (first, second) = (|| register("b", 1), || register("b", 2));
     for (case, log, history, found) in [
+        ("these may happen", vec![a(), b()], vec![wrote(a(), 2, 0, 1), unknown(b())], 0),
+        ("these need not", vec![a()], vec![unknown(a()), unknown(b()), refused(put("k", "c"))], 0),
         ("a refused write happened", vec![a()], vec![refused(a())], 1),
         ("only a retry was refused", vec![first()], vec![unknown(first()), refused(first())], 0),
         ("a write happened twice", vec![a(), b(), a()], vec![unknown(a()), wrote(b(), 3, 0, 1)], 1),

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use signpost_namesrv::routes::command::ExpiryCause::Closed;
 
-use super::story::{self, NOTHING, expired, key, ms, operation, seen};
+use super::story::{self, expired, key, ms, operation, seen};
 use crate::checks::stock::{RemovalBounds, early, late};
 use crate::history::{Answer, BrokerLifetime, Call, Operation, Outcome, Renewal};
 
@@ -24,48 +24,36 @@ fn life(began: u64, ended: Option<u64>) -> BrokerLifetime {
 }
 
 #[test]
-fn brokers_that_live_and_stay_or_die_and_go_are_fine() {
-    let lifetimes = [life(0, None)];
-    assert_eq!(early(&[renewed(0), listed(true, 3, 500)], &lifetimes, None), NOTHING);
-    let silent = [renewed(0), listed(false, 4, 1_100)];
-    assert_eq!(early(&silent, &lifetimes, None), NOTHING, "it was silent");
-    let died = [life(0, Some(100))];
-    assert_eq!(early(&[renewed(0), listed(false, 4, 500)], &died, None), NOTHING);
-    // It may have been applied before the acknowledgement, or after the ttl.
-    let truth = expired(Closed);
-    for history in [
-        vec![listed(true, 3, 1), renewed(5), seen(500)],
-        vec![renewed(0), listed(true, 3, 500), seen(1_200)],
-        vec![renewed(0), seen(500)],
+fn a_broker_must_stay_while_it_lives_and_has_a_lease() {
+    let (lives, died) = (&[life(0, None)][..], &[life(0, Some(100))][..]);
+    let (died_later, again) = ([life(0, Some(700))], [life(0, Some(100)), life(200, None)]);
+    let (there, gone) = (|at| listed(true, 3, at), |at| listed(false, 4, at));
+    for (case, history, lifetimes, found) in [
+        ("it stays", vec![renewed(0), there(500)], lives, 0),
+        ("it was silent", vec![renewed(0), gone(1_100)], lives, 0),
+        ("it has died", vec![renewed(0), gone(500)], died, 0),
+        ("it is taken away", vec![renewed(0), gone(500)], lives, 1),
+        ("it had started again", vec![renewed(0), renewed(210), gone(500)], &again, 1),
     ] {
-        assert_eq!(early(&history, &lifetimes, Some(&truth)), NOTHING);
+        assert_eq!(early(&history, lifetimes, None).violations.len(), found, "{case}");
     }
-    let history = [renewed(0), listed(true, 3, 50), seen(500)];
-    assert_eq!(early(&history, &died, Some(&truth)), NOTHING);
-}
-
-#[test]
-fn live_brokers_that_are_taken_away_are_caught() {
-    let lifetimes = [life(0, None)];
-    assert_eq!(early(&[renewed(0), listed(false, 4, 500)], &lifetimes, None).len(), 1);
-    // Gone and back again between two looks: the log has it.
-    let history = [renewed(0), listed(true, 3, 500), seen(600)];
-    assert_eq!(early(&history, &lifetimes, Some(&expired(Closed))).len(), 1);
-    // One that died later, and one that had started again.
-    let later = [life(0, Some(700))];
-    assert_eq!(early(&history, &later, Some(&expired(Closed))).len(), 1);
-    let again = [life(0, Some(100)), life(200, None)];
-    let history = [renewed(0), renewed(210), listed(false, 4, 500)];
-    assert_eq!(early(&history, &again, None).len(), 1);
+    // No list lacks it, but the log has its expiry.
+    let truth = expired(Closed);
+    for (case, history, lifetimes, found) in [
+        ("perhaps before the acknowledgement", vec![there(1), renewed(5), seen(500)], lives, 0),
+        ("perhaps after the ttl", vec![renewed(0), there(500), seen(1_200)], lives, 0),
+        ("at any time", vec![renewed(0), seen(500)], lives, 0),
+        ("perhaps after its death", vec![renewed(0), there(50), seen(500)], died, 0),
+        ("during its lease", vec![renewed(0), there(500), seen(600)], lives, 1),
+        ("before its death", vec![renewed(0), there(500), seen(600)], &died_later, 1),
+    ] {
+        assert_eq!(early(&history, lifetimes, Some(&truth)).violations.len(), found, "{case}");
+    }
 }
 
 fn bounds(from: u64, to: u64) -> RemovalBounds {
-    RemovalBounds {
-        steady: vec![ms(from)..ms(to)],
-        all_stopped: Vec::new(),
-        refused: ms(300),
-        silent: ms(100),
-    }
+    let steady = vec![ms(from)..ms(to)];
+    RemovalBounds { steady, all_stopped: Vec::new(), refused: ms(300), silent: ms(100) }
 }
 
 /// Violations, judged, and how long it took.
@@ -124,6 +112,6 @@ fn only_a_hidden_broker_that_gave_up_a_connection_may_be_missed_while_it_lives()
     {
         let history = [renewed(0), failed(outcome), listed(false, 4, 500)];
         let lifetimes = [BrokerLifetime { may_be_dialled, ..life(0, None) }];
-        assert_eq!(early(&history, &lifetimes, None).len(), violations);
+        assert_eq!(early(&history, &lifetimes, None).violations.len(), violations);
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use serde_json::json;
 use signpost_namesrv::routes::command::{
     BrokerKey, Claim, Expire, ExpiryCause, RouteCommand, Unregister,
 };
@@ -107,28 +108,21 @@ pub(super) fn saw(
     operation(Call::Read(Read::linearizable(what)), Outcome::Answered(answer), began, ended)
 }
 
-/// A read of key `k`. `value` is what was answered, with its `modified`.
-pub(super) fn read(
-    value: Option<(&str, Index)>,
-    index: Index,
-    began: u64,
-    ended: u64,
-) -> Operation {
-    let body = value.map(|(value, modified)| {
-        serde_json::json!({ "value": value, "modified": modified }).to_string()
-    });
+/// A read of key `k`. `held` is what was answered, with its `modified`.
+pub(super) fn read(held: Option<(&str, Index)>, index: Index, began: u64, ended: u64) -> Operation {
+    let body = held.map(|(value, at)| json!({ "value": value, "modified": at }).to_string());
     saw(ReadTarget::Kv("n".into(), "k".into()), body, index, began, ended)
 }
 
 /// The list of brokers, with broker b as of this write of its own, or without it.
 pub(super) fn listed(seq: Option<u64>, index: Index, began: u64, ended: u64) -> Operation {
     let entry = seq.map(|seq| {
-        serde_json::json!({
+        json!({
             "cluster": "C", "name": "b", "id": 0, "address": "b:1", "epoch": 3, "incarnation": 1,
             "seq": seq, "leaseTtlMs": 1_000,
         })
     });
-    let body = serde_json::json!({ "brokers": entry.as_slice() }).to_string();
+    let body = json!({ "brokers": entry.as_slice() }).to_string();
     saw(ReadTarget::Brokers, Some(body), index, began, ended)
 }
 

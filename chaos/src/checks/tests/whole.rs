@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::story::{journal, local, ms, put, read, register, unknown, wrote};
+use super::story::{NOTHING, journal, local, ms, put, read, register, unknown, wrote};
 use crate::checks::convergence::{Convergence, ReplicaState};
 use crate::checks::{Evidence, all};
 
@@ -35,12 +35,8 @@ fn found(breaking: impl FnOnce(&mut Evidence)) -> Vec<String> {
 }
 
 #[test]
-fn a_good_run_passes() {
-    assert_eq!(found(|_| ()), Vec::<String>::new());
-}
-
-#[test]
 fn each_broken_run_is_caught_by_its_checker() {
+    assert_eq!(found(|_| ()), NOTHING, "a good run passes");
     // Seen by its index, and by what it says.
     let stale = |run: &mut Evidence| run.operations.push(read(None, 1, 60, 61));
     assert_eq!(found(stale), ["order", "linearizable"]);
