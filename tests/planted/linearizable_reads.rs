@@ -101,7 +101,7 @@ async fn watch(
         Load::start(1, move |_, turn| write(client.clone(), turn + 1, Arc::clone(&written)));
     writer.until_more(1).await;
     follow(&cluster, SLOW).await;
-    let replicas: Vec<SocketAddr> = cluster.ids().into_iter().map(|id| cluster.http(id)).collect();
+    let replicas = cluster.http_servers();
     let (slow, read) = (cluster.http(SLOW), Arc::clone(&seen));
     let readers = Load::start(READERS, move |reader, _| {
         let (replica, seen) = (replicas[reader as usize % replicas.len()], Arc::clone(&read));
@@ -124,10 +124,8 @@ async fn watch(
         let ask = || seen.read(cluster.http(leader), &seen.by_resumed);
         tokio::join!(join_all((0..8).map(|_| ask())), async { cluster.resume(leader) });
         // Those that arrived before it learned of its successor may all have been refused.
-        until("an answer of the resumed leader", || async {
-            if ask().await { Ok(()) } else { Err("refused") }
-        })
-        .await;
+        let answered = || async { ask().await.then_some(()).ok_or("refused") };
+        until("an answer of the resumed leader", answered).await;
     }
     until(what, || async { if enough(&seen) { Ok(()) } else { Err(&seen) } }).await;
     readers.stop().await;

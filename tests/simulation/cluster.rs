@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 use signpost_chaos::access::proofs::SECRETS_KEY;
 use signpost_chaos::checks::convergence::ReplicaState;
 use signpost_chaos::workload::settings::Replicas;
-use signpost_namesrv::service::NameService;
 use signpost_raft::disk::simulated::{Loss, SimulatedDisk};
 use signpost_raft::machine::{NodeId, Term};
 use signpost_raft::status::Role;
@@ -33,20 +32,19 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Starts three replicas, which bootstrap a cluster.
-    pub(crate) fn start(world: &mut World, seed: u64) -> Result<Cluster, String> {
+    pub(crate) fn start(world: &mut World, seed: u64) -> Cluster {
         // All processes draw the same random names, for their clocks stand still. After three names that are taken, the
         // library would ask for random numbers of the seed, and the run would take another course.
         let dir = TempDir::with_prefix(format!("simulation-{}-", std::process::id()))
-            .map_err(|error| format!("a temporary directory: {error}"))?;
-        std::fs::write(dir.path().join(SECRETS_KEY_FILE), SECRETS_KEY)
-            .map_err(|error| format!("{SECRETS_KEY_FILE}: {error}"))?;
+            .expect("a temporary directory");
+        std::fs::write(dir.path().join(SECRETS_KEY_FILE), SECRETS_KEY).expect("a file for the key");
         let members = Arc::new(Mutex::new(BOOTSTRAPPING.collect()));
         let (nodes, gone) = Default::default();
         let mut cluster = Cluster { seed, nodes, members, gone, dir };
         for id in BOOTSTRAPPING {
             cluster.add(world, id, None);
         }
-        Ok(cluster)
+        cluster
     }
 
     fn add(&mut self, world: &mut World, id: NodeId, joins: Option<Vec<NodeId>>) {
@@ -63,7 +61,7 @@ impl Cluster {
     }
 
     /// Kills a replica that never comes back.
-    pub(crate) fn bury(&mut self, world: &mut World, id: NodeId, death: Death) {
+    pub(crate) fn kill_forever(&mut self, world: &mut World, id: NodeId, death: Death) {
         self.gone.insert(id);
         world.kill(id, death);
     }
@@ -104,12 +102,10 @@ impl Cluster {
     /// Returns whether it had.
     pub(crate) fn heal(&self, world: &mut World, id: NodeId, loss: Loss) -> bool {
         let node = &self.nodes[&id];
-        let failed = {
-            let disk = lock(&node.disk);
-            disk.heal();
-            disk.set_sync_latency(Some(node.sync_latency.clone()));
-            disk.failures() > 0
-        };
+        let disk = lock(&node.disk).clone();
+        disk.heal();
+        disk.set_sync_latency(Some(node.sync_latency.clone()));
+        let failed = disk.failures() > 0;
         if failed {
             self.crash(world, id, Death::Killed, loss);
             self.restart(world, id);
@@ -135,12 +131,9 @@ impl Cluster {
 
     /// Term and number of the leader: of the living replicas that say that they lead, the one with the highest term.
     pub(crate) fn leader(&self) -> Option<(Term, NodeId)> {
-        let services = self.nodes.values().filter_map(|node| node.service());
-        let leading = services.filter_map(|service| {
-            let status = service.status();
-            (status.role == Role::Leader).then_some((status.term, status.node_id))
-        });
-        leading.max()
+        let statuses = self.nodes.values().filter_map(|node| Some(node.service()?.status()));
+        let leading = statuses.filter(|status| status.role == Role::Leader);
+        leading.map(|status| (status.term, status.node_id)).max()
     }
 
     /// Whether a leader's mass-expiry brake holds.
@@ -151,15 +144,13 @@ impl Cluster {
 
     /// The state of the living members.
     pub(crate) fn states(&self) -> Vec<ReplicaState> {
-        let members = self.members();
-        let nodes = self.nodes.values().filter(|node| members.contains(&node.id));
-        let services = nodes.filter_map(|node| node.service());
-        let state = |service: Arc<NameService>| {
+        let state = |id: &NodeId| {
+            let service = self.nodes[id].service()?;
             let (status, view) = (service.status(), service.reads().view_unchecked());
             let (applied, digest) = (view.applied, view.tables.digest());
-            ReplicaState { node: status.node_id, leader: status.leader, applied, digest }
+            Some(ReplicaState { node: status.node_id, leader: status.leader, applied, digest })
         };
-        services.map(state).collect()
+        self.members().iter().filter_map(state).collect()
     }
 
     /// Everything that each replica has applied, in all its lives.

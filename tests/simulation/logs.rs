@@ -29,9 +29,8 @@ pub(crate) fn listen() {
         let layer = fmt::layer().with_writer(std::io::stderr).without_time().with_ansi(false);
         layer.with_filter(EnvFilter::from_default_env())
     });
-    // In one process a second seed finds it set already.
     let errors = ErrorCollector.with_filter(LevelFilter::ERROR);
-    let _ = tracing_subscriber::registry().with(errors).with(shown).try_init();
+    tracing_subscriber::registry().with(errors).with(shown).init();
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         complain(format!("panic: {panic}"));

@@ -4,6 +4,7 @@
 use std::io;
 use std::net::SocketAddr;
 
+use signpost_client::{BoxedStream, Dial, Dialing};
 use signpost_raft::machine::NodeId;
 use signpost_raft::network::{self, Network, NetworkFuture};
 
@@ -33,12 +34,15 @@ pub(crate) fn remoting_address(node: NodeId) -> String {
     format!("{}:{REMOTING_PORT}", host(node))
 }
 
+impl Dial for Nic {
+    fn dial<'a>(&'a self, address: &'a str) -> Dialing<'a> {
+        Box::pin(async move { Ok(Box::new(Nic::dial(self, address).await?) as BoxedStream) })
+    }
+}
+
 impl Network for Nic {
     fn dial<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Box<dyn network::Stream>> {
-        Box::pin(async move {
-            let stream = Nic::dial(self, address).await?;
-            Ok(Box::new(stream) as Box<dyn network::Stream>)
-        })
+        Box::pin(async move { Ok(Box::new(Nic::dial(self, address).await?) as _) })
     }
 }
 

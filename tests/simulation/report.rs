@@ -1,7 +1,7 @@
 //! What has happened in a seed and what it found, and running seeds each in a process of its own.
 
 use std::fmt;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -83,12 +83,9 @@ pub(crate) fn each_in_its_process(
 }
 
 fn in_its_process(seed: u64, environment: &[(&str, &str)]) -> Result<Report, String> {
-    let program = std::env::current_exe()
-        .map_err(|error| format!("this program is not to be found: {error}"))?;
-    let output = Command::new(program)
+    let output = Command::new(std::env::current_exe().expect("this program has a path"))
         .env(SEED, seed.to_string())
         .envs(environment.iter().copied())
-        .stdin(Stdio::null())
         .output()
         .map_err(|error| format!("it did not start: {error}"))?;
     let said = String::from_utf8_lossy(&output.stdout);
@@ -130,27 +127,16 @@ pub(crate) fn count_calls(operations: &[Operation], counters: &mut Counters) {
     }
 }
 
-pub(crate) fn count_entries(truth: &Truth, counters: &mut Counters) {
-    for (_, entry) in truth.entries() {
-        counters.add("log entries", 1);
-        if let (RouteCommand::Expire(_), RouteOutcome::Expired) = (&entry.command, &entry.outcome) {
-            counters.add("expiries", 1);
-        }
-    }
-}
-
-/// How often a replica went over entries without applying them: it was sent a snapshot.
-pub(crate) fn skips(evidence: &Evidence, truth: &Truth) -> u64 {
+pub(crate) fn count_entries(evidence: &Evidence, truth: &Truth, counters: &mut Counters) {
     let indices: Vec<u64> = truth.entries().map(|(index, _)| index).collect();
-    let mut skips = 0;
-    for journal in evidence.journals.values() {
-        for pair in journal.windows(2) {
-            let after = indices.partition_point(|index| *index <= pair[0].index);
-            let next = indices.get(after).copied();
-            skips += u64::from(next.is_some_and(|next| next < pair[1].index));
-        }
+    counters.add("log entries", indices.len() as u64);
+    let expiries = truth.entries().filter(|(_, entry)| entry.outcome == RouteOutcome::Expired);
+    counters.add("expiries", expiries.count() as u64);
+    // A replica that went over entries without applying them was sent a snapshot.
+    for pair in evidence.journals.values().flat_map(|journal| journal.windows(2)) {
+        let next = indices.get(indices.partition_point(|index| *index <= pair[0].index));
+        counters.add("snapshots installed", next.is_some_and(|next| *next < pair[1].index).into());
     }
-    skips
 }
 
 /// A hash of everything that clients saw, with its times (FNV-1a).

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
+use std::sync::mpsc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -21,7 +21,7 @@ use crate::cluster::Cluster;
 use crate::faults::{CLOCKS_QUICK_PERCENT, Faults, Targets};
 use crate::network::{http_address, remoting_address};
 use crate::node::{BOOTSTRAPPING, ELECTION_MAX};
-use crate::report::{Report, count_calls, count_entries, fingerprint, skips};
+use crate::report::{Report, count_calls, count_entries, fingerprint};
 use crate::workload::{CLIENTS_HOST, Shared};
 use crate::world::World;
 use crate::{access, group, logs};
@@ -71,10 +71,7 @@ const LAST_CALLS: Duration = Duration::from_secs(3);
 
 /// Runs a seed to its verdict.
 pub(crate) fn run(seed: u64) -> Report {
-    let mut running = match Running::start(seed) {
-        Ok(running) => running,
-        Err(why) => return Report::failed(seed, "run", why),
-    };
+    let mut running = Running::start(seed);
     let stopped = running.drive().err();
     let mut report = running.judge();
     report.violations.extend(stopped.map(|why| Violation::new("run", why)));
@@ -92,42 +89,38 @@ struct Running {
     steady: Steady,
     /// The longest time that a message takes while all is well.
     latency: Duration,
-    resting: Duration,
     /// What must not have happened.
     wrong: Vec<String>,
 }
 
 impl Running {
-    fn start(seed: u64) -> Result<Running, String> {
+    fn start(seed: u64) -> Running {
         let mut random = Random::fork(seed, 0);
         let latency_us = *random.pick(&[(100, 3_000), (500, 10_000), (1_000, 30_000)]);
         let tick = Duration::from_millis(*random.pick(&TICKS_MS));
         let mut world = World::new(Random::fork(seed, 5), tick, latency_us);
-        let cluster = Cluster::start(&mut world, seed)?;
+        let cluster = Cluster::start(&mut world, seed);
         let members = [cluster.members_at(http_address), cluster.members_at(remoting_address)];
-        let known = Arc::new(OnceLock::new());
-        let tell = Arc::clone(&known);
+        let (tell, told) = mpsc::channel();
         world.boot(CLIENTS_HOST, "clients", |nic| async move {
-            let _ = tell.set(Shared::new(seed, members, nic));
+            let _ = tell.send(Shared::new(seed, members, nic));
             std::future::pending().await
         });
-        let ended = world.step();
-        let clients = known.get().cloned().ok_or("the clients' host did not start")?;
+        assert_eq!(world.step(), [], "programs have ended at once");
+        let clients = told.try_recv().expect("the clients' host has started");
         for id in 1..=CLIENTS {
             world.spawn(CLIENTS_HOST, clients.client(id).work(WORK));
         }
-        let wrong = ended.into_iter().map(|(id, how)| format!("replica {id}: {how:?}"));
-        Ok(Running {
+        Running {
             seed,
-            wrong: wrong.collect(),
+            wrong: Vec::new(),
             targets: Targets { world, cluster, clients, counters: Counters::default() },
             faults: Faults::new(seed, FIRST_FAULT),
             convergences: Vec::new(),
             leader: None,
             steady: Steady::default(),
             latency: Duration::from_micros(latency_us.1),
-            resting: Duration::ZERO,
-        })
+        }
     }
 
     fn now(&self) -> Duration {
@@ -169,14 +162,11 @@ impl Running {
 
     /// Has access control set up. Then come those whom it is to keep out.
     fn enforce_access(&mut self) -> Result<(), String> {
-        let mut operator = self.targets.spawn(access::enforce(self.targets.clients.clone()));
-        let enforced = loop {
-            if let Some(ended) = (&mut operator).now_or_never() {
-                break ended;
-            }
+        let operator = self.targets.spawn(access::enforce(self.targets.clients.clone()));
+        while !operator.is_finished() {
             self.step();
-        };
-        enforced.map_err(|panic| panic.to_string())??;
+        }
+        operator.now_or_never().expect("it has finished").map_err(|panic| panic.to_string())??;
         self.work_until(self.now() + ENFORCED_BEFORE);
         for intruder in self.targets.clients.intruders() {
             self.targets.spawn(intruder.work(WORK));
@@ -193,7 +183,7 @@ impl Running {
         }
     }
 
-    /// Reading the state of the replicas takes longer than one tick.
+    /// Reading the state of the replicas is too slow to do in every tick.
     fn is_time_to_look(&self) -> bool {
         self.now().as_millis().is_multiple_of(LOOK_EVERY_MS)
     }
@@ -248,12 +238,12 @@ impl Running {
             match is_answered {
                 Some(false) => break Some("the audit's calls were not answered"),
                 Some(true) if still && is_uniform(&replicas) => break None,
-                _ if now > deadline => break Some("the replicas did not come to stand alike"),
+                _ if now > deadline => break Some("the replicas did not reach the same state"),
                 _ => {}
             }
         };
         let (at, replicas) = (self.now(), self.targets.cluster.states());
-        self.resting += at - begun;
+        self.targets.counters.add("seconds until rest", (at - begun).as_secs());
         let failed = failed.map(str::to_owned);
         self.convergences.push(Convergence { when: when.to_owned(), at, failed, replicas });
     }
@@ -285,10 +275,8 @@ impl Running {
         results.add("dead_brokers", late);
         counters.add("silent brokers", clients.silences.load(Ordering::Relaxed));
         counters.add("access control enforced", access::is_enforced(self.seed).into());
-        counters.add("seconds until rest", self.resting.as_secs());
         if let Ok(truth) = agreement::check(&evidence.journals) {
-            count_entries(&truth, &mut counters);
-            counters.add("snapshots installed", skips(&evidence, &truth));
+            count_entries(&evidence, &truth, &mut counters);
             if let Some(logs) = self.faults.group.as_ref().map(group::BrokerGroup::logs) {
                 results.add("groups", group::check(&truth, &logs, &mut counters));
                 counters.add("messages that a group acknowledged", logs.count());

@@ -19,8 +19,8 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 const FRAME_BYTES_MAX: usize = 65 << 20;
 
 /// A connection to a replica, or to a load balancer before it. A request opens it, and a failure closes it.
-pub struct RemotingConnection<'a> {
-    clients: &'a ClientSettings,
+pub struct RemotingConnection {
+    clients: ClientSettings,
     address: String,
     open: Option<Framed<BoxedStream, FrameCodec>>,
     /// The number of the latest request. Each new connection counts from 1.
@@ -29,10 +29,11 @@ pub struct RemotingConnection<'a> {
     pub(super) sent_at: Instant,
 }
 
-impl RemotingConnection<'_> {
+impl RemotingConnection {
     /// A connection that dials and signs as these clients do.
     #[must_use]
-    pub fn new(clients: &ClientSettings, address: String) -> RemotingConnection<'_> {
+    pub fn new(clients: &ClientSettings, address: String) -> RemotingConnection {
+        let clients = clients.clone();
         RemotingConnection { clients, address, open: None, last: 0, sent_at: Instant::now() }
     }
 

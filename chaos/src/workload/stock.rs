@@ -88,7 +88,7 @@ impl StockBroker {
     pub async fn register(
         &self,
         replica: NodeId,
-        connection: &mut RemotingConnection<'_>,
+        connection: &mut RemotingConnection,
         closed: impl Future<Output = ()>,
     ) {
         let (next, began) = (Instant::now() + INTERVAL, self.clients.recorder.now());
@@ -199,10 +199,8 @@ async fn accept(listener: TcpListener) {
     const KEPT: usize = 16;
     let mut kept = VecDeque::new();
     while let Ok((stream, _)) = listener.accept().await {
-        kept.push_back(stream);
-        if kept.len() > KEPT {
-            kept.pop_front();
-        }
+        kept.push_front(stream);
+        kept.truncate(KEPT);
     }
 }
 

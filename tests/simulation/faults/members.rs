@@ -27,29 +27,18 @@ pub(crate) struct Replacement {
     progress: Progress,
 }
 
+/// How far the change is. Only a replica that was started on a torn disk goes through `Opening`.
 enum Progress {
     Due(Duration),
-    /// It was started on a torn disk.
-    Opening {
-        old: NodeId,
-        until: Duration,
-    },
-    Working {
-        old: NodeId,
-        lost: bool,
-        operator: JoinHandle<()>,
-    },
+    Opening { old: NodeId, until: Duration },
+    Working { old: NodeId, lost: bool, operator: JoinHandle<()> },
     Over,
 }
 
 impl Replacement {
     pub(super) fn new(mut random: Random) -> Replacement {
-        let progress = if random.percent(RUNS_PERCENT) {
-            Progress::Due(random.millis(BEGINS_MS.0, BEGINS_MS.1))
-        } else {
-            Progress::Over
-        };
-        Replacement { random, progress }
+        let begins = random.percent(RUNS_PERCENT).then(|| random.millis(BEGINS_MS.0, BEGINS_MS.1));
+        Replacement { random, progress: begins.map_or(Progress::Over, Progress::Due) }
     }
 
     pub(super) fn is_under_way(&self) -> bool {
@@ -63,11 +52,11 @@ impl Replacement {
             Progress::Due(at) if at <= now && may_begin => self.begin(targets),
             Progress::Opening { old, until } if until <= now => {
                 // Whether it has noticed or not: nobody trusts that disk again.
-                targets.cluster.bury(&mut targets.world, old, Death::Killed);
+                targets.cluster.kill_forever(&mut targets.world, old, Death::Killed);
                 self.work(targets, old, true);
             }
             Progress::Working { old, lost, ref operator } if operator.is_finished() => {
-                targets.cluster.bury(&mut targets.world, old, Death::Killed);
+                targets.cluster.kill_forever(&mut targets.world, old, Death::Killed);
                 targets.cluster.forget(old);
                 self.progress = Progress::Over;
                 let done = if lost { "lost members replaced" } else { "live members replaced" };
@@ -81,7 +70,7 @@ impl Replacement {
         let old = targets.victim(&mut self.random, 40);
         let began = match self.random.below(3) {
             0 => {
-                targets.cluster.bury(&mut targets.world, old, Death::PowerCut);
+                targets.cluster.kill_forever(&mut targets.world, old, Death::PowerCut);
                 self.work(targets, old, true);
                 "member lost"
             }

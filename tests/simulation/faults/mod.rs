@@ -49,9 +49,6 @@ const GENTLE_GAP_MS: (u64, u64) = (4_000, 9_000);
 /// How long a flapping link stays as it is.
 const FLAP_MS: (u64, u64) = (100, 500);
 
-/// How long a graceful stop may take before it is cut short.
-const STOP_WITHIN: Duration = Duration::from_secs(15);
-
 /// A cut can leave a connection that looks open to a replica, although its broker has given it up. The replicas know
 /// that once the broker has spoken on another one, 5 s later. A real broker's next registration is later than that, but
 /// these brokers register more often.
@@ -104,10 +101,10 @@ enum Course {
         cut: bool,
         next: Duration,
     },
-    /// These are still to be restarted; one of them is stopping since.
+    /// These are still to be restarted; one may be stopping. If it is not done when the fault ends, it is killed.
     Rolling {
         left: Vec<NodeId>,
-        stopping: Option<(NodeId, Duration)>,
+        stopping: Option<NodeId>,
         next: Duration,
     },
 }
@@ -240,7 +237,7 @@ impl Faults {
             counters.add(effect, 1);
         }
         match course {
-            Course::Rolling { stopping: Some((id, _)), .. } => {
+            Course::Rolling { stopping: Some(id), .. } => {
                 world.kill(id, Death::Killed);
                 cluster.restart(world, id);
             }
@@ -270,26 +267,18 @@ impl Faults {
                     world.net.set_link(*from, *to, |link| link.cut = *cut);
                 }
             }
-            Course::Rolling { left, stopping, next } => match stopping {
-                Some((id, since)) => {
-                    if now > *since + STOP_WITHIN {
-                        world.kill(*id, Death::Killed);
-                    }
-                    if !world.is_alive(*id) {
-                        cluster.restart(world, *id);
-                        *stopping = None;
-                        *next = now + self.random.millis(ROLL_MS.0, ROLL_MS.1);
+            Course::Rolling { left, stopping, next } => {
+                if let Some(id) = stopping.take_if(|id| !world.is_alive(*id)) {
+                    cluster.restart(world, id);
+                    *next = now + self.random.millis(ROLL_MS.0, ROLL_MS.1);
+                } else if stopping.is_none() && *next <= now {
+                    *stopping = left.pop();
+                    match *stopping {
+                        Some(id) => cluster.stop(id),
+                        None => active.until = now,
                     }
                 }
-                None if *next <= now => match left.pop() {
-                    Some(id) => {
-                        cluster.stop(id);
-                        *stopping = Some((id, now));
-                    }
-                    None => active.until = now,
-                },
-                None => {}
-            },
+            }
             _ => {}
         }
     }

@@ -85,14 +85,12 @@ impl StockBrokers {
 
     /// Starts those whose time away is over by then.
     pub(super) fn start(&mut self, targets: &mut Targets, by: Duration) {
-        let (back, away): (BTreeMap<_, _>, _) =
-            std::mem::take(&mut self.away).into_iter().partition(|(_, until)| *until <= by);
-        self.away = away;
-        for number in back.into_keys() {
+        for (&number, _) in self.away.iter().filter(|(_, until)| **until <= by) {
             let (kill, (close, closings)) = (CancellationToken::new(), watch::channel(()));
             targets.spawn(run(number, targets.clients.clone(), kill.clone(), closings));
             self.running.insert(number, Handle { _kill: kill.drop_guard(), close });
         }
+        self.away.retain(|_, until| *until > by);
     }
 }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use signpost_chaos::random::Random;
 use signpost_testkit::lock;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio::task::JoinHandle;
 
 pub(crate) use self::logs::check;
 use self::logs::{Logs, MEMBERS};
@@ -37,7 +37,7 @@ pub(crate) struct BrokerGroup {
     seed: u64,
     random: Random,
     logs: Arc<Mutex<Logs>>,
-    processes: [Option<DropGuard>; MEMBERS],
+    processes: [Option<JoinHandle<()>>; MEMBERS],
     /// When each member is well again. `None` means that it is.
     until: [Option<Duration>; MEMBERS],
     starts: u64,
@@ -77,7 +77,9 @@ impl BrokerGroup {
         let mut logs = lock(&self.logs);
         let fault = match self.random.below(8) {
             0..3 => {
-                self.processes[number] = None;
+                if let Some(process) = self.processes[number].take() {
+                    process.abort();
+                }
                 logs.end_process(number);
                 "group member killed"
             }
@@ -117,15 +119,7 @@ impl BrokerGroup {
             let (logs, shared) = (Arc::clone(&self.logs), targets.clients.clone());
             let process = MemberProcess { number, logs, shared };
             let run = process.run(Random::fork(self.seed, FIRST_STREAM + self.starts));
-            let kill = CancellationToken::new();
-            self.processes[number] = Some(kill.clone().drop_guard());
-            targets.spawn(async move {
-                tokio::select! {
-                    biased;
-                    () = kill.cancelled() => {}
-                    () = run => {}
-                }
-            });
+            self.processes[number] = Some(targets.spawn(run));
         }
     }
 }

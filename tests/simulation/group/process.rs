@@ -34,9 +34,9 @@ pub(super) struct MemberProcess {
 }
 
 /// The replica that a process asks. After a failure it takes another one.
-struct Controller<'a> {
+struct Controller {
     random: Random,
-    connection: RemotingConnection<'a>,
+    connection: RemotingConnection,
 }
 
 impl MemberProcess {
@@ -52,7 +52,7 @@ impl MemberProcess {
         tokio::join!(accepting, working);
     }
 
-    async fn register<'a>(&'a self, controller: &mut Controller<'a>) {
+    async fn register(&self, controller: &mut Controller) {
         let mut claim = None;
         while lock(&self.logs).members[self.number].id.is_none() {
             let Some(id) = claim else {
@@ -70,15 +70,15 @@ impl MemberProcess {
             }
         }
         loop {
-            let answer =
-                self.ask(controller, self.request(request::CONTROLLER_REGISTER_BROKER)).await;
+            let asked = self.request(request::CONTROLLER_REGISTER_BROKER);
+            let answer = self.ask(controller, asked).await;
             if answer.code == response::SUCCESS {
                 return self.learn(&answer);
             }
         }
     }
 
-    async fn follow<'a>(&'a self, controller: &mut Controller<'a>) {
+    async fn follow(&self, controller: &mut Controller) {
         loop {
             let (epoch, wanted) = {
                 let mut logs = lock(&self.logs);
@@ -129,11 +129,7 @@ impl MemberProcess {
     }
 
     /// Asks until a replica that has a leader answers. A member that was frozen meanwhile acts on an old answer.
-    async fn ask<'a>(
-        &'a self,
-        controller: &mut Controller<'a>,
-        asked: RemotingCommand,
-    ) -> RemotingCommand {
+    async fn ask(&self, controller: &mut Controller, asked: RemotingCommand) -> RemotingCommand {
         let undecided =
             [response::SYSTEM_ERROR, signpost_remoting::controller::response::NOT_LEADER];
         loop {
@@ -148,7 +144,7 @@ impl MemberProcess {
         }
     }
 
-    fn connection(&self, replica: NodeId) -> RemotingConnection<'_> {
+    fn connection(&self, replica: NodeId) -> RemotingConnection {
         RemotingConnection::new(&self.shared.settings, remoting_address(replica))
     }
 

@@ -100,7 +100,8 @@ impl World {
             self.net.power_off(id);
         }
         if let Some(process) = self.hosts.remove(&id) {
-            process.kill();
+            let _inside = process.runtime.enter();
+            drop(process.program);
         }
         if death == Death::Killed {
             self.net.end_life(id);
@@ -122,7 +123,9 @@ impl World {
     pub(crate) fn thaw(&mut self, id: HostId) {
         let timers_first = self.random.percent(50);
         let woken = self.net.thaw(id);
-        self.hosts.entry(id).and_modify(|host| host.thaw(woken, timers_first));
+        if let Some(host) = self.hosts.get_mut(&id) {
+            (host.frozen, host.woken, host.timers_first) = (false, woken, timers_first);
+        }
     }
 
     /// Sets the rate of its clock, in thousandths of the world's.
@@ -198,15 +201,6 @@ impl Process {
             woken: Vec::new(),
             timers_first: false,
         }
-    }
-
-    fn kill(self) {
-        let _inside = self.runtime.enter();
-        drop(self.program);
-    }
-
-    fn thaw(&mut self, woken: Vec<Waker>, timers_first: bool) {
-        (self.frozen, self.woken, self.timers_first) = (false, woken, timers_first);
     }
 
     /// Moves the clock on by what a tick of the world is here, and runs until then. Returns how the

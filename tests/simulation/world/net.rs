@@ -89,10 +89,9 @@ pub(super) struct HostState {
     asleep: Vec<Waker>,
 }
 
-/// Streams that nobody has accepted yet.
+/// Streams that nobody has accepted yet. A backlog ends with its process.
 #[derive(Default)]
 pub(super) struct Backlog {
-    pub(super) life: u64,
     pub(super) streams: VecDeque<(Stream, HostId)>,
     pub(super) waker: Option<Waker>,
 }
@@ -163,7 +162,7 @@ impl NetworkState {
         }
     }
 
-    fn takes(&mut self, from: HostId, to: HostId) -> Duration {
+    fn draw_delay(&mut self, from: HostId, to: HostId) -> Duration {
         let Link { latency_us: (least, most), loss_percent, .. } = *self.link(from, to);
         let mut takes = Duration::from_micros(least + self.random.below(most - least + 1));
         if loss_percent > 0 && self.random.percent(loss_percent) {
@@ -174,7 +173,7 @@ impl NetworkState {
 
     pub(super) fn send(&mut self, number: PipeId, item: Item) {
         let Some(pipe) = self.pipes.get(&number) else { return };
-        let takes = self.takes(pipe.from, pipe.to);
+        let takes = self.draw_delay(pipe.from, pipe.to);
         let Some(pipe) = self.pipes.get_mut(&number) else { return };
         let arrives = pipe.last.max(self.now + takes);
         pipe.last = arrives;
@@ -183,38 +182,29 @@ impl NetworkState {
     }
 
     fn deliver(&mut self, number: PipeId, net: &Net) {
-        loop {
-            let Some(pipe) = self.pipes.get(&number) else { return };
-            let is_due = pipe.pending.front().is_some_and(|(arrives, _)| *arrives <= self.now);
-            if !is_due || self.now < pipe.not_before {
-                return;
+        while let Some(pipe) = self.pipes.get_mut(&number)
+            && pipe.pending.front().is_some_and(|(arrives, _)| *arrives <= self.now)
+            && pipe.not_before <= self.now
+        {
+            if self.links.get(&(pipe.from, pipe.to)).is_some_and(|link| link.cut) {
+                return self.stall(number);
             }
-            let (from, to) = (pipe.from, pipe.to);
-            if self.link(from, to).cut {
-                self.stall(number);
-                return;
+            if !self.hosts[&pipe.to].powered {
+                return self.schedule(self.now + RETRY, Due::Arrival(number));
             }
-            if !self.hosts.get(&to).is_some_and(|host| host.powered) {
-                self.schedule(self.now + RETRY, Due::Arrival(number));
-                return;
-            }
-            let Some(pipe) = self.pipes.get_mut(&number) else { return };
-            let Some((_, item)) = pipe.pending.pop_front() else { return };
+            let (_, item) = pipe.pending.pop_front().expect("one is due");
             self.arrive(number, item, net);
         }
     }
 
     fn arrive(&mut self, number: PipeId, item: Item, net: &Net) {
-        let Some(pipe) = self.pipes.get(&number) else { return };
-        let (from, to, twin) = (pipe.from, pipe.to, pipe.twin);
-        let refuses = self.link(from, to).refuses;
         let Some(pipe) = self.pipes.get_mut(&number) else { return };
+        let (from, to, twin) = (pipe.from, pipe.to, pipe.twin);
         match item {
             Item::Syn(port) => {
                 let life = self.hosts.get(&to).map_or(0, |host| host.life);
-                let backlog = self.backlogs.get_mut(&(to, port));
-                let accepts = |backlog: &&mut Backlog| backlog.life == life && !refuses;
-                let Some(backlog) = backlog.filter(accepts) else {
+                let refuses = self.links.get(&(from, to)).is_some_and(|link| link.refuses);
+                let Some(backlog) = self.backlogs.get_mut(&(to, port)).filter(|_| !refuses) else {
                     pipe.reader_gone = true;
                     self.send(twin, Item::Reset);
                     self.close(twin, |pipe| pipe.writer_gone = true);
@@ -288,7 +278,7 @@ impl NetworkState {
                 self.stalled.insert(number);
                 continue;
             }
-            let at = self.now + self.takes(from, to) + self.random.millis(0, RESUMPTION_MS);
+            let at = self.now + self.draw_delay(from, to) + self.random.millis(0, RESUMPTION_MS);
             if let Some(pipe) = self.pipes.get_mut(&number) {
                 pipe.not_before = at;
                 pipe.last = pipe.last.max(at);
@@ -364,11 +354,8 @@ impl Net {
 
     /// The machine is gone with all that its kernel knew.
     pub(super) fn power_off(&self, id: HostId) {
-        let gone = {
-            let mut state = self.state();
-            let state = &mut *state;
-            let Some(host) = state.hosts.get_mut(&id) else { return };
-            host.powered = false;
+        let gone = self.change(|state| {
+            state.hosts.entry(id).and_modify(|host| host.powered = false);
             for (number, pipe) in &mut state.pipes {
                 if pipe.to == id {
                     pipe.reader_gone = true;
@@ -383,7 +370,7 @@ impl Net {
             }
             state.pipes.retain(|_, pipe| !pipe.is_over());
             (state.next_life(id), state.take_backlogs(id))
-        };
+        });
         drop(gone);
     }
 
@@ -411,13 +398,10 @@ impl Net {
 
     /// A firewall rule between two hosts: their connections end, and new ones are refused, until [`Net::repair`].
     pub(crate) fn refuse(&self, one: HostId, other: HostId) {
-        for (from, to) in [(one, other), (other, one)] {
-            self.set_link(from, to, |link| link.refuses = true);
-        }
+        let ways = [(one, other), (other, one)];
         self.change(|state| {
-            let between =
-                |pipe: &Pipe| [(one, other), (other, one)].contains(&(pipe.from, pipe.to));
-            let pipes = state.pipes.iter().filter(|(_, pipe)| between(pipe));
+            ways.into_iter().for_each(|(from, to)| state.link(from, to).refuses = true);
+            let pipes = state.pipes.iter().filter(|(_, pipe)| ways.contains(&(pipe.from, pipe.to)));
             let pipes: Vec<PipeId> = pipes.map(|(number, _)| *number).collect();
             pipes.into_iter().for_each(|number| state.arrive(number, Item::Reset, self));
         });

@@ -31,35 +31,21 @@ impl Seen {
     }
 }
 
-/// All of them.
-pub(crate) fn all() -> Result<(), String> {
-    type Proof = fn(u64) -> Result<(), String>;
-    let proofs: [(&str, Proof); 5] = [
-        ("a frozen host's clock jumps before anything else happens to it", frozen),
-        ("a cut holds back one way, and loses and reorders nothing", cut),
-        ("a firewall rule closes and refuses connections until it is gone", refused),
-        ("a killed process is told of, a lost machine is not", deaths),
-        ("a quick clock is quick, and jumps are seen at once", clocks),
-    ];
-    for (what, proof) in proofs {
-        for seed in 1..=10 {
-            proof(seed).map_err(|why| format!("{what}; seed {seed}: {why}"))?;
+/// Runs all of them, with several seeds.
+pub(crate) fn all() {
+    for seed in 1..=10 {
+        for proof in [frozen, cut, refused, deaths, clocks] {
+            assert!(std::panic::catch_unwind(|| proof(seed)).is_ok(), "with seed {seed}");
         }
     }
-    Ok(())
 }
 
-fn run(world: &mut World, ms: u64) -> Result<(), String> {
+/// Lets so many milliseconds pass. Returns what was noted since the last look.
+fn run(world: &mut World, ms: u64, seen: &Seen) -> Vec<(String, u64)> {
     for _ in 0..ms {
-        if let Some((id, how)) = world.step().into_iter().next() {
-            return Err(format!("host {id} ended: {how:?}"));
-        }
+        assert_eq!(world.step(), [], "programs have ended");
     }
-    Ok(())
-}
-
-fn expect(holds: bool, what: impl std::fmt::Debug) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(format!("{what:?}")) }
+    seen.take()
 }
 
 /// Notes each line that it reads, and how the connection ended. It writes each line back.
@@ -112,7 +98,8 @@ fn numbers_are_in_order(seen: &[(String, u64)], from: usize) -> bool {
     seen.iter().zip(from..).all(|((number, _), expected)| *number == format!("{expected:04}"))
 }
 
-fn frozen(seed: u64) -> Result<(), String> {
+/// A frozen host's clock jumps before anything else happens to it.
+fn frozen(seed: u64) {
     let (mut world, served, _) = pair(seed);
     let ticks = Seen::default();
     let noted = ticks.clone();
@@ -123,48 +110,41 @@ fn frozen(seed: u64) -> Result<(), String> {
             noted.note("tick", began);
         }
     });
-    run(&mut world, 100)?;
-    let before = served.take();
-    expect(before.len() > 5 && numbers_are_in_order(&before, 0), &before)?;
+    let before = run(&mut world, 100, &served);
+    assert!(before.len() > 5 && numbers_are_in_order(&before, 0), "{before:?}");
     ticks.take();
     world.freeze(SERVER);
-    run(&mut world, 500)?;
-    expect(served.take().is_empty() && ticks.take().is_empty(), "it went on")?;
+    assert!(run(&mut world, 500, &served).is_empty() && ticks.take().is_empty(), "it went on");
     world.thaw(SERVER);
-    run(&mut world, 2)?;
-    let (after, ticked) = (served.take(), ticks.take());
-    expect(after.len() > 40 && numbers_are_in_order(&after, before.len()), &after)?;
+    let (after, ticked) = (run(&mut world, 2, &served), ticks.take());
+    assert!(after.len() > 40 && numbers_are_in_order(&after, before.len()), "{after:?}");
     let jumped = after.iter().chain(&ticked).all(|(_, at_ms)| *at_ms >= 600);
-    expect(jumped && !ticked.is_empty(), (&after, &ticked))
+    assert!(jumped && !ticked.is_empty(), "{after:?} {ticked:?}");
 }
 
-fn cut(seed: u64) -> Result<(), String> {
+/// A cut holds back one direction, and loses and reorders nothing.
+fn cut(seed: u64) {
     let (mut world, served, heard) = pair(seed);
-    run(&mut world, 100)?;
+    run(&mut world, 100, &heard);
     world.net.set_link(SERVER, CLIENT, |link| link.cut = true);
-    run(&mut world, 20)?;
-    heard.take();
+    run(&mut world, 20, &heard);
     // Less than the shortest time after which a stalled connection is given up.
-    run(&mut world, 100)?;
-    let (there, back) = (served.take(), heard.take());
-    expect(there.len() > 15 && numbers_are_in_order(&there, 0), &there)?;
-    expect(back.is_empty(), &back)?;
+    let (there, back) = (run(&mut world, 100, &served), heard.take());
+    assert!(there.len() > 15 && numbers_are_in_order(&there, 0), "{there:?}");
+    assert!(back.is_empty(), "{back:?}");
     world.net.repair();
-    run(&mut world, 250)?;
-    let back = heard.take();
-    expect(back.len() > 30 && back.windows(2).all(|pair| pair[0].0 < pair[1].0), &back)
+    let back = run(&mut world, 250, &heard);
+    assert!(back.len() > 30 && back.windows(2).all(|pair| pair[0].0 < pair[1].0), "{back:?}");
 }
 
-fn refused(seed: u64) -> Result<(), String> {
+/// A firewall rule closes and refuses connections until it is gone.
+fn refused(seed: u64) {
     let (mut world, _, heard) = pair(seed);
-    run(&mut world, 50)?;
-    heard.take();
+    run(&mut world, 50, &heard);
     world.net.refuse(SERVER, CLIENT);
-    run(&mut world, 20)?;
-    let told = heard.take();
-    expect(told.iter().any(|(what, _)| what.contains("connection reset")), &told)?;
-    let dials = Seen::default();
-    let noted = dials.clone();
+    let told = run(&mut world, 20, &heard);
+    assert!(told.iter().any(|(what, _)| what.contains("connection reset")), "{told:?}");
+    let noted = heard.clone();
     world.kill(CLIENT, Death::Killed);
     world.boot(CLIENT, "client", |nic| async move {
         let began = Instant::now();
@@ -176,46 +156,42 @@ fn refused(seed: u64) -> Result<(), String> {
             sleep(Duration::from_millis(10)).await;
         }
     });
-    run(&mut world, 100)?;
-    let told = dials.take();
-    expect(!told.is_empty() && told.iter().all(|(what, _)| what == "connection refused"), &told)?;
+    let told = run(&mut world, 100, &heard);
+    let all_refused = told.iter().all(|(what, _)| what == "connection refused");
+    assert!(!told.is_empty() && all_refused, "{told:?}");
     world.net.repair();
-    run(&mut world, 100)?;
-    let told = dials.take();
-    expect(told.last().is_some_and(|(what, _)| what == "accepted"), &told)
+    let told = run(&mut world, 100, &heard);
+    assert!(told.last().is_some_and(|(what, _)| what == "accepted"), "{told:?}");
 }
 
-fn deaths(seed: u64) -> Result<(), String> {
+/// Peers notice a killed process, but not a lost machine.
+fn deaths(seed: u64) {
     let (mut world, _, heard) = pair(seed);
-    run(&mut world, 50)?;
+    run(&mut world, 50, &heard);
     world.kill(SERVER, Death::Killed);
-    run(&mut world, 20)?;
-    let told = heard.take();
-    expect(told.iter().any(|(what, _)| what.parse::<u64>().is_err()), &told)?;
+    let told = run(&mut world, 20, &heard);
+    assert!(told.iter().any(|(what, _)| what.parse::<u64>().is_err()), "{told:?}");
 
     let (mut world, served, heard) = pair(seed);
-    run(&mut world, 50)?;
+    run(&mut world, 50, &heard);
     world.kill(SERVER, Death::PowerCut);
-    run(&mut world, 20)?;
-    heard.take();
-    run(&mut world, 500)?;
-    let told = heard.take();
-    expect(told.is_empty(), &told)?;
+    run(&mut world, 20, &heard);
+    let told = run(&mut world, 500, &heard);
+    assert!(told.is_empty(), "{told:?}");
     // Back again it knows nothing of the connection.
     world.boot(SERVER, "server", |nic| serve(nic, served));
-    run(&mut world, 300)?;
-    let told = heard.take();
-    expect(told.iter().any(|(what, _)| what.contains("connection reset")), &told)
+    let told = run(&mut world, 300, &heard);
+    assert!(told.iter().any(|(what, _)| what.contains("connection reset")), "{told:?}");
 }
 
-fn clocks(seed: u64) -> Result<(), String> {
+/// A quick clock is quick, and jumps are seen at once.
+fn clocks(seed: u64) {
     let (mut world, served, _) = pair(seed);
     world.set_rate(SERVER, 1_100);
-    run(&mut world, 1_000)?;
-    let (_, at_ms) = served.take().pop().ok_or("nothing was served")?;
-    expect((1_080..=1_100).contains(&at_ms), at_ms)?;
+    let (_, at_ms) = run(&mut world, 1_000, &served).pop().expect("something was served");
+    assert!((1_080..=1_100).contains(&at_ms), "{at_ms:?}");
     world.jump(SERVER, Duration::from_secs(30));
-    run(&mut world, 20)?;
-    let later = served.take();
-    expect((1..=3).contains(&later.len()) && later.iter().all(|(_, at_ms)| *at_ms > 31_000), &later)
+    let later = run(&mut world, 20, &served);
+    assert!((1..=3).contains(&later.len()), "{later:?}");
+    assert!(later.iter().all(|(_, at_ms)| *at_ms > 31_000), "{later:?}");
 }

@@ -7,7 +7,6 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use signpost_client::{BoxedStream, Dial, Dialing};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::net::{Backlog, HostId, Item, Net, Pipe, PipeId};
@@ -26,8 +25,7 @@ pub(crate) struct Nic {
 impl Nic {
     /// Listens on a port, in place of an earlier listener.
     pub(crate) fn bind(&self, port: u16) -> Listener {
-        let backlog = Backlog { life: self.life, ..Backlog::default() };
-        let former = self.net.state().backlogs.insert((self.host, port), backlog);
+        let former = self.net.state().backlogs.insert((self.host, port), Backlog::default());
         drop(former);
         Listener { nic: self.clone(), port }
     }
@@ -43,7 +41,16 @@ impl Nic {
         let parsed = ends.and_then(|(name, port)| Some((name, port.parse::<u16>().ok()?)));
         let (name, port) = parsed.ok_or(ErrorKind::InvalidInput)?;
         let stream = self.send_syn(name, port)?;
-        poll_fn(|context| stream.poll_accepted(context)).await?;
+        let accepted = poll_fn(|context| {
+            let mut state = self.net.state();
+            let pipe = state.pipes.get_mut(&stream.incoming).ok_or(ErrorKind::NotConnected)?;
+            if !pipe.accepted && !pipe.reset {
+                pipe.reader = Some(context.waker().clone());
+                return Poll::Pending;
+            }
+            Poll::Ready(if pipe.reset { Err(ErrorKind::ConnectionRefused) } else { Ok(()) })
+        });
+        accepted.await?;
         Ok(stream)
     }
 
@@ -59,12 +66,6 @@ impl Nic {
     }
 }
 
-impl Dial for Nic {
-    fn dial<'a>(&'a self, address: &'a str) -> Dialing<'a> {
-        Box::pin(async move { Ok(Box::new(Nic::dial(self, address).await?) as BoxedStream) })
-    }
-}
-
 /// A bound port.
 pub(crate) struct Listener {
     nic: Nic,
@@ -74,11 +75,8 @@ pub(crate) struct Listener {
 impl Drop for Listener {
     /// Whoever dials it is refused from now on.
     fn drop(&mut self) {
-        let Listener { nic: Nic { host, life, .. }, port } = *self;
-        let mut state = self.nic.net.state();
-        let own = state.backlogs.get(&(host, port)).is_some_and(|backlog| backlog.life == life);
-        let backlog = if own { state.backlogs.remove(&(host, port)) } else { None };
-        drop(state);
+        let backlog = self.nic.net.state().backlogs.remove(&(self.nic.host, self.port));
+        // Its streams lock the state when they are dropped.
         drop(backlog);
     }
 }
@@ -88,8 +86,7 @@ impl Listener {
         poll_fn(|context| {
             let mut state = self.nic.net.state();
             let backlog = state.backlogs.get_mut(&(self.nic.host, self.port));
-            let backlog =
-                backlog.filter(|own| own.life == self.nic.life).ok_or(ErrorKind::NotConnected)?;
+            let backlog = backlog.ok_or(ErrorKind::NotConnected)?;
             let Some((stream, from)) = backlog.streams.pop_front() else {
                 backlog.waker = Some(context.waker().clone());
                 return Poll::Pending;
@@ -115,22 +112,6 @@ pub(crate) struct Stream {
     pub(super) outgoing: PipeId,
 }
 
-impl Stream {
-    /// Whether the other end has taken the connection.
-    fn poll_accepted(&self, context: &Context<'_>) -> Poll<io::Result<()>> {
-        let mut state = self.nic.net.state();
-        let pipe = state.pipes.get_mut(&self.incoming).ok_or(ErrorKind::NotConnected)?;
-        match (pipe.accepted, pipe.reset) {
-            (_, true) => Poll::Ready(Err(ErrorKind::ConnectionRefused.into())),
-            (true, _) => Poll::Ready(Ok(())),
-            _ => {
-                pipe.reader = Some(context.waker().clone());
-                Poll::Pending
-            }
-        }
-    }
-}
-
 impl AsyncRead for Stream {
     fn poll_read(
         self: Pin<&mut Self>,
@@ -149,11 +130,10 @@ impl AsyncRead for Stream {
                 pipe.reader = Some(context.waker().clone());
                 return Poll::Pending;
             };
-            let taken = if first.len() > buffer.remaining() {
-                first.split_to(buffer.remaining())
-            } else {
-                pipe.ready.pop_front().unwrap_or_default()
-            };
+            let taken = first.split_to(first.len().min(buffer.remaining()));
+            if first.is_empty() {
+                pipe.ready.pop_front();
+            }
             pipe.bytes -= taken.len();
             let (from, writer) = (pipe.from, pipe.writer.take());
             state.wake(from, writer);
