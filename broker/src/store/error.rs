@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use signpost_remoting::message::MessageError;
+use tokio::sync::oneshot::error::RecvError;
 
 /// Why an operation of the store has failed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -87,6 +88,12 @@ impl StoreError {
     /// Whether surely nothing of the append is stored.
     pub fn is_definite(&self) -> bool {
         !matches!(self, Self::Failed(_) | Self::NotConfirmed)
+    }
+}
+
+impl From<RecvError> for StoreError {
+    fn from(_: RecvError) -> Self {
+        Self::Failed("the writer has gone".into())
     }
 }
 

@@ -42,8 +42,7 @@ impl Index {
                 break;
             }
             let mut head = [0; HEADER_BYTES];
-            let file = files.get(INDEX_DIRECTORY, start)?;
-            let read = file.read_up_to(&mut head, 0)?;
+            let read = files.get(INDEX_DIRECTORY, start)?.read_up_to(&mut head, 0)?;
             let full = Header::get(&head);
             let is_full = full.count == shape.entries && full.begin_physical == start;
             if read < head.len() || !is_full || full.slots != shape.slots {

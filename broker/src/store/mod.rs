@@ -3,7 +3,7 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | this one, `append.rs` | [`Store`]: the handle; hands appends to the writer and waits for them |
+//! | this one | [`Store`]: the handle; hands appends to the writer and waits for them |
 //! | `error.rs` | [`StoreError`]: what went wrong, and whether the messages may be stored anyway |
 //! | `open.rs` | what a start does, in order; how a store behaves |
 //! | `writer.rs` | the one thread that writes the log: one write and one sync for all appends that wait (group commit) |
@@ -30,7 +30,6 @@
 //! the checkpoint, and replays the log from there. Without a valid checkpoint it replays the whole log. What the files hold
 //! beyond the checkpoint is ignored.
 
-mod append;
 mod checkpoint;
 mod checkpointer;
 mod confirmed;
@@ -60,16 +59,18 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
+use std::task::{Context, Poll};
 use std::thread::JoinHandle;
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use signpost_remoting::message::StoredMessage;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use append::{AppendRequest, PendingMessages};
 use checkpointer::{Task, TaskRequest};
 use error::{IoContext, io_error};
 use flush::FatalError;
@@ -77,7 +78,6 @@ use read::Reader;
 use retention::Ages;
 use writer::WriterCommand;
 
-pub use append::{AppendFuture, MessageOffsets};
 pub use error::StoreError;
 pub use open::{Recovery, StoreOptions, read_all};
 pub use own::bare_message;
@@ -203,5 +203,69 @@ impl Store {
         }
         drop(checkpointer);
         join(checkpointer_thread);
+    }
+}
+
+/// Where a message is stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MessageOffsets {
+    /// Position in its queue.
+    pub queue_offset: i64,
+    /// Position in the commit log.
+    pub physical_offset: i64,
+}
+
+/// An append that has been handed to the writer. The future returns where the messages are stored, once they are synced
+/// (or written, with asynchronous flush).
+pub struct AppendFuture(oneshot::Receiver<Result<PendingMessages, StoreError>>);
+
+impl Future for AppendFuture {
+    type Output = Result<Vec<MessageOffsets>, StoreError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.0.poll_unpin(context).map(|stored| Ok(stored??.offsets()))
+    }
+}
+
+impl AppendFuture {
+    /// Also returns the log offset after the last of the messages.
+    pub(crate) async fn with_end(self) -> Result<(Vec<MessageOffsets>, u64), StoreError> {
+        let pending = self.0.await??;
+        let start = pending.messages.first().map_or(0, |first| first.physical_offset);
+        Ok((pending.offsets(), start.cast_unsigned() + pending.bytes as u64))
+    }
+}
+
+/// Messages that are stored one after the other, as the writer receives them.
+struct AppendRequest {
+    pending: PendingMessages,
+    /// Gets the messages back once they are stored, with their offsets.
+    reply: oneshot::Sender<Result<PendingMessages, StoreError>>,
+}
+
+/// The messages of an append, on their way to the writer and back. Until they are dropped, their bytes count towards the
+/// limit of pending bytes.
+struct PendingMessages {
+    messages: Vec<StoredMessage>,
+    /// Size of their records.
+    bytes: usize,
+    /// The bytes of all pending appends.
+    total: Arc<AtomicUsize>,
+}
+
+impl PendingMessages {
+    /// Where the messages are stored.
+    fn offsets(&self) -> Vec<MessageOffsets> {
+        let placed = self.messages.iter().map(|message| {
+            let StoredMessage { queue_offset, physical_offset, .. } = *message;
+            MessageOffsets { queue_offset, physical_offset }
+        });
+        placed.collect()
+    }
+}
+
+impl Drop for PendingMessages {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }

@@ -23,7 +23,7 @@ use super::read::Reader;
 use super::recovery::{Refusal, first_offset, replay};
 use super::replica_file::ReplicaFile;
 use super::retention::{AGES_FILE, Ages, Retention};
-use super::segment::{self, create, cut_log, prepare};
+use super::segment::{self, create, cut_log};
 use super::writer::{OpenBatch, Writer, WriterRole};
 use super::{IoContext, LOG_DIRECTORY, OnMessage, Store, StoreError, io_error};
 use crate::durable;
@@ -83,12 +83,12 @@ impl Store {
         mut on_message: OnMessage,
     ) -> Result<(Self, Recovery), StoreError> {
         let disk: Arc<dyn Disk> = Arc::new(disk);
+        let derived = Arc::new(Derived::new(disk.clone(), options));
         let replica = ReplicaFile::read(&*disk)?;
         if let Some(end) = replica.as_ref().and_then(|file| file.cut_at) {
-            cut_log(&*disk, end, |start| disk.remove(LOG_DIRECTORY, start))?;
+            cut_log(&derived.files, end).context("cut the log")?;
         }
-        read_last_segment_anew(&*disk)?;
-        let derived = Arc::new(Derived::new(disk.clone(), options));
+        read_last_segment_anew(&*disk).context("sync the last segment")?;
         let rebuilt = load_or_clear(&derived)?;
         let Range { start: log_min, end: from } = derived.queues().log();
         if rebuilt
@@ -105,9 +105,9 @@ impl Store {
         let end = replayed.end;
         derived.queues_mut().log_end = end;
         let segment = match replayed.last {
-            Some(segment) if end < segment.end() || segment.bytes == 0 => {
-                prepare(segment, end, replayed.torn, options.segment_bytes)?
-            }
+            Some(segment) if end < segment.end() || segment.bytes == 0 => segment
+                .prepare(end, replayed.torn, options.segment_bytes)
+                .context("cut the torn tail")?,
             _ => create(&*disk, end, options.segment_bytes)?,
         };
         if replayed.torn {
@@ -226,14 +226,11 @@ pub(super) fn take_in(
 /// The process may have ended between a write and its sync. What is replayed now counts as stored, so it must be
 /// durable. After a failed sync the page cache may still hold what the disk lacks. That was never acknowledged, and
 /// must not be replayed.
-fn read_last_segment_anew(disk: &dyn Disk) -> Result<(), StoreError> {
-    let synced = || {
-        let Some((start, _)) = disk.list(LOG_DIRECTORY)?.pop() else { return Ok(()) };
-        let file = disk.open(LOG_DIRECTORY, start)?;
-        file.sync()?;
-        file.forget_cache()
-    };
-    synced().context("sync the last segment")
+fn read_last_segment_anew(disk: &dyn Disk) -> std::io::Result<()> {
+    let Some((start, _)) = disk.list(LOG_DIRECTORY)?.pop() else { return Ok(()) };
+    let file = disk.open(LOG_DIRECTORY, start)?;
+    file.sync()?;
+    file.forget_cache()
 }
 
 /// When segments were full, as far as a former process has noted it.

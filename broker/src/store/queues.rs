@@ -254,9 +254,7 @@ impl Queues {
 
 /// The next offset of each queue that is being written. It is ahead of [`Queues`] by the messages of the present batch.
 #[derive(Debug, Default)]
-pub(super) struct NextOffsets {
-    next: BTreeMap<String, BTreeMap<i32, i64>>,
-}
+pub(super) struct NextOffsets(BTreeMap<String, BTreeMap<i32, i64>>);
 
 impl NextOffsets {
     /// Takes the next offset of a queue. For a queue that was not written before, `known` returns its bounds.
@@ -266,19 +264,19 @@ impl NextOffsets {
         queue_id: i32,
         known: impl FnOnce() -> QueueBounds,
     ) -> i64 {
-        if let Some(next) = self.next.get_mut(topic).and_then(|queues| queues.get_mut(&queue_id)) {
+        if let Some(next) = self.0.get_mut(topic).and_then(|queues| queues.get_mut(&queue_id)) {
             *next += 1;
             return *next - 1;
         }
         let first = known().max_offset;
-        self.next.entry(topic.to_owned()).or_default().insert(queue_id, first + 1);
+        self.0.entry(topic.to_owned()).or_default().insert(queue_id, first + 1);
         first
     }
 
     /// Releases the offsets that [`take`](Self::take) returned last, because these messages were not stored.
     pub(super) fn give_back(&mut self, messages: &[StoredMessage]) {
         for StoredMessage { topic, queue_id, queue_offset, .. } in messages.iter().rev() {
-            if let Some(next) = self.next.get_mut(topic).and_then(|of| of.get_mut(queue_id)) {
+            if let Some(next) = self.0.get_mut(topic).and_then(|of| of.get_mut(queue_id)) {
                 *next = *queue_offset;
             }
         }
@@ -286,7 +284,7 @@ impl NextOffsets {
 
     /// A topic has been deleted. Its queues begin again at offset 0.
     pub(super) fn forget(&mut self, topic: &str) {
-        self.next.remove(topic);
+        self.0.remove(topic);
     }
 }
 

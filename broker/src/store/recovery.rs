@@ -116,7 +116,7 @@ fn damaged(start: u64, offset: u64, reason: String) -> StoreError {
     StoreError::Damaged { file: segment_name(start), offset, reason }
 }
 
-/// One segment being read from its beginning.
+/// One segment that is being read.
 struct Scan<'a> {
     segment: &'a Segment,
     /// The piece of the segment that was read last, and its log offset.
@@ -133,18 +133,6 @@ struct Scan<'a> {
     trusted_to: Option<u64>,
 }
 
-/// What was found at an offset.
-enum Found {
-    /// Another record of the batch.
-    Record,
-    /// The right mark for this batch, which ends it.
-    Mark,
-    /// The blank that ends the segment.
-    Blank,
-    /// Nothing valid: the log ends here. The text says why.
-    Nothing(String),
-}
-
 impl Scan<'_> {
     /// Reads up to the end of the segment. Returns a reason if the valid batches end before.
     fn run(&mut self, on_batch: OnBatch<'_>) -> Result<Option<String>, StoreError> {
@@ -152,75 +140,61 @@ impl Scan<'_> {
             return Ok(None);
         }
         loop {
-            match self.next()? {
-                Found::Record => {}
-                Found::Mark => {
-                    let batch = std::mem::take(&mut self.pending);
-                    on_batch(&batch, self.offset).map_err(|refusal| match refusal {
-                        Refusal::Failed(error) => error,
-                        Refusal::Wrong(reason) => {
-                            damaged(self.segment.start, self.batch_start, reason)
-                        }
-                    })?;
-                    self.batch_start = self.offset;
-                    self.crc = Hasher::new();
-                }
-                Found::Blank => {
-                    self.batch_start = self.segment.end();
-                    return Ok(None);
-                }
-                Found::Nothing(reason) => return Ok(Some(reason)),
+            let rest = self.segment.end() - self.offset;
+            let mut head = self.read(self.offset, BLANK_BYTES)?;
+            if head.len() < BLANK_BYTES {
+                return Ok(Some("the segment has no end".to_owned()));
             }
+            let (size, magic) = (head.get_u32(), head.get_u32());
+            if magic == BLANK_MAGIC && u64::from(size) == rest && self.pending.is_empty() {
+                self.batch_start = self.segment.end();
+                return Ok(None);
+            }
+            let bytes = size as usize;
+            let is_record = magic == MAGIC_V1 || (magic == MAGIC_V2 && self.trusted_to.is_some());
+            if !is_record || bytes < FIXED_BYTES || u64::from(size) > rest {
+                return Ok(Some(format!("no record begins with {size:#x}, {magic:#x}")));
+            }
+            let record = self.read(self.offset, bytes)?;
+            let message = match StoredMessage::decode(&mut record.clone()) {
+                Ok(message) => message,
+                Err(error) => return Ok(Some(error.to_string())),
+            };
+            if message.physical_offset != self.offset.cast_signed() {
+                let says = message.physical_offset;
+                return Ok(Some(format!("the record says that it lies at {says}")));
+            }
+            let end = self.offset + bytes as u64;
+            if let Some(trusted_to) = self.trusted_to {
+                if self.offset >= trusted_to && may_be_torn(&message) {
+                    return Ok(Some("a part of the record is missing".to_owned()));
+                }
+                self.pending.extend(Some(message).filter(|one| one.topic != COMMIT_MARK_TOPIC));
+                self.end_batch(end, on_batch)?;
+            } else if message.topic == COMMIT_MARK_TOPIC {
+                let Some(mark) = Mark::of(&message, self.offset, self.log_id) else {
+                    return Ok(Some("a commit mark is not of this log".to_owned()));
+                };
+                if (mark.batch_start, mark.crc) != (self.batch_start, self.crc.clone().finalize()) {
+                    return Ok(Some("the batch is not what its mark says".to_owned()));
+                }
+                self.end_batch(end, on_batch)?;
+            } else {
+                self.crc.update(&record);
+                self.pending.push(message);
+            }
+            self.offset = end;
         }
     }
 
-    fn next(&mut self) -> Result<Found, StoreError> {
-        let rest = self.segment.end() - self.offset;
-        let mut head = self.read(self.offset, BLANK_BYTES)?;
-        if head.len() < BLANK_BYTES {
-            return Ok(Found::Nothing("the segment has no end".to_owned()));
-        }
-        let (size, magic) = (head.get_u32(), head.get_u32());
-        if magic == BLANK_MAGIC && u64::from(size) == rest && self.pending.is_empty() {
-            return Ok(Found::Blank);
-        }
-        let bytes = size as usize;
-        let is_record = magic == MAGIC_V1 || (magic == MAGIC_V2 && self.trusted_to.is_some());
-        if !is_record || bytes < FIXED_BYTES || u64::from(size) > rest {
-            return Ok(Found::Nothing(format!("no record begins with {size:#x}, {magic:#x}")));
-        }
-        let record = self.read(self.offset, bytes)?;
-        let message = match StoredMessage::decode(&mut record.clone()) {
-            Ok(message) => message,
-            Err(error) => return Ok(Found::Nothing(error.to_string())),
-        };
-        if message.physical_offset != self.offset.cast_signed() {
-            let says = message.physical_offset;
-            return Ok(Found::Nothing(format!("the record says that it lies at {says}")));
-        }
-        if let Some(trusted_to) = self.trusted_to {
-            if self.offset >= trusted_to && may_be_torn(&message) {
-                return Ok(Found::Nothing("a part of the record is missing".to_owned()));
-            }
-            self.pending.extend(Some(message).filter(|one| one.topic != COMMIT_MARK_TOPIC));
-            self.offset += bytes as u64;
-            return Ok(Found::Mark);
-        }
-        let crc = || self.crc.clone().finalize();
-        let found = match Mark::of(&message, self.offset, self.log_id) {
-            None if message.topic == COMMIT_MARK_TOPIC => {
-                return Ok(Found::Nothing("a commit mark is not of this log".to_owned()));
-            }
-            None => {
-                self.crc.update(&record);
-                self.pending.push(message);
-                Found::Record
-            }
-            Some(mark) if (mark.batch_start, mark.crc) == (self.batch_start, crc()) => Found::Mark,
-            Some(_) => return Ok(Found::Nothing("the batch is not what its mark says".to_owned())),
-        };
-        self.offset += bytes as u64;
-        Ok(found)
+    /// Hands over the batch that ends at this log offset, and begins the next one.
+    fn end_batch(&mut self, end: u64, on_batch: OnBatch<'_>) -> Result<(), StoreError> {
+        on_batch(&std::mem::take(&mut self.pending), end).map_err(|refusal| match refusal {
+            Refusal::Failed(error) => error,
+            Refusal::Wrong(reason) => damaged(self.segment.start, self.batch_start, reason),
+        })?;
+        (self.batch_start, self.crc) = (end, Hasher::new());
+        Ok(())
     }
 
     /// Whether anything but zeros follows the end of the log, which ends for this reason. It searches as long as there is,

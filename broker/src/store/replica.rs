@@ -6,7 +6,6 @@
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::append::AppendFuture;
 use super::checkpointer::{self, Task};
 use super::epochs::{Epoch, Epochs};
 use super::flush::Flush;
@@ -15,7 +14,7 @@ use super::read::Confirmed;
 use super::replica_file::{ReplicaFile, may_be_torn};
 use super::segment::BLANK_BYTES;
 use super::writer::{OpenBatch, Writer, WriterCommand, WriterRole};
-use super::{IoContext, Store, StoreError, own};
+use super::{AppendFuture, IoContext, Store, StoreError, own};
 
 /// What a log holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -151,9 +150,8 @@ impl Writer {
         let start = if epochs.last().is_some() { self.end } else { 0 };
         if !epochs.push(Epoch { number, start }) {
             let last = epochs.last().map_or(0, |last| last.number);
-            return Err(StoreError::Diverged(format!(
-                "it has epoch {last}, which is not before {number}"
-            )));
+            let why = format!("it has epoch {last}, which is not before {number}");
+            return Err(StoreError::Diverged(why));
         }
         self.change_replica(|file| file.epochs = epochs)?;
         self.batch = OpenBatch::default();
@@ -169,10 +167,8 @@ impl Writer {
 
     fn copy(&mut self, piece: &Piece, epochs: Epochs) -> Result<(), StoreError> {
         if self.role != WriterRole::Slave || piece.offset != self.end {
-            let (end, offset) = (self.end, piece.offset);
-            return Err(StoreError::Diverged(format!(
-                "it ends at {end}, and cannot go on at {offset}"
-            )));
+            let why = format!("it ends at {}, and cannot go on at {}", self.end, piece.offset);
+            return Err(StoreError::Diverged(why));
         }
         self.batch = OpenBatch::default();
         self.make_room(piece.messages.len())?;

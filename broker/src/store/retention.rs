@@ -173,12 +173,9 @@ impl Derived {
                 self.files.remove(LOG_DIRECTORY, start)?;
             }
         }
-        for (topic, queue_id, min, next) in moved {
-            let directory = queue_directory(&topic, queue_id);
-            // The file that is being written always stays.
-            let keep = min.min(next - 1).max(0).cast_unsigned() * ENTRY_BYTES;
+        for (directory, first_kept) in moved {
             for (start, _) in self.files.disk.list(&directory)? {
-                if start + self.queue_file_bytes <= keep {
+                if start + self.queue_file_bytes <= first_kept.cast_unsigned() * ENTRY_BYTES {
                     self.files.remove(&directory, start)?;
                 }
             }
@@ -186,7 +183,8 @@ impl Derived {
         self.index.lock().drop_before(&self.files, log_offset)
     }
 
-    fn move_minima(&self, log_offset: u64) -> io::Result<Vec<(String, i32, i64, i64)>> {
+    /// Returns the directory of each queue that has changed, and the first offset whose file must stay.
+    fn move_minima(&self, log_offset: u64) -> io::Result<Vec<(String, i64)>> {
         let all = self.queues().names_where(|_| true);
         let mut moved = Vec::new();
         for (topic, queue_id) in all {
@@ -213,7 +211,8 @@ impl Derived {
             // A new topic of the same name must not be changed.
             if let Some(queue) = queue.filter(|queue| queue.next() >= bounds.max_offset) {
                 queue.min = low;
-                moved.push((topic, queue_id, low, queue.next()));
+                // The file that is being written always stays.
+                moved.push((queue_directory(&topic, queue_id), low.min(queue.next() - 1).max(0)));
             }
         }
         let mut queues = self.queues_mut();

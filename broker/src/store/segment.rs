@@ -6,6 +6,7 @@ use std::io;
 use bytes::{BufMut, BytesMut};
 
 use super::disk::{Disk, FileHandle, Space};
+use super::files::OpenFiles;
 use super::own::MARK_BYTES;
 use super::{IoContext, LOG_DIRECTORY, MAX_APPEND_BYTES, StoreError};
 
@@ -37,6 +38,18 @@ impl Segment {
     pub(super) fn fits(&self, offset: u64, bytes: usize) -> bool {
         offset + (bytes + MARK_BYTES + BLANK_BYTES) as u64 <= self.end()
     }
+
+    /// Prepares the last segment for writes from `end` on. Everything before `end` is synced afterwards.
+    pub(super) fn prepare(self, end: u64, torn: bool, segment_bytes: u64) -> io::Result<Self> {
+        let bytes = self.bytes.max(segment_bytes);
+        // A segment is too short if its creation, or an earlier clearing, was interrupted.
+        if torn || self.bytes < bytes {
+            self.file.clear(end - self.start, bytes)?;
+        }
+        // The process may have ended between the write and the sync of a batch.
+        self.file.sync()?;
+        Ok(Self { bytes, ..self })
+    }
 }
 
 /// Largest append that a new segment of this size takes.
@@ -58,27 +71,6 @@ pub(super) fn put_blank(dst: &mut BytesMut, rest: u64) {
     dst.put_u32(BLANK_MAGIC);
 }
 
-/// Prepares the last segment for writes from `end` on. Everything before `end` is synced afterwards.
-pub(super) fn prepare(
-    segment: Segment,
-    end: u64,
-    torn: bool,
-    segment_bytes: u64,
-) -> Result<Segment, StoreError> {
-    let bytes = segment.bytes.max(segment_bytes);
-    let file = &segment.file;
-    let prepared = || {
-        // A segment is too short if its creation, or an earlier clearing, was interrupted.
-        if torn || segment.bytes < bytes {
-            file.clear(end - segment.start, bytes)?;
-        }
-        // The process may have ended between the write and the sync of a batch.
-        file.sync()
-    };
-    prepared().context("cut the torn tail")?;
-    Ok(Segment { bytes, ..segment })
-}
-
 /// Creates the segment that begins at the log offset `start`.
 pub(super) fn create(disk: &dyn Disk, start: u64, bytes: u64) -> Result<Segment, StoreError> {
     let file =
@@ -87,23 +79,16 @@ pub(super) fn create(disk: &dyn Disk, start: u64, bytes: u64) -> Result<Segment,
 }
 
 /// Removes everything from this offset on from the segments, durably. Returns the segment that holds the offset.
-pub(super) fn cut_log(
-    disk: &dyn Disk,
-    end: u64,
-    remove: impl Fn(u64) -> io::Result<()>,
-) -> Result<Option<Segment>, StoreError> {
-    let cut = || {
-        for (start, bytes) in disk.list(LOG_DIRECTORY)?.into_iter().rev() {
-            if start > end {
-                remove(start)?;
-            } else if end < start + bytes {
-                let file = disk.open(LOG_DIRECTORY, start)?;
-                file.clear(end - start, bytes)?;
-                file.sync()?;
-                return Ok(Some(Segment { start, bytes, file }));
-            }
+pub(super) fn cut_log(files: &OpenFiles, end: u64) -> io::Result<Option<Segment>> {
+    for (start, bytes) in files.disk.list(LOG_DIRECTORY)?.into_iter().rev() {
+        if start > end {
+            files.remove(LOG_DIRECTORY, start)?;
+        } else if end < start + bytes {
+            let file = files.disk.open(LOG_DIRECTORY, start)?;
+            file.clear(end - start, bytes)?;
+            file.sync()?;
+            return Ok(Some(Segment { start, bytes, file }));
         }
-        Ok(None)
-    };
-    cut().context("cut the log")
+    }
+    Ok(None)
 }

@@ -65,8 +65,7 @@ impl Writer {
             false => derived.truncate(end).context("cut the queues"),
         })?;
         self.change_replica(|file| file.cut_at = Some(end))?;
-        let files = &self.derived.files;
-        let segment = cut_log(&*self.disk, end, |start| files.remove(LOG_DIRECTORY, start))?;
+        let segment = cut_log(&self.derived.files, end).context("cut the log")?;
         self.go_on_at(end, segment)
     }
 

@@ -8,7 +8,6 @@ use std::sync::mpsc::Sender;
 use bytes::BytesMut;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::append::AppendRequest;
 use super::checkpointer::{self, Task, TaskRequest};
 use super::derived::Derived;
 use super::disk::Disk;
@@ -18,7 +17,7 @@ use super::queues::NextOffsets;
 use super::read::Reader;
 use super::replica_file::{ReplicaFile, may_be_torn};
 use super::segment::{BATCH_BYTES, Segment, create, put_blank};
-use super::{IoContext, OnMessage, StoreError, StoreOptions, io_error};
+use super::{AppendRequest, IoContext, OnMessage, StoreError, StoreOptions, io_error};
 
 /// The memory of a buffer that has grown beyond this is freed after use.
 const KEPT_BYTES: usize = 1024 * 1024;

@@ -77,10 +77,8 @@ impl MasterLog {
             let is_done = self.copy_to(&slave, &mut reported).await.is_ok();
             cut_power(slave, &disk, operations);
             let (slave, recovery) = open(&disk, SLAVE);
-            assert!(
-                recovery.end_offset >= reported,
-                "cut after {operations}: {recovery:?} lacks {reported}"
-            );
+            let end = recovery.end_offset;
+            assert!(end >= reported, "cut after {operations}: {recovery:?} lacks {reported}");
             self.copy_to(&slave, &mut reported).await.unwrap();
             self.assert_equals(&slave);
             slave.close();
