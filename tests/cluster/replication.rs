@@ -96,10 +96,8 @@ async fn masters_are_killed_stopped_and_frozen_under_load_and_nothing_is_lost() 
     let flowing = async |at: SocketAddr, more: usize| {
         let before = acknowledged.borrow().len();
         let count = || acknowledged.borrow()[before..].iter().filter(|(_, by)| *by == at).count();
-        until("messages are acknowledged", || async {
-            if count() >= more { Ok(()) } else { Err(count()) }
-        })
-        .await;
+        let enough = async || if count() >= more { Ok(()) } else { Err(count()) };
+        until("messages are acknowledged", enough).await;
     };
     let faults = async {
         for cause in causes {

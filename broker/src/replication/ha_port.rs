@@ -16,6 +16,7 @@ use super::reports::Traffic;
 use super::wire::{self, BLOCK_HEAD_BYTES, BlockHead, Hello, invalid};
 use super::{Replication, frame};
 use crate::clock;
+use crate::store::read::Reader;
 
 /// Connections at once. A group has at most 64 members.
 const CONNECTIONS_MAX: usize = 128;
@@ -79,7 +80,7 @@ async fn serve_slave(
     }
     writes.write_all(&wire::encode_epochs(&mastership.epochs, mastership.reader.written())).await?;
     writes.flush().await?;
-    let from = read_report(&mut reads, mastership).await?;
+    let from = read_report(&mut reads, &mastership.reader).await?;
     tracing::info!(member, from, "a slave copies the log");
     mastership.connections.lock().insert(member, (address, traffic.clone()));
     mastership
@@ -87,7 +88,7 @@ async fn serve_slave(
     let hearing = async {
         let mut has = from;
         while mastership.change(|in_sync, _, _| in_sync.reported(member, connection, has)) {
-            has = read_report(&mut reads, mastership).await?;
+            has = read_report(&mut reads, &mastership.reader).await?;
         }
         Err(invalid(format!("member {member} has connected again")))
     };
@@ -100,11 +101,8 @@ async fn serve_slave(
     ended
 }
 
-async fn read_report(
-    reads: &mut (impl AsyncRead + Unpin),
-    mastership: &Mastership,
-) -> io::Result<u64> {
-    let (has, end) = (wire::decode_report(&frame(reads).await?)?, mastership.reader.written());
+async fn read_report(reads: &mut (impl AsyncRead + Unpin), log: &Reader) -> io::Result<u64> {
+    let (has, end) = (wire::decode_report(&frame(reads).await?)?, log.written());
     let beyond = || invalid(format!("a slave reports the offset {has}, and the log ends at {end}"));
     if has <= end { Ok(has) } else { Err(beyond()) }
 }

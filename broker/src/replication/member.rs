@@ -90,9 +90,13 @@ impl Member {
         loop {
             let roles = news.borrow().clone();
             let playing = async {
-                match roles.master == Some(member) {
-                    true => self.lead(service, &roles, changes).await,
-                    false => self.follow(service, &roles, changes).await,
+                if roles.master == Some(member) {
+                    return self.lead(service, &roles, changes).await;
+                }
+                tokio::select! {
+                    ended = self.follow(service, &roles) => ended,
+                    // A slave registers no topics.
+                    () = async { while changes.recv().await.is_some() {} } => Ok(()),
                 }
             };
             let is_replaced = |now: &GroupRoles| now.master_epoch > roles.master_epoch;
@@ -187,12 +191,7 @@ impl Member {
     }
 
     /// Is a slave of the master of this epoch. Returns only with an error.
-    async fn follow(
-        &mut self,
-        service: &Arc<Service>,
-        roles: &GroupRoles,
-        changes: &mut mpsc::UnboundedReceiver<TopicChange>,
-    ) -> io::Result<()> {
+    async fn follow(&mut self, service: &Arc<Service>, roles: &GroupRoles) -> io::Result<()> {
         let controller = self.controller.clone();
         let (member, replication) = (service.data_dir.broker().id, &*controller.replication);
         let GroupRoles { master, master_epoch: epoch, .. } = *roles;
@@ -206,42 +205,33 @@ impl Member {
             let incarnation = self.next_incarnation().await?;
             self.keeper = Some(self.register(member, registration, incarnation));
         }
-        let copying = async {
-            let (mut news, mut pause, mut warned) =
-                (replication.roles.subscribe(), AGAIN.0, None::<Instant>);
-            let mut is_compared = false;
-            loop {
-                let is_known =
-                    |now: &GroupRoles| now.master_epoch == epoch && now.ha_address.is_some();
-                let now = news.wait_for(is_known).await.map_err(io::Error::other)?.clone();
-                let began = Instant::now();
-                let Err(error) =
-                    copy_from(service, replication, member, &now, &mut is_compared).await
-                else {
-                    continue;
-                };
-                if began.elapsed() >= AGAIN.1 {
-                    pause = AGAIN.0;
-                }
-                if is_foreign(&error) {
-                    self.keeper = None;
-                }
-                if pause == AGAIN.1 || is_foreign(&error) {
-                    if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
-                        tracing::error!(master = now.ha_address, %error, "this slave does not copy its master's log");
-                        warned = Some(Instant::now());
-                    }
-                } else if pause == AGAIN.0 {
-                    tracing::info!(master = now.ha_address, %error, "the connection to the master has ended");
-                }
-                sleep(pause).await;
-                pause = (pause * 2).min(AGAIN.1);
+        let (mut news, mut pause, mut warned) =
+            (replication.roles.subscribe(), AGAIN.0, None::<Instant>);
+        let mut is_compared = false;
+        loop {
+            let is_known = |now: &GroupRoles| now.master_epoch == epoch && now.ha_address.is_some();
+            let now = news.wait_for(is_known).await.map_err(io::Error::other)?.clone();
+            let began = Instant::now();
+            let Err(error) = copy_from(service, replication, member, &now, &mut is_compared).await
+            else {
+                continue;
+            };
+            if began.elapsed() >= AGAIN.1 {
+                pause = AGAIN.0;
             }
-        };
-        tokio::select! {
-            ended = copying => ended,
-            // A slave registers no topics.
-            () = async { while changes.recv().await.is_some() {} } => Ok(()),
+            if is_foreign(&error) {
+                self.keeper = None;
+            }
+            if pause == AGAIN.1 || is_foreign(&error) {
+                if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
+                    tracing::error!(master = now.ha_address, %error, "this slave does not copy its master's log");
+                    warned = Some(Instant::now());
+                }
+            } else if pause == AGAIN.0 {
+                tracing::info!(master = now.ha_address, %error, "the connection to the master has ended");
+            }
+            sleep(pause).await;
+            pause = (pause * 2).min(AGAIN.1);
         }
     }
 

@@ -15,30 +15,28 @@ const CONFIRM_GRACE: Duration = Duration::from_secs(5);
 /// Records that have been handed to the store, and in a group to the slaves.
 pub(crate) struct PendingConfirmation {
     appending: AppendFuture,
-    /// This is None outside a broker group. In a group it holds the confirm offset's updates, the master epoch in which the
-    /// records must be confirmed, and the timeout for that.
-    replication: Option<(watch::Receiver<Confirmed>, i32, Duration)>,
+    /// The confirm offset's updates, and the master epoch in which the records must be confirmed. None outside a group.
+    replication: Option<(watch::Receiver<Confirmed>, i32)>,
+    time_limit: Duration,
 }
 
 impl PendingConfirmation {
     /// Removes the timeout, so that the wait for the slaves lasts until the epoch ends. This is for callers that would
     /// store the records again after a timeout.
     pub(crate) fn without_time_limit(self) -> Self {
-        let replication =
-            self.replication.map(|(confirmations, epoch, _)| (confirmations, epoch, Duration::MAX));
-        Self { replication, ..self }
+        Self { time_limit: Duration::MAX, ..self }
     }
 
     /// Waits until the records may be acknowledged, and returns their offsets.
     pub(crate) async fn wait(self) -> Result<Vec<MessageOffsets>, StoreError> {
         let (offsets, end) = self.appending.with_end().await?;
-        let Some((mut confirmations, epoch, time_limit)) = self.replication else {
+        let Some((mut confirmations, epoch)) = self.replication else {
             return Ok(offsets);
         };
         // The wait fails if the master epoch changes, because a new master may have put other records at these offsets.
         let decided =
             confirmations.wait_for(|confirmed| confirmed.epoch != epoch || confirmed.offset >= end);
-        match timeout(time_limit, decided).await {
+        match timeout(self.time_limit, decided).await {
             Ok(Ok(confirmed)) if confirmed.epoch == epoch => Ok(offsets),
             _ => Err(StoreError::NotConfirmed),
         }
@@ -54,9 +52,9 @@ impl Service {
         let mut replication = None;
         if let Some(group) = &self.replication {
             let epoch = group.mastership().ok_or(StoreError::NotMaster)?.epoch;
-            let time_limit = self.config.slave_lag_max + CONFIRM_GRACE;
-            replication = Some((self.reader.confirmations(), epoch, time_limit));
+            replication = Some((self.reader.confirmations(), epoch));
         }
-        Ok(PendingConfirmation { appending: append(&self.store)?, replication })
+        let time_limit = self.config.slave_lag_max.saturating_add(CONFIRM_GRACE);
+        Ok(PendingConfirmation { appending: append(&self.store)?, replication, time_limit })
     }
 }

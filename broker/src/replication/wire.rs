@@ -30,9 +30,10 @@ pub(super) fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why.into())
 }
 
-fn expect_state(frame: &mut &[u8], expected: i32) -> io::Result<()> {
+/// Checks the first number of a frame, and returns the rest.
+fn expect_state(mut frame: &[u8], expected: i32) -> io::Result<&[u8]> {
     match frame.get_i32() == expected {
-        true => Ok(()),
+        true => Ok(frame),
         false => Err(invalid("the other side does not speak the HA protocol of controller mode")),
     }
 }
@@ -61,8 +62,7 @@ impl Hello {
 
     /// A slave that asks for the last file alone gets the whole log: it could be elected.
     pub(super) fn decode(frame: &[u8; HELLO_BYTES]) -> io::Result<Self> {
-        let mut frame = &frame[..];
-        expect_state(&mut frame, HANDSHAKE)?;
+        let mut frame = expect_state(frame, HANDSHAKE)?;
         frame.advance(2);
         Ok(Self { is_learner: frame.get_i16() == 1, member: frame.get_u64() })
     }
@@ -73,8 +73,7 @@ pub(super) fn encode_report(offset: u64) -> Vec<u8> {
 }
 
 pub(super) fn decode_report(frame: &[u8; REPORT_BYTES]) -> io::Result<u64> {
-    let mut frame = &frame[..];
-    expect_state(&mut frame, TRANSFER)?;
+    let mut frame = expect_state(frame, TRANSFER)?;
     // A stock slave without any file reports -1.
     Ok(frame.get_i64().max(0).cast_unsigned())
 }
@@ -94,8 +93,7 @@ pub(super) fn encode_epochs(epochs: &Epochs, end: u64) -> Vec<u8> {
 
 /// Returns how many bytes follow, and the end of the master's log.
 pub(super) fn decode_epochs_head(head: &[u8; EPOCHS_HEAD_BYTES]) -> io::Result<(usize, u64)> {
-    let mut head = &head[..];
-    expect_state(&mut head, HANDSHAKE)?;
+    let mut head = expect_state(head, HANDSHAKE)?;
     let bytes = head.get_u32() as usize;
     if bytes > EPOCHS_MAX * EPOCH_BYTES || !bytes.is_multiple_of(EPOCH_BYTES) {
         return Err(invalid(format!("a list of epochs cannot have {bytes} bytes")));
@@ -131,8 +129,7 @@ impl BlockHead {
     }
 
     pub(super) fn decode(head: &[u8; BLOCK_HEAD_BYTES]) -> io::Result<Self> {
-        let mut head = &head[..];
-        expect_state(&mut head, TRANSFER)?;
+        let mut head = expect_state(head, TRANSFER)?;
         let bytes = head.get_u32() as usize;
         if bytes > BLOCK_BYTES_MAX {
             return Err(invalid(format!("a block has {bytes} bytes, more than {BLOCK_BYTES_MAX}")));
@@ -147,36 +144,31 @@ impl BlockHead {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use signpost_testkit::hex;
 
     use super::*;
-
-    fn bytes(hex: &str) -> Vec<u8> {
-        let digits: Vec<u8> =
-            hex.chars().filter_map(|digit| Some(digit.to_digit(16)? as u8)).collect();
-        digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
-    }
 
     #[test]
     fn frames_are_those_that_stock_brokers_exchange() {
         let (hello, first) =
             (Hello { member: 2, is_learner: false }, Epoch { number: 1, start: 0 });
-        assert_eq!(hello.encode(), bytes("00000001 0000 0000 0000000000000002"));
+        assert_eq!(hello.encode(), hex("00000001 0000 0000 0000000000000002"));
         assert_eq!(Hello::decode(&hello.encode().try_into().unwrap()).unwrap(), hello);
         let epochs = Epochs::of([first]).unwrap();
-        let frame = bytes("00000001 0000000c 0000000000000000 00000001 00000001 0000000000000000");
+        let frame = hex("00000001 0000000c 0000000000000000 00000001 00000001 0000000000000000");
         assert_eq!(encode_epochs(&epochs, 0), frame);
         assert_eq!(decode_epochs_head(frame[..20].try_into().unwrap()).unwrap(), (12, 0));
         assert_eq!(decode_epochs(&frame[20..]).unwrap(), epochs);
-        assert_eq!(encode_report(0xec), bytes("00000002 00000000000000ec"));
+        assert_eq!(encode_report(0xec), hex("00000002 00000000000000ec"));
         let (block, mut head) =
             (BlockHead { bytes: 0xec, offset: 0, epoch: first, confirmed: 0 }, [0; 36]);
         block.put(&mut head);
         let frame =
-            bytes("00000002 000000ec 0000000000000000 00000001 0000000000000000 0000000000000000");
+            hex("00000002 000000ec 0000000000000000 00000001 0000000000000000 0000000000000000");
         assert_eq!((&head[..], BlockHead::decode(&head).unwrap()), (&frame[..], block));
         let idle =
-            bytes("00000002 00000000 ffffffffffffffff 00000001 0000000000000000 0000000000000000");
-        assert_eq!(BlockHead::decode(&idle.try_into().unwrap()).unwrap().bytes, 0);
+            hex("00000002 00000000 ffffffffffffffff 00000001 0000000000000000 0000000000000000");
+        assert_eq!(BlockHead::decode(idle[..].try_into().unwrap()).unwrap().bytes, 0);
     }
 
     proptest! {

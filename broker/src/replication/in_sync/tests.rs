@@ -164,10 +164,8 @@ fn a_lost_request_for_a_slave_that_is_gone_needs_an_election() {
     assert_eq!(master.wish(now), Some(Wish::Set(1, [1, 2].into())), "a learner stays outside");
     master.not_agreed("no quorum", true, now);
     master.disconnected(2, 2);
-    assert_eq!(
-        (master.confirm_offset(20, now), master.wish(now)),
-        (Some(10), Some(Wish::Election))
-    );
+    assert_eq!(master.confirm_offset(20, now), Some(10));
+    assert_eq!(master.wish(now), Some(Wish::Election));
 }
 
 #[test]
