@@ -1,17 +1,17 @@
 //! Registrations: as our HTTP API takes them and as stock brokers write them, with the same content.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use bytes::Bytes;
-use serde_json::json;
 use signpost_client::types::{DataVersion, Registration, TopicConfig};
+use signpost_remoting::body::{self, RegisterBody};
 use signpost_remoting::{ExtFields, RemotingCommand, request};
 
 use crate::{Result, http};
 
 /// The RocketMQ cluster of all brokers here.
 const CLUSTER: &str = "BenchCluster";
+/// The protocol version of a 5.x client or broker.
+pub(crate) const VERSION_5: i32 = 513;
 /// Brokers of the route that is read, and topics of each.
 pub(crate) const BROKERS: usize = 4;
 pub(crate) const TOPICS: usize = 1000;
@@ -62,26 +62,16 @@ pub(crate) fn put(n: usize, registration: &Registration) -> Vec<u8> {
 
 /// The `counter`th registration of a broker as a stock 5.x one sends it (code 103): the first is the same as over HTTP,
 /// and with each further one the first topic has one more queue to read.
-pub(crate) fn remoting_request(n: usize, topics: usize, counter: u32) -> Result<RemotingCommand> {
-    let config = |name: &str| {
-        let read_queues = if name == topic(0) { QUEUES + counter - 1 } else { QUEUES };
-        json!({
-            "attributes": {}, "order": false, "perm": 6, "readQueueNums": read_queues,
-            "topicFilterType": "SINGLE_TAG", "topicName": name, "topicSysFlag": 0,
-            "writeQueueNums": QUEUES,
-        })
-    };
-    let table: BTreeMap<_, _> =
-        (0..topics).map(topic).map(|name| (name.clone(), config(&name))).collect();
-    let version = json!({ "counter": counter, "stateVersion": 0, "timestamp": counter });
-    let body = json!({
-        "filterServerList": [],
-        "topicConfigSerializeWrapper": {
-            "dataVersion": version, "mappingDataVersion": version, "topicConfigTable": table,
-            "topicQueueMappingDetailMap": {}, "topicQueueMappingInfoMap": {},
-        },
-    });
-    let body = Bytes::from(serde_json::to_vec(&body)?);
+pub(crate) fn remoting_request(n: usize, topics: usize, counter: i32) -> RemotingCommand {
+    let mut body = RegisterBody { filter_servers: Some(Vec::new()), ..RegisterBody::default() };
+    (body.data_version.counter, body.data_version.timestamp_ms) = (counter.into(), counter.into());
+    let write_queue_nums = QUEUES.cast_signed();
+    for at in 0..topics {
+        let read_queue_nums = write_queue_nums + if at == 0 { counter - 1 } else { 0 };
+        let config = body::TopicConfig { read_queue_nums, write_queue_nums, ..Default::default() };
+        body.topics.insert(topic(at), config);
+    }
+    let body = body.encode_json(VERSION_5);
     let address = address(n);
     let ext = ExtFields::new()
         .with("brokerName", broker(n))
@@ -91,9 +81,8 @@ pub(crate) fn remoting_request(n: usize, topics: usize, counter: u32) -> Result<
         .with("brokerId", 0)
         .with("compressed", false)
         .with("enableActingMaster", false)
-        // RocketMQ clears the sign bit.
-        .with("bodyCrc32", crc32fast::hash(&body) & 0x7fff_ffff);
-    Ok(RemotingCommand::request(request::REGISTER_BROKER).with_ext(ext).with_body(body))
+        .with("bodyCrc32", body::registration::crc32(&body));
+    RemotingCommand::request(request::REGISTER_BROKER).with_ext(ext).with_body(body)
 }
 
 /// Registers the brokers of these numbers with the same topics, one after another.

@@ -145,7 +145,7 @@ impl Broker {
         topics: usize,
     ) -> Result<Vec<Self>> {
         let client = calls::client();
-        let registration = fixture::remoting_request(n, topics, 1)?;
+        let registration = fixture::remoting_request(n, topics, 1);
         let mut connected = Vec::new();
         for address in addresses.iter().map(SocketAddr::to_string) {
             client.connection(&address, Instant::now() + TIMEOUT).await?;
@@ -222,7 +222,7 @@ pub(crate) async fn repeats(options: &RepeatsArgs) -> Result<()> {
     let each_ms = cpu.as_secs_f64() * 1e3 / answered.max(1) as f64;
     report::figure("CPU for each, all replicas together", format!("{each_ms:.2} ms"));
 
-    let changed = fixture::remoting_request(0, options.topics, 2)?;
+    let changed = fixture::remoting_request(0, options.topics, 2);
     let of_one = &mut brokers[..addresses.len()];
     of_one.iter_mut().for_each(|broker| broker.registration = changed.clone());
     all_at_once(of_one).await?;
