@@ -41,12 +41,12 @@ pub(crate) struct BesideArgs {
 }
 
 impl BesideArgs {
-    /// Starts a cluster of each program. Returns them with the programs' paths.
-    pub(crate) async fn start(&self) -> Vec<(String, Cluster)> {
+    /// Starts a cluster of each program, with these options. Returns them with the programs' paths.
+    pub(crate) async fn start(&self, options: Pairs<'_>) -> Vec<(String, Cluster)> {
         let mut clusters = Vec::new();
         for program in &self.beside {
             let settings = Settings { program: program.clone(), ..Settings::measured() };
-            clusters.push((program.display().to_string(), start_as(settings, &[]).await));
+            clusters.push((program.display().to_string(), start_as(settings, options).await));
         }
         clusters
     }

@@ -8,16 +8,14 @@ use signpost_client::types::{AccessRole, NewProof, PutCredential, SigningKey as 
 use signpost_remoting::{ExtFields, RemotingCommand, SigningKey, request};
 use signpost_testkit::report;
 
+use crate::cluster::{self, BesideArgs};
 use crate::etcd::{Etcd, EtcdConnection, message};
 use crate::fixture::{self, BROKERS, TOPICS};
 use crate::load::{ClientConnection as _, Lane, compare, connect, open_callers};
 use crate::registrations::{Broker, all_at_once};
 use crate::server::{self, Job};
 use crate::support::security::Certificates;
-use crate::{Result, cluster, frames};
-
-/// The version of a 5.x client.
-const CLIENT_VERSION: i32 = 513;
+use crate::{Result, frames};
 
 #[derive(Debug, Args)]
 pub(crate) struct LookupsArgs {
@@ -34,16 +32,24 @@ pub(crate) struct LookupsArgs {
     /// etcd's program
     #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
+    #[command(flatten)]
+    beside: BesideArgs,
 }
 
-/// Local lookups beside an echo of the same sizes and beside a stock name server.
+/// Local lookups beside an echo of the same sizes, a stock name server, and other builds.
 pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
-    let cluster = cluster::start(&[("remoting-reads", "local")]).await;
+    let reads = [("remoting-reads", "local")];
+    let (cluster, others) = (cluster::start(&reads).await, options.beside.start(&reads).await);
     let (leader, _) = cluster.leader().await;
     let address = cluster.remoting(leader);
     let stock = server::stock(&options.stock_jars).await?;
-    let mut places = vec![address];
-    places.extend(stock.as_ref().map(|stock| stock.address));
+    let mut servers = vec![("signpost", address, cluster.pid(leader))];
+    servers.extend(stock.as_ref().map(|stock| ("stock", stock.address, stock.pid)));
+    for (name, other) in &others {
+        let (leader, _) = other.leader().await;
+        servers.push((name, other.remoting(leader), other.pid(leader)));
+    }
+    let places: Vec<_> = servers.iter().map(|(_, address, _)| *address).collect();
     let mut brokers = Vec::new();
     for n in 0..BROKERS {
         brokers.extend(Broker::connect(n, &places, TOPICS).await?);
@@ -52,9 +58,7 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
     let request = frames::bytes_of(&lookup())?;
     let answer = frames::answer(address, &request).await?;
     let echo = Job::Echo { request_bytes: request.len(), answer: answer.clone() }.start().await?;
-    let mut servers =
-        vec![("signpost", address, cluster.pid(leader)), ("echo", echo.address, echo.pid)];
-    servers.extend(stock.as_ref().map(|stock| ("stock", stock.address, stock.pid)));
+    servers.insert(1, ("echo", echo.address, echo.pid));
     for (connections, in_flight) in [(16, 1), (64, 1), (16, 16)] {
         report::title(&format!(
             "lookups: 105, local, {connections} connections × {in_flight} in flight, {} → {} \
@@ -79,9 +83,11 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
             report::at_least("signpost, lookups/s", rates.median(0), 500_000.0);
             report::at_least("signpost ÷ echo", rates.ratio(0, 1), 0.25);
         }
-        match stock {
-            Some(_) => rates.show_ratio("signpost ÷ stock", 0, 2),
-            None => report::figure("stock name server", "SKIPPED, no folder of jars: see --help"),
+        for (at, (name, ..)) in servers.iter().enumerate().skip(2) {
+            rates.show_ratio(&format!("signpost ÷ {name}"), 0, at);
+        }
+        if stock.is_none() {
+            report::figure("stock name server", "SKIPPED, no folder of jars: see --help");
         }
     }
     Ok(())
@@ -90,7 +96,8 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
 /// Linearizable lookups on a follower beside etcd's linearizable reads on a follower.
 pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
     report::title("lookups-linearizable: 105 on a follower, 64 connections; lookups/s");
-    let cluster = cluster::start(&[("remoting-reads", "linearizable")]).await;
+    let reads = [("remoting-reads", "linearizable")];
+    let (cluster, others) = (cluster::start(&reads).await, options.beside.start(&reads).await);
     let (_, follower) = cluster.fill().await?;
     let Some(etcd) = Etcd::start(&options.etcd).await? else { return Ok(()) };
     let (address, request) = (cluster.remoting(follower), frames::bytes_of(&lookup())?);
@@ -99,14 +106,22 @@ pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
     let their_leader = etcd.leader().await?;
     let put = message(&["route", &value]);
     EtcdConnection::open(their_leader, "Put").await?.call(put).await?;
-    let mut others = etcd.addresses().into_iter().filter(|address| *address != their_leader);
-    let their_follower = others.next().ok_or("no follower")?;
+    let mut rest = etcd.addresses().into_iter().filter(|address| *address != their_leader);
+    let their_follower = rest.next().ok_or("no follower")?;
     let open = async |_| EtcdConnection::open(their_follower, "Range").await;
     let theirs = open_callers(64, open, |_, _| message(&["route"])).await?;
-    let lanes =
+    let mut lanes =
         vec![Lane::new("signpost", ours, &cluster.pids()), Lane::new("etcd", theirs, &etcd.pids())];
+    for (name, other) in &others {
+        let follower = other.remoting(other.fill().await?.1);
+        let callers = frames::callers(|| connect(follower), &request, 64, 1).await?;
+        lanes.push(Lane::new(name, callers, &other.pids()));
+    }
     let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
     report::at_least("signpost ÷ etcd's linearizable reads", rates.ratio(0, 1), 3.0);
+    for (at, (name, _)) in (2..).zip(&others) {
+        rates.show_ratio(&format!("signpost ÷ {name}"), 0, at);
+    }
     Ok(())
 }
 
@@ -115,7 +130,7 @@ fn lookup() -> RemotingCommand {
     let ext =
         ExtFields::new().with("topic", fixture::topic(0)).with("acceptStandardJsonOnly", true);
     let mut command = RemotingCommand::request(request::GET_ROUTEINFO_BY_TOPIC).with_ext(ext);
-    command.version = CLIENT_VERSION;
+    command.version = fixture::VERSION_5;
     command
 }
 

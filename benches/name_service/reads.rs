@@ -42,7 +42,7 @@ pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
     report::figure("answer", format!("{head} bytes of headers, {body} of body"));
     let same_body = server::bare(&answer, Headers::ContentType).await?;
     let same_bytes = server::bare(&answer, Headers::All).await?;
-    let others = options.beside.start().await;
+    let others = options.beside.start(&[]).await;
     let mut lanes = vec![
         lane("signpost", address, cluster.pid(leader), "local", options).await?,
         lane("axum, same body", same_body.address, same_body.pid, "local", options).await?,
@@ -70,7 +70,7 @@ pub(crate) async fn linearizable(options: &ReadsArgs) -> Result<()> {
     let cluster = cluster::start(&[]).await;
     let (_, follower) = cluster.fill().await?;
     let (address, pid) = (cluster.http(follower), cluster.pid(follower));
-    let others = options.beside.start().await;
+    let others = options.beside.start(&[]).await;
     let mut lanes = vec![
         lane("linearizable", address, pid, "linearizable", options).await?,
         lane("local", address, pid, "local", options).await?,

@@ -54,7 +54,7 @@ pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
     ));
     let cluster = cluster::start(&[]).await;
     let (leader, term) = cluster.leader().await;
-    let others = options.beside.start().await;
+    let others = options.beside.start(&[]).await;
     let etcd = Etcd::start(&options.etcd).await?;
     let value = "v".repeat(options.value_bytes);
     let body = json!({ "value": value }).to_string();
