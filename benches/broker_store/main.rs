@@ -95,16 +95,11 @@ impl Options {
     }
 }
 
-impl Default for Options {
-    fn default() -> Self {
-        let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
-        Self { rounds: 3, lane_ms: 1000, body: 1024, dir }
-    }
-}
-
 #[tokio::main]
 async fn main() -> ExitCode {
-    let scenario = Cli::parse().scenario.unwrap_or_else(|| Scenario::All(Options::default()));
+    let dir = env!("CARGO_TARGET_TMPDIR").into();
+    let short = Options { rounds: 3, lane_ms: 1000, body: 1024, dir };
+    let scenario = Cli::parse().scenario.unwrap_or(Scenario::All(short));
     report::machine();
     match run(&scenario).await {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,6 +1,5 @@
 //! Messages go: as fast as they can be read, and as soon as they have come.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -81,7 +80,7 @@ async fn pulls(peer: &Peer, span: Duration) -> Result<f64> {
     while start.elapsed() < span {
         let mut next = 0;
         while next < 2000 && start.elapsed() < span {
-            let (records, behind) = peer.pull(0, next).await?;
+            let (records, behind) = peer.pull(next).await?;
             bytes += records.len();
             next = behind;
         }
@@ -95,17 +94,14 @@ pub(crate) async fn latency(options: &Options) -> Result<()> {
     for (flush, name) in [(FlushMode::Sync, "synchronous"), (FlushMode::Async, "asynchronous")] {
         let directory = options.directory()?;
         let broker = stage::broker(directory.path(), flush).await?;
-        let (producer, consumer) = (Peer::at(broker.addr()), Arc::new(Peer::at(broker.addr())));
+        let (producer, consumer) = (Peer::at(broker.addr()), Peer::at(broker.addr()));
         report::title(&format!("latency: one message at a time, {name} flush"));
         producer.send(0, 0, &body).await?;
         let (mut next, mut arrived_us, mut answered_us) = (1, Vec::new(), Vec::new());
         let end = Instant::now() + options.lane() * u32::try_from(options.rounds)?;
         while Instant::now() < end {
             let (consumer, from) = (consumer.clone(), next);
-            let pull = tokio::spawn(async move {
-                let pulled = consumer.pull(0, from).await;
-                (pulled, Instant::now())
-            });
+            let pull = tokio::spawn(async move { (consumer.pull(from).await, Instant::now()) });
             // The pull is to wait when the message comes.
             tokio::time::sleep(Duration::from_millis(1)).await;
             let start = Instant::now();
@@ -117,10 +113,9 @@ pub(crate) async fn latency(options: &Options) -> Result<()> {
         }
         for (what, times) in [("send → consumer", arrived_us), ("send → answer", answered_us)] {
             let share = |share| report::percentile(times.iter().copied(), share);
-            report::figure(
-                &format!("{what}, µs"),
-                format!("p50 {:.0}, p99 {:.0}, of {}", share(0.5), share(0.99), times.len()),
-            );
+            let shown =
+                format!("p50 {:.0}, p99 {:.0}, of {}", share(0.5), share(0.99), times.len());
+            report::figure(&format!("{what}, µs"), shown);
         }
         broker.shutdown().await;
     }

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use signpost_broker::FlushMode;
 use signpost_broker::store::Store;
-use signpost_client::{Client, Options as ClientOptions};
+use signpost_client::types::GroupList;
 use signpost_local::cluster::LocalCluster;
 use signpost_local::plan::{self, ReplicaPlan};
 use signpost_local::ports::Ports;
 use signpost_local::usage;
 use signpost_testkit::report;
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::{until, until_seen};
 use tokio::task::JoinSet;
 
 use crate::stage::{self, Peer, message};
@@ -52,7 +52,7 @@ pub(crate) async fn with_sync(options: &Options) -> Result<()> {
 }
 
 /// What clients send in a closed loop, messages a second.
-async fn sends(peers: &[Arc<Peer>], body: &Bytes, span: Duration) -> Result<f64> {
+async fn sends(peers: &[Peer], body: &Bytes, span: Duration) -> Result<f64> {
     let start = Instant::now();
     let mut clients: JoinSet<Result<u64>> = JoinSet::new();
     for peer in peers {
@@ -164,7 +164,7 @@ pub(crate) async fn with_copies(options: &Options) -> Result<()> {
         LocalCluster::new(program, directory.path(), plan::options([("cluster-id", "bench")]))?;
     cluster.plan_replica(1, ReplicaPlan::on_loopback(&mut ports)?);
     cluster.start_replicas().await?;
-    let names = cluster.client(ClientOptions::default())?;
+    let names = cluster.client(Default::default())?;
     let token = std::fs::read_to_string(cluster.data_dir(1).join("admin-token"))?;
     names.set_token(Some(token.trim().into()));
     until("the upgrade is finished", || names.finish_upgrade()).await;
@@ -180,7 +180,8 @@ pub(crate) async fn with_copies(options: &Options) -> Result<()> {
         Ok(address)
     };
     let (single, master) = (start("single", false)?, start("master", true)?);
-    until("the pair has a master", || has_master(&names)).await;
+    let is_led = |list: &GroupList| list.groups.iter().any(|group| group.master.is_some());
+    until_seen("the pair has a master", || names.groups(), |seen| is_led(&seen.value)).await;
     start("slave", true)?;
 
     let body = options.body();
@@ -217,9 +218,4 @@ pub(crate) async fn with_copies(options: &Options) -> Result<()> {
 
 fn cpu_time(pids: &[u32]) -> Result<Duration> {
     pids.iter().map(|pid| Ok(usage::cpu_time(*pid)?)).sum()
-}
-
-async fn has_master(names: &Client) -> Result<()> {
-    let groups = names.groups().await?.value.groups;
-    Ok(groups.first().and_then(|group| group.master).map(drop).ok_or("the pair has no master")?)
 }

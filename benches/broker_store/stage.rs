@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -62,14 +61,15 @@ pub(crate) fn message(number: u64, body: &Bytes) -> StoredMessage {
 }
 
 /// A client on a connection of its own.
+#[derive(Clone)]
 pub(crate) struct Peer {
     client: Client,
     address: String,
 }
 
 impl Peer {
-    pub(crate) fn several(count: usize, address: SocketAddr) -> Vec<Arc<Self>> {
-        (0..count).map(|_| Arc::new(Self::at(address))).collect()
+    pub(crate) fn several(count: usize, address: SocketAddr) -> Vec<Self> {
+        (0..count).map(|_| Self::at(address)).collect()
     }
 
     pub(crate) fn at(address: SocketAddr) -> Self {
@@ -87,10 +87,10 @@ impl Peer {
         }
     }
 
-    /// Pulls from a queue, and waits for messages if there are none. Answers their bytes, and where
+    /// Pulls from the first queue, and waits for messages if there are none. Returns their bytes, and where
     /// to go on.
-    pub(crate) async fn pull(&self, queue_id: i32, from: i64) -> Result<(Bytes, i64)> {
-        let asked = requests::pull("CG", (TOPIC, queue_id), from, 32, 10_000);
+    pub(crate) async fn pull(&self, from: i64) -> Result<(Bytes, i64)> {
+        let asked = requests::pull("CG", (TOPIC, 0), from, 32, 10_000);
         let answer = self.client.invoke(&self.address, asked, TIMEOUT).await?;
         match answer.code {
             response::SUCCESS | response::PULL_NOT_FOUND | response::PULL_RETRY_IMMEDIATELY => {

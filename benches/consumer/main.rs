@@ -64,12 +64,8 @@ async fn main() {
     command.arg(cluster.namesrv_addr());
     let mut stock = Program::start("stock consumer", command, &home.join("drain.log")).await;
     report::title(&format!("{count} messages of {} bytes in 8 queues", BODY.len()));
-    let mut rounds = Rounds::new(&[
-        "Rust, a CPU second",
-        "Java, a CPU second",
-        "Rust, a second",
-        "Java, a second",
-    ]);
+    let lanes = ["Rust, a CPU second", "Java, a CPU second", "Rust, a second", "Java, a second"];
+    let mut rounds = Rounds::new(&lanes);
     for round in 0..WARM_UP + ROUNDS {
         let said = stock.ask(&format!("stock-{round} speed {count}"), PATIENCE * 20).await;
         let ms = |name: &str| Duration::from_millis(said[name].as_u64().expect("a time"));

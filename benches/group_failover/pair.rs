@@ -25,7 +25,6 @@ const HEARD_WITHIN: Duration = Duration::from_secs(5);
 
 /// One system. Its processes end when this is dropped.
 pub(crate) struct Pair {
-    system: System,
     /// Whether a master may be silent for only 3 s.
     is_short: bool,
     probe: Probe,
@@ -57,7 +56,7 @@ impl Pair {
 
         let mut stock_brokers = Vec::new();
         let brokers = [1, 2].map(|number| {
-            if system.has_our_brokers() {
+            if matches!(system, System::Ours | System::Java) {
                 return place.port();
             }
             // `minInSyncReplicas` stays 1, as ours does: with 2 the new master would refuse until the former is back.
@@ -73,7 +72,6 @@ impl Pair {
         });
         let listed = list(&name_servers);
         let mut pair = Self {
-            system,
             is_short,
             probe: Probe::new(name_servers, controllers, brokers),
             java_producer: None,
@@ -91,7 +89,7 @@ impl Pair {
         }
         let Roles { master, .. } = pair.probe.in_sync().await;
         pair.probe.create_topic(master).await;
-        if !system.has_our_brokers() {
+        if !pair.stock_brokers.is_empty() {
             // A stock slave copies its master's topics only every ten seconds.
             pair.probe.create_topic(1 - master).await;
         }
@@ -148,7 +146,7 @@ impl Pair {
     /// Brings the victims back, and waits until they run.
     pub(crate) async fn restore(&mut self, case: Case, Roles { leader, master }: Roles) {
         if case == Case::WithLeader {
-            if self.system == System::Stock {
+            if leader < self.stock_controllers.len() {
                 self.stock_controllers[leader] = self.stock_controller(leader).await;
             } else {
                 self.place.start_all().await;
@@ -162,7 +160,7 @@ impl Pair {
             }
             _ => self.start_broker(master).await,
         }
-        if self.system.has_our_brokers() {
+        if self.stock_brokers.is_empty() {
             // Ours waits for no timer, so its start is over only now.
             self.probe.in_sync().await;
         }

@@ -43,8 +43,7 @@ impl Probe {
         controllers: Vec<SocketAddr>,
         brokers: [SocketAddr; 2],
     ) -> Self {
-        let client = client();
-        Self { controllers, brokers, name_servers, client, turn: Cell::new(0) }
+        Self { controllers, brokers, name_servers, client: client(), turn: Cell::new(0) }
     }
 
     pub(crate) async fn create_topic(&self, broker: usize) {

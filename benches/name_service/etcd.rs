@@ -115,8 +115,7 @@ impl ClientConnection for EtcdConnection {
         let early = grpc_status(response.headers());
         let mut answer = response.into_body();
         while let Some(chunk) = answer.data().await {
-            let length = chunk?.len();
-            answer.flow_control().release_capacity(length)?;
+            answer.flow_control().release_capacity(chunk?.len())?;
         }
         let trailers = answer.trailers().await?;
         let grpc = trailers.as_ref().and_then(grpc_status).or(early);

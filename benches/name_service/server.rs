@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use axum::routing::get;
 use axum::serve::ListenerExt as _;
 use bytes::Bytes;
@@ -144,7 +144,7 @@ async fn serve_bare(listen: SocketAddr, header_lines: &[String], body: Bytes) ->
         async move {
             let mut response = Response::new(Body::from(body));
             *response.headers_mut() = headers;
-            response.into_response()
+            response
         }
     };
     println!("{STARTED}");

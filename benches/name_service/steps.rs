@@ -38,11 +38,8 @@ pub(crate) fn run(&StepsArgs { topics, brokers, rounds }: &StepsArgs) -> Result<
     for number in 2..brokers + 2 {
         crowded.apply(number as u64, registration(number, 1, 1));
     }
-    let closing = RouteCommand::SetWritePermission {
-        cluster: None,
-        broker_name: fixture::broker(0),
-        writable: false,
-    };
+    let broker_name = fixture::broker(0);
+    let closing = RouteCommand::SetWritePermission { cluster: None, broker_name, writable: false };
     let removal = RouteCommand::Unregister(Unregister { key: key(1), claim: None, epoch: None });
     let deletion = RouteCommand::DeleteTopic { topic: fixture::topic(0), cluster: None };
     let commands = [

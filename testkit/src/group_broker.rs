@@ -1,6 +1,5 @@
 //! Brokers that speak to a controller as stock ones do, and store nothing.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -43,8 +42,8 @@ pub struct GroupBroker {
 /// Answers the notices of roles (1008).
 #[derive(Default)]
 struct Notices {
-    /// The masters that the broker was told of.
-    masters: Mutex<Vec<MasterHeader>>,
+    /// The master that the broker was last told of.
+    master: Mutex<Option<MasterHeader>>,
     are_refused: AtomicBool,
 }
 
@@ -54,7 +53,7 @@ impl Notices {
         if self.are_refused.load(Ordering::Relaxed) {
             return Reply::later(async { RemotingCommand::response(response::NO_PERMISSION) });
         }
-        lock(&self.masters).push(MasterHeader::from_ext(&notice.ext).expect("a master"));
+        *lock(&self.master) = Some(MasterHeader::from_ext(&notice.ext).expect("a master"));
         if notice.is_oneway() {
             return Reply::Nothing;
         }
@@ -155,7 +154,7 @@ impl GroupBroker {
     pub async fn set_in_sync(&self, members: &[u64]) {
         until("the in-sync set changes", || async {
             let (master, set) = self.group().await;
-            if set.members == members.iter().copied().collect::<BTreeSet<_>>() {
+            if set.members == members.iter().copied().collect() {
                 return Ok(());
             }
             let alter = self.alter(master.master_epoch.expect("an epoch"), set.epoch, members);
@@ -225,7 +224,7 @@ impl GroupBroker {
 
     /// The master that it was last told of.
     pub fn last_told(&self) -> Option<MasterHeader> {
-        lock(&self.notices.masters).last().cloned()
+        lock(&self.notices.master).clone()
     }
 
     /// Waits until it was told that this member is the master, and returns the master epoch.

@@ -90,10 +90,7 @@ async fn the_slave_with_the_longest_log_replaces_a_master_that_dies_with_the_lea
         broker.beat(max_offset, LONG);
         broker.until_heard().await;
     }
-    group(&cluster, "all have said how far they are", |group| {
-        group.members[2].max_offset == Some(3 << 30)
-    })
-    .await;
+    group(&cluster, "its log is known", |group| group.members[2].max_offset == Some(3 << 30)).await;
 
     cluster.kill_leader().await;
     drop(first);
@@ -181,8 +178,9 @@ async fn closed_connections_and_lost_replicas_replace_no_master_that_lives() {
     let cluster = upgraded().await;
     let (leader, _) = cluster.leader().await;
     let proxy = Proxy::start(&[cluster.remoting(cluster.others(leader)[0])]).await;
-    let pair = [started(1, &[proxy.address]).await, started(2, &cluster.name_servers()).await];
-    pair[0].set_in_sync(&[1, 2]).await;
+    let first = started(1, &[proxy.address]).await;
+    let _second = started(2, &cluster.name_servers()).await;
+    first.set_in_sync(&[1, 2]).await;
     let stays = || async {
         assert_eq!(group(&cluster, "an answer", |_| true).await.master_epoch, 1);
     };
@@ -194,7 +192,6 @@ async fn closed_connections_and_lost_replicas_replace_no_master_that_lives() {
 
     // Only one replica hears it, and the other one dials it too.
     group(&cluster, "it is heard again", |group| group.members[0].alive).await;
-    let [first, _second] = pair;
     drop(first);
     assert_eq!(elected(&cluster, 2).await, ["first", "gone"]);
 }
@@ -243,11 +240,7 @@ async fn a_master_that_has_restarted_never_goes_on_in_its_old_epoch() {
         let master = MasterHeader::from_ext(&answer.ext).expect("a header");
         (master.id, master.master_epoch)
     };
-    assert_eq!(
-        restart(&first).await,
-        (Some(2), Some(2)),
-        "the slave may have more than it has now"
-    );
+    assert_eq!(restart(&first).await, (Some(2), Some(2)), "the slave may have more by now");
     assert_eq!(restart(&second).await, (Some(2), Some(3)), "nobody else is in sync");
 
     let copy = GroupBroker::new(NAME, 2, &cluster.name_servers()).await;
@@ -267,10 +260,7 @@ async fn a_group_of_another_controller_keeps_its_master() {
     slave.call(request::CONTROLLER_REGISTER_BROKER).await;
     slave.beat(100, LONG);
     let asked = slave.call(request::CONTROLLER_ELECT_MASTER).await;
-    assert!(
-        asked.remark.is_some_and(|why| why.contains(&master.address)),
-        "the master is waited for"
-    );
+    assert!(asked.remark.is_some_and(|why| why.contains(&master.address)), "it is waited for");
 
     master.beat(100, LONG);
     assert_eq!(master.told_of(2).await, 1_007);

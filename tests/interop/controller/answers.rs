@@ -108,12 +108,9 @@ async fn script(controller: SocketAddr, mqadmin: &mut Mqadmin) -> Vec<String> {
             said.push(format!("{words:?}: {} {code:?}", printed.out));
         }
     }
-    let named = |line: String| {
-        [&one, &two, &three]
-            .iter()
-            .fold(line, |line, of| line.replace(&of.address, &format!("ADDRESS-{}", of.id)))
-    };
-    said.into_iter().map(named).collect()
+    let name =
+        |line: String, of: &GroupBroker| line.replace(&of.address, &format!("ADDRESS-{}", of.id));
+    said.into_iter().map(|line| [&one, &two, &three].into_iter().fold(line, name)).collect()
 }
 
 /// The code of an answer; and its fields and body, unless it is a refusal.
