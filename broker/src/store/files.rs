@@ -81,7 +81,10 @@ impl OpenFiles {
         let mut dirty = self.dirty.lock();
         while let Some((directory, start)) = dirty.first() {
             // The file is missing if its topic has been deleted since.
-            if_found(self.get(directory, *start).and_then(|file| file.sync()))?;
+            if let Some(file) = if_found(self.get(directory, *start))? {
+                // The error loses its kind, so that even a full disk is fatal: a second sync would prove nothing.
+                file.sync().map_err(io::Error::other)?;
+            }
             dirty.pop_first();
         }
         Ok(())

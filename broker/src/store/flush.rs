@@ -55,6 +55,9 @@ impl FatalError {
 /// How far the log has been written, and how far it has been synced.
 pub(super) struct SyncProgress {
     state: Mutex<SyncProgressState>,
+    /// Whether a sync has failed. It is locked during a sync, because Linux reports a failure to only one of two
+    /// concurrent syncs.
+    has_failed: Mutex<bool>,
     pub(super) failure: FatalError,
 }
 
@@ -67,11 +70,14 @@ struct SyncProgressState {
 impl SyncProgress {
     /// A log that is synced up to this offset, which is in this file.
     pub(super) fn new(file: FileHandle, synced: u64, failure: FatalError) -> Self {
-        Self { state: Mutex::new(SyncProgressState { file, written: synced, synced }), failure }
+        let state = Mutex::new(SyncProgressState { file, written: synced, synced });
+        Self { state, has_failed: Mutex::new(false), failure }
     }
 
     /// The log continues in another file. Everything before it is synced.
     pub(super) fn continue_in(&self, file: FileHandle, start: u64) {
+        // A slave may have cut its log. A sync from before that must not report the former end afterwards.
+        let _no_sync = self.has_failed.lock();
         *self.state.lock() = SyncProgressState { file, written: start, synced: start };
     }
 
@@ -88,6 +94,11 @@ impl SyncProgress {
     /// Syncs everything that has been written. If that fails, nobody knows what is on the disk, so the store fails for
     /// good.
     pub(super) fn sync(&self) -> Result<(), StoreError> {
+        let mut has_failed = self.has_failed.lock();
+        if *has_failed {
+            // The system may have dropped the data, and a second sync would report success.
+            return self.failure.check();
+        }
         let (file, written) = {
             let state = self.state.lock();
             if state.synced == state.written {
@@ -95,10 +106,10 @@ impl SyncProgress {
             }
             (state.file.clone(), state.written)
         };
-        // After a failed sync the system may have dropped the data, and a second sync would report success.
-        file.sync().map_err(|error| self.failure.set("sync the log", &error))?;
-        let mut state = self.state.lock();
-        state.synced = state.synced.max(written);
+        let synced = file.sync();
+        *has_failed = synced.is_err();
+        synced.map_err(|error| self.failure.set("sync the log", &error))?;
+        self.state.lock().synced = written;
         Ok(())
     }
 

@@ -26,8 +26,8 @@ impl Index {
         Self { image: Image::new(shape), written: 0, full: BTreeMap::new() }
     }
 
-    /// Makes an empty index what it was when the file being filled had this header. Returns false if the files are not
-    /// what was written. Later files are ignored; they are made anew.
+    /// Loads an empty index up to this header of the file being filled. Returns false if the files are not what was
+    /// written; then the caller must clear it. Later files are ignored; they are made anew.
     pub(super) fn load(&mut self, files: &OpenFiles, header: Header) -> io::Result<bool> {
         let shape = self.image.shape;
         if header.slots != shape.slots || !(1..=shape.entries).contains(&header.count) {

@@ -179,7 +179,7 @@ impl Store {
     }
 }
 
-/// Makes queues and index what they are before the replay. Returns whether that is of the whole log.
+/// Loads queues and index from the checkpoint, or clears them. Returns true if they must be rebuilt from the whole log.
 fn load_or_clear(derived: &Derived) -> Result<bool, StoreError> {
     let (disk, what) = (&*derived.files.disk, "read queues and index");
     if derived.load().context(what)? {

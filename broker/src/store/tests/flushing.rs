@@ -3,6 +3,7 @@
 
 use signpost_testkit::wait::until_within;
 
+use super::super::flush::{FatalError, SyncProgress};
 use super::*;
 
 const fn options(interval: Duration) -> StoreOptions {
@@ -81,4 +82,34 @@ async fn a_failed_sync_ends_the_store() {
     tokio::time::timeout(Duration::from_secs(10), failed).await.unwrap().unwrap();
     let error = append(&store, 1).await.unwrap_err();
     assert!(matches!(error, StoreError::Failed(_)), "{error}");
+}
+
+#[tokio::test]
+async fn a_failed_sync_of_a_queue_ends_the_store_although_the_disk_is_only_full() {
+    let (disk, store) = filled(OPTIONS, 5).await;
+    disk.state().sync_fails = true;
+    store.checkpoint().unwrap_err();
+    disk.state().sync_fails = false;
+    assert!(matches!(store.checkpoint(), Err(StoreError::Failed(_))));
+}
+
+#[test]
+fn a_sync_counts_neither_across_a_cut_of_the_log_nor_after_a_failed_one() {
+    let disk = SimDisk::default();
+    let file = disk.create("commitlog", 0, Space::Sparse(100)).unwrap();
+    let log = SyncProgress::new(file.clone(), 0, FatalError::default());
+    log.wrote(100);
+    std::thread::scope(|threads| {
+        let _stalled = disk.state();
+        // The pauses give each thread time to begin. If one is late, the test passes anyway.
+        threads.spawn(|| log.sync().unwrap());
+        std::thread::sleep(Duration::from_millis(50));
+        threads.spawn(|| log.continue_in(file, 40));
+        std::thread::sleep(Duration::from_millis(50));
+    });
+    log.wrote(60);
+    for sync_fails in [true, false] {
+        disk.state().sync_fails = sync_fails;
+        assert_eq!((log.sync().is_ok(), log.synced()), (false, 40));
+    }
 }

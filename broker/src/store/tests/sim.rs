@@ -268,7 +268,7 @@ impl DiskFile for SimFile {
         let inode = &mut state.inodes[self.inode];
         if state.sync_fails {
             inode.is_given_up = true;
-            return Err(io::Error::other("sync failed"));
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "sync failed"));
         }
         state.syncs += 1;
         let is_ignored = state.ignored_syncs.is_some_and(|name| self.directory.starts_with(name));
