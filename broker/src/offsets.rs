@@ -49,6 +49,23 @@ struct OffsetsState {
     waiting: Vec<oneshot::Sender<Result<(), String>>>,
 }
 
+impl OffsetsState {
+    fn set(&mut self, key: String, queue_id: i32, offset: i64) -> Result<(), Refused> {
+        let table = &mut self.table.offset_table;
+        if let Some(known) = table.get_mut(&key).and_then(|queues| queues.get_mut(&queue_id)) {
+            self.dirty |= std::mem::replace(known, offset) != offset;
+        } else if self.count < OFFSETS_MAX {
+            table.entry(key).or_default().insert(queue_id, offset);
+            self.count += 1;
+            self.dirty = true;
+        } else {
+            let text = format!("the offset is not taken: there are {OFFSETS_MAX}, the limit");
+            return Err(Refused::system(text));
+        }
+        Ok(())
+    }
+}
+
 pub(crate) struct Offsets {
     path: PathBuf,
     state: Mutex<OffsetsState>,
@@ -104,10 +121,11 @@ impl Offsets {
         queue_id: i32,
         offset: i64,
     ) -> Result<(), Refused> {
-        if self.reset_of(group, topic, queue_id).is_some() {
+        let (key, mut state) = (key(topic, group), self.state.lock());
+        if state.table.resets.get(&key).is_some_and(|queues| queues.contains_key(&queue_id)) {
             return Ok(());
         }
-        self.set(group, topic, queue_id, offset)
+        state.set(key, queue_id, offset)
     }
 
     /// Lets a group go on from these offsets: its members learn of it at their next pulls. Source:
@@ -119,8 +137,8 @@ impl Offsets {
         offsets: &BTreeMap<i32, i64>,
     ) -> Result<(), Refused> {
         for (queue_id, offset) in offsets {
-            self.set(group, topic, *queue_id, *offset)?;
             let mut state = self.state.lock();
+            state.set(key(topic, group), *queue_id, *offset)?;
             let resets = state.table.resets.entry(key(topic, group)).or_default();
             resets.insert(*queue_id, *offset);
             state.dirty = true;
@@ -150,22 +168,6 @@ impl Offsets {
         self.has_resets.store(!state.table.resets.is_empty(), Ordering::Release);
         state.dirty = true;
         offset
-    }
-
-    fn set(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> Result<(), Refused> {
-        let state = &mut *self.state.lock();
-        let (table, key) = (&mut state.table.offset_table, key(topic, group));
-        if let Some(known) = table.get_mut(&key).and_then(|queues| queues.get_mut(&queue_id)) {
-            state.dirty |= std::mem::replace(known, offset) != offset;
-        } else if state.count < OFFSETS_MAX {
-            table.entry(key).or_default().insert(queue_id, offset);
-            state.count += 1;
-            state.dirty = true;
-        } else {
-            let text = format!("the offset is not taken: there are {OFFSETS_MAX}, the limit");
-            return Err(Refused::system(text));
-        }
-        Ok(())
     }
 
     /// Returns when all offsets set so far are on disk.

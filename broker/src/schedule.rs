@@ -254,6 +254,7 @@ impl Service {
             tracing::warn!("a delayed message does not say where it was to go: dropped");
             return Ok(None);
         };
+        let _removal_blocked = self.topics.block_removal();
         if self.topics.get(&message.topic).is_none()
             || self.deletions.is_deleted_since(&message.topic, message.physical_offset)
         {
