@@ -37,7 +37,8 @@ impl ProducerState {
             properties: outgoing.properties.clone(),
         };
         hooks.before(&mut context)?;
-        let ended = self.exchange(outgoing, &context, until).await;
+        let request = self.request(outgoing, &to.queue, context.properties.clone());
+        let ended = self.exchange(outgoing, to, request, number, until).await;
         hooks.after(&context, ended.as_deref());
         ended
     }
@@ -46,18 +47,18 @@ impl ProducerState {
     async fn exchange(
         &self,
         outgoing: &Outgoing,
-        context: &SendContext<'_>,
+        to: &Destination,
+        request: RemotingCommand,
+        number: u32,
         until: Instant,
     ) -> Result<Vec<Sent>, Cause> {
-        let SendContext { queue, address, attempt, .. } = *context;
-        let request = self.request(outgoing, context);
         let timeout = until.saturating_duration_since(Instant::now());
-        let broker = &queue.broker_name;
+        let broker = &to.queue.broker_name;
         if outgoing.mode == CommunicationMode::OneWay {
-            self.brokers.notify(broker, address, request, timeout).await?;
+            self.brokers.notify(broker, &to.address, request, timeout).await?;
             return Ok(Vec::new());
         }
-        let answer = self.brokers.invoke(broker, address, request, timeout).await?;
+        let answer = self.brokers.invoke(broker, &to.address, request, timeout).await?;
         let status = match answer.code {
             response::SUCCESS => SendStatus::Ok,
             response::FLUSH_DISK_TIMEOUT => SendStatus::FlushDiskTimeout,
@@ -71,22 +72,27 @@ impl ProducerState {
         let response = SendResponse::decode(&answer.ext)
             .map_err(|why| Cause::Answer { broker: broker.clone(), problem: why.to_string() })?;
         // The broker may have chosen another queue than the one that was asked for.
-        let queue_id = u32::try_from(response.queue_id).unwrap_or(queue.queue_id);
+        let queue_id = u32::try_from(response.queue_id).unwrap_or(to.queue.queue_id);
         let mut offset_ids = response.message_id.split(',');
         let sent = |(message_id, at): (&String, i64)| Sent {
             message_id: message_id.clone(),
             offset_message_id: offset_ids.next().unwrap_or_default().to_owned(),
-            queue: MessageQueue { queue_id, ..queue.clone() },
+            queue: MessageQueue { queue_id, ..to.queue.clone() },
             // Messages of a batch follow each other.
             queue_offset: response.queue_offset.saturating_add(at),
             status,
-            attempts: attempt,
+            attempts: number,
         };
         Ok(outgoing.message_ids.iter().zip(0..).map(sent).collect())
     }
 
-    fn request(&self, outgoing: &Outgoing, context: &SendContext<'_>) -> RemotingCommand {
-        let (config, queue) = (&self.config, context.queue);
+    fn request(
+        &self,
+        outgoing: &Outgoing,
+        queue: &MessageQueue,
+        properties: String,
+    ) -> RemotingCommand {
+        let config = &self.config;
         let header = SendHeader {
             producer_group: config.group.clone(),
             topic: queue.topic.clone(),
@@ -96,7 +102,7 @@ impl ProducerState {
             sys_flag: outgoing.sys_flag,
             born_timestamp_ms: outgoing.born_timestamp_ms,
             flag: outgoing.flag,
-            properties: context.properties.clone(),
+            properties,
             batch: outgoing.is_batch,
             broker_name: Some(queue.broker_name.clone()),
             ..SendHeader::default()

@@ -6,14 +6,14 @@
 //! | [`Producer`] (`producer.rs`) | the public API: sync, async, one-way and batch sends, and the end of the producer |
 //! | `outgoing.rs` | checks a message, waits while too many sends are in flight, and compresses the body |
 //! | `send.rs` | the send loop: attempts, retries at other brokers, two deadlines |
-//! | `attempt.rs` | one attempt, with its hooks |
+//! | `attempt.rs`, `brokers.rs` | one attempt; one request to a broker; both call the hooks |
 //! | `routes.rs` | the route cache: a topic's own route, or that of `TBW102` if the topic does not exist yet |
 //! | [`TopicQueues`] (`queues.rs`) | which queues of a route can be written, and which is next (pure) |
 //! | [`QueueSelector`] (`selector.rs`) | to which queue an ordered message goes (pure) |
 //! | [`FaultAvoidance`] (`faults.rs`) | which slow or failing brokers are avoided for a while (pure) |
 //! | [`Compression`], [`decompress`] (`compression.rs`) | compresses and decompresses bodies (pure) |
 //! | [`Hooks`] (`hooks.rs`) | functions of the program that are called for each message |
-//! | `brokers.rs` | one request to a broker, with its hooks; sends heartbeats, and unregisters the producer at the end; probes brokers that failed |
+//! | `background.rs` | sends heartbeats to brokers, and unregisters the producer at the end; probes brokers that failed |
 //! | [`Message`] (`message.rs`), [`split_into_batches`] (`batch.rs`) | a message, its check and properties; several messages together |
 //! | [`Sent`], [`SendError`], [`Pending`] (`outcome.rs`) | how a send ended |
 //! | [`ProducerConfig`] (`config.rs`) | deadlines, retries, limits |
@@ -92,6 +92,7 @@
 //! ```
 
 mod attempt;
+mod background;
 mod batch;
 mod brokers;
 mod compression;

@@ -49,6 +49,7 @@ impl SendMessageHook for Recorder {
     fn before(&self, send: &mut SendContext<'_>) -> Result<(), HookError> {
         self.note(format!("before {} {:?}", send.queue.broker_name, send.message_type));
         send.notes.insert("mine".into(), send.message_ids[0].clone());
+        send.address = "a hook cannot redirect a send";
         send.add_property("trace", "4711").unwrap();
         send.add_property("UNIQ_KEY", "forged").unwrap_err();
         judge(send.body)
