@@ -71,7 +71,7 @@ impl RunningReplica {
         address: String,
         deadline: Instant,
     ) -> Result<Index, MemberError> {
-        let (_lock, members, log_id) = self.begin_change(deadline).await?;
+        let guard @ MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
         let highest = self.core.store.identity.get().highest_node_id;
         let highest = members.iter().map(|member| member.id).fold(highest, NodeId::max);
         let member = members.iter().find(|member| member.id == id);
@@ -106,7 +106,7 @@ impl RunningReplica {
             let (former, now) = (all(&peer_of(member)), all(&peer));
             tracing::info!(replica = id, former, now, "a member has moved");
             let change = ChangeMembers::SetNodes([(id, peer)].into());
-            return self.change(log_id, change, deadline).await;
+            return self.change(guard.log_id, change, deadline).await;
         }
         // It may know this cluster although it is no member: a leader that was deposed before the change was committed
         // has added it.
@@ -116,7 +116,7 @@ impl RunningReplica {
                 "replica {id} at {address} already belongs to a cluster: a new replica must be empty"
             ));
         }
-        self.change(log_id, ChangeMembers::AddNodes([(id, peer)].into()), deadline).await
+        self.change(guard.log_id, ChangeMembers::AddNodes([(id, peer)].into()), deadline).await
     }
 
     /// Checks that a member, which answers as `info`, has moved to the addresses in `peer`.
@@ -148,28 +148,28 @@ impl RunningReplica {
 
     /// Makes a learner a voter, after it has caught up.
     pub async fn promote(&self, id: NodeId, deadline: Instant) -> Result<Index, MemberError> {
-        let (_lock, members, log_id) = self.begin_change(deadline).await?;
+        let guard @ MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
         match members.iter().find(|member| member.id == id).map(|member| member.role) {
             None => return refused(format!("replica {id} is no member")),
             Some(MemberRole::Voter) => return refused(format!("replica {id} votes already")),
             Some(MemberRole::Learner) => {}
         }
         self.wait_until_caught_up(id, deadline).await?;
-        self.change(log_id, ChangeMembers::AddVoterIds(BTreeSet::from([id])), deadline).await
+        self.change(guard.log_id, ChangeMembers::AddVoterIds(BTreeSet::from([id])), deadline).await
     }
 
     /// Removes a replica for ever. Its number is never given again.
     pub async fn remove(&self, id: NodeId, deadline: Instant) -> Result<Index, MemberError> {
-        let (_lock, members, log_id) = self.begin_change(deadline).await?;
+        let guard @ MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
         let Some(member) = members.iter().find(|member| member.id == id) else {
             return refused(format!("replica {id} is no member"));
         };
         let ids = BTreeSet::from([id]);
         if member.role == MemberRole::Learner {
-            return self.change(log_id, ChangeMembers::RemoveNodes(ids), deadline).await;
+            return self.change(guard.log_id, ChangeMembers::RemoveNodes(ids), deadline).await;
         }
-        self.check_quorum_without(id, &members).await?;
-        self.change(log_id, ChangeMembers::RemoveVoters(ids), deadline).await
+        self.check_quorum_without(id, members).await?;
+        self.change(guard.log_id, ChangeMembers::RemoveVoters(ids), deadline).await
     }
 
     /// Checks that the other voters are a quorum without this one.
@@ -224,12 +224,8 @@ impl RunningReplica {
     }
 
     /// Waits until no other change is in progress, and until this leader has committed an entry of its own term.
-    /// Before that it may know an older membership than its predecessor. Returns the exclusive right to make a change,
-    /// and the members and the log id of the last committed membership.
-    async fn begin_change(
-        &self,
-        deadline: Instant,
-    ) -> Result<(MutexGuard<'_, ()>, Vec<Member>, Option<LogId>), MemberError> {
+    /// Before that it may know an older membership than its predecessor.
+    async fn begin_change(&self, deadline: Instant) -> Result<MembershipGuard<'_>, MemberError> {
         self.check_leads()?;
         let lock = timeout_at(deadline, self.core.membership_lock.lock()).await;
         let lock = lock.map_err(|_| MemberError::NoQuorum)?;
@@ -252,7 +248,7 @@ impl RunningReplica {
                 // A former leader has begun a change of the voters. It is finished first.
                 self.change(log_id, ChangeMembers::SetNodes(BTreeMap::new()), deadline).await?;
             } else {
-                return Ok((lock, members_of(&latest), log_id));
+                return Ok(MembershipGuard { members: members_of(&latest), log_id, _lock: lock });
             }
         }
     }
@@ -353,4 +349,13 @@ async fn pause(deadline: Instant) -> Result<(), MemberError> {
     }
     sleep(RETRY_INTERVAL).await;
     Ok(())
+}
+
+/// The exclusive right to change the membership.
+struct MembershipGuard<'r> {
+    /// The members of the last committed membership.
+    members: Vec<Member>,
+    /// The log id of that membership.
+    log_id: Option<LogId>,
+    _lock: MutexGuard<'r, ()>,
 }

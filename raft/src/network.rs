@@ -25,12 +25,6 @@ pub type NetworkFuture<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Sen
 pub trait Listener: Send + 'static {
     /// The next connection and where it comes from.
     fn accept(&mut self) -> NetworkFuture<'_, (Box<dyn Stream>, SocketAddr)>;
-
-    /// The address of this listener.
-    ///
-    /// # Errors
-    /// When the socket is gone.
-    fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
 /// Dials other replicas.
@@ -75,9 +69,5 @@ impl Listener for TcpListener {
             prepare(&stream)?;
             Ok((Box::new(stream) as Box<dyn Stream>, from))
         })
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        TcpListener::local_addr(self)
     }
 }

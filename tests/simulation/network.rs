@@ -53,10 +53,6 @@ impl network::Listener for Listener {
             Ok((Box::new(stream) as Box<dyn network::Stream>, from))
         })
     }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.address())
-    }
 }
 
 impl axum::serve::Listener for Listener {

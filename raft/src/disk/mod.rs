@@ -8,6 +8,7 @@
 //! A disk also keeps one small *mark*, apart from the tables. It says what they must hold, and survives when they are
 //! damaged. Its writes have no order relative to those of the tables.
 
+mod fail_stop;
 mod mark;
 pub mod simulated;
 pub mod sled;
@@ -15,7 +16,8 @@ pub mod sled;
 use std::io;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+
+pub(crate) use self::fail_stop::FailStopDisk;
 
 /// The fixed set of tables of a replica's disk. Their numbers are written to the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,101 +98,6 @@ pub trait Disk: Send + Sync + 'static {
 
     /// Bytes in use on the disk, for metrics and bounds.
     fn size_bytes(&self) -> u64;
-}
-
-/// A disk whose writes and syncs all fail after the first failure, so that the replica stops. Reads still work.
-///
-/// After a failed write or sync nobody knows what the disk holds. A later success would prove nothing, because Linux
-/// reports a failed writeback only once.
-pub(crate) struct FailStopDisk {
-    disk: Arc<dyn Disk>,
-    failure: Arc<OnceLock<io::Error>>,
-}
-
-impl FailStopDisk {
-    pub(crate) fn new(disk: Arc<dyn Disk>) -> FailStopDisk {
-        FailStopDisk { disk, failure: Arc::default() }
-    }
-
-    /// Why the disk has failed, if it has.
-    pub(crate) fn failure(&self) -> Option<io::Error> {
-        self.failure.get().map(copy_of)
-    }
-
-    /// Begins a sync, unless the disk has failed before.
-    fn checked_sync(&self, sync: impl FnOnce(&dyn Disk) -> DiskFuture<()>) -> DiskFuture<()> {
-        if let Err(error) = self.check() {
-            return Box::pin(std::future::ready(Err(error)));
-        }
-        let synced = sync(&*self.disk);
-        let failure = Arc::clone(&self.failure);
-        Box::pin(async move { note(&failure, synced.await) })
-    }
-
-    fn check(&self) -> io::Result<()> {
-        let Some(failure) = self.failure.get() else { return Ok(()) };
-        let text =
-            format!("the disk has failed before ({failure}) and is not used again until a restart");
-        Err(io::Error::new(failure.kind(), text))
-    }
-}
-
-fn note(failure: &OnceLock<io::Error>, result: io::Result<()>) -> io::Result<()> {
-    if let Err(error) = &result
-        && failure.set(copy_of(error)).is_ok()
-    {
-        tracing::error!(%error, "the disk failed; this replica stops");
-    }
-    result
-}
-
-impl Disk for FailStopDisk {
-    fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        self.disk.get(table, key)
-    }
-
-    fn range(&self, table: Table, keys: KeyRange, limit: usize) -> io::Result<Vec<Row>> {
-        self.disk.range(table, keys, limit)
-    }
-
-    fn last_until(&self, table: Table, key: &[u8]) -> io::Result<Option<Row>> {
-        self.disk.last_until(table, key)
-    }
-
-    fn put(&self, table: Table, key: &[u8], value: &[u8]) -> io::Result<()> {
-        self.check()?;
-        note(&self.failure, self.disk.put(table, key, value))
-    }
-
-    fn remove(&self, table: Table, key: &[u8]) -> io::Result<()> {
-        self.check()?;
-        note(&self.failure, self.disk.remove(table, key))
-    }
-
-    fn sync(&self) -> DiskFuture<()> {
-        self.checked_sync(|disk| disk.sync())
-    }
-
-    fn is_behind(&self) -> bool {
-        self.disk.is_behind()
-    }
-
-    fn mark(&self) -> Option<Vec<u8>> {
-        self.disk.mark()
-    }
-
-    fn put_mark(&self, mark: &[u8]) -> io::Result<()> {
-        self.check()?;
-        note(&self.failure, self.disk.put_mark(mark))
-    }
-
-    fn sync_mark(&self) -> DiskFuture<()> {
-        self.checked_sync(|disk| disk.sync_mark())
-    }
-
-    fn size_bytes(&self) -> u64 {
-        self.disk.size_bytes()
-    }
 }
 
 /// Reads up to `limit` rows of `keys`. Also returns the keys after them, if there may be more rows.

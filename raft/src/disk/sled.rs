@@ -20,7 +20,6 @@ mod open;
 mod wal;
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
 use std::iter::once;
 use std::ops::Bound;
@@ -132,7 +131,7 @@ impl Disk for SledDisk {
 
     fn sync(&self) -> DiskFuture<()> {
         let rows = Arc::clone(&self.rows);
-        let sync = move || rows.write_out()?.map_or(Ok(()), |file| file.sync_data());
+        let sync = move || rows.write_out()?.sync();
         Box::pin(async { spawn_blocking(sync).await.map_err(io::Error::other)? })
     }
 
@@ -191,7 +190,7 @@ impl SledDiskRows {
     ///
     /// After a failure nothing more is written, because the log would lack the changes that failed. The check is made
     /// under the log's lock, so that it also stops a writer that was already waiting.
-    fn write_out(self: &Arc<Self>) -> io::Result<Option<Arc<File>>> {
+    fn write_out(self: &Arc<Self>) -> io::Result<wal::WalFile> {
         let mut wal = lock(&self.wal);
         self.check()?;
         self.append(&mut wal).inspect_err(|error| {
@@ -199,7 +198,7 @@ impl SledDiskRows {
         })
     }
 
-    fn append(self: &Arc<Self>, wal: &mut Wal) -> io::Result<Option<Arc<File>>> {
+    fn append(self: &Arc<Self>, wal: &mut Wal) -> io::Result<wal::WalFile> {
         let rotates = {
             let mut overlay = lock(&self.overlay);
             while wal.bytes() >= 4 * self.flush_bytes && overlay.flushing.is_some() {
@@ -215,7 +214,7 @@ impl SledDiskRows {
             rotates
         };
         wal.append()?;
-        let file = wal.file_to_sync();
+        let file = wal.file();
         if rotates {
             // First the log must be durable, because sled changes the order of writes.
             wal.rotate()?;

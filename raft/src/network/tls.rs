@@ -117,10 +117,6 @@ impl Listener for TlsListener {
             Ok((Box::new(stream) as Box<dyn Stream>, from))
         })
     }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
-    }
 }
 
 #[cfg(test)]

@@ -70,11 +70,15 @@ async fn connection(stream: Box<dyn Stream>, from: SocketAddr, core: &Arc<Core>)
         Some(version) => (version, judge(&hello, &identity.cluster_name, &identity.info())),
         None => (ours, Verdict::Refuse(Refusal::Version { ours })),
     };
-    if let Verdict::Refuse(refusal) = &verdict
-        && (!matches!(refusal, Refusal::Removed { .. }) || leads_without(core, hello.from).await)
-    {
-        core.refusals.warn(&hello, from, refusal);
-        return frames.send(0, &HelloReply::Refused(refusal.clone())).await;
+    let verdict = match verdict {
+        Verdict::Refuse(Refusal::Removed { .. }) if !leads_without(core, hello.from).await => {
+            Verdict::Accept
+        }
+        verdict => verdict,
+    };
+    if let Verdict::Refuse(refusal) = verdict {
+        core.refusals.warn(&hello, from, &refusal);
+        return frames.send(0, &HelloReply::Refused(refusal)).await;
     }
     let accepted = async {
         if let Verdict::Join(cluster) = verdict {

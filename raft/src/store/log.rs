@@ -10,6 +10,7 @@
 //! Writing a large entry may take longer than an election timeout. So the contents are not locked
 //! meanwhile, and openraft's task, which also sends and receives the heartbeats, goes on.
 
+mod open;
 mod reading;
 mod tail;
 
@@ -269,7 +270,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.log.write_out()?;
         {
             let mut contents = self.log.contents();
-            contents.tail.remove(first, Index::MAX);
+            contents.tail.truncate(first);
             contents.last = kept.or(contents.purged);
         }
         // First the mark is lowered and synced, because the disk will hold less.
@@ -304,7 +305,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let mut contents = self.log.contents();
             contents.purged = Some(upto);
             contents.first = contents.first.max(upto.index + 1);
-            contents.tail.remove(0, upto.index + 1);
+            contents.tail.purge(upto.index);
             contents.last = contents.last.max(Some(upto));
         }
         self.sweep_purged()

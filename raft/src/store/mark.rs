@@ -13,6 +13,8 @@
 use std::cmp::Ordering;
 use std::io;
 
+use serde::{Deserialize, Serialize};
+
 use super::record::{DiskLogId, DiskVote, checked_body, with_checksum};
 use super::{damaged, untrusted};
 use crate::codec;
@@ -31,15 +33,21 @@ pub(super) struct Mark {
     pub(super) committed: Option<LogId>,
 }
 
-/// The fields of a [`Mark`] as they are stored.
-type DiskMark = (Option<DiskVote>, Option<DiskLogId>, Option<DiskLogId>);
+#[derive(Serialize, Deserialize)]
+struct DiskMark {
+    vote: Option<DiskVote>,
+    last: Option<DiskLogId>,
+    committed: Option<DiskLogId>,
+}
 
 impl Mark {
     /// Writes the disk's mark.
     pub(super) fn put(&self, disk: &dyn Disk) -> io::Result<()> {
-        let stored = |log_id: Option<LogId>| log_id.as_ref().map(DiskLogId::from);
-        let vote = self.vote.as_ref().map(DiskVote::from);
-        let mark: DiskMark = (vote, stored(self.last), stored(self.committed));
+        let mark = DiskMark {
+            vote: self.vote.as_ref().map(Into::into),
+            last: self.last.as_ref().map(Into::into),
+            committed: self.committed.as_ref().map(Into::into),
+        };
         let body = codec::encode(&mark).map_err(io::Error::other)?;
         debug_assert!(body.len() + 5 <= MARK_BYTES_MAX);
         disk.put_mark(&with_checksum(Table::Meta, KEY, &[&body]))
@@ -49,10 +57,13 @@ impl Mark {
     pub(super) fn get(disk: &dyn Disk) -> io::Result<Mark> {
         let Some(value) = disk.mark() else { return Ok(Mark::default()) };
         let body = checked_body(Table::Meta, KEY, &value)?;
-        let (vote, last, committed): DiskMark =
+        let mark: DiskMark =
             codec::decode(body).map_err(|error| damaged(Table::Meta, KEY, error))?;
-        let (last, committed) = (last.map(LogId::from), committed.map(LogId::from));
-        Ok(Mark { vote: vote.map(Vote::from), last, committed })
+        Ok(Mark {
+            vote: mark.vote.map(Into::into),
+            last: mark.last.map(Into::into),
+            committed: mark.committed.map(Into::into),
+        })
     }
 
     /// Checks that the tables, which hold `held`, lack nothing that this mark names.

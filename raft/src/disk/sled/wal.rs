@@ -118,7 +118,7 @@ impl Wal {
         self.bytes + (self.record.len() - HEADER_BYTES) as u64
     }
 
-    /// Writes the staged changes, if there are any, as one record. A sync of [`Wal::file_to_sync`] makes it durable.
+    /// Writes the staged changes, if there are any, as one record. A sync of [`Wal::file`] makes it durable.
     pub(super) fn append(&mut self) -> io::Result<()> {
         if self.record.len() == HEADER_BYTES { Ok(()) } else { self.write() }
     }
@@ -156,15 +156,16 @@ impl Wal {
         self.lengths.iter().sum()
     }
 
-    /// The file that is written now. It can be synced while others use the log. `None` only in tests that leave the sync out.
-    pub(super) fn file_to_sync(&self) -> Option<Arc<File>> {
-        self.fdatasync.then(|| Arc::clone(&self.files[place_of(self.generation)]))
+    /// The file that is written now.
+    pub(super) fn file(&self) -> WalFile {
+        let file = Arc::clone(&self.files[place_of(self.generation)]);
+        WalFile { file, fdatasync: self.fdatasync }
     }
 
     /// Ends and syncs this generation, and switches to the other file. That file's rows must already be durable in sled.
     pub(super) fn rotate(&mut self) -> io::Result<()> {
         self.write()?;
-        self.file_to_sync().map_or(Ok(()), |file| file.sync_data())?;
+        self.file().sync()?;
         self.generation += 1;
         self.bytes = 0;
         Ok(())
@@ -174,6 +175,20 @@ impl Wal {
 /// Which of the two files holds a generation.
 fn place_of(generation: u64) -> usize {
     usize::from(generation % 2 == 1)
+}
+
+/// The log's file, which can be synced while others use the log.
+#[derive(Debug)]
+pub(super) struct WalFile {
+    file: Arc<File>,
+    fdatasync: bool,
+}
+
+impl WalFile {
+    /// Makes durable what was written to it before this call.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        if self.fdatasync { self.file.sync_data() } else { Ok(()) }
+    }
 }
 
 /// Adds a change to those of a record, and returns its size.

@@ -1,107 +1,26 @@
-//! Reads the log. Opening verifies every record, and finishes what a crash has left unfinished. Later reads are for peers
-//! and for the machine: they take the last entries from memory, and older ones from the disk.
+//! Reads the log for peers and for the machine: the last entries from memory, and older ones from the disk.
 
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::Arc;
 
 use futures_util::{Stream, stream};
 use itertools::Itertools as _;
 use openraft::OptionalSend;
 use openraft::storage::RaftLogReader;
 
-use super::{LogContents, LogStore, RaftLog, next_index, tail};
+use super::{LogStore, next_index, tail};
 use crate::blocking::run_blocking;
-use crate::disk::{Disk, FailStopDisk, Table};
+use crate::disk::Table;
 use crate::machine::Index;
 use crate::store::damaged;
 use crate::store::entries::Entries;
-use crate::store::mark::Mark;
-use crate::store::record::{DiskLogId, DiskVote, Meta, get_meta, head_key, number_at};
-use crate::types::{Entry, LogId, TypeConfig, Vote};
+use crate::store::record::head_key;
+use crate::types::{Entry, TypeConfig, Vote};
 
 /// One read for a peer or for the machine ends after this many entries, or after this many bytes.
 const READ_ENTRIES_MAX: u64 = 512;
 const READ_BYTES_MAX: u64 = 1024 * 1024;
-
-impl RaftLog {
-    /// Reads the log on a disk.
-    ///
-    /// # Errors
-    /// `InvalidData` when a record is damaged, the log has a hole, or something is missing that was
-    /// acknowledged; what the disk says otherwise.
-    pub(in crate::store) fn open(disk: Arc<FailStopDisk>) -> io::Result<RaftLog> {
-        let mark = Mark::get(&*disk)?;
-        let purged = get_meta::<DiskLogId>(&*disk, Meta::Purged)?.map(LogId::from);
-        let vote: Option<DiskVote> = get_meta(&*disk, Meta::Vote)?;
-        let mut contents = LogContents {
-            vote: vote.map(Into::into),
-            committed: mark.committed,
-            purged,
-            first: next_index(purged.as_ref()),
-            last: purged,
-            ..LogContents::default()
-        };
-        let orphans = read_entries(&*disk, &mut contents)?;
-        mark.check(&Mark { vote: contents.vote, last: contents.last, committed: None })?;
-        for key in orphans {
-            // The rest of an entry whose append or removal a crash has cut short.
-            disk.remove(Table::Log, &key)?;
-        }
-        let (writing, large_entries, syncs) = Default::default();
-        Ok(RaftLog { disk, contents: contents.into(), writing, large_entries, syncs })
-    }
-
-    /// Checks that the log and the snapshot meet: what was purged is in the snapshot.
-    ///
-    /// # Errors
-    /// `InvalidData` when it is not.
-    pub(in crate::store) fn check_against_snapshot(
-        &self,
-        snapshot: Option<LogId>,
-    ) -> io::Result<()> {
-        let purged = self.contents().purged;
-        if purged > snapshot {
-            let (purged, snapshot) = (display(purged), display(snapshot));
-            let what = format!(
-                "the log is purged up to {purged}, but the snapshot reaches {snapshot} only"
-            );
-            return Err(damaged(Table::Meta, Meta::Purged.key(), what));
-        }
-        Ok(())
-    }
-}
-
-fn display(log_id: Option<LogId>) -> String {
-    log_id.map_or_else(|| "the beginning".to_owned(), |log_id| log_id.index.to_string())
-}
-
-/// Verifies all entries after the purged ones, fills the tail, and returns the keys of parts without a head.
-fn read_entries(disk: &dyn Disk, contents: &mut LogContents) -> io::Result<Vec<Vec<u8>>> {
-    let mut entries = Entries::new(disk, contents.first, Index::MAX)?;
-    while let Some((entry, _)) = entries.next()? {
-        let wanted = next_index(contents.last.as_ref());
-        if entry.log_id.index != wanted {
-            let what = format!("it is missing, although entry {} is there", entry.log_id.index);
-            return Err(damaged(Table::Log, &head_key(wanted), what));
-        }
-        if contents.last.is_some_and(|last| entry.log_id < last) {
-            let what =
-                format!("its term {} is older than its forerunner's", entry.log_id.leader_id);
-            return Err(damaged(Table::Log, &head_key(wanted), what));
-        }
-        contents.last = Some(entry.log_id);
-        contents.tail.push(entry, 0);
-    }
-    let orphans = entries.orphans;
-    for key in &orphans {
-        if number_at(key) < Some(next_index(contents.last.as_ref())) {
-            return Err(damaged(Table::Log, key, "its head is missing"));
-        }
-    }
-    Ok(orphans)
-}
 
 impl LogStore {
     /// The entries of the log with `first ≤ index < end`. With `limited`, it may return only a prefix of them.

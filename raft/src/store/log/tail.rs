@@ -61,8 +61,17 @@ impl Tail {
         self.entries.range(self.position(first)..self.position(end.max(first))).cloned().collect()
     }
 
-    /// Drops the entries with `first ≤ index < end`, which must be the first or the last ones of the log.
-    pub(super) fn remove(&mut self, first: Index, end: Index) {
+    /// Drops `first` and all after it.
+    pub(super) fn truncate(&mut self, first: Index) {
+        self.remove(first, Index::MAX);
+    }
+
+    /// Drops everything up to `last`.
+    pub(super) fn purge(&mut self, last: Index) {
+        self.remove(0, last + 1);
+    }
+
+    fn remove(&mut self, first: Index, end: Index) {
         let removed = self.entries.drain(self.position(first)..self.position(end));
         self.bytes -= removed.map(|entry| counted_bytes(&entry)).sum::<u64>();
         let [from, to] =
@@ -102,11 +111,11 @@ mod tests {
         assert_eq!(indices(&tail, 7, 100), [7, 8, 9]);
         assert!(indices(&tail, 0, 5).is_empty());
         assert!(indices(&tail, 10, 12).is_empty());
-        tail.remove(0, 6);
-        tail.remove(8, Index::MAX);
+        tail.purge(5);
+        tail.truncate(8);
         assert_eq!(indices(&tail, 0, 100), [6, 7]);
         assert_eq!(tail.log_bytes, 64 + 128 + 2 * size_of::<Entry>() as u64);
-        tail.remove(0, Index::MAX);
+        tail.truncate(0);
         assert_eq!((tail.entries.len(), tail.bytes), (0, 0));
     }
 
@@ -123,7 +132,7 @@ mod tests {
         assert!(tail.bytes <= BYTES_MAX && tail.entries.len() == 15, "{}", tail.entries.len());
         assert!(tail.log_bytes > 20 << 20, "entries that are not in memory count too");
         // A snapshot from the leader may reach beyond the log.
-        tail.remove(0, 100_000);
+        tail.purge(100_000);
         assert_eq!(tail.log_bytes, 0);
     }
 

@@ -57,22 +57,37 @@ async fn closed(file: &'static str, entries: u64, entry_bytes: usize) -> Acknowl
     Acknowledged { dir, file, data, vote: last, entries }
 }
 
-/// Opens a copy of the directory with other contents of the file. Returns whether it holds all that was acknowledged, or
-/// why it was refused.
-async fn is_whole(closed: &Acknowledged, data: &[u8], with_mark: bool) -> Result<bool, String> {
+/// How a damaged store was found.
+#[derive(Debug, PartialEq)]
+enum Found {
+    Refused(String),
+    Whole,
+    Less,
+}
+
+/// Opens a copy of the directory with other contents of the file.
+async fn found(acknowledged: &Acknowledged, data: &[u8], with_mark: bool) -> Found {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    if closed.file == SLED {
-        fs::copy(closed.dir.path().join("conf"), dir.path().join("conf")).expect("copied");
+    if acknowledged.file == SLED {
+        fs::copy(acknowledged.dir.path().join("conf"), dir.path().join("conf")).expect("copied");
     }
     if with_mark {
-        fs::copy(closed.dir.path().join(MARK), dir.path().join(MARK)).expect("copied");
+        fs::copy(acknowledged.dir.path().join(MARK), dir.path().join(MARK)).expect("copied");
     }
-    fs::write(dir.path().join(closed.file), data).expect("written");
-    let disk = SledDisk::open(dir.path(), CACHE_BYTES).map_err(|error| error.to_string())?;
-    let store = toy::open(disk).await.map_err(|error| error.to_string())?;
+    fs::write(dir.path().join(acknowledged.file), data).expect("written");
+    let disk = match SledDisk::open(dir.path(), CACHE_BYTES) {
+        Ok(disk) => disk,
+        Err(error) => return Found::Refused(error.to_string()),
+    };
+    let store = match toy::open(disk).await {
+        Ok(store) => store,
+        Err(error) => return Found::Refused(error.to_string()),
+    };
     let vote = store.log.clone().read_vote().await.expect("in memory");
     let entries = toy::read_all(&store.log).await;
-    Ok(vote == Some(closed.vote) && entries.is_ok_and(|entries| entries == closed.entries))
+    let whole = vote == Some(acknowledged.vote)
+        && entries.is_ok_and(|entries| entries == acknowledged.entries);
+    if whole { Found::Whole } else { Found::Less }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -93,7 +108,7 @@ async fn no_damage_to_the_file_makes_a_replica_forget() {
 /// Damages one place after the other; returns how often that was noticed, and how often it would
 /// have been forgotten without the mark.
 async fn damage_all_over(acknowledged: &Acknowledged, places: usize) -> (usize, usize) {
-    assert_eq!(is_whole(acknowledged, &acknowledged.data, true).await, Ok(true));
+    assert_eq!(found(acknowledged, &acknowledged.data, true).await, Found::Whole);
     let used = 1 + acknowledged.data.iter().rposition(|byte| *byte != 0).expect("it was written");
     let (mut refused, mut whole, mut forgotten) = (0, 0, 0);
     for place in 0..places {
@@ -103,16 +118,16 @@ async fn damage_all_over(acknowledged: &Acknowledged, places: usize) -> (usize, 
         let end = data.len().min(at + bytes);
         data[at..end].iter_mut().for_each(|byte| *byte ^= 0x5a);
         let context = format!("{bytes} bytes at {at} of {used}");
-        match is_whole(acknowledged, &data, true).await {
-            Err(why) => {
+        match found(acknowledged, &data, true).await {
+            Found::Refused(why) => {
                 assert!(why.contains("new node id"), "{context}: {why}");
                 refused += 1;
             }
-            Ok(true) => whole += 1,
-            Ok(false) => panic!("{context}: it has forgotten something and starts"),
+            Found::Whole => whole += 1,
+            Found::Less => panic!("{context}: it has forgotten something and starts"),
         }
         if place % 4 == 0 {
-            forgotten += usize::from(is_whole(acknowledged, &data, false).await == Ok(false));
+            forgotten += usize::from(found(acknowledged, &data, false).await == Found::Less);
         }
     }
     println!("{refused} refused, {whole} of no consequence; without the mark {forgotten} forgot");
@@ -126,13 +141,18 @@ async fn a_file_that_was_cut_is_refused() {
         let used =
             1 + acknowledged.data.iter().rposition(|byte| *byte != 0).expect("it was written");
         for step in 0..40 {
+            let mut data = acknowledged.data.clone();
             let at = used * step / 40;
-            // Every second file is cut short, and the others end in zeros.
-            let mut data = acknowledged.data[..at].to_vec();
-            data.resize(if step % 2 == 0 { at } else { acknowledged.data.len() }, 0);
-            let found = is_whole(acknowledged, &data, true).await;
-            let why = found.expect_err(&format!("cut at {at} of {used}"));
-            assert!(why.contains("new node id"), "{why}");
+            // Cut short, or zeroes instead of what was there.
+            if step % 2 == 0 {
+                data.truncate(at)
+            } else {
+                data[at..].fill(0)
+            }
+            match found(acknowledged, &data, true).await {
+                Found::Refused(why) => assert!(why.contains("new node id"), "{why}"),
+                found => panic!("cut at {at} of {used}: {found:?}"),
+            }
         }
     }
 }
