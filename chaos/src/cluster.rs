@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use signpost_client::{Client, Options, Secret};
 use signpost_local::cluster::{BROKER_CLUSTER, LocalCluster, START_TIMEOUT};
+use signpost_local::http::ReplicaDialer;
 use signpost_local::log::{LogOutput, tail};
 use signpost_local::plan::{Membership, ProcessName, ReplicaPlan, options};
 use signpost_local::process::describe_exit;
@@ -24,7 +25,7 @@ use crate::access::proofs::{BROKERS, OPERATORS, SECRETS_KEY, token_of};
 use crate::checks::findings::Violation;
 use crate::network::{Network, namespaces};
 use crate::scenario::RunRequest;
-use crate::workload::settings::{Names, OWN_PREFIX, Replica, ReplicaDialer};
+use crate::workload::settings::{Names, OWN_PREFIX, Replica};
 
 /// The size of a replica's disk, where disks are to be filled up.
 const SMALL_DISK_MEBIBYTES: u64 = 96;
@@ -71,6 +72,10 @@ impl Cluster {
     /// Prepares directories and network; nothing runs yet. Small disks need namespaces.
     pub(crate) async fn prepare(request: &RunRequest, small_disks: bool) -> Result<Cluster, Error> {
         let RunRequest { scenario, seed, program, dir, .. } = request;
+        if dir.join("logs").exists() {
+            let dir = dir.display();
+            return Err(Error::new(format!("{dir} holds an earlier run: give an empty directory")));
+        }
         let mut options = options([
             ("cluster-id", "chaos".to_owned()),
             ("lease-ttl", format!("{}ms", scenario.lease_ttl_ms)),
@@ -281,7 +286,7 @@ impl Cluster {
         ended.map(describe_exit)
     }
 
-    /// The same, and starts it again.
+    /// Stops a replica with SIGTERM and starts it again. Returns how it ended, if it ran.
     pub(crate) async fn restart(&self, id: NodeId) -> Result<Option<String>, Error> {
         let ended = self.stop_replica(id).await;
         self.start_replica(id, None).await.map(|()| ended)

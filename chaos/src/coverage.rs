@@ -90,6 +90,7 @@ fn snapshots_installed(run: &Run) -> u64 {
     for journal in run.evidence.journals.values() {
         let own: BTreeSet<u64> = journal.iter().map(|record| record.index).collect();
         let Some(last) = own.last() else { continue };
+        // Each run of missing entries is one snapshot.
         let mut gaps: Vec<bool> = commands.range(..=*last).map(|at| !own.contains(at)).collect();
         gaps.dedup();
         installed += gaps.into_iter().map(u64::from).sum::<u64>();

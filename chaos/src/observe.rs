@@ -11,7 +11,7 @@ use std::time::Duration;
 use hyper::Method;
 use signpost_client::types::BrokerEntry;
 use signpost_client::{BrokerIdentity, CallError, Client, Options, ReadMode};
-use signpost_local::http::{Answer, Request};
+use signpost_local::http::{Answer, ReplicaDialer, Request};
 use signpost_local::{Error, retry};
 use tokio::sync::oneshot;
 use tokio::time::{interval, sleep};
@@ -23,7 +23,7 @@ use crate::claims::NotMade;
 use crate::run::Run;
 use crate::scenario::Scenario;
 use crate::watch::Watch;
-use crate::workload::settings::{ClientSettings, Names, Replica, ReplicaDialer};
+use crate::workload::settings::{ClientSettings, Names, Replica};
 use crate::workload::workers::Workers;
 
 /// Fewer brokers than the mass-expiry brake needs to trip, should this process die: they would fall

@@ -4,9 +4,9 @@
 //! Errors are sentences. The free functions open a connection for each request; a [`Caller`] keeps its own.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
-use std::io;
+use std::fmt::{self, Display};
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -15,10 +15,8 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{HeaderMap, Method, header};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use signpost_client::Secret;
 use signpost_client::types::{ClusterStatus, headers};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use signpost_client::{Dial, Secret, TcpDialer};
 use tokio::time::timeout;
 
 /// How long a connection may take to come up, when its request has a deadline of its own.
@@ -162,7 +160,7 @@ pub async fn send(
     request: &Request,
     within: Duration,
 ) -> Result<Answer, String> {
-    Caller::new(Tcp).send(address, request, within).await
+    Caller::default().send(address, request, within).await
 }
 
 /// Reads `path` over a connection of its own.
@@ -178,50 +176,43 @@ pub fn read_status(answer: &Answer) -> Result<ClusterStatus, String> {
     }
 }
 
-/// Opens connections: over TCP, or over a simulated network.
-pub trait Connect {
-    /// A connection.
-    type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
-
-    /// Connects to `host:port`.
-    fn connect(&self, address: &str) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+/// Connects to replicas. By default it speaks plain text and has no token.
+#[derive(Clone)]
+pub struct ReplicaDialer {
+    /// TCP, TLS, or a simulated network.
+    pub dial: Arc<dyn Dial>,
+    /// It is shown with all calls that have none of their own.
+    pub token: Option<Secret>,
 }
 
-/// Connects over TCP.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Tcp;
+impl Default for ReplicaDialer {
+    fn default() -> Self {
+        Self { dial: Arc::new(TcpDialer), token: None }
+    }
+}
 
-impl Connect for Tcp {
-    type Stream = TcpStream;
-
-    async fn connect(&self, address: &str) -> io::Result<TcpStream> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        Ok(stream)
+impl ReplicaDialer {
+    /// A caller that asks one replica at a time.
+    #[must_use]
+    pub fn caller(&self) -> Caller {
+        Caller { dialer: self.clone(), open: BTreeMap::new() }
     }
 }
 
 /// Makes requests over connections that it keeps, one for each replica.
-#[derive(Debug, Default)]
-pub struct Caller<C = Tcp> {
-    connect: C,
-    token: Option<Secret>,
+#[derive(Default)]
+pub struct Caller {
+    dialer: ReplicaDialer,
     open: BTreeMap<String, SendRequest<Full<Bytes>>>,
 }
 
-impl<C: Connect> Caller<C> {
-    /// A caller whose connections are opened by `connect`.
-    #[must_use]
-    pub fn new(connect: C) -> Caller<C> {
-        Caller { connect, token: None, open: BTreeMap::new() }
+impl fmt::Debug for Caller {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.open.keys()).finish()
     }
+}
 
-    /// The same caller, which shows this token with requests that have none of their own.
-    #[must_use]
-    pub fn with_token(self, token: Option<Secret>) -> Caller<C> {
-        Caller { token, ..self }
-    }
-
+impl Caller {
     /// Makes a request, which the replica must answer within `deadline`.
     pub async fn ask(
         &mut self,
@@ -230,7 +221,7 @@ impl<C: Connect> Caller<C> {
         deadline: Duration,
     ) -> Reply {
         let address = address.to_string();
-        let built = match request.build(&address, Some(deadline), self.token.as_ref()) {
+        let built = match request.build(&address, Some(deadline), self.dialer.token.as_ref()) {
             Ok(built) => built,
             Err(why) => return Reply::NotSent(why),
         };
@@ -277,7 +268,7 @@ impl<C: Connect> Caller<C> {
             loop {
                 let is_new = !self.open.contains_key(&address);
                 let mut sender = self.connection(&address).await?;
-                let built = request.build(&address, None, self.token.as_ref())?;
+                let built = request.build(&address, None, self.dialer.token.as_ref())?;
                 match exchange(&mut sender, built).await {
                     Ok(answer) => {
                         self.open.insert(address.clone(), sender);
@@ -299,7 +290,7 @@ impl<C: Connect> Caller<C> {
         {
             return Ok(sender);
         }
-        let stream = self.connect.connect(address).await.map_err(|error| error.to_string())?;
+        let stream = self.dialer.dial.dial(address).await.map_err(|error| error.to_string())?;
         let (sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
         // This task ends with the connection. Whoever waits for an answer is told by then.
@@ -344,7 +335,7 @@ mod tests {
                 }
             }
         });
-        let mut caller = Caller::new(Tcp);
+        let mut caller = Caller::default();
         for _ in 0..4 {
             let answer = caller.get(address, "/readyz", Duration::from_secs(20)).await;
             assert_eq!(answer.expect("an answer").text(), "ok");
@@ -357,7 +348,7 @@ mod tests {
     async fn a_request_that_was_not_sent_is_told_from_one_that_may_have_arrived() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
-        let (mut caller, request) = (Caller::new(Tcp), Request::get("/"));
+        let (mut caller, request) = (Caller::default(), Request::get("/"));
         let silent = caller.ask(address, &request, Duration::from_millis(1)).await;
         assert!(matches!(silent, Reply::Lost(_)), "{silent:?}");
         // A port that is bound and does not listen refuses, and no other test can get it.

@@ -21,8 +21,8 @@ use signpost_chaos::series::{self, FinishedRun, SeriesSettings};
 use signpost_chaos::summary::{Summary, line, quantile, removal_times};
 use signpost_chaos::verdict::Verdict;
 use signpost_chaos::watch::Watch;
-use signpost_chaos::workload::settings::ReplicaDialer;
 use signpost_chaos::{messages, report, runner};
+use signpost_local::http::ReplicaDialer;
 use signpost_local::lock;
 use tokio::sync::oneshot;
 use tokio::time::interval;
@@ -42,7 +42,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failure> {
     if let [addresses, handled] = &options.as_consumer[..] {
         let stop = stop::on_signals_or_stdin(options.exit_on_stdin_close)?;
-        messages::clients::consume(addresses, handled.as_ref(), stop).await?;
+        messages::consumer::consume(addresses, handled.as_ref(), stop).await?;
         return Ok(OK);
     }
     if options.seeds.is_some() || options.scenario.as_deref() == Some(ALL) {
@@ -50,6 +50,17 @@ pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failu
     }
     let scenario = scenario(options)?;
     let seed = options.seed.unwrap_or_else(|| u64::from(uuid::Uuid::new_v4().as_fields().0));
+    if options.observe.is_empty()
+        && !options.inside_namespaces
+        && scenario.network != network::NetworkKind::Proxies
+        && let Some(words) = namespaces::enter().await
+    {
+        // The same command replaces this process, so that a signal for this process reaches the run.
+        let mut command = std::process::Command::new(&words[0]);
+        command.args(&words[1..]).arg(std::env::current_exe()?);
+        command.args(std::env::args_os().skip(1)).arg("--inside-namespaces");
+        return Err(command.exec().into());
+    }
     let stop = stop::on_signals()?;
     if !options.observe.is_empty() {
         let (urls, access) = (options.observe.clone(), &options.observer);
@@ -59,16 +70,6 @@ pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failu
         let duration = request.scenario.duration();
         let made = with_progress(duration, async |live| observe(request, live, stop).await).await;
         return finish(options, format, &judged(options, made?)?);
-    }
-    if !options.inside_namespaces
-        && scenario.network != network::NetworkKind::Proxies
-        && let Some(words) = namespaces::enter().await
-    {
-        // The same command replaces this process, so that a signal for this process reaches the run.
-        let mut command = std::process::Command::new(&words[0]);
-        command.args(&words[1..]).arg(std::env::current_exe()?);
-        command.args(std::env::args_os().skip(1)).arg("--inside-namespaces");
-        return Err(command.exec().into());
     }
     let mut dir = DataDir::new(options.data_dir.as_deref(), "chaos")?;
     output::complain(format!("seed {seed}; data and logs in {}", dir.path.display()));

@@ -9,7 +9,7 @@ use signpost_chaos::history::{Answer, Call, Operation, Outcome, Read, ReadTarget
 use signpost_chaos::workload::recorder::Recorder;
 use signpost_chaos::workload::{requests, sends};
 use signpost_client::{Client, ReadMode};
-use signpost_local::http::{Caller, Tcp};
+use signpost_local::http::Caller;
 use signpost_local::retry;
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_producer::Producer;
@@ -76,7 +76,7 @@ impl Traffic {
         let what = ReadTarget::Route(topic.to_owned());
         let (recorder, stop) = (self.recorder.clone(), self.stop.clone());
         self.tasks.spawn(async move {
-            let mut caller = Caller::new(Tcp);
+            let mut caller = Caller::default();
             let call = Call::Read(Read { linearizable: false, ..Read::linearizable(what) });
             while let (false, Some(request)) = (stop.is_cancelled(), requests::of(&call)) {
                 let began = recorder.now();

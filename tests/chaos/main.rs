@@ -22,6 +22,7 @@ use signpost_local::cluster::LocalCluster;
 use signpost_local::http;
 use signpost_local::plan::{ReplicaPlan, options};
 use signpost_local::ports::Ports;
+use signpost_local::process::Process;
 use signpost_testkit::harness;
 use signpost_testkit::needs::{self, Need};
 use signpost_testkit::random::number_from;
@@ -75,6 +76,7 @@ fn main() -> ExitCode {
         ("scenarios", scenarios),
         ("messages", messages),
         ("demo", demo),
+        ("terminated", || terminated().map_err(|error| error.to_string())),
     ];
     if !needs::is_long() {
         tests.push(("one_scenario", one_scenario));
@@ -192,5 +194,21 @@ async fn observed() -> Result<(), Box<dyn Error>> {
         assert!(!body.contains("chaos-observe"), "{path} still has {body}");
     }
     println!("observed: {operations} operations, nothing left behind");
+    Ok(())
+}
+
+/// SIGTERM ends a run early and with a report, also inside namespaces.
+#[tokio::main(flavor = "current_thread")]
+async fn terminated() -> std::io::Result<()> {
+    if needs::skipped(&[Need::Minutes, Need::Namespaces]) {
+        return Ok(());
+    }
+    let (dir, mut command) = (tempfile::tempdir()?, Command::new(program()));
+    command.args(["chaos", "--faults", "none", "--duration", "300s", "--data-dir", "data"]);
+    command.current_dir(&dir);
+    let mut run = Process::start("chaos", command, &dir.path().join("log"))?;
+    run.until_logged("data and logs in", Duration::from_secs(60)).await?;
+    run.stop(Duration::from_secs(120)).await;
+    assert!(dir.path().join("signpost-chaos.html").exists(), "{}", run.log_tail());
     Ok(())
 }

@@ -79,7 +79,7 @@ const fn by(bug: Bug) -> Option<Test> {
             "lost after an acknowledged heartbeat",
         ),
         Bug::ExpiryIgnoresEpoch => cluster(
-            "restart_race::a_new_process_that_races_the_expiry_of_the_former_is_never_taken_away",
+            "expiry_race::a_new_process_that_races_the_expiry_of_the_former_is_never_taken_away",
             "lost after its registration",
         ),
         Bug::LatePutWins => {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use signpost_chaos::access::operator::AccessOperator;
 use signpost_chaos::random::Random;
-use signpost_chaos::workload::settings::ReplicaDialer;
 use signpost_chaos::workload::stock::intrude;
 use signpost_client::types::AccessMode;
+use signpost_local::http::ReplicaDialer;
 use signpost_namesrv::routes::command::BrokerKey;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};

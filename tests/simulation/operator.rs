@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use hyper::Method;
 use serde_json::{Value, json};
-use signpost_chaos::workload::settings::ReplicaDialer;
 use signpost_local::http::{Answer, Caller, Request};
 use signpost_raft::machine::NodeId;
 use tokio::time::sleep;
@@ -71,7 +70,7 @@ pub(crate) async fn replace(clients: Shared, old: NodeId, new: NodeId) {
 }
 
 /// Makes a request as an operator. Returns the answer, if it is a success.
-async fn ask(caller: &mut Caller<ReplicaDialer>, at: NodeId, request: Request) -> Option<Answer> {
+async fn ask(caller: &mut Caller, at: NodeId, request: Request) -> Option<Answer> {
     let answer = caller.ask(http_address(at), &request, PATIENCE).await.answer();
     answer.ok().filter(|answer| answer.status == 200)
 }

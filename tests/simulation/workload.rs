@@ -11,9 +11,8 @@ use signpost_chaos::random::Random;
 use signpost_chaos::workload::mix::{CallKind, Mix, ReadKind};
 use signpost_chaos::workload::recorder::Recorder;
 use signpost_chaos::workload::session::{ClientSession, PATIENCE};
-use signpost_chaos::workload::settings::{
-    ClientSettings, Names, ReplicaDialer, Replicas, SharedNames,
-};
+use signpost_chaos::workload::settings::{ClientSettings, Names, Replicas, SharedNames};
+use signpost_local::http::ReplicaDialer;
 use signpost_namesrv::routes::command::{Register, RouteCommand};
 use tokio::time::sleep;
 

@@ -8,11 +8,11 @@ use serde_json::json;
 use signpost_client::types::{
     AccessMode, AccessRole, NewProof, PutAccessMode, PutCredential, SigningKey,
 };
-use signpost_local::http::{Caller, Request};
+use signpost_local::http::{Caller, ReplicaDialer, Request};
 use tokio::time::{Instant, sleep};
 
 use super::proofs::{BROKERS, FORMER_OPERATOR, OPERATORS, OTHER_BROKER, token_of};
-use crate::workload::settings::{Replica, ReplicaDialer};
+use crate::workload::settings::Replica;
 
 /// How long a replica may take to answer.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -22,7 +22,7 @@ const AGAIN: Duration = Duration::from_millis(50);
 /// An operator of a cluster. Each call is made at one replica after the other until it succeeds. All calls may
 /// be repeated.
 pub struct AccessOperator<R> {
-    caller: Caller<ReplicaDialer>,
+    caller: Caller,
     /// Where the replicas serve HTTP now.
     replicas: R,
 }

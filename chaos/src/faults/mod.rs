@@ -49,8 +49,8 @@ struct ActiveFault<'a> {
 }
 
 impl ActiveFault<'_> {
-    /// The leader (any voter while nobody leads), a follower, and all voters. These begin with those two, and the fault's
-    /// choice decides their order.
+    /// The leader (any voter while nobody leads), a follower, and all voters. The list starts with that leader and that
+    /// follower, and the fault's choice orders the rest.
     fn targets(&self) -> Result<(NodeId, NodeId, Vec<NodeId>), Error> {
         let mut voters = self.testbed.voters();
         Random::fork(self.planned.choice, 1).shuffle(&mut voters);

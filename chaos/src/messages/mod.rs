@@ -7,10 +7,12 @@
 //! | [`events`] | what producers and consumers were told, and what the logs hold in the end |
 //! | `processes` | replicas, brokers and consumers: start, kill, cut off |
 //! | [`faults`] | which faults strike a process, and when |
-//! | [`clients`] | the producers, the readers of progress, and the program of a consumer process |
+//! | `clients` | the producers, and the readers of progress |
+//! | [`consumer`] | the program of a consumer process, and its file of handled messages |
 //! | [`judge`] | its verdict |
 
-pub mod clients;
+mod clients;
+pub mod consumer;
 pub mod events;
 pub mod faults;
 pub mod judge;
@@ -28,7 +30,8 @@ use signpost_mq::ProducerConfig;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use self::clients::{HandledFile, connect, pull, send, watch_group};
+use self::clients::{pull, send, watch_group};
+use self::consumer::{HandledFile, connect};
 use self::events::{Entry, Event, History, Logs, Place, Record};
 use self::faults::{Injector, Struck};
 use self::processes::Processes;

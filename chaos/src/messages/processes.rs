@@ -67,10 +67,6 @@ impl Processes {
     /// Prepares directories and network; nothing runs yet.
     pub(super) async fn prepare(kind: MessageRunKind, request: &RunRequest) -> Result<Self, Error> {
         let RunRequest { scenario, program, dir, .. } = request;
-        if dir.join("logs").exists() {
-            let dir = dir.display();
-            return Err(Error::new(format!("{dir} holds an earlier run: give an empty directory")));
-        }
         let mut only_replicas = request.clone();
         only_replicas.scenario.brokers = 0;
         let cluster = Cluster::prepare(&only_replicas, false).await?;

@@ -12,7 +12,7 @@ use signpost_raft::machine::Index;
 use tokio::time::sleep;
 
 use super::requests;
-use super::settings::{ClientSettings, Replica, ReplicaDialer, SharedNames};
+use super::settings::{ClientSettings, Replica, SharedNames};
 use crate::access::proofs::ClientProof;
 use crate::history::{Answer, Call, FIRST_INTRUDER, Heartbeat, Outcome, Read, ReadTarget};
 use crate::random::Random;
@@ -26,7 +26,7 @@ const KEYS_MAX: usize = 64;
 pub struct ClientSession {
     id: u64,
     broker: BrokerKey,
-    caller: Caller<ReplicaDialer>,
+    caller: Caller,
     /// What it shares with the other clients.
     pub settings: ClientSettings,
     /// All its choices come from here.

@@ -1,12 +1,10 @@
 //! What all clients of a run share: where the replicas are, how they are reached, the names, and the history.
 
 use std::fmt::Display;
-use std::io;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use signpost_client::{BoxedStream, Dial, Secret, TcpDialer};
-use signpost_local::http::{Caller, Connect};
+use signpost_local::http::ReplicaDialer;
 use signpost_namesrv::routes::command::BrokerKey;
 use signpost_raft::machine::NodeId;
 
@@ -58,37 +56,6 @@ impl ClientSettings {
     /// The topics and keys that clients use at this moment.
     pub(crate) fn shared_names(&self) -> SharedNames {
         self.names.shared(self.recorder.now())
-    }
-}
-
-/// Connects to replicas. By default it speaks plain text and has no token, as a run's own cluster needs it.
-#[derive(Clone)]
-pub struct ReplicaDialer {
-    /// TCP, TLS, or a simulated network.
-    pub dial: Arc<dyn Dial>,
-    /// It is shown with all calls that have none of their own.
-    pub token: Option<Secret>,
-}
-
-impl Default for ReplicaDialer {
-    fn default() -> Self {
-        Self { dial: Arc::new(TcpDialer), token: None }
-    }
-}
-
-impl ReplicaDialer {
-    /// A caller that asks one replica at a time.
-    #[must_use]
-    pub fn caller(&self) -> Caller<ReplicaDialer> {
-        Caller::new(self.clone()).with_token(self.token.clone())
-    }
-}
-
-impl Connect for ReplicaDialer {
-    type Stream = BoxedStream;
-
-    async fn connect(&self, address: &str) -> io::Result<BoxedStream> {
-        self.dial.dial(address).await
     }
 }
 

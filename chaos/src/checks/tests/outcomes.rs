@@ -6,8 +6,8 @@ fn each_write_in_the_log_is_judged_against_its_tries() {
     let (a, b) = (|| put("k", "a"), || put("k", "b"));
     let (first, second) = (|| register("b", 1), || register("b", 2));
     for (case, log, history, found) in [
-        ("these may happen", vec![a(), b()], vec![wrote(a(), 2, 0, 1), unknown(b())], 0),
-        ("these need not", vec![a()], vec![unknown(a()), unknown(b()), refused(put("k", "c"))], 0),
+        ("an unknown write happened", vec![a(), b()], vec![wrote(a(), 2, 0, 1), unknown(b())], 0),
+        ("two did not", vec![a()], vec![unknown(a()), unknown(b()), refused(put("k", "c"))], 0),
         ("a refused write happened", vec![a()], vec![refused(a())], 1),
         ("only a retry was refused", vec![first()], vec![unknown(first()), refused(first())], 0),
         ("a write happened twice", vec![a(), b(), a()], vec![unknown(a()), wrote(b(), 3, 0, 1)], 1),
