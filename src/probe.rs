@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use signpost_chaos::workload::settings::ReplicaDialer;
 use signpost_client::types::ClusterStatus;
 use signpost_client::{Dial, Secret};
-use signpost_local::http::{Answer, read_status};
+use signpost_local::http::{Answer, ReplicaDialer, read_status};
 use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request};
 
 use crate::units::{host_of, is_loopback, port_of};

@@ -10,12 +10,11 @@ use std::ffi::{OsStr, OsString};
 use std::iter::successors;
 use std::path::PathBuf;
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 use serde::Serialize;
 
-use self::environment::{is_flag_only, variable_of, with_environment};
+use self::environment::{is_flag_only, with_environment};
 use self::file::{SERVICES, Setting, in_file};
 use self::refused::{missing, sentence, with_place};
 use crate::cli::Cli;
@@ -199,56 +198,6 @@ impl Attempt {
             values.push(OptionValue { option: option.to_owned(), value: raw.join(","), from });
         }
         values
-    }
-
-    /// Notes a refused value and leaves it out next time, with what it hides. Returns where it stands;
-    /// `None` means that the error is another one.
-    fn leave_out(&mut self, error: &clap::Error) -> Option<Source> {
-        if !matches!(error.kind(), ErrorKind::InvalidValue | ErrorKind::ValueValidation) {
-            return None;
-        }
-        let Some(ContextValue::String(shown)) = error.get(ContextKind::InvalidArg) else {
-            return None;
-        };
-        let option = shown.split([' ', '=', '[']).next()?.strip_prefix("--")?;
-        let value = error.get(ContextKind::InvalidValue);
-        let is_bare = matches!(value, Some(ContextValue::String(value)) if value.is_empty());
-        let variable = variable_of(option);
-        let why = sentence(error);
-        let (source, problem) = if self.remove_arg(option, is_bare) {
-            (Source::CommandLine, why)
-        } else if self.refused.contains(option) {
-            return None;
-        } else if std::env::var_os(&variable).is_some_and(|value| !value.is_empty()) {
-            (Source::Environment, format!("environment variable {variable}: {why}"))
-        } else {
-            let key = &self.setting(option)?.key;
-            (Source::File, in_file(self.file.as_ref()?, &format!("{key}: {why}")))
-        };
-        self.refused.insert(option.to_owned());
-        self.problems.push(problem);
-        Some(source)
-    }
-
-    /// Takes an option and its value from the command line. `is_bare`: it has none, and what follows is
-    /// another option. `false` means that it is not there.
-    fn remove_arg(&mut self, option: &str, is_bare: bool) -> bool {
-        let tree = Cli::command();
-        let short = tree.get_opts().find(|arg| arg.get_long() == Some(option));
-        let short = short.and_then(Arg::get_short).map(|letter| format!("-{letter}"));
-        let long = format!("--{option}");
-        let is_name = |arg: &str| arg == long || short.as_deref() == Some(arg);
-        let is_it = |arg: &str| {
-            arg.split('=').next() == Some(&long)
-                || short.as_ref().is_some_and(|short| arg.starts_with(short))
-        };
-        let mut args = self.args.iter().map(|arg| arg.to_string_lossy());
-        let Some(at) = args.position(|arg| is_it(&arg)) else { return false };
-        let is_apart = is_name(&self.args[at].to_string_lossy());
-        let next = self.args.get(at + 1).filter(|next| !is_bare || next.is_empty());
-        let last = at + usize::from(is_apart && next.is_some());
-        self.args.drain(at..=last);
-        true
     }
 }
 

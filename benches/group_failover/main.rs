@@ -67,6 +67,12 @@ enum System {
     Java,
 }
 
+impl System {
+    fn has_our_brokers(self) -> bool {
+        matches!(self, Self::Ours | Self::Java)
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 enum Case {
     /// The master is killed

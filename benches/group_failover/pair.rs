@@ -25,6 +25,7 @@ const HEARD_WITHIN: Duration = Duration::from_secs(5);
 
 /// One system. Its processes end when this is dropped.
 pub(crate) struct Pair {
+    system: System,
     /// Whether a master may be silent for only 3 s.
     is_short: bool,
     probe: Probe,
@@ -56,7 +57,7 @@ impl Pair {
 
         let mut stock_brokers = Vec::new();
         let brokers = [1, 2].map(|number| {
-            if matches!(system, System::Ours | System::Java) {
+            if system.has_our_brokers() {
                 return place.port();
             }
             // `minInSyncReplicas` stays 1, as ours does: with 2 the new master would refuse until the former is back.
@@ -72,6 +73,7 @@ impl Pair {
         });
         let listed = list(&name_servers);
         let mut pair = Self {
+            system,
             is_short,
             probe: Probe::new(name_servers, controllers, brokers),
             java_producer: None,
@@ -89,7 +91,7 @@ impl Pair {
         }
         let Roles { master, .. } = pair.probe.in_sync().await;
         pair.probe.create_topic(master).await;
-        if !pair.stock_brokers.is_empty() {
+        if !system.has_our_brokers() {
             // A stock slave copies its master's topics only every ten seconds.
             pair.probe.create_topic(1 - master).await;
         }
@@ -146,7 +148,7 @@ impl Pair {
     /// Brings the victims back, and waits until they run.
     pub(crate) async fn restore(&mut self, case: Case, Roles { leader, master }: Roles) {
         if case == Case::WithLeader {
-            if leader < self.stock_controllers.len() {
+            if self.system == System::Stock {
                 self.stock_controllers[leader] = self.stock_controller(leader).await;
             } else {
                 self.place.start_all().await;
@@ -160,7 +162,7 @@ impl Pair {
             }
             _ => self.start_broker(master).await,
         }
-        if self.stock_brokers.is_empty() {
+        if self.system.has_our_brokers() {
             // Ours waits for no timer, so its start is over only now.
             self.probe.in_sync().await;
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use signpost_client::{Client, ReadMode};
-use signpost_local::http::{Caller, Request, Tcp};
+use signpost_local::http::{Caller, Request};
 use signpost_testkit::report;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -128,7 +128,7 @@ async fn write_until(
 /// Reads a route locally until told to stop; how often, and how often in vain.
 async fn read_until(address: SocketAddr, stop: CancellationToken) -> (u64, u64) {
     let read = Request::get(fixture::route_path(0, "local"));
-    let (mut caller, mut reads, mut failed) = (Caller::new(Tcp), 0, 0);
+    let (mut caller, mut reads, mut failed) = (Caller::default(), 0, 0);
     while !stop.is_cancelled() {
         reads += 1;
         let answer = caller.ask(address, &read, READ_TIMEOUT).await.answer();

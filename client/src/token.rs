@@ -53,6 +53,7 @@ mod tests {
         let away = ["10.0.0.1:8876", "name-1.example:8876", "localhost.example:1", "[fd00::1]:1"];
         for replica in here.iter().chain(&away) {
             let token = CallToken::default();
+            token.goes_in_plain_text(here[0]);
             token.goes_in_plain_text(replica);
             assert_eq!(token.has_warned.into_inner(), away.contains(replica), "{replica}");
         }

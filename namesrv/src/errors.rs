@@ -218,7 +218,7 @@ pub(crate) struct WireError<'a> {
     /// RocketMQ's response code.
     pub(crate) code: i32,
     /// `reason` of the problem details, one of those in docs/HTTP.md, "Errors".
-    pub(crate) reason: Option<&'static str>,
+    pub(crate) reason: &'static str,
     /// `field` of the problem details.
     pub(crate) field: Option<&'a str>,
 }
@@ -269,7 +269,7 @@ impl ServiceError {
             Self::IndexMismatch { .. } => Some("if_index"),
             _ => None,
         };
-        WireError { status, code, reason: Some(reason), field }
+        WireError { status, code, reason, field }
     }
 
     /// What a response on 9876 says beside [`WireError::code`]. Where stock tools print, or people
@@ -344,7 +344,7 @@ mod tests {
             (AccessConflict::UnknownCredential { name: "a".into() }.into(), 404),
         ] {
             assert_eq!(error.wire().status, status, "{error}");
-            assert!(status != 409 || conflicts.map(Some).contains(&error.wire().reason), "{error}");
+            assert!(status != 409 || conflicts.contains(&error.wire().reason), "{error}");
             assert!(!error.remark().is_empty(), "{error:?}");
             let bytes = signpost_raft::codec::encode(&error).expect("an error is small");
             let back: ServiceError = signpost_raft::codec::decode(&bytes).expect("own encoding");

@@ -48,7 +48,7 @@ pub(crate) fn read<T: Field>(ext: &ExtFields, name: &'static str) -> Result<T, H
     T::parse(ext.get(name), name)
 }
 
-/// Makes a number 0 that is missing or malformed, as Java's primitive fields are.
+/// A missing or malformed number is 0, as in Java's primitive fields.
 pub(crate) fn or_zero(_error: HeaderError) -> Result<i32, HeaderError> {
     Ok(0)
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use signpost_client::types::Probe;
-use signpost_local::http::{Caller, Request, Tcp};
+use signpost_local::http::{Caller, Request};
 use signpost_options::{parse_duration, parse_host_port};
 
 use crate::failure::{FAILED, Failure, OK};
@@ -62,7 +62,7 @@ pub(crate) async fn run(options: &HealthArgs, format: Format) -> Result<u8, Fail
 /// Replicas answer health checks in plain text, whatever else their port asks for.
 async fn ask(replica: &str, path: &str, within: Duration) -> Result<Probe, String> {
     // The replica is told the deadline, so that it names a missing quorum before the time is over.
-    let reply = Caller::new(Tcp).ask(replica, &Request::get(path), within).await;
+    let reply = Caller::default().ask(replica, &Request::get(path), within).await;
     let answer = reply.answer().map_err(|why| format!("{replica} does not answer: {why}"))?;
     serde_json::from_slice(&answer.body).map_err(|_| {
         format!(

@@ -177,12 +177,14 @@ pub(super) async fn export(
     format: Format,
 ) -> Result<u8, Failure> {
     let how = options.writing;
-    if options.to.is_empty() == options.out.is_none() {
-        return Err(Failure::usage("give either --to old1:9876,old2:9876 or --out kvConfig.json"));
-    }
-    let servers = match options.out {
-        None => server::stock_servers("to", &options.to, options.stock, target)?,
-        Some(_) => Vec::new(),
+    let servers = match (&options.to[..], &options.out) {
+        ([_, ..], None) => server::stock_servers("to", &options.to, options.stock, target)?,
+        ([], Some(_)) => Vec::new(),
+        _ => {
+            return Err(Failure::usage(
+                "give either --to old1:9876,old2:9876 or --out kvConfig.json",
+            ));
+        }
     };
     let namespaces = kv_file::namespaces(&options.namespaces)?;
     let wanted = read_ours(&target.client()?, &namespaces).await?;

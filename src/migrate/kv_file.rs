@@ -8,6 +8,7 @@ use std::path::Path;
 use serde::Deserialize;
 use signpost_client::types::PENDING_TOPICS;
 use signpost_namesrv::routes::ORDER_TOPIC_CONFIG;
+use signpost_namesrv::routes::{KV_NAME_BYTES_MAX, KV_VALUE_BYTES_MAX};
 
 use super::{Namespaces, excerpt};
 use crate::backup::FileKind;
@@ -16,10 +17,6 @@ use crate::text;
 
 /// No such file is larger. A stock name server writes all of it at each change.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// The longest namespace and key that Signpost takes, in bytes.
-const NAME_BYTES_MAX: usize = 255;
-/// The largest value that Signpost takes, in bytes.
-const VALUE_BYTES_MAX: usize = 64 * 1024;
 
 /// Values by namespace and key.
 pub(super) type KvConfig = BTreeMap<String, BTreeMap<String, String>>;
@@ -80,7 +77,8 @@ fn parse(text: &str) -> Result<KvConfig, String> {
 pub(super) fn check(config: &KvConfig) -> Result<(), String> {
     let refused = config.iter().flat_map(|(namespace, values)| {
         values.iter().filter_map(move |(key, value)| {
-            let too_large = (value.len() > VALUE_BYTES_MAX).then_some("a value has 64 KiB at most");
+            let too_large =
+                (value.len() > KV_VALUE_BYTES_MAX).then_some("a value has 64 KiB at most");
             let why = wrong_namespace(namespace).or(wrong_name(key)).or(too_large)?;
             Some(format!("namespace \"{}\", key \"{}\": {why}", excerpt(namespace), excerpt(key)))
         })
@@ -90,7 +88,8 @@ pub(super) fn check(config: &KvConfig) -> Result<(), String> {
 }
 
 fn wrong_name(name: &str) -> Option<&'static str> {
-    let is_right = (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control);
+    let is_right =
+        (1..=KV_NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control);
     (!is_right).then_some("namespaces and keys have 1 to 255 bytes, and no control characters")
 }
 
@@ -147,7 +146,7 @@ mod tests {
 
     #[test]
     fn entries_that_signpost_would_refuse_are_named() {
-        let (name, value) = ("n".repeat(NAME_BYTES_MAX), "v".repeat(VALUE_BYTES_MAX));
+        let (name, value) = ("n".repeat(KV_NAME_BYTES_MAX), "v".repeat(KV_VALUE_BYTES_MAX));
         assert_eq!(check(&one(&name, &name, &value)), Ok(()));
         for (config, cause) in [
             (one("", "k", "v"), "1 to 255 bytes"),

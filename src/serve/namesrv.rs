@@ -144,7 +144,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
         ("--connections-max", limits.connections),
     ];
     [remoting.connections, limits.connections] = open_files::provide_for(wanted, &mut background);
-    let limits = ServeLimits { connections_max: limits.connections, ..ServeLimits::default() };
+    let http_limits = ServeLimits { connections_max: limits.connections, ..ServeLimits::default() };
     let stop = stop::on_signals_or_stdin(options.process.exit_on_stdin_close)?;
     let _pid_file = options.process.pid_file.as_deref().map(pid_file::take).transpose()?;
 
@@ -186,7 +186,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
     let storage = move || Storage::of(&disk_of);
     let router = http::router_with_storage(Arc::clone(&service), token, storage);
     let clients = http::nodelay(clients);
-    let http_api = http::serve(clients, security.http, router, limits, http_stop.clone());
+    let http_api = http::serve(clients, security.http, router, http_limits, http_stop.clone());
     let mut http_api = tokio::spawn(http_api);
     let (told, stop_remoting) = (Arc::clone(&service), http_stop.clone());
     let gateway = listener::serve_secured(told, remoting, security.remoting, stop_remoting);

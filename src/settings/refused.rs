@@ -1,8 +1,11 @@
 //! What is wrong with the options, in clap's words.
 
-use clap::CommandFactory as _;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, CommandFactory as _};
 
+use super::environment::variable_of;
+use super::file::in_file;
+use super::{Attempt, Source};
 use crate::cli::Cli;
 
 /// Why the options are not understood.
@@ -14,6 +17,58 @@ pub(crate) struct Refused {
     pub(crate) problems: Vec<String>,
     /// Options that must be given and are not, by their long names.
     pub(crate) missing: Vec<String>,
+}
+
+impl Attempt {
+    /// Notes a refused value and leaves it out next time, with what it hides. Returns where it stands;
+    /// `None` means that the error is another one.
+    pub(super) fn leave_out(&mut self, error: &clap::Error) -> Option<Source> {
+        if !matches!(error.kind(), ErrorKind::InvalidValue | ErrorKind::ValueValidation) {
+            return None;
+        }
+        let Some(ContextValue::String(shown)) = error.get(ContextKind::InvalidArg) else {
+            return None;
+        };
+        let option = shown.split([' ', '=', '[']).next()?.strip_prefix("--")?;
+        let value = error.get(ContextKind::InvalidValue);
+        let is_bare = matches!(value, Some(ContextValue::String(value)) if value.is_empty());
+        let variable = variable_of(option);
+        let why = sentence(error);
+        let (source, problem) = if self.remove_arg(option, is_bare) {
+            (Source::CommandLine, why)
+        } else if self.refused.contains(option) {
+            return None;
+        } else if std::env::var_os(&variable).is_some_and(|value| !value.is_empty()) {
+            (Source::Environment, format!("environment variable {variable}: {why}"))
+        } else {
+            let key = &self.setting(option)?.key;
+            (Source::File, in_file(self.file.as_ref()?, &format!("{key}: {why}")))
+        };
+        self.refused.insert(option.to_owned());
+        self.problems.push(problem);
+        Some(source)
+    }
+
+    /// Takes an option and its value from the command line. `is_bare`: it has none, and what follows is
+    /// another option. `false` means that it is not there.
+    fn remove_arg(&mut self, option: &str, is_bare: bool) -> bool {
+        let tree = Cli::command();
+        let short = tree.get_opts().find(|arg| arg.get_long() == Some(option));
+        let short = short.and_then(Arg::get_short).map(|letter| format!("-{letter}"));
+        let long = format!("--{option}");
+        let is_name = |arg: &str| arg == long || short.as_deref() == Some(arg);
+        let is_it = |arg: &str| {
+            arg.split('=').next() == Some(&long)
+                || short.as_ref().is_some_and(|short| arg.starts_with(short))
+        };
+        let mut args = self.args.iter().map(|arg| arg.to_string_lossy());
+        let Some(at) = args.position(|arg| is_it(&arg)) else { return false };
+        let is_apart = is_name(&self.args[at].to_string_lossy());
+        let next = self.args.get(at + 1).filter(|next| !is_bare || next.is_empty());
+        let last = at + usize::from(is_apart && next.is_some());
+        self.args.drain(at..=last);
+        true
+    }
 }
 
 /// Says where a subcommand is that has been looked for among the commands.

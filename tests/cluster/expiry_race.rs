@@ -17,7 +17,7 @@ const HEARTBEAT_TTL: Duration = Duration::from_millis(400);
 const RESTART_TTL: Duration = Duration::from_millis(300);
 /// How many heartbeats of each broker race an expiry.
 const RACES: u64 = 10;
-/// How many processes of each broker do.
+/// How many processes of each broker race an expiry.
 const PROCESSES: u64 = 12;
 
 /// All brokers fall silent at once here; that is no reason to hold on to them.

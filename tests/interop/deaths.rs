@@ -14,9 +14,9 @@ use crate::support::scripted::GONE_WITHIN;
 use crate::support::stock::broker::Broker;
 use crate::support::stock::{Version, list, start_cluster};
 
-/// The time that a stock 4.9 broker needs to come back is up to ten seconds here: its shortest period.
+/// This is longer than [`REPEAT`], within which a stock 4.9 broker reconnects.
 const SPAN: Duration = Duration::from_secs(15);
-/// Longer than two such periods, so that only the frozen broker leaves because of its lease.
+/// Longer than twice [`REPEAT`], so that only the frozen broker leaves because of its lease.
 const TTL: Duration = Duration::from_secs(25);
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Brokers register this often.

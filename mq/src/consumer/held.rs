@@ -114,7 +114,7 @@ pub(super) struct HeldQueue {
     state: Mutex<State>,
 }
 
-/// It is cancelled and replaced when the request under way has become pointless.
+/// This token belongs to a queue's current request. It is cancelled and replaced when that request becomes pointless.
 pub(super) type RequestToken = CancellationToken;
 
 /// What the task of a queue can wait for.

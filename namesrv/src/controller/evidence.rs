@@ -46,16 +46,21 @@ impl GroupEvidence {
         (epoch == group.master_epoch && group.master().is_some()).then_some(cause)
     }
 
-    /// Decides by heartbeats alone whether the master is dead. This replica has been the leader for `led`.
-    /// `earlier` is how long ago any replica has heard the master, by earlier reports.
-    pub(super) fn judge_master(&mut self, group: &Group, led: Duration, earlier: Option<Duration>) {
+    /// Decides by heartbeats alone whether the master is dead. This replica has been the leader for `leading_for`.
+    /// `last_heard` is how long ago any replica has heard the master, by earlier reports.
+    pub(super) fn judge_master(
+        &mut self,
+        group: &Group,
+        leading_for: Duration,
+        last_heard: Option<Duration>,
+    ) {
         let Some(master) = group.master() else { return };
         let heard = self.of(group, master);
         // An open connection shows that the silence was watched. Without one the master may have talked to a replica
         // that is gone now.
         let is_watched = heard.is_some_and(|heard| heard.open_for.is_some());
-        let unwatched = (!is_watched).then_some(led);
-        let ages = [heard.map(|heard| heard.age), earlier, unwatched];
+        let unwatched = (!is_watched).then_some(leading_for);
+        let ages = [heard.map(|heard| heard.age), last_heard, unwatched];
         let silent_for = ages.into_iter().flatten().min().unwrap_or_default();
         let cause = match heard {
             Some(heard) if heard.is_stopping => Some(ElectionCause::Stopped),

@@ -13,11 +13,7 @@ use super::writing::until_led;
 use super::{Handled, check_length, done, failed};
 use crate::errors::{Missing, ServiceError};
 use crate::routes::RouteTables;
-
-/// The longest namespace and key in bytes, as in the HTTP API.
-const NAME_BYTES_MAX: usize = 255;
-/// The largest value in bytes, as in the HTTP API.
-const VALUE_BYTES_MAX: usize = 64 * 1024;
+use crate::routes::{KV_NAME_BYTES_MAX, KV_VALUE_BYTES_MAX};
 
 /// Handles PUT_KV_CONFIG (100).
 pub(super) fn put(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Handled {
@@ -31,7 +27,7 @@ pub(super) fn put(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Han
         check_names(&namespace, &key)?;
         // A stock name server stores null, and then answers that there is no such key.
         let value = value.ok_or_else(|| ServiceError::invalid("value", "a value, not null"))?;
-        check_length("value", &value, VALUE_BYTES_MAX)?;
+        check_length("value", &value, KV_VALUE_BYTES_MAX)?;
         let put = || caller.put_kv(namespace.clone(), key.clone(), value.clone(), None, deadline);
         until_led(deadline, put).await?;
         Ok(done())
@@ -84,6 +80,6 @@ pub(super) fn table(tables: &RouteTables, namespace: &str) -> Option<Bytes> {
 }
 
 fn check_names(namespace: &str, key: &str) -> Result<(), ServiceError> {
-    check_length("namespace", namespace, NAME_BYTES_MAX)?;
-    check_length("key", key, NAME_BYTES_MAX)
+    check_length("namespace", namespace, KV_NAME_BYTES_MAX)?;
+    check_length("key", key, KV_NAME_BYTES_MAX)
 }

@@ -1,9 +1,9 @@
-//! The handlers of `/v1/brokers`, `/v1/clusters` and `/v1/drains`. They register, renew, drain and list brokers.
-//! If a field of a body is invalid, the whole request is refused, and the error names the first such field.
+//! The handlers of `/v1/brokers` and `/v1/clusters`. They change registrations, renew leases, and list brokers and
+//! clusters. If a field of a body is invalid, the whole request is refused, and the error names the first such field.
 
 use std::collections::BTreeMap;
 
-use signpost_api::{self as types, DRAIN_MS};
+use signpost_api as types;
 use signpost_raft::blocking::poll_blocking_if;
 
 use super::names::{self, Checked, EXACT_MAX, require};
@@ -11,7 +11,6 @@ use super::problem::{Excerpt, HttpResult};
 use super::request::{ApiRequest, BrokerPath, CallerRequest, broker_key};
 use crate::answers::Registered;
 use crate::config::{Limits, NodeConfig};
-use crate::history::author;
 use crate::routes::Registration;
 use crate::routes::command::{
     BrokerKey, Claim, DataVersion, Patch, Protocol, QueueConfig, Register, Unregister,
@@ -124,40 +123,6 @@ pub(super) async fn clusters(request: ApiRequest) -> HttpResult {
         (cluster.to_string(), names.map(|name| name.to_string()).collect())
     });
     Ok(headers.json(types::ClusterList { clusters: clusters.collect() }))
-}
-
-/// `PUT /v1/drains/{broker}`: drains a broker name, or gives its drain another time and reason.
-pub(super) async fn drain(mut request: CallerRequest<String>) -> HttpResult {
-    names::registered("broker", &request.path)?;
-    let (types::PutDrain { for_ms, reason, force }, due) = request.json().await?;
-    names::within("forMs", for_ms, *DRAIN_MS.start(), *DRAIN_MS.end())?;
-    names::registered("reason", &reason)?;
-    let index =
-        request.sender.set_drain(request.path, Some((for_ms, reason)), force, due).await?.index;
-    Ok(request.api.answer(index, types::DrainChanged { index, changed: true }))
-}
-
-/// `DELETE /v1/drains/{broker}`: ends a drain before its time. Succeeds also when there is none.
-pub(super) async fn end_drain(mut request: CallerRequest<String>) -> HttpResult {
-    names::registered("broker", &request.path)?;
-    let due = request.no_body().await?;
-    let written = request.sender.set_drain(request.path, None, false, due).await?;
-    let body = types::DrainChanged { index: written.index, changed: written.changed > 0 };
-    Ok(request.api.answer(written.index, body))
-}
-
-/// `GET /v1/drains`: all drains.
-pub(super) async fn drains(request: ApiRequest) -> HttpResult {
-    let api = request.api.clone();
-    let (view, headers) = request.view().await?;
-    let drains = view.tables.drains().map(|(broker, drain)| types::DrainEntry {
-        broker: broker.to_string(),
-        index: drain.since,
-        left_ms: milliseconds(api.service.drains.left(drain)),
-        reason: drain.reason.clone(),
-        by: author(&drain.caller),
-    });
-    Ok(headers.json(types::DrainList { drains: drains.collect() }))
 }
 
 fn register_of(

@@ -2,10 +2,11 @@
 
 use signpost_api as types;
 
-use super::names::{self, Checked, VALUE_BYTES_MAX, require};
+use super::names::{self, Checked, require};
 use super::problem::{HttpError, HttpResult};
 use super::request::{ApiRequest, CallerRequest};
 use crate::errors::{Missing, ServiceError};
+use crate::routes::KV_VALUE_BYTES_MAX;
 
 /// Namespace and key.
 type KvPath = (String, String);
@@ -42,8 +43,8 @@ pub(super) async fn put(mut request: CallerRequest<KvPath>) -> HttpResult {
     let (namespace, key) = names_of(&request)?;
     let if_index = request.query(&["if_index"])?.number("if_index")?;
     let (types::PutKv { value }, due) = request.json().await?;
-    let fits = value.len() <= VALUE_BYTES_MAX;
-    require(fits, "value", format_args!("a string of at most {VALUE_BYTES_MAX} bytes"))?;
+    let fits = value.len() <= KV_VALUE_BYTES_MAX;
+    require(fits, "value", format_args!("a string of at most {KV_VALUE_BYTES_MAX} bytes"))?;
     Ok(request.api.written(request.sender.put_kv(namespace, key, value, if_index, due).await?))
 }
 

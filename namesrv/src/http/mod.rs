@@ -7,7 +7,7 @@
 //! | `peer_stream` | closes connections whose peer does not read; explains what hyper refuses |
 //! | `entry`, `answer_headers` | axum's router and a shortcut past it; what happens to every request and answer: deadline, headers, metrics, log |
 //! | `request` | who sends a request, whether that is allowed, and how handlers read it |
-//! | `brokers`, `topics`, `kv`, `routes`, `groups`, `history`, `cluster`, `access` | the handlers under `/v1`, each with the conversions of its bodies |
+//! | `brokers`, `topics`, `kv`, `routes`, `drains`, `groups`, `history`, `cluster`, `access` | the handlers under `/v1`, each with the conversions of its bodies |
 //! | `console` | `/` and `/console`: pages for people, with a table of paths of their own |
 //! | `probes`, `metrics`, `replica_metrics` | `/livez`, `/readyz`, `/metrics`, `/v1/openapi.json`, `/rocketmq/nsaddr` |
 //! | `body`, `names` | strict checks of what callers send |
@@ -23,6 +23,7 @@ mod brokers;
 mod cluster;
 mod connection_slots;
 mod console;
+mod drains;
 mod entry;
 mod groups;
 mod history;
@@ -93,9 +94,9 @@ fn endpoint_table() -> Vec<Endpoint> {
         get("/v1/kv/{namespace}/{key}", Reader, kv::get),
         put("/v1/kv/{namespace}/{key}", Admin, kv::put),
         delete("/v1/kv/{namespace}/{key}", Admin, kv::delete),
-        get("/v1/drains", Admin, brokers::drains),
-        put("/v1/drains/{broker}", Admin, brokers::drain),
-        delete("/v1/drains/{broker}", Admin, brokers::end_drain),
+        get("/v1/drains", Admin, drains::list),
+        put("/v1/drains/{broker}", Admin, drains::put),
+        delete("/v1/drains/{broker}", Admin, drains::delete),
         get("/v1/groups", Reader, groups::list),
         post("/v1/groups/{name}/election", Admin, groups::elect),
         put("/v1/groups/{name}/preferred", Admin, groups::prefer),

@@ -17,8 +17,6 @@ const NAME_BYTES_MAX: usize = 255;
 const REGISTERED_BYTES_MAX: usize = 512;
 /// Longest `host:port`, in bytes: a DNS name has at most 253.
 const ADDRESS_BYTES_MAX: usize = 253 + 6;
-/// Largest KV value, in bytes.
-pub(super) const VALUE_BYTES_MAX: usize = 64 * 1024;
 /// Incarnations, seqs and epochs stay below 2^53, so that every JSON parser reads them exactly.
 pub(super) const EXACT_MAX: u64 = (1 << 53) - 1;
 

@@ -72,7 +72,7 @@ impl HttpError {
             Self::PlainText => response::NO_PERMISSION,
             _ => response::REQUEST_CODE_NOT_SUPPORTED,
         };
-        problem_of(WireError { status, code, reason: Some(reason), field }, &self.to_string())
+        problem_of(WireError { status, code, reason, field }, &self.to_string())
     }
 }
 
@@ -95,13 +95,13 @@ impl IntoResponse for HttpError {
 
 fn problem_of(WireError { status, code, reason, field }: WireError<'_>, detail: &str) -> Problem {
     Problem {
-        kind: format!("urn:signpost:problem:{}", reason.unwrap_or_default()),
+        kind: format!("urn:signpost:problem:{reason}"),
         title: title(status).to_owned(),
         status,
         detail: format!("{:.DETAIL_BYTES_MAX$}", Excerpt(detail)),
         code: Some(code),
         field: field.map(|field| Excerpt(field).to_string()),
-        reason: reason.map(str::to_owned),
+        reason: Some(reason.to_owned()),
         ..Problem::default()
     }
 }

@@ -343,7 +343,7 @@ async fn an_expiry_of_a_former_epoch_is_refused_and_harms_nobody() {
     scene.log.set_proposals(Proposals::Apply);
     assert!(scene.log.decide(Decision::Apply));
     let answer = late.await.expect("no panic").expect_err("another process lives");
-    assert_eq!(answer.wire().reason, Some("superseded"));
+    assert_eq!(answer.wire().reason, "superseded");
     sleep(TTL - SCAN).await;
     assert!(scene.is_alive("a"), "the new epoch has a lease of its own");
 }

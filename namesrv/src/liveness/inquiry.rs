@@ -252,7 +252,10 @@ impl Suspect {
             match observation.state? {
                 ConnectionState::NoConnection { .. } => {}
                 ConnectionState::Open => return None,
-                _closed => last = last.max(Some(*self.closed.get(replica)?)),
+                ConnectionState::ClosedByBroker { .. }
+                | ConnectionState::ClosedOtherwise { .. } => {
+                    last = last.max(Some(*self.closed.get(replica)?))
+                }
             }
         }
         last

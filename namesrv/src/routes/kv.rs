@@ -10,6 +10,11 @@ use super::row::{KvRow, Name, Row};
 use super::tables::RouteTables;
 use super::write::{replace, stored_name};
 
+/// The longest namespace and key that the endpoints accept.
+pub const KV_NAME_BYTES_MAX: usize = 255;
+/// The largest value that the endpoints accept.
+pub const KV_VALUE_BYTES_MAX: usize = 64 * 1024;
+
 /// The namespace of order topic configuration: topic → `broker:queues;broker:queues`.
 pub const ORDER_TOPIC_CONFIG: &str = "ORDER_TOPIC_CONFIG";
 

@@ -98,8 +98,11 @@ impl NameService {
         });
         let told: Vec<_> = stream::iter(told).buffer_unordered(BROKERS_AT_ONCE).collect().await;
         for (name, is_done) in told {
-            let (since, pause) = match retries.remove(&name) {
-                _ if is_done => continue,
+            let before = retries.remove(&name);
+            if is_done {
+                continue;
+            }
+            let (since, pause) = match before {
                 Some(before) => (before.since, (before.pause * 2).min(PAUSE_MAX)),
                 None => (now, PAUSE_MIN),
             };

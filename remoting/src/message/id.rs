@@ -79,7 +79,8 @@ mod tests {
         let host = "127.0.0.1:10911".parse().unwrap();
         assert_eq!(offset_id(host, 0), "7F00000100002A9F0000000000000000");
         assert_eq!(offset_id(host, 0xC6), "7F00000100002A9F00000000000000C6");
-        for wrong in ["", "7F", &"Z".repeat(32), &"é".repeat(16), &"F".repeat(32)] {
+        for wrong in ["", "7F", &"Z".repeat(32), &format!("7{}7", "é".repeat(15)), &"F".repeat(32)]
+        {
             assert_eq!(parse_offset_id(wrong), None, "{wrong}");
         }
     }

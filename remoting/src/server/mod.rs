@@ -138,9 +138,11 @@ pub async fn serve<L: Listener>(
             opening.read(&mut io, &*handler, &limits.connection, &stop).await;
             tracing::debug!(%peer, origin = %opening.origin, id, "connection opened");
             let opened = |connection: &Connection| slot.opened(connection);
-            let handling: Arc<dyn Handler> = match security.needs_tls() {
-                true if !opening.tls.is_encrypted() => Arc::new(RefusePlainText(handler.clone())),
-                _ => handler.clone(),
+            let is_refused = security.needs_tls() && !opening.tls.is_encrypted();
+            let handling: Arc<dyn Handler> = if is_refused {
+                Arc::new(RefusePlainText(handler.clone()))
+            } else {
+                handler.clone()
             };
             let run = connection::run(io, opening, handling, limits.connection, stop, opened);
             let reason = run.await;

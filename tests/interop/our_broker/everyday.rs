@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::Ours;
+use super::ours::Ours;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::java::{Memory, java};
 use crate::support::stock::program::Program;

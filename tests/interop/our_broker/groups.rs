@@ -1,20 +1,18 @@
-//! Consumer groups in cluster mode, and messages that have an order or come later.
+//! Consumer groups in cluster mode.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use signpost_remoting::request;
 use signpost_testkit::wait::until_seen;
 use tokio::time::Instant;
 
-use super::{NAME, Ours, Side};
+use super::Side;
+use super::ours::{NAME, Ours};
 use crate::support::cluster::Cluster;
 use crate::support::stock::clients::{Clients, Heard, Received, heard};
 
 const MESSAGES: usize = 80;
-/// Delay level 2 of the broker.
-const DELAY: Duration = Duration::from_secs(2);
 
 /// What a group's members received of the bodies that begin so.
 fn given(all: &[Heard], group: &str, topic: &str, prefix: &str) -> Vec<Received> {
@@ -134,40 +132,4 @@ pub(super) async fn go_on(side: &mut Side) {
     send(clients, &topic, "later", MESSAGES).await;
     let got = clients.received(&group, &topic, |got| bodies(got, "later").len() == MESSAGES).await;
     assert_eq!(bodies(&got[before..], ""), bodies(&got, "later"), "nothing is read again");
-}
-
-/// Ordered and delayed messages. Those of other kinds are looked at as a whole in `whole.rs`; here they are
-/// sent for the tools.
-pub(super) async fn all_kinds(side: &mut Side) {
-    let (topic, group) = (side.named("kinds"), side.named("kinds-group"));
-    side.clients.order(&["sync", &topic, "TagA", "key-sync-3", "sync-3"]).await;
-    side.clients.order(&["batch", &topic, "TagB", "batched", "10"]).await;
-    side.clients.listen(&group, &topic).await;
-    ordered(side).await;
-
-    // A delayed message comes when it is due and not before, and has its own topic.
-    let begun = Instant::now();
-    side.clients.order(&["delayed", &topic, "2", "late"]).await;
-    let arrival = |got: &[Received]| Some(got.iter().find(|one| one.body() == "late")?.at);
-    let got = side.clients.received(&group, &topic, |got| arrival(got).is_some()).await;
-    let took = arrival(&got).expect("it has come") - begun;
-    assert!(took >= DELAY, "it came after {took:?}");
-    eprintln!("{}: delayed by {DELAY:?}, came after {took:?}", side.name);
-}
-
-/// Three shards; each arrives in its order at an orderly consumer.
-async fn ordered(side: &mut Side) {
-    let (topic, group) = (side.named("ordered"), side.named("ordered-group"));
-    let clients = &mut side.clients;
-    clients.order(&["sync", &topic, "x", "x", "makes the topic"]).await;
-    clients.order(&["listen", &group, &topic, "*", "2", "orderly"]).await;
-    for shard in ["0", "1", "2"] {
-        clients.order(&["ordered", &topic, shard, &format!("shard{shard}"), "20"]).await;
-    }
-    let got = clients.received(&group, &topic, |got| got.len() >= 61).await;
-    for shard in ["shard0-", "shard1-", "shard2-"] {
-        let numbers = Vec::from_iter(got.iter().filter_map(|one| one.body().strip_prefix(shard)));
-        assert_eq!(numbers, Vec::from_iter((0..20).map(|n| n.to_string())), "{shard}");
-    }
-    clients.order(&["hush", &group]).await;
 }

@@ -1,6 +1,7 @@
 //! `mqadmin` of both versions.
 
-use super::{NAME, Ours, Side};
+use super::Side;
+use super::ours::{NAME, Ours};
 use crate::support::cluster::Cluster;
 use crate::support::stock::mqadmin::Mqadmin;
 use crate::support::stock::{CLUSTER, Version};

@@ -13,7 +13,8 @@ use signpost_remoting::message::properties;
 use signpost_testkit::random::Random;
 use signpost_testkit::wait::{PATIENCE, until_within};
 
-use super::{Ours, Side};
+use super::Side;
+use super::ours::Ours;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::stock::clients::{RECEIVED_WITHIN, Received};
 use crate::support::stock::start_cluster;

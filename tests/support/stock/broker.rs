@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use signpost_remoting::response;
 use signpost_testkit::wait::until;
 
-use super::java::{ATTACHED, Memory, Version, add_options, boot, java};
+use super::Version;
+use super::java::{ATTACHED, Memory, add_options, boot, java};
 use super::{CLUSTER, list};
 use crate::support::calls::{ask, client, update_topic};
 use crate::support::cluster::Cluster;

@@ -13,7 +13,8 @@ use tokio::process::{Child, ChildStdin};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::java::{Memory, Version, java};
+use super::Version;
+use super::java::{Memory, java};
 use super::program::{Program, next_object, tell};
 
 /// For what consumers are to receive. A rebalance takes a moment, but it gives the subscription a new

@@ -4,13 +4,15 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`java`] | the jars of a version, fetched by Maven (`maven/VERSION/pom.xml`), and our few classes beside them (`java/`); how a JVM is started: modest, with its own home, ending with us |
+//! | [`artifacts`] | the jars of a version, fetched by Maven (`maven/VERSION/pom.xml`), and our few classes beside them (`java/`) |
+//! | [`java`] | how a JVM is started: modest, with its own home, ending with us |
 //! | [`servers`] | stock name servers and controllers |
 //! | [`broker`] | one stock broker, master or slave: start, stop, kill, pause, another role |
 //! | [`program`] | a program that is told things on stdin and answers lines of JSON |
 //! | [`mqadmin`] | many `mqadmin` calls in one JVM, and what they printed |
 //! | [`clients`] | stock producers and push consumers that are told what to send and to listen to |
 
+pub(crate) mod artifacts;
 pub(crate) mod broker;
 pub(crate) mod clients;
 pub(crate) mod java;
@@ -23,7 +25,7 @@ use std::net::SocketAddr;
 use signpost_testkit::needs;
 
 use super::cluster::{Cluster, Settings};
-pub(crate) use java::Version;
+pub(crate) use artifacts::Version;
 
 /// The RocketMQ cluster of all stock brokers.
 pub(crate) const CLUSTER: &str = "DefaultCluster";

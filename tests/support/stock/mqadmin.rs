@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use signpost_remoting::body::TopicRouteData;
 
-use super::java::{Memory, Version, add_options, java};
+use super::Version;
+use super::java::{Memory, add_options, java};
 use super::program::Program;
 use crate::support::cluster::Cluster;
 

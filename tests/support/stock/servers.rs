@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use super::java::{ATTACHED, Memory, Version, boot, java};
+use super::Version;
+use super::java::{ATTACHED, Memory, boot, java};
 use crate::support::cluster::Pairs;
 use crate::support::process::Process;
 

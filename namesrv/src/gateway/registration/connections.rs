@@ -250,6 +250,7 @@ mod tests {
         broker.registered(50, None);
         assert_eq!(broker.repeat(8), None);
         // Another connection starts from nothing.
+        broker.registered(50, Some((8, 78)));
         assert_eq!(arrive(&mut requests, 2).repeat(8), None);
     }
 

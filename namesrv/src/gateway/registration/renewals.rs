@@ -183,13 +183,19 @@ pub(super) async fn send_all(service: Arc<NameService>, mut queue: mpsc::Receive
         let call = service.renew_unchanged(renewals, Instant::now() + CALL_TIMEOUT);
         // A panic must fail only this batch, and not end this task.
         let answers = AssertUnwindSafe(call).catch_unwind().await;
-        let interrupted = |_| Err(ServiceError::unknown("the renewal was interrupted"));
-        let mut answers = answers.unwrap_or_else(interrupted).map(Vec::into_iter);
-        for sender in senders {
-            let answer = answers.as_mut().map(Iterator::next).map_err(|error| error.clone());
-            let Some(answer) = answer.transpose() else { break };
-            // A broker that has closed its connection no longer waits.
-            sender.send(answer).ok();
+        // A broker that has closed its connection no longer waits.
+        match answers.unwrap_or_else(|_| Err(ServiceError::unknown("the renewal was interrupted")))
+        {
+            Ok(answers) => {
+                for (sender, answer) in senders.into_iter().zip(answers) {
+                    sender.send(Ok(answer)).ok();
+                }
+            }
+            Err(error) => {
+                for sender in senders {
+                    sender.send(Err(error.clone())).ok();
+                }
+            }
         }
     }
 }

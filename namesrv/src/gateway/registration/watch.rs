@@ -20,20 +20,27 @@ pub(super) async fn follow(
     let service = &registrations.service;
     loop {
         match changes.recv().await {
-            Ok(began) if matches!(began.what, RegistrationEvent::Began) => {
-                let RegistrationChange { key, epoch, address, .. } = began;
-                // An HTTP registration inherits no connection. Its first one is the broker's presence request.
-                if LiveBroker::stock(&service.reads().view_unchecked().tables, &key).is_some() {
-                    service.liveness.connections().epoch_began(&key, epoch, &address);
+            Ok(change) => match change.what {
+                RegistrationEvent::Began => {
+                    // An HTTP registration inherits no connection. Its first one is the broker's presence request.
+                    let view = service.reads().view_unchecked();
+                    if LiveBroker::stock(&view.tables, &change.key).is_some() {
+                        let mut known = service.liveness.connections();
+                        known.epoch_began(&change.key, change.epoch, &change.address);
+                    }
                 }
-            }
-            Ok(RegistrationChange { what: end, key, epoch, .. }) => {
-                service.liveness.others().forget(&key, epoch);
-                match end {
-                    RegistrationEvent::Expired(cause) => close(&registrations, &key, epoch, cause),
-                    _ => service.liveness.connections().forget(&key, epoch),
+                RegistrationEvent::Expired(cause) => {
+                    service.liveness.others().forget(&change.key, change.epoch);
+                    close(&registrations, &change.key, change.epoch, cause);
                 }
-            }
+                RegistrationEvent::Superseded
+                | RegistrationEvent::Unregistered
+                | RegistrationEvent::Deposed
+                | RegistrationEvent::AddressReused => {
+                    service.liveness.others().forget(&change.key, change.epoch);
+                    service.liveness.connections().forget(&change.key, change.epoch);
+                }
+            },
             Err(RecvError::Lagged(missed)) => {
                 tracing::debug!(missed, "too many registrations changed at once: looking at all");
                 let view = service.reads().view_unchecked();

@@ -1,0 +1,66 @@
+//! The broker's process, and what it is asked directly.
+
+use std::net::SocketAddr;
+
+use signpost_remoting::message::StoredMessage;
+use signpost_remoting::{Client, RemotingCommand, request};
+use signpost_testkit::requests::command;
+use signpost_testkit::wait::{until, until_seen};
+
+use crate::support::calls::{self, client};
+use crate::support::cluster::Cluster;
+use crate::support::logs;
+use crate::support::process::Process;
+
+pub(super) const NAME: &str = "ours";
+/// Level 2 is what delayed messages use; retries begin at level 3.
+const DELAY_LEVELS: (&str, &str) = ("delay-levels", "1s,2s,500ms,500ms,500ms,500ms");
+
+/// The embedded broker beside a name cluster.
+pub(super) struct Ours {
+    pub(super) address: SocketAddr,
+    process: Process,
+    client: Client,
+}
+
+impl Ours {
+    /// Runs, and is registered.
+    pub(super) async fn start(cluster: &mut Cluster) -> Self {
+        let address = cluster.port();
+        let process = cluster.start_broker(NAME, address, &[DELAY_LEVELS]);
+        cluster.same_everywhere("/v1/routes/TBW102", |seen| seen.status == 200).await;
+        Self { address, process, client: client() }
+    }
+
+    /// kill -9, another start, and its first answer.
+    pub(super) async fn kill_and_restart(&mut self, cluster: &Cluster) {
+        self.process.kill();
+        self.process = cluster.start_broker(NAME, self.address, &[DELAY_LEVELS]);
+        let asked = || RemotingCommand::request(request::GET_BROKER_RUNTIME_INFO);
+        until("our broker answers", || calls::ask(&self.client, self.address, asked())).await;
+    }
+
+    /// Its log has no warning that does not belong to what happens here.
+    pub(super) fn said_nothing_unexpected(&self) {
+        let allowed = ["cut the commit log's torn tail, never acknowledged"];
+        assert_eq!(logs::unexpected(&self.process.log(), &allowed), Vec::<String>::new());
+    }
+
+    /// An offset that one of 14, 30 and 31 answers.
+    pub(super) async fn offset(&self, code: i32, fields: &[(&str, &str)]) -> Result<i64, String> {
+        let answer = calls::done(&self.client, self.address, command(code, fields)).await?;
+        Ok(answer.ext.get("offset").and_then(|offset| offset.parse().ok()).expect("an offset"))
+    }
+
+    /// All messages of a queue, as they are stored.
+    pub(super) async fn queue(&self, topic: &str, queue_id: i32) -> Vec<StoredMessage> {
+        calls::messages(&self.client, self.address, topic, queue_id).await.expect("records")
+    }
+
+    /// The first message of a topic of one queue, once it is there.
+    pub(super) async fn first(&self, topic: &str) -> StoredMessage {
+        // The topic may be created with its first message.
+        let read = || calls::messages(&self.client, self.address, topic, 0);
+        until_seen(&format!("{topic} has a message"), read, |all| !all.is_empty()).await.remove(0)
+    }
+}
