@@ -10,8 +10,9 @@
 //!
 //! An order key or a selector fixes the queue of a message. An async send of such a message is retried at that queue, and
 //! a sync send has one attempt. Any other message is retried at another broker, if there is one.
-//! With `retry_not_store_ok`, a message without a fixed queue is also retried after a status other
-//! than `Ok`. No retry begins just before the deadline if all attempts have surely failed (`RETRY_TIME_MIN`).
+//! With `retry_not_store_ok`, a message without a fixed queue is also retried if it was stored, but its flush or
+//! replication was not confirmed. If nothing was stored and little time remains, the producer reports the failure
+//! instead of retrying (`RETRY_TIME_MIN`).
 //!
 //! When a stock producer retries an async send at another broker, the request header keeps the queue id and the broker
 //! name of the first attempt. This producer writes a new header, with the queue id and the broker name of the retry.

@@ -229,7 +229,7 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
     }
 }
 
-/// Hands a command that names its term to openraft, which checks the term only for single commands.
+/// Proposes a command that names its term. It goes alone, because openraft cannot check the term of a batch.
 async fn write_in_term(core: &Arc<Core>, proposal: Proposal) {
     let Proposal { command, term: Some(term), answer, .. } = proposal else { return };
     let (responder, written) = ProgressResponder::complete_only();

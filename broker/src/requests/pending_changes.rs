@@ -48,7 +48,7 @@ impl Service {
     /// deleted topic back into the routes, and messages for that topic would be lost when the broker deletes it.
     ///
     /// # Errors
-    /// The broker is registered, and the name cluster has not said which changes there are.
+    /// The broker holds a valid lease, and cannot fetch the changes.
     pub(super) async fn catch_up(&self) -> Result<(), Refused> {
         let names = &self.name_cluster;
         // If the broker gets a new epoch during the first attempt, it must ask once more.

@@ -94,7 +94,7 @@ impl Service {
     /// a newer state. If it has no such topic either, the topic is created, if that is allowed.
     ///
     /// The route may overwrite this broker's copy of the topic, or restore a topic that was deleted here. The broker
-    /// uses it for that only if the name cluster had acknowledged all of the broker's own changes before the lookup.
+    /// does either only if the name cluster had acknowledged all of the broker's own changes before the lookup.
     /// Otherwise the answer could be stale and undo those changes.
     async fn find_topic(&self, header: &SendHeader) -> Result<Topic, Refused> {
         let known = self.topics.get(&header.topic);

@@ -45,7 +45,7 @@ impl FatalError {
         StoreError::Failed(reason)
     }
 
-    /// The same, unless the disk is full, because space may be freed. After any other error the content of the files is
+    /// Makes the store fail for good, unless the disk is only full. After any other error the content of the files is
     /// unknown.
     pub(super) fn set_unless_full(&self, what: &str, error: StoreError) -> StoreError {
         if matches!(error, StoreError::Full(_)) { error } else { self.set(what, &error) }

@@ -102,7 +102,7 @@ impl<P, S> ApiRequest<P, S> {
         (self.api, self.path, self.deadline, query)
     }
 
-    /// Its parameters. Others than the `known` ones are refused. A handler that reads the body without having called
+    /// Parses the query, and refuses parameters that are not in `known`. A handler that reads the body without having called
     /// this takes no parameters.
     pub(super) fn query(&mut self, known: &'static [&'static str]) -> HttpResult<Query<'_>> {
         self.takes_parameters = true;

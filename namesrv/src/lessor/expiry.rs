@@ -24,7 +24,7 @@ use crate::routes::command::{BrokerKey, Expire, ExpiryCause, RouteCommand, Route
 /// Two scans, their rounds and a commit must fit into these 2 s.
 const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(800);
 
-/// The maximum number of expiries that are proposed concurrently. Further expiries wait for their turn, but their leases
+/// One scan or inquiry proposes at most this many expiries at once. Further expiries wait for their turn, but their leases
 /// are already marked as expiring.
 const PROPOSALS_AT_ONCE: usize = 256;
 

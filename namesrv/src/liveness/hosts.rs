@@ -1,6 +1,6 @@
-//! Finds the hosts at which replicas may dial brokers ([`super::address`]): the source host of a broker's HTTP requests, and that of its
-//! connection if the broker listens on that host. A replica probes that host while the broker runs, so that it may dial
-//! the host when the connection has ended.
+//! Finds the hosts at which replicas may dial brokers ([`super::address`]). They may dial the source host of a broker's
+//! HTTP requests. They may also dial the source host of its connection, if the broker listens there. A replica probes that
+//! host while the broker runs, so that it may dial the host when the connection has ended.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -193,8 +193,9 @@ impl From<MemberError> for ServiceError {
     }
 }
 
-/// Proposes commands, and limits how many are in flight. Expiries and changes of broker groups are not refused, but take
-/// the log's next free place. So no flood of writes keeps a dead broker in the routes or a group without a master.
+/// Proposes commands, and limits how many are in flight. A change of a broker group that names no term skips this limit,
+/// and waits until the log has room. So do expiries, which the lessor proposes directly.
+/// So no flood of writes keeps a dead broker in the routes or a group without a master.
 ///
 /// From cluster version [`ACCESS_VERSION`] on, each log entry names its caller. Earlier releases cannot read such
 /// entries.
@@ -226,8 +227,8 @@ impl Proposer {
         written(self.propose(caller, command, None, deadline).await?)
     }
 
-    /// Like [`Proposer::write`], for a command that rests on what this leader has read in `term` and that the tables do
-    /// not check again. It is refused in any later term, because another leader may have changed the tables.
+    /// Like [`Proposer::write`]. Use this if the command depends on data that was read in `term`, and `apply` does not
+    /// check that data again. It is refused in any later term, because another leader may have changed the tables.
     pub(crate) async fn write_in_term(
         &self,
         caller: &Caller,

@@ -1,7 +1,8 @@
 //! Decides by the tables alone whether a write may be made.
 //!
-//! The leader and `apply` check registrations and patches with the same functions, so that they cannot disagree
-//! (docs/GUARANTEES.md, "Registrations"). Only `apply` checks unregistrations, and only the leader checks heartbeats.
+//! The leader and `apply` check registrations and patches with the same functions. So they agree, unless the tables
+//! change between the two checks (docs/GUARANTEES.md, "Registrations"). Only `apply` checks unregistrations,
+//! and only the leader checks heartbeats.
 //!
 //! In the code below, a [`Claim`] is the pair (incarnation, seq) that orders a broker's writes.
 

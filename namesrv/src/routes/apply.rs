@@ -2,8 +2,8 @@
 //! log index and the command. [`RouteTables::apply`] runs all its steps at once. Apart from commands, `note_members`
 //! adds changes of membership to the history, and [`RouteTables::restore`] replaces the tables with a snapshot.
 //!
-//! It uses no clock, no random numbers and no order of a hash map. So every replica comes to the same tables and the
-//! same outcome (docs/GUARANTEES.md, claims 2 and 9). A refused command changes nothing.
+//! Applying a command does not depend on time, randomness or the order of a hash map. So every replica comes to the same
+//! tables and the same outcome (docs/GUARANTEES.md, claims 2 and 9). A refused command changes nothing.
 
 use std::sync::Arc;
 

@@ -27,7 +27,7 @@ use crate::shared::Core;
 use crate::types::Peer;
 use crate::{failover, lifecycle, lock};
 
-/// The largest number of calls that wait to be sent to one peer, and of those that it works on. Further calls fail at
+/// This limits both the calls that are queued for one peer and those that are served for one. Further calls fail at
 /// once. The application should stay below this, because only it knows which calls matter most.
 const CALLS_MAX: usize = 10_000;
 

@@ -17,7 +17,7 @@ use super::mark::Mark;
 use crate::disk::{Disk, copy_of};
 use crate::types::{IoFlushed, TypeConfig};
 
-/// How long a write may stay unsynced if nobody waits for it. A crash may lose such writes. After the restart, local
+/// If nobody waits for a write, its sync is due after this time. A crash may lose such writes. After the restart, local
 /// reads may then go back in time by this much, until the replica hears from the leader.
 const LAZY_SYNC: Duration = Duration::from_millis(10);
 

@@ -1,4 +1,4 @@
-//! The write-ahead log in front of sled. Each sync appends one record and makes it durable.
+//! The write-ahead log in front of sled. A sync writes any waiting changes as one record, and makes the file durable.
 //!
 //! The log alternates between two files. A *generation* is all that is written to one file between two switches. A
 //! generation that has ended is flushed into sled while the next one is written. A file is overwritten only
