@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use signpost_chaos::workload::settings::ReplicaDialer;
 use signpost_client::types::ClusterStatus;
 use signpost_client::{Dial, Secret};
-use signpost_local::http::{Answer, read_status};
+use signpost_local::http::{Answer, ReplicaDialer, read_status};
 use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request};
 
 use crate::units::{host_of, is_loopback, port_of};
@@ -74,10 +73,8 @@ impl Prober {
         // whoever listens.
         let is_safe = self.dialer.is_encrypted() || is_loopback(host_of(replica));
         let token = self.token.clone().filter(|_| is_safe);
-        ReplicaDialer { dial: Arc::clone(&self.dialer), token }
-            .caller()
-            .get(replica, path, within)
-            .await
+        let dialer = ReplicaDialer { dial: Arc::clone(&self.dialer), token };
+        dialer.caller().get(replica, path, within).await
     }
 }
 

@@ -1,18 +1,17 @@
 //! Registrations: as our HTTP API takes them and as stock brokers write them, with the same content.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use bytes::Bytes;
-use serde_json::json;
 use signpost_client::types::{DataVersion, Registration, TopicConfig};
+use signpost_remoting::body::{self, RegisterBody};
 use signpost_remoting::{ExtFields, RemotingCommand, request};
 
-use crate::Result;
-use crate::http;
+use crate::{Result, http};
 
 /// The RocketMQ cluster of all brokers here.
 const CLUSTER: &str = "BenchCluster";
+/// The protocol version of a 5.x client or broker.
+pub(crate) const VERSION_5: i32 = 513;
 /// Brokers of the route that is read, and topics of each.
 pub(crate) const BROKERS: usize = 4;
 pub(crate) const TOPICS: usize = 1000;
@@ -33,9 +32,9 @@ pub(crate) fn route_path(n: usize, consistency: &str) -> String {
     format!("/v1/routes/{}?consistency={consistency}", topic(n))
 }
 
-/// Where a broker's registration is.
-pub(crate) fn path(broker: &str) -> String {
-    format!("/v1/brokers/{CLUSTER}/{broker}/0")
+/// Where the `n`th broker's registration is.
+pub(crate) fn path(n: usize) -> String {
+    format!("/v1/brokers/{CLUSTER}/{}/0", broker(n))
 }
 
 fn address(n: usize) -> String {
@@ -46,45 +45,33 @@ fn address(n: usize) -> String {
 pub(crate) fn registration(n: usize, topics: usize, seq: u64, queues: u32) -> Registration {
     let config =
         TopicConfig { read_queue_nums: queues, write_queue_nums: queues, ..TopicConfig::default() };
-    let topics: BTreeMap<_, _> = (0..topics).map(|at| (topic(at), config.clone())).collect();
     Registration {
         incarnation: Some(1),
         seq: Some(seq),
         address: address(n),
         data_version: Some(DataVersion { counter: 1, timestamp: 1, state_version: 0 }),
-        topics,
+        topics: (0..topics).map(|at| (topic(at), config.clone())).collect(),
         ..Registration::default()
     }
 }
 
-/// The bytes of the whole HTTP request of a first registration.
-pub(crate) fn http_request(n: usize, topics: usize) -> Result<Vec<u8>> {
-    let body = serde_json::to_vec(&registration(n, topics, 1, QUEUES))?;
-    Ok(http::request("PUT", &path(&broker(n)), &body))
+/// The bytes of the whole HTTP request with which the `n`th broker registers.
+pub(crate) fn put(n: usize, registration: &Registration) -> Vec<u8> {
+    http::request("PUT", &path(n), &serde_json::to_vec(registration).expect("names and numbers"))
 }
 
 /// The `counter`th registration of a broker as a stock 5.x one sends it (code 103): the first is the same as over HTTP,
 /// and with each further one the first topic has one more queue to read.
-pub(crate) fn remoting_request(n: usize, topics: usize, counter: u32) -> Result<RemotingCommand> {
-    let config = |name: &str| {
-        let read_queues = if name == topic(0) { QUEUES + counter - 1 } else { QUEUES };
-        json!({
-            "attributes": {}, "order": false, "perm": 6, "readQueueNums": read_queues,
-            "topicFilterType": "SINGLE_TAG", "topicName": name, "topicSysFlag": 0,
-            "writeQueueNums": QUEUES,
-        })
-    };
-    let table: BTreeMap<_, _> =
-        (0..topics).map(topic).map(|name| (name.clone(), config(&name))).collect();
-    let version = json!({ "counter": counter, "stateVersion": 0, "timestamp": counter });
-    let body = json!({
-        "filterServerList": [],
-        "topicConfigSerializeWrapper": {
-            "dataVersion": version, "mappingDataVersion": version, "topicConfigTable": table,
-            "topicQueueMappingDetailMap": {}, "topicQueueMappingInfoMap": {},
-        },
-    });
-    let body = Bytes::from(serde_json::to_vec(&body)?);
+pub(crate) fn remoting_request(n: usize, topics: usize, counter: i32) -> RemotingCommand {
+    let mut body = RegisterBody { filter_servers: Some(Vec::new()), ..RegisterBody::default() };
+    (body.data_version.counter, body.data_version.timestamp_ms) = (counter.into(), counter.into());
+    let write_queue_nums = QUEUES.cast_signed();
+    for at in 0..topics {
+        let read_queue_nums = write_queue_nums + if at == 0 { counter - 1 } else { 0 };
+        let config = body::TopicConfig { read_queue_nums, write_queue_nums, ..Default::default() };
+        body.topics.insert(topic(at), config);
+    }
+    let body = body.encode_json(VERSION_5);
     let address = address(n);
     let ext = ExtFields::new()
         .with("brokerName", broker(n))
@@ -94,16 +81,19 @@ pub(crate) fn remoting_request(n: usize, topics: usize, counter: u32) -> Result<
         .with("brokerId", 0)
         .with("compressed", false)
         .with("enableActingMaster", false)
-        // RocketMQ clears the sign bit.
-        .with("bodyCrc32", crc32fast::hash(&body) & 0x7fff_ffff);
-    Ok(RemotingCommand::request(request::REGISTER_BROKER).with_ext(ext).with_body(body))
+        .with("bodyCrc32", body::registration::crc32(&body));
+    RemotingCommand::request(request::REGISTER_BROKER).with_ext(ext).with_body(body)
 }
 
-/// Registers `brokers` brokers with the same topics, one after another.
-pub(crate) async fn register(at: SocketAddr, brokers: usize, topics: usize) -> Result<()> {
+/// Registers the brokers of these numbers with the same topics, one after another.
+pub(crate) async fn register(
+    at: SocketAddr,
+    brokers: impl Iterator<Item = usize>,
+    topics: usize,
+) -> Result<()> {
     let mut connection = http::Connection::open(at).await?;
-    for n in 0..brokers {
-        connection.ask(&http_request(n, topics)?).await?;
+    for n in brokers {
+        connection.ask(&put(n, &registration(n, topics, 1, QUEUES))).await?;
     }
     Ok(())
 }

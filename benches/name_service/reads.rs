@@ -42,7 +42,7 @@ pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
     report::figure("answer", format!("{head} bytes of headers, {body} of body"));
     let same_body = server::bare(&answer, Headers::ContentType).await?;
     let same_bytes = server::bare(&answer, Headers::All).await?;
-    let others = options.beside.start().await;
+    let others = options.beside.start(&[]).await;
     let mut lanes = vec![
         lane("signpost", address, cluster.pid(leader), "local", options).await?,
         lane("axum, same body", same_body.address, same_body.pid, "local", options).await?,
@@ -53,10 +53,10 @@ pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
         lanes.push(lane(name, other.http(leader), other.pid(leader), "local", options).await?);
     }
     let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
-    report::figure("signpost ÷ axum with the same body", format!("{:.2}", rates.ratio(0, 1)));
+    rates.show_ratio("signpost ÷ axum with the same body", 0, 1);
     report::at_least("signpost ÷ axum with the same bytes", rates.ratio(0, 2), 0.9);
     for (at, (name, _)) in (3..).zip(&others) {
-        report::figure(&format!("signpost ÷ {name}"), format!("{:.2}", rates.ratio(0, at)));
+        rates.show_ratio(&format!("signpost ÷ {name}"), 0, at);
     }
     Ok(())
 }
@@ -70,7 +70,7 @@ pub(crate) async fn linearizable(options: &ReadsArgs) -> Result<()> {
     let cluster = cluster::start(&[]).await;
     let (_, follower) = cluster.fill().await?;
     let (address, pid) = (cluster.http(follower), cluster.pid(follower));
-    let others = options.beside.start().await;
+    let others = options.beside.start(&[]).await;
     let mut lanes = vec![
         lane("linearizable", address, pid, "linearizable", options).await?,
         lane("local", address, pid, "local", options).await?,
@@ -83,8 +83,7 @@ pub(crate) async fn linearizable(options: &ReadsArgs) -> Result<()> {
     let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
     report::at_least("linearizable ÷ local", rates.ratio(0, 1), 0.7);
     for (at, (name, _)) in (2..).zip(&others) {
-        let ratio = format!("{:.2}", rates.ratio(0, at));
-        report::figure(&format!("linearizable ÷ those of {name}"), ratio);
+        rates.show_ratio(&format!("linearizable ÷ those of {name}"), 0, at);
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What a producer sends to brokers in tasks of its own: heartbeats, and the detector's probes.
+//! The tasks that send heartbeats and probes to brokers.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,7 +9,6 @@ use signpost_client::RouteTable;
 use signpost_remoting::body::heartbeat::{Heartbeat, ProducerData};
 use signpost_remoting::broker::{QueueHeader, UnregisterClientHeader};
 use signpost_remoting::{RemotingCommand, request, response};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -24,14 +23,7 @@ const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Requests at once.
 const CONCURRENCY: usize = 64;
 
-/// The brokers of all topics in use.
-#[derive(Clone)]
-pub(crate) struct BrokersInUse {
-    pub(crate) brokers: Brokers,
-    pub(crate) routes: watch::Receiver<Arc<RouteTable>>,
-}
-
-impl BrokersInUse {
+impl Brokers {
     /// Sends heartbeats (code 34) to the masters until `stop`, and then unregisters the producer (35). Source: RocketMQ
     /// `MQClientInstance.sendHeartbeatToAllBroker`; unlike there, a broker that enters a route gets a heartbeat at once.
     pub(crate) async fn keep_registered(
@@ -77,8 +69,7 @@ impl BrokersInUse {
 
     async fn send_to(&self, to: &BTreeSet<Arc<str>>, request: &RemotingCommand, timeout: Duration) {
         let all = stream::iter(to).for_each_concurrent(CONCURRENCY, |address| async move {
-            let answered = self.brokers.invoke(address, address, request.clone(), timeout).await;
-            if let Err(error) = answered {
+            if let Err(error) = self.invoke(address, address, request.clone(), timeout).await {
                 tracing::debug!(%address, ?error, "a broker did not take a heartbeat");
             }
         });
@@ -101,7 +92,7 @@ impl BrokersInUse {
                 let first = QueueHeader { topic: topic.to_owned(), queue_id: 0 };
                 let probe =
                     RemotingCommand::request(request::GET_MAX_OFFSET).with_ext(first.to_ext());
-                let answered = self.brokers.invoke(&broker, address, probe, detector.timeout).await;
+                let answered = self.invoke(&broker, address, probe, detector.timeout).await;
                 if answered.is_ok_and(|answer| answer.code == response::SUCCESS) {
                     lock().reached(&broker);
                 }

@@ -1,9 +1,11 @@
-//! Requests to brokers, with the hooks that see them.
+//! Single requests to brokers, with the hooks that see them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use signpost_client::RouteTable;
 use signpost_remoting::{Client, RemotingCommand};
+use tokio::sync::watch;
 
 use crate::hooks::RpcHook;
 use crate::outcome::Cause;
@@ -13,6 +15,8 @@ use crate::outcome::Cause;
 pub(crate) struct Brokers {
     pub(crate) client: Client,
     pub(crate) hooks: Vec<Arc<dyn RpcHook>>,
+    /// The routes of all topics in use.
+    pub(crate) routes: watch::Receiver<Arc<RouteTable>>,
 }
 
 impl Brokers {

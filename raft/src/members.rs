@@ -209,7 +209,7 @@ impl RunningReplica {
         if to == status.node_id {
             return Ok(());
         }
-        if !status.members.iter().any(|m| m.id == to && m.role == MemberRole::Voter) {
+        if !status.ids_with(MemberRole::Voter).any(|id| id == to) {
             return refused(format!("replica {to} does not vote"));
         }
         match leadership::transfer(&self.core, to, deadline).await? {

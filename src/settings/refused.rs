@@ -1,15 +1,11 @@
-//! What is wrong with the options: each value that clap refuses, and where it stands.
-
-use std::collections::BTreeSet;
-use std::ffi::OsString;
-use std::path::Path;
+//! What is wrong with the options, in clap's words.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, ArgMatches, CommandFactory as _};
-use serde::Serialize;
+use clap::{Arg, CommandFactory as _};
 
-use super::environment::{variable_is_set, variable_of, with_environment};
-use super::file::{Setting, in_file};
+use super::environment::variable_of;
+use super::file::in_file;
+use super::{Attempt, Source};
 use crate::cli::Cli;
 
 /// Why the options are not understood.
@@ -23,59 +19,10 @@ pub(crate) struct Refused {
     pub(crate) missing: Vec<String>,
 }
 
-/// Who has set an option.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, derive_more::Display)]
-#[display(rename_all = "lowercase")]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Source {
-    Default,
-    File,
-    Environment,
-    #[display("command line")]
-    CommandLine,
-}
-
-/// Says where a subcommand is that has been looked for among the commands.
-pub(super) fn with_place(mut error: clap::Error) -> clap::Error {
-    if let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) {
-        let tree = Cli::command();
-        let owners =
-            tree.get_subcommands().filter(|command| command.find_subcommand(name).is_some());
-        let tips: Vec<_> = owners
-            .map(|owner| format!("there is `signpost {} {name}`", owner.get_name()).into())
-            .collect();
-        if !tips.is_empty() {
-            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
-        }
-    }
-    error
-}
-
-/// The options as far as they have not been refused yet.
-pub(super) struct Attempt {
-    /// Those of the file.
-    pub(super) settings: Vec<Setting>,
-    pub(super) args: Vec<OsString>,
-    /// Options of which the environment does not count: clap has refused a value of theirs.
-    pub(super) refused: BTreeSet<String>,
-    pub(super) problems: Vec<String>,
-}
-
 impl Attempt {
-    pub(super) fn matches(&self) -> Result<ArgMatches, clap::Error> {
-        let tree = with_environment(Cli::command(), &self.refused);
-        let tree = self.settings.iter().fold(tree, |tree, setting| setting.apply(tree));
-        tree.try_get_matches_from(&self.args)
-    }
-
     /// Notes a refused value and leaves it out next time, with what it hides. Returns where it stands;
     /// `None` means that the error is another one.
-    pub(super) fn leave_out(
-        &mut self,
-        error: &clap::Error,
-        command_path: &[String],
-        file: Option<&Path>,
-    ) -> Option<Source> {
+    pub(super) fn leave_out(&mut self, error: &clap::Error) -> Option<Source> {
         if !matches!(error.kind(), ErrorKind::InvalidValue | ErrorKind::ValueValidation) {
             return None;
         }
@@ -85,24 +32,17 @@ impl Attempt {
         let option = shown.split([' ', '=', '[']).next()?.strip_prefix("--")?;
         let value = error.get(ContextKind::InvalidValue);
         let is_bare = matches!(value, Some(ContextValue::String(value)) if value.is_empty());
-        let on_command_line = self.remove_arg(option, is_bare);
         let variable = variable_of(option);
-        let in_environment = variable_is_set(&variable) && !self.refused.contains(option);
-        let mut key = None;
-        for setting in self.settings.iter_mut().filter(|one| one.sets(option, command_path)) {
-            if !setting.is_refused {
-                key = Some(setting.key.clone());
-            }
-            setting.is_refused = true;
-        }
         let why = sentence(error);
-        let (source, problem) = match (key, file) {
-            _ if on_command_line => (Source::CommandLine, why),
-            _ if in_environment => {
-                (Source::Environment, format!("environment variable {variable}: {why}"))
-            }
-            (Some(key), Some(file)) => (Source::File, in_file(file, &format!("{key}: {why}"))),
-            _ => return None,
+        let (source, problem) = if self.remove_arg(option, is_bare) {
+            (Source::CommandLine, why)
+        } else if self.refused.contains(option) {
+            return None;
+        } else if std::env::var_os(&variable).is_some_and(|value| !value.is_empty()) {
+            (Source::Environment, format!("environment variable {variable}: {why}"))
+        } else {
+            let key = &self.setting(option)?.key;
+            (Source::File, in_file(self.file.as_ref()?, &format!("{key}: {why}")))
         };
         self.refused.insert(option.to_owned());
         self.problems.push(problem);
@@ -129,6 +69,22 @@ impl Attempt {
         self.args.drain(at..=last);
         true
     }
+}
+
+/// Says where a subcommand is that has been looked for among the commands.
+pub(super) fn with_place(mut error: clap::Error) -> clap::Error {
+    if let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) {
+        let tree = Cli::command();
+        let owners =
+            tree.get_subcommands().filter(|command| command.find_subcommand(name).is_some());
+        let tips: Vec<_> = owners
+            .map(|owner| format!("there is `signpost {} {name}`", owner.get_name()).into())
+            .collect();
+        if !tips.is_empty() {
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
+        }
+    }
+    error
 }
 
 impl From<clap::Error> for Refused {

@@ -75,9 +75,7 @@ impl Service {
             let topic = self.ensure_topic(&message.topic, queues).await?;
             check_writable(&message.topic, &topic)?;
             message.queue_id = self.choose_queue(&topic);
-            if let Some(level) = self.schedule.level(&message.properties)? {
-                self.schedule.delay(&mut message, level);
-            }
+            self.schedule.delay_if_asked(&mut message)?;
         }
         message.reconsume_times = message.reconsume_times.saturating_add(1);
         message.store_host = self.store_host;
@@ -85,7 +83,7 @@ impl Service {
     }
 
     /// Makes a message a dead letter of a group, with no delay.
-    pub(super) async fn to_dead_letters(
+    async fn to_dead_letters(
         &self,
         group: &str,
         message: &mut StoredMessage,
@@ -99,9 +97,9 @@ impl Service {
         Ok(())
     }
 
-    /// What becomes of a message that a client itself sends to a retry topic: as it is, or a dead
-    /// letter if consuming it has failed too often. Ordered consumers send only what they
-    /// have given up: each try was theirs.
+    /// Makes a message that a client itself sends to a retry topic a dead letter, if consuming it has
+    /// failed too often. Ordered consumers retry by themselves, so they send only what they
+    /// have given up.
     pub(super) async fn divert_retry(
         &self,
         retries_max: Option<i32>,

@@ -17,15 +17,13 @@ use super::checkpoint::{self, CHECKPOINT_FILE};
 use super::checkpointer::Checkpointer;
 use super::derived::{Derived, QUEUES_DIRECTORY};
 use super::disk::{Disk, FileDisk};
-use super::files::Dirty;
 use super::flush::{FatalError, Flush, SyncProgress};
 use super::own::{self, Kind};
-use super::queues::Queues;
 use super::read::Reader;
 use super::recovery::{Refusal, first_offset, replay};
 use super::replica_file::ReplicaFile;
 use super::retention::{AGES_FILE, Ages, Retention};
-use super::segment::{self, create, cut_log, prepare};
+use super::segment::{self, create, cut_log};
 use super::writer::{OpenBatch, Writer, WriterRole};
 use super::{IoContext, LOG_DIRECTORY, OnMessage, Store, StoreError, io_error};
 use crate::durable;
@@ -85,21 +83,21 @@ impl Store {
         mut on_message: OnMessage,
     ) -> Result<(Self, Recovery), StoreError> {
         let disk: Arc<dyn Disk> = Arc::new(disk);
+        let derived = Arc::new(Derived::new(disk.clone(), options));
         let replica = ReplicaFile::read(&*disk)?;
         if let Some(end) = replica.as_ref().and_then(|file| file.cut_at) {
-            cut_log(&*disk, end, |start| disk.remove(LOG_DIRECTORY, start))?;
+            cut_log(&derived.files, end).context("cut the log")?;
         }
-        read_last_segment_anew(&*disk)?;
-        let (derived, rebuilt) = derived(&disk, &options)?;
+        read_last_segment_anew(&*disk).context("sync the last segment")?;
+        let rebuilt = load_or_clear(&derived)?;
         let Range { start: log_min, end: from } = derived.queues().log();
         if rebuilt
             && segment::list(&*disk)?.last().is_some_and(|(start, bytes)| log_min < start + bytes)
         {
             tracing::info!("no checkpoint that fits: rebuilding queues and index from the log");
         }
-        let mut dirty = Dirty::default();
         let mut on_batch = |batch: &[StoredMessage], end: u64| {
-            take_in(&derived, &mut dirty, &options, (batch, end), replica.is_some())?;
+            take_in(&derived, batch, end, replica.is_some())?;
             batch.iter().for_each(&mut on_message);
             Ok(())
         };
@@ -107,9 +105,9 @@ impl Store {
         let end = replayed.end;
         derived.queues_mut().log_end = end;
         let segment = match replayed.last {
-            Some(segment) if end < segment.end() || segment.bytes == 0 => {
-                prepare(segment, end, replayed.torn, options.segment_bytes)?
-            }
+            Some(segment) if end < segment.end() || segment.bytes == 0 => segment
+                .prepare(end, replayed.torn, options.segment_bytes)
+                .context("cut the torn tail")?,
             _ => create(&*disk, end, options.segment_bytes)?,
         };
         if replayed.torn {
@@ -125,7 +123,7 @@ impl Store {
         let mut reached = from;
         if rebuilt && end > log_min {
             // With this checkpoint the next start need not repeat a long rebuild.
-            reached = derived.checkpoint(&mut dirty, None).unwrap_or_else(|error| {
+            reached = derived.checkpoint(None).unwrap_or_else(|error| {
                 tracing::warn!(%error, "no checkpoint: the next start rebuilds again");
                 u64::MAX
             });
@@ -133,12 +131,11 @@ impl Store {
         let ages = read_ages(&*disk)?;
         let failure = FatalError::default();
         let log = Arc::new(SyncProgress::new(segment.file.clone(), end, failure.clone()));
-        let derived = Arc::new(derived);
         let reader = Reader::new(derived.clone(), log.clone());
 
         let (checkpointer, tasks) = std_mpsc::channel();
         let (appends, inbox) = mpsc::unbounded_channel();
-        let worker = Checkpointer { derived: derived.clone(), log: log.clone(), dirty, reached };
+        let worker = Checkpointer { derived: derived.clone(), log: log.clone(), reached };
         let writer = Writer {
             disk,
             options,
@@ -182,47 +179,44 @@ impl Store {
     }
 }
 
-/// Queues and index as they are before the replay, and whether that is of the whole log.
-fn derived(disk: &Arc<dyn Disk>, options: &StoreOptions) -> Result<(Derived, bool), StoreError> {
-    let failed = |error| io_error("read queues and index", error);
-    if let Some(derived) = Derived::open(disk.clone(), options).map_err(failed)? {
-        return Ok((derived, false));
+/// Loads queues and index from the checkpoint, or clears them. Returns true if they must be rebuilt from the whole log.
+fn load_or_clear(derived: &Derived) -> Result<bool, StoreError> {
+    let (disk, what) = (&*derived.files.disk, "read queues and index");
+    if derived.load().context(what)? {
+        return Ok(false);
     }
-    let log_min = first_offset(&**disk)?;
-    if !disk.directories(QUEUES_DIRECTORY).map_err(failed)?.is_empty() {
+    let log_min = first_offset(disk)?;
+    if !disk.directories(QUEUES_DIRECTORY).context(what)?.is_empty() {
         // A rebuild removes them first. If the log is damaged the start is refused, and they have to
         // stay: whoever has moved the checkpoint away can put it back then.
-        replay(&**disk, options.log_id, log_min, log_min, &mut |_, _| Ok(()))?;
+        replay(disk, derived.options.log_id, log_min, log_min, &mut |_, _| Ok(()))?;
     }
-    let derived = Derived::new(disk.clone(), options, Queues::default());
-    derived.clear(log_min).map_err(failed)?;
-    Ok((derived, true))
+    derived.clear(log_min).context(what)?;
+    Ok(true)
 }
 
 /// Adds a batch of a replay, which ends at this log offset. `is_replica`: other masters may have written it.
 pub(super) fn take_in(
     derived: &Derived,
-    dirty: &mut Dirty,
-    options: &StoreOptions,
-    (batch, end): (&[StoredMessage], u64),
+    batch: &[StoredMessage],
+    end: u64,
     is_replica: bool,
 ) -> Result<(), Refusal> {
-    let (unwritten, has_deleted) = {
-        let mut queues = derived.queues_mut();
-        for message in batch {
-            if is_replica && queues.is_out_of_order(message) {
-                queues.begin_anew(message);
-            }
-            queues.add(message).map_err(Refusal::Wrong)?;
+    let mut queues = derived.queues_mut();
+    for message in batch {
+        if is_replica && queues.is_out_of_order(message) {
+            queues.begin_anew(message);
         }
-        queues.log_end = end;
-        (queues.unwritten, !queues.deleted.is_empty())
-    };
+        queues.add(message).map_err(Refusal::Wrong)?;
+    }
+    queues.log_end = end;
+    let (unwritten, has_deleted) = (queues.unwritten, !queues.deleted.is_empty());
+    drop(queues);
     let failed = |error| Refusal::Failed(io_error("write queues and index", error));
     if has_deleted {
-        derived.checkpoint(dirty, None).map_err(failed)?;
-    } else if unwritten >= options.write_out_at.min(options.unwritten_max) {
-        derived.write_out(dirty).map_err(failed)?;
+        derived.checkpoint(None).map_err(failed)?;
+    } else if unwritten >= derived.options.write_out_at.min(derived.options.unwritten_max) {
+        derived.write_out().map_err(failed)?;
     }
     Ok(())
 }
@@ -232,14 +226,11 @@ pub(super) fn take_in(
 /// The process may have ended between a write and its sync. What is replayed now counts as stored, so it must be
 /// durable. After a failed sync the page cache may still hold what the disk lacks. That was never acknowledged, and
 /// must not be replayed.
-fn read_last_segment_anew(disk: &dyn Disk) -> Result<(), StoreError> {
-    let synced = || {
-        let Some((start, _)) = disk.list(LOG_DIRECTORY)?.pop() else { return Ok(()) };
-        let file = disk.open(LOG_DIRECTORY, start)?;
-        file.sync()?;
-        file.forget_cache()
-    };
-    synced().context("sync the last segment")
+fn read_last_segment_anew(disk: &dyn Disk) -> std::io::Result<()> {
+    let Some((start, _)) = disk.list(LOG_DIRECTORY)?.pop() else { return Ok(()) };
+    let file = disk.open(LOG_DIRECTORY, start)?;
+    file.sync()?;
+    file.forget_cache()
 }
 
 /// When segments were full, as far as a former process has noted it.

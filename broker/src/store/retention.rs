@@ -10,10 +10,8 @@ use std::time::Duration;
 use parking_lot::MutexGuard;
 use serde::{Deserialize, Serialize};
 
-use super::append::writer_has_gone;
 use super::checkpointer::{self, Task};
 use super::derived::{Derived, queue_directory};
-use super::files::Dirty;
 use super::flush::SyncProgress;
 use super::queues::ENTRY_BYTES;
 use super::{LOG_DIRECTORY, Store, StoreError, own, segment};
@@ -153,8 +151,7 @@ impl Store {
         // The log has to keep the next offsets of queues whose messages are all removed.
         let ends = self.reader.0.derived.queues().ends_before(log_offset);
         for record in own::ends(&ends) {
-            let stored = self.append_own(record)?.0;
-            match stored.blocking_recv().map_err(|_| writer_has_gone())? {
+            match self.append_own(record)?.0.blocking_recv()? {
                 // A slave gets these records from its master.
                 Ok(_) | Err(StoreError::NotMaster) => {}
                 Err(error) => return Err(error),
@@ -168,25 +165,17 @@ impl Store {
 impl Derived {
     /// Makes the log begin at a new offset, and each queue at its first message from there on. When a checkpoint has
     /// noted that, it removes the files before: segments, queue files and index files.
-    pub(super) fn drop_before(
-        &self,
-        log_offset: u64,
-        dirty: &mut Dirty,
-        log: &SyncProgress,
-    ) -> io::Result<()> {
+    pub(super) fn drop_before(&self, log_offset: u64, log: &SyncProgress) -> io::Result<()> {
         let moved = self.move_minima(log_offset)?;
-        self.checkpoint(dirty, Some(log))?;
+        self.checkpoint(Some(log))?;
         for (start, bytes) in self.files.disk.list(LOG_DIRECTORY)? {
             if start + bytes <= log_offset {
                 self.files.remove(LOG_DIRECTORY, start)?;
             }
         }
-        for (topic, queue_id, min, next) in moved {
-            let directory = queue_directory(&topic, queue_id);
-            // The file that is being written always stays.
-            let keep = min.min(next - 1).max(0).cast_unsigned() * ENTRY_BYTES;
+        for (directory, first_kept) in moved {
             for (start, _) in self.files.disk.list(&directory)? {
-                if start + self.queue_file_bytes <= keep {
+                if start + self.queue_file_bytes <= first_kept.cast_unsigned() * ENTRY_BYTES {
                     self.files.remove(&directory, start)?;
                 }
             }
@@ -194,7 +183,8 @@ impl Derived {
         self.index.lock().drop_before(&self.files, log_offset)
     }
 
-    fn move_minima(&self, log_offset: u64) -> io::Result<Vec<(String, i32, i64, i64)>> {
+    /// Returns the directory of each queue that has changed, and the first offset whose file must stay.
+    fn move_minima(&self, log_offset: u64) -> io::Result<Vec<(String, i64)>> {
         let all = self.queues().names_where(|_| true);
         let mut moved = Vec::new();
         for (topic, queue_id) in all {
@@ -221,7 +211,8 @@ impl Derived {
             // A new topic of the same name must not be changed.
             if let Some(queue) = queue.filter(|queue| queue.next() >= bounds.max_offset) {
                 queue.min = low;
-                moved.push((topic, queue_id, low, queue.next()));
+                // The file that is being written always stays.
+                moved.push((queue_directory(&topic, queue_id), low.min(queue.next() - 1).max(0)));
             }
         }
         let mut queues = self.queues_mut();

@@ -61,9 +61,9 @@ pub struct Evidence {
 }
 
 /// Runs every checker that needs nothing but this evidence: `leases::late`, [`stock::late`], `harmless` and
-/// `sends` need more than that.
+/// `sends` need more than that. The cluster began with the replicas 1 to `first_replicas`.
 #[must_use]
-pub fn all(evidence: &Evidence) -> CheckResults {
+pub fn all(evidence: &Evidence, first_replicas: u64) -> CheckResults {
     let Evidence { operations, journals, convergences, lifetimes, clocks_quick_percent } = evidence;
     let mut results = CheckResults::default();
     let mut add = |check, violations, judged| results.add(check, Judged { violations, judged });
@@ -81,9 +81,10 @@ pub fn all(evidence: &Evidence) -> CheckResults {
     add("min_index", min_index::check(operations), with_min_index);
     let (searched, cut_short) = linearizable::check(operations, linearizable::STEPS_MAX);
     add("linearizable", searched.violations, searched.judged);
-    let (over_http, of_stock) = leases::count(operations);
-    add("leases", leases::early(operations, truth, *clocks_quick_percent), over_http);
-    add("live_brokers", stock::early(operations, lifetimes, truth), of_stock);
+    let early = leases::early(operations, truth, *clocks_quick_percent);
+    add("leases", early.violations, early.judged);
+    let early = stock::early(operations, lifetimes, truth);
+    add("live_brokers", early.violations, early.judged);
     add("convergence", convergence::check(convergences), convergences.len() as u64);
     if let Some(truth) = truth {
         add("answers", answers::check(truth, operations), answers(|_| true));
@@ -91,7 +92,7 @@ pub fn all(evidence: &Evidence) -> CheckResults {
         add("outcomes", outcomes::check(truth, operations), unique_writes.count() as u64);
         let at_rest = convergences.iter().flat_map(|rest| &rest.replicas).count() as u64;
         add("durability", durability::check(truth, operations, convergences), at_rest);
-        results.add("access", access::check(truth, operations));
+        results.add("access", access::check(truth, operations, first_replicas));
     }
     cut_short.into_iter().take(TOLD_MAX).for_each(|why| results.doubt("linearizable", why));
     results

@@ -1,9 +1,9 @@
-//! The clients inside the run's own process: producers, a reader of the group's progress, and pull consumers.
+//! The clients of a run: producers, a reader of the group's progress, and pull consumers.
 
 use std::io;
 use std::time::Duration;
 
-use signpost_mq::{Client, Error, MessageQueue, Options, Producer};
+use signpost_mq::{Client, Error, MessageQueue, Producer};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -14,15 +14,9 @@ use crate::history::Failure;
 use crate::workload::sends::send_one;
 
 const PULL_GROUP: &str = "chaos-pulls";
-/// Clients of a `namesrvAddr` have routes that are up to this old. So they go on using masters that were replaced.
-const ROUTE_POLL: Duration = Duration::from_secs(3);
 const SEND_PAUSE: Duration = Duration::from_millis(30);
 /// Between two looks at the progress, and the time for which a pull consumer reads.
 const PAUSE: Duration = Duration::from_millis(200);
-
-pub(super) async fn connect(addresses: &str) -> Result<Client, Error> {
-    Client::connect(addresses, Options { route_poll: ROUTE_POLL, ..Options::default() }).await
-}
 
 /// Sends one message after the other until it is stopped. The `sender` distinguishes them from those of others.
 pub(super) async fn send(

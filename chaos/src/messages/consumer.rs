@@ -6,42 +6,43 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_local::Error;
-use signpost_mq::Received;
+use signpost_mq::{Client, Error, Options, Received};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::clients::connect;
 use super::events::{Event, Place};
 use super::{GROUP, TOPIC};
 use crate::random::Random;
 use crate::stored;
 
+/// Clients of a `namesrvAddr` have routes that are up to this old. So they go on using masters that were replaced.
+const ROUTE_POLL: Duration = Duration::from_secs(3);
 /// Messages in work at once.
 const CONCURRENCY: usize = 64;
 /// Progress is stored often, so that a kill often finds it just behind a message that is in work.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
-/// The pause before another try to join the group.
-const PAUSE: Duration = Duration::from_millis(200);
+const JOIN_PAUSE: Duration = Duration::from_millis(200);
+
+pub(super) async fn connect(addresses: &str) -> Result<Client, Error> {
+    Client::connect(addresses, Options { route_poll: ROUTE_POLL, ..Options::default() }).await
+}
 
 /// Works as a member of the run's group until it is stopped. Messages take different times, so they are finished out of
 /// order. Each is appended to the file `handled` before it is acknowledged.
-pub async fn work(addresses: &str, handled: &Path, stop: CancellationToken) -> Result<(), Error> {
+pub async fn consume(addresses: &str, handled: &Path, stop: CancellationToken) -> io::Result<()> {
     let file = Arc::new(OpenOptions::new().append(true).open(handled)?);
-    let join = async {
-        loop {
-            let joined = async {
-                let builder = connect(addresses).await?.consumer(GROUP).subscribe(TOPIC, "*");
-                builder.commit_interval(COMMIT_INTERVAL).start().await
-            };
-            match joined.await {
-                Ok(consumer) => return consumer,
-                Err(error) => tracing::warn!(%error, "the group cannot be joined yet"),
-            }
-            sleep(PAUSE).await;
-        }
+    let join = || async {
+        let builder = connect(addresses).await?.consumer(GROUP).subscribe(TOPIC, "*");
+        builder.commit_interval(COMMIT_INTERVAL).start().await
     };
-    let Some(consumer) = stop.run_until_cancelled(join).await else { return Ok(()) };
+    let consumer = loop {
+        match stop.run_until_cancelled(join()).await {
+            Some(Ok(consumer)) => break consumer,
+            Some(Err(error)) => tracing::warn!(%error, "the group cannot be joined yet"),
+            None => return Ok(()),
+        }
+        stop.run_until_cancelled(sleep(JOIN_PAUSE)).await;
+    };
     let mut random = Random::fork(std::process::id().into(), 0);
     let handler = move |message: Received| {
         let takes = if random.percent(2) { random.millis(300, 900) } else { random.millis(0, 20) };

@@ -6,12 +6,11 @@ use std::collections::BTreeMap;
 use signpost_api as types;
 use signpost_raft::blocking::poll_blocking_if;
 
-use super::names::{self, EXACT_MAX};
+use super::names::{self, Checked, EXACT_MAX, require};
 use super::problem::{Excerpt, HttpResult};
 use super::request::{ApiRequest, BrokerPath, CallerRequest, broker_key};
 use crate::answers::Registered;
 use crate::config::{Limits, NodeConfig};
-use crate::errors::ServiceError;
 use crate::routes::Registration;
 use crate::routes::command::{
     BrokerKey, Claim, DataVersion, Patch, Protocol, QueueConfig, Register, Unregister,
@@ -75,10 +74,7 @@ pub(super) async fn heartbeat(mut request: CallerRequest<BrokerPath>) -> HttpRes
 pub(super) async fn presence(mut request: CallerRequest<BrokerPath>) -> HttpResult {
     let key = broker_key(&request.path)?;
     let (api, deadline) = (request.api.clone(), request.deadline);
-    let until = match request.query(&["wait"])?.text("wait") {
-        Some(wait) => api.wait_until(wait, &deadline)?,
-        None => deadline.begun,
-    };
+    let until = api.wait_until(request.query(&["wait"])?.text("wait"), &deadline)?;
     let (types::Presence { epoch }, _) = request.json().await?;
     names::within("epoch", epoch, 1, EXACT_MAX)?;
     let host = request.connection.host();
@@ -91,10 +87,8 @@ pub(super) async fn unregister(mut request: CallerRequest<BrokerPath>) -> HttpRe
     let key = broker_key(&request.path)?;
     let query = request.query(&["incarnation", "seq", "epoch"])?;
     let (incarnation, seq) = (query.number("incarnation")?, query.number("seq")?);
-    if incarnation.is_some() && seq.is_none() {
-        let expected = "a value, because incarnation is given; seq orders the process's writes";
-        return Err(ServiceError::invalid("seq", expected).into());
-    }
+    let expected = "a value, because incarnation is given; seq orders the process's writes";
+    require(incarnation.is_none() || seq.is_some(), "seq", expected)?;
     let epoch = query.number("epoch")?;
     names::within("epoch", epoch.unwrap_or(1), 1, EXACT_MAX)?;
     let unregister = Unregister { key, claim: claim(incarnation, seq)?, epoch };
@@ -136,7 +130,7 @@ fn register_of(
     body: types::Registration,
     takeover: bool,
     config: &NodeConfig,
-) -> Result<Register, ServiceError> {
+) -> Checked<Register> {
     let limits = &config.limits;
     let claim = claim(body.incarnation, body.seq)?;
     names::address("address", &body.address)?;
@@ -145,10 +139,12 @@ fn register_of(
         names::address("haAddress", &ha_address)?;
     }
     let filter_servers = body.filter_servers.as_deref().unwrap_or_default();
-    if filter_servers.len() > FILTER_SERVERS_MAX {
-        let expected = format!("a list of at most {FILTER_SERVERS_MAX} addresses");
-        return Err(ServiceError::invalid("filterServers", expected));
-    }
+    let fit = filter_servers.len() <= FILTER_SERVERS_MAX;
+    require(
+        fit,
+        "filterServers",
+        format_args!("a list of at most {FILTER_SERVERS_MAX} addresses"),
+    )?;
     for (at, server) in filter_servers.iter().enumerate() {
         names::address(format_args!("filterServers[{at}]"), server)?;
     }
@@ -176,7 +172,7 @@ fn register_of(
     })
 }
 
-fn patch_of(key: BrokerKey, body: types::Patch, limits: &Limits) -> Result<Patch, ServiceError> {
+fn patch_of(key: BrokerKey, body: types::Patch, limits: &Limits) -> Checked<Patch> {
     names::within("incarnation", body.incarnation, 1, EXACT_MAX)?;
     names::within("epoch", body.epoch, 1, EXACT_MAX)?;
     names::within("seq", body.seq, 0, EXACT_MAX)?;
@@ -191,11 +187,9 @@ fn patch_of(key: BrokerKey, body: types::Patch, limits: &Limits) -> Result<Patch
     })
 }
 
-fn claim(incarnation: Option<u64>, seq: Option<u64>) -> Result<Option<Claim>, ServiceError> {
-    if incarnation.is_none() && seq.is_some() {
-        let expected = "a value, because seq is given; seq orders the writes of one process";
-        return Err(ServiceError::invalid("incarnation", expected));
-    }
+fn claim(incarnation: Option<u64>, seq: Option<u64>) -> Checked<Option<Claim>> {
+    let expected = "a value, because seq is given; seq orders the writes of one process";
+    require(seq.is_none() || incarnation.is_some(), "incarnation", expected)?;
     let Some(incarnation) = incarnation else { return Ok(None) };
     let seq = seq.unwrap_or(FIRST_SEQ);
     names::within("incarnation", incarnation, 1, EXACT_MAX)?;
@@ -207,22 +201,18 @@ fn claim(incarnation: Option<u64>, seq: Option<u64>) -> Result<Option<Claim>, Se
 fn topics<T, U, C: FromIterator<(String, U)>>(
     topics: BTreeMap<String, T>,
     limits: &Limits,
-    convert: impl Fn(&str, T) -> Result<U, ServiceError>,
-) -> Result<C, ServiceError> {
+    convert: impl Fn(&str, T) -> Checked<U>,
+) -> Checked<C> {
     let max = limits.topics_per_registration;
-    if topics.len() > max {
-        let expected = format!("an object with at most {max} topics");
-        return Err(ServiceError::invalid("topics", expected));
-    }
+    require(topics.len() <= max, "topics", format_args!("an object with at most {max} topics"))?;
     let convert = |(topic, value): (String, T)| {
         names::topic(format_args!("topics.{}", Excerpt(&topic)), &topic)?;
-        let value = convert(&topic, value)?;
-        Ok((topic, value))
+        convert(&topic, value).map(|value| (topic, value))
     };
     topics.into_iter().map(convert).collect()
 }
 
-fn queue_config(topic: &str, config: &types::TopicConfig) -> Result<QueueConfig, ServiceError> {
+fn queue_config(topic: &str, config: &types::TopicConfig) -> Checked<QueueConfig> {
     let &types::TopicConfig { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order } =
         config;
     let numbers = [read_queue_nums, write_queue_nums, perm, topic_sys_flag];

@@ -24,7 +24,7 @@ use crate::routes::command::{BrokerKey, Expire, ExpiryCause, RouteCommand, Route
 /// Two scans, their rounds and a commit must fit into these 2 s.
 const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(800);
 
-/// The maximum number of expiries that are proposed concurrently. Further expiries wait for their turn, but their leases
+/// One scan or inquiry proposes at most this many expiries at once. Further expiries wait for their turn, but their leases
 /// are already marked as expiring.
 const PROPOSALS_AT_ONCE: usize = 256;
 
@@ -121,19 +121,13 @@ impl Lessor {
             state.pending.insert(broker.clone(), outcome);
         }
         if !brokers.is_empty() {
-            let proposals = Arc::clone(self).propose_expiries(brokers.clone(), cause);
-            self.tasks.spawn(proposals);
+            let (lessor, due) = (Arc::clone(self), stream::iter(brokers.clone()));
+            self.tasks.spawn(async move {
+                let propose = |(key, epoch)| lessor.propose_expiry(key, epoch, cause);
+                due.for_each_concurrent(PROPOSALS_AT_ONCE, propose).await;
+            });
         }
         brokers
-    }
-
-    async fn propose_expiries(
-        self: Arc<Self>,
-        brokers: Vec<(BrokerKey, Index)>,
-        cause: ExpiryCause,
-    ) {
-        let propose = |(key, epoch)| self.propose_expiry(key, epoch, cause);
-        stream::iter(brokers).for_each_concurrent(PROPOSALS_AT_ONCE, propose).await;
     }
 
     async fn propose_expiry(&self, key: BrokerKey, epoch: Index, cause: ExpiryCause) {

@@ -8,6 +8,7 @@
 //! A disk also keeps one small *mark*, apart from the tables. It says what they must hold, and survives when they are
 //! damaged. Its writes have no order relative to those of the tables.
 
+mod fail_stop;
 mod mark;
 pub mod simulated;
 pub mod sled;
@@ -15,6 +16,8 @@ pub mod sled;
 use std::io;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
+
+pub(crate) use self::fail_stop::FailStopDisk;
 
 /// The fixed set of tables of a replica's disk. Their numbers are written to the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,6 +98,19 @@ pub trait Disk: Send + Sync + 'static {
 
     /// Bytes in use on the disk, for metrics and bounds.
     fn size_bytes(&self) -> u64;
+}
+
+/// Reads up to `limit` rows of `keys`. Also returns the keys after them, if there may be more rows.
+pub(crate) fn read_page(
+    disk: &dyn Disk,
+    table: Table,
+    keys: KeyRange,
+    limit: usize,
+) -> io::Result<(Vec<Row>, Option<KeyRange>)> {
+    let end = keys.end().clone();
+    let rows = disk.range(table, keys, limit)?;
+    let rest = rows.get(limit - 1).map(|(key, _)| [&key[..], &[0]].concat()..=end);
+    Ok((rows, rest))
 }
 
 /// Whether the error may be transient, for example a full disk. An error that reports damaged data is permanent.

@@ -15,8 +15,7 @@ use std::io;
 
 use serde::{Deserialize, Serialize};
 
-use super::convert::{DiskLogId, DiskVote};
-use super::record::{checked_body, with_checksum};
+use super::record::{DiskLogId, DiskVote, checked_body, with_checksum};
 use super::{damaged, untrusted};
 use crate::codec;
 use crate::disk::{Disk, MARK_BYTES_MAX, Table};

@@ -1,12 +1,6 @@
 //! The KV configuration is copied whole or not at all, in both directions.
 
-use std::fs;
-
-use serde_json::{Value, json};
-use signpost_client::{Client, ReadMode};
-
-use super::{ORDER, Old, migrate, patient};
-use crate::support::cluster::{Cluster, Settings};
+use super::*;
 
 async fn values(client: &Client, namespace: &str) -> Value {
     let answer = client.kv_namespace(namespace, ReadMode::Linearizable).await.unwrap();
@@ -27,10 +21,9 @@ async fn a_file_is_checked_before_anything_is_written_and_may_be_given_twice() {
             .unwrap();
     };
 
-    let ended = cluster.signpost(&format!("migrate {}", kv(""))).await;
-    ended.says(&["kvConfig.json", "never had a KV value"]);
+    run(&cluster, &kv("")).await.says(&["kvConfig.json", "never had a KV value"]);
     save(json!({ORDER: {"orders": "a:4"}, "own": {"": "no key"}}));
-    let ended = cluster.signpost(&format!("migrate {}", kv(""))).await;
+    let ended = run(&cluster, &kv("")).await;
     ended.says(&["nothing was written", "namespace \"own\", key \"\""]);
     assert_eq!((ended.code, values(&ours, ORDER).await), (1, json!({})));
 

@@ -26,8 +26,8 @@ impl Version {
     pub(crate) async fn class_path(self) -> &'static str {
         static PATHS: [OnceCell<String>; 2] = [const { OnceCell::const_new() }; 2];
         let made = async || {
-            let make = move || make_class_path(self);
-            tokio::task::spawn_blocking(make).await.unwrap_or_else(|error| panic!("{error}"))
+            let making = tokio::task::spawn_blocking(move || make_class_path(self));
+            making.await.unwrap_or_else(|error| panic!("{error}"))
         };
         PATHS[self as usize].get_or_init(made).await
     }
@@ -44,7 +44,9 @@ fn make_class_path(version: Version) -> String {
     let pom = sources.join("maven").join(version.number()).join("pom.xml");
     let jars = dir.join("jars");
     let stamp = fs::read(&pom).expect("the pom is in the repository");
-    made_from(&jars, &stamp, |into| fetch(&pom, into));
+    let mut maven = Command::new("mvn");
+    maven.args(["-q", "-B", "-U", "-f"]).arg(pom).arg("dependency:copy-dependencies");
+    make(&jars, &stamp, maven.arg(format!("-DoutputDirectory={}", jars.display())));
 
     let mut java: Vec<PathBuf> = fs::read_dir(sources.join("java"))
         .expect("the sources are in the repository")
@@ -53,38 +55,24 @@ fn make_class_path(version: Version) -> String {
     java.sort();
     let stamp: Vec<u8> = java.iter().flat_map(|path| fs::read(path).expect("a source")).collect();
     let classes = dir.join("classes");
-    made_from(&classes, &stamp, |into| compile(&java, &jars, into));
+    let mut javac = Command::new("javac");
+    javac.args(["-nowarn", "-proc:none", "-encoding", "UTF-8"]).arg("-d").arg(&classes);
+    make(&classes, &stamp, javac.arg("-cp").arg(jars.join("*")).args(java));
     format!("{}:{}/*", classes.display(), jars.display())
 }
 
-/// Makes `dir` unless it was made from the same `stamp` before; there whole, or not at all.
-fn made_from(dir: &Path, stamp: &[u8], make: impl FnOnce(&Path)) {
+/// Fills `dir` by running `command`, unless that has succeeded with the same `stamp` before.
+fn make(dir: &Path, stamp: &[u8], command: &mut Command) {
     let stamped = dir.join("made-from");
     if fs::read(&stamped).is_ok_and(|before| before == stamp) {
         return;
     }
     let _ = fs::remove_dir_all(dir);
     fs::create_dir_all(dir).expect("a directory below target/");
-    make(dir);
-    fs::write(stamped, stamp).expect("a file below target/");
-}
-
-fn fetch(pom: &Path, into: &Path) {
-    let mut maven = Command::new("mvn");
-    maven.args(["-q", "-B", "-U", "-f"]).arg(pom).arg("dependency:copy-dependencies");
-    succeed(maven.arg(format!("-DoutputDirectory={}", into.display())));
-}
-
-fn compile(sources: &[PathBuf], jars: &Path, into: &Path) {
-    let mut javac = Command::new("javac");
-    javac.args(["-nowarn", "-proc:none", "-encoding", "UTF-8"]).arg("-d").arg(into);
-    succeed(javac.arg("-cp").arg(jars.join("*")).args(sources));
-}
-
-fn succeed(command: &mut Command) {
     let output = command.stdin(Stdio::null()).output();
     let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let said = [output.stdout, output.stderr].concat();
     let said = String::from_utf8_lossy(&said);
     assert!(output.status.success(), "{command:?}: {}\n{said}", output.status);
+    fs::write(stamped, stamp).expect("a file below target/");
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::story::{journal, local, ms, put, read, register, unknown, wrote};
+use super::story::{NOTHING, journal, local, ms, put, read, register, unknown, wrote};
 use crate::checks::convergence::{Convergence, ReplicaState};
 use crate::checks::{Evidence, all};
 
@@ -31,16 +31,12 @@ fn good_run() -> Evidence {
 fn found(breaking: impl FnOnce(&mut Evidence)) -> Vec<String> {
     let mut evidence = good_run();
     breaking(&mut evidence);
-    all(&evidence).violations.into_iter().map(|violation| violation.check).collect()
-}
-
-#[test]
-fn a_good_run_passes() {
-    assert_eq!(found(|_| ()), Vec::<String>::new());
+    all(&evidence, 3).violations.into_iter().map(|violation| violation.check).collect()
 }
 
 #[test]
 fn each_broken_run_is_caught_by_its_checker() {
+    assert_eq!(found(|_| ()), NOTHING, "a good run passes");
     // Seen by its index, and by what it says.
     let stale = |run: &mut Evidence| run.operations.push(read(None, 1, 60, 61));
     assert_eq!(found(stale), ["order", "linearizable"]);
@@ -66,7 +62,7 @@ fn each_broken_run_is_caught_by_its_checker() {
 fn checks_that_need_a_replay_judge_nothing_when_the_replicas_disagree() {
     let mut run = good_run();
     run.journals.insert(3, journal(&[(2, put("k", "x"))]));
-    let judged = all(&run).judged;
+    let judged = all(&run, 3).judged;
     for check in ["answers", "outcomes", "durability"] {
         assert_eq!(judged.get(check).unwrap_or(&0), &0, "{check}");
     }

@@ -1,8 +1,4 @@
-//! Three background tasks:
-//! - `report_disconnected` tells the leader which brokers have lost their connections. That includes the presences of
-//!   brokers that register over HTTP.
-//! - `follow_connections` asks the other replicas which brokers have connections or presences there.
-//! - `follow` closes the connections of expired brokers, so that those which are alive register again.
+//! Closes the connections of expired brokers, so that those which are alive register again.
 
 use std::sync::Arc;
 
@@ -15,17 +11,12 @@ use crate::liveness::connections::LiveBroker;
 use crate::routes::command::{BrokerKey, ExpiryCause, Protocol};
 use crate::routes::{RegistrationChange, RegistrationEvent};
 
-/// Starts the tasks, which end with the service.
-pub(super) fn spawn(registrations: &Arc<Registrations>) {
-    let service = &registrations.service;
-    service.spawn(Arc::clone(service).report_disconnected());
-    service.spawn(Arc::clone(service).follow_connections());
-    service.spawn(follow(Arc::clone(registrations), service.registration_changes()));
-}
-
 /// Closes the connections of registrations that have expired, and removes what is known of registrations that
 /// have ended.
-async fn follow(registrations: Arc<Registrations>, mut changes: Receiver<RegistrationChange>) {
+pub(super) async fn follow(
+    registrations: Arc<Registrations>,
+    mut changes: Receiver<RegistrationChange>,
+) {
     let service = &registrations.service;
     loop {
         match changes.recv().await {

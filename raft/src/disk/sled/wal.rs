@@ -1,4 +1,4 @@
-//! The write-ahead log in front of sled. Each sync appends one record and makes it durable.
+//! The write-ahead log in front of sled. A sync writes any waiting changes as one record, and makes the file durable.
 //!
 //! The log alternates between two files. A *generation* is all that is written to one file between two switches. A
 //! generation that has ended is flushed into sled while the next one is written. A file is overwritten only
@@ -75,9 +75,7 @@ impl Wal {
         for (file, name) in files.iter().zip(FILES) {
             let bytes = file.metadata()?.len();
             if bytes > FILE_BYTES_MAX {
-                return Err(invalid_data(format_args!(
-                    "{name} has {bytes} bytes, which nobody wrote"
-                )));
+                return Err(invalid_data(format!("{name} has {bytes} bytes, which nobody wrote")));
             }
             found.extend(Generation::read(&std::fs::read(dir.join(name))?)?);
         }
@@ -96,17 +94,15 @@ impl Wal {
         let (generation, number) = found.last().map_or((0, 0), |last| (last.generation, last.end));
         let changes = found.into_iter().flat_map(|generation| generation.changes).collect();
         let record = vec![0; HEADER_BYTES];
-        Ok((
-            Wal { files, lengths: [0; 2], generation, number, bytes: 0, record, fdatasync },
-            changes,
-        ))
+        let wal = Wal { files, lengths: [0; 2], generation, number, bytes: 0, record, fdatasync };
+        Ok((wal, changes))
     }
 
     /// Empties both files, once what they hold is durable elsewhere.
     pub(super) fn clear(&mut self) -> io::Result<()> {
         // The older file is emptied first. If a crash left only that file, its replay would undo newer changes.
         for generation in [self.generation + 1, self.generation] {
-            let file = self.file_of(generation);
+            let file = &self.files[place_of(generation)];
             file.set_len(0)?;
             file.sync_all()?;
         }
@@ -122,7 +118,7 @@ impl Wal {
         self.bytes + (self.record.len() - HEADER_BYTES) as u64
     }
 
-    /// Writes the staged changes, if there are any, as one record. Durable once [`Wal::file`] is synchronised.
+    /// Writes the staged changes, if there are any, as one record. A sync of [`Wal::file`] makes it durable.
     pub(super) fn append(&mut self) -> io::Result<()> {
         if self.record.len() == HEADER_BYTES { Ok(()) } else { self.write() }
     }
@@ -162,7 +158,8 @@ impl Wal {
 
     /// The file that is written now.
     pub(super) fn file(&self) -> WalFile {
-        WalFile { file: Arc::clone(self.file_of(self.generation)), fdatasync: self.fdatasync }
+        let file = Arc::clone(&self.files[place_of(self.generation)]);
+        WalFile { file, fdatasync: self.fdatasync }
     }
 
     /// Ends and syncs this generation, and switches to the other file. That file's rows must already be durable in sled.
@@ -172,10 +169,6 @@ impl Wal {
         self.generation += 1;
         self.bytes = 0;
         Ok(())
-    }
-
-    fn file_of(&self, generation: u64) -> &Arc<File> {
-        &self.files[place_of(generation)]
     }
 }
 
@@ -198,17 +191,19 @@ impl WalFile {
     }
 }
 
-/// Adds a change to those of a record.
-pub(super) fn add(changes: &mut Vec<u8>, table: Table, key: &[u8], value: Option<&[u8]>) {
+/// Adds a change to those of a record, and returns its size.
+pub(super) fn add(changes: &mut Vec<u8>, table: Table, key: &[u8], value: Option<&[u8]>) -> u64 {
     let key_bytes = u16::try_from(key.len()).expect("keys are short");
     let value_bytes =
         value.map_or(REMOVED, |value| u32::try_from(value.len()).expect("the disk bounds values"));
-    changes.reserve(CHANGE_BYTES + key.len() + value.map_or(0, <[u8]>::len));
+    let bytes = CHANGE_BYTES + key.len() + value.map_or(0, <[u8]>::len);
+    changes.reserve(bytes);
     changes.push(table as u8);
     changes.extend(key_bytes.to_le_bytes());
     changes.extend(value_bytes.to_le_bytes());
     changes.extend(key);
     changes.extend(value.unwrap_or_default());
+    bytes as u64
 }
 
 /// A generation, as a file holds it.

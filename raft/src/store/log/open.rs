@@ -1,17 +1,15 @@
-//! Opening a log: every record is verified, and what a crash has left unfinished is finished.
+//! Opens a log: verifies every record, and finishes what a crash has left unfinished.
 
 use std::io;
 use std::sync::Arc;
 
 use super::{LogContents, RaftLog, next_index};
-use crate::disk::{Disk, Table};
+use crate::disk::{Disk, FailStopDisk, Table};
 use crate::machine::Index;
-use crate::store::convert::{DiskLogId, DiskVote};
 use crate::store::damaged;
 use crate::store::entries::Entries;
-use crate::store::fail_stop::FailStopDisk;
 use crate::store::mark::Mark;
-use crate::store::record::{Meta, get_meta, head_key, number_at};
+use crate::store::record::{DiskLogId, DiskVote, Meta, get_meta, head_key, number_at};
 use crate::types::LogId;
 
 impl RaftLog {
@@ -20,11 +18,10 @@ impl RaftLog {
     /// # Errors
     /// `InvalidData` when a record is damaged, the log has a hole, or something is missing that was
     /// acknowledged; what the disk says otherwise.
-    pub(in crate::store) fn open(disk: &Arc<FailStopDisk>) -> io::Result<RaftLog> {
-        let mark = Mark::get(&**disk)?;
-        let purged: Option<DiskLogId> = get_meta(&**disk, Meta::Purged)?;
-        let vote: Option<DiskVote> = get_meta(&**disk, Meta::Vote)?;
-        let purged: Option<LogId> = purged.map(Into::into);
+    pub(in crate::store) fn open(disk: Arc<FailStopDisk>) -> io::Result<RaftLog> {
+        let mark = Mark::get(&*disk)?;
+        let purged = get_meta::<DiskLogId>(&*disk, Meta::Purged)?.map(LogId::from);
+        let vote: Option<DiskVote> = get_meta(&*disk, Meta::Vote)?;
         let mut contents = LogContents {
             vote: vote.map(Into::into),
             committed: mark.committed,
@@ -33,20 +30,14 @@ impl RaftLog {
             last: purged,
             ..LogContents::default()
         };
-        let orphans = read_entries(disk, &mut contents)?;
+        let orphans = read_entries(&*disk, &mut contents)?;
         mark.check(&Mark { vote: contents.vote, last: contents.last, committed: None })?;
         for key in orphans {
             // The rest of an entry whose append or removal a crash has cut short.
             disk.remove(Table::Log, &key)?;
         }
         let (writing, large_entries, syncs) = Default::default();
-        Ok(RaftLog {
-            disk: Arc::clone(disk),
-            contents: contents.into(),
-            writing,
-            large_entries,
-            syncs,
-        })
+        Ok(RaftLog { disk, contents: contents.into(), writing, large_entries, syncs })
     }
 
     /// Checks that the log and the snapshot meet: what was purged is in the snapshot.
@@ -74,9 +65,8 @@ fn display(log_id: Option<LogId>) -> String {
 }
 
 /// Verifies all entries after the purged ones, fills the tail, and returns the keys of parts without a head.
-fn read_entries(disk: &Arc<FailStopDisk>, contents: &mut LogContents) -> io::Result<Vec<Vec<u8>>> {
-    let first = next_index(contents.purged.as_ref());
-    let mut entries = Entries::new(&**disk, first, Index::MAX)?;
+fn read_entries(disk: &dyn Disk, contents: &mut LogContents) -> io::Result<Vec<Vec<u8>>> {
+    let mut entries = Entries::new(disk, contents.first, Index::MAX)?;
     while let Some((entry, _)) = entries.next()? {
         let wanted = next_index(contents.last.as_ref());
         if entry.log_id.index != wanted {

@@ -1,4 +1,4 @@
-//! Reads entries for peers and for the machine: the last ones from memory, and older ones from the disk.
+//! Reads the log for peers and for the machine: the last entries from memory, and older ones from the disk.
 
 use std::fmt::Debug;
 use std::io;

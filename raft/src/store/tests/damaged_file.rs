@@ -13,7 +13,7 @@ use crate::types::{Entry, Vote};
 
 const CACHE_BYTES: u64 = 16 << 20;
 /// How much a sector, or a drive's larger unit, takes with it.
-const SCARS_BYTES: [usize; 3] = [1, 512, 4096];
+const DAMAGED_BYTES: [usize; 3] = [1, 512, 4096];
 
 /// sled's file, and the write-ahead log's that a new disk begins with.
 const SLED: &str = "db";
@@ -107,13 +107,13 @@ async fn no_damage_to_the_file_makes_a_replica_forget() {
 
 /// Damages one place after the other; returns how often that was noticed, and how often it would
 /// have been forgotten without the mark.
-async fn damage_all_over(acknowledged: &Acknowledged, scars: usize) -> (usize, usize) {
+async fn damage_all_over(acknowledged: &Acknowledged, places: usize) -> (usize, usize) {
     assert_eq!(found(acknowledged, &acknowledged.data, true).await, Found::Whole);
     let used = 1 + acknowledged.data.iter().rposition(|byte| *byte != 0).expect("it was written");
     let (mut refused, mut whole, mut forgotten) = (0, 0, 0);
-    for scar in 0..scars {
-        let bytes = SCARS_BYTES[scar % SCARS_BYTES.len()];
-        let at = used * scar / scars;
+    for place in 0..places {
+        let bytes = DAMAGED_BYTES[place % DAMAGED_BYTES.len()];
+        let at = used * place / places;
         let mut data = acknowledged.data.clone();
         let end = data.len().min(at + bytes);
         data[at..end].iter_mut().for_each(|byte| *byte ^= 0x5a);
@@ -126,7 +126,7 @@ async fn damage_all_over(acknowledged: &Acknowledged, scars: usize) -> (usize, u
             Found::Whole => whole += 1,
             Found::Less => panic!("{context}: it has forgotten something and starts"),
         }
-        if scar % 4 == 0 {
+        if place % 4 == 0 {
             forgotten += usize::from(found(acknowledged, &data, false).await == Found::Less);
         }
     }

@@ -1,4 +1,4 @@
-//! After the first failure of a disk, all further writes and syncs fail, and the replica stops.
+//! A disk whose writes and syncs all fail after the first failure, so that the replica stops. Reads still work.
 //!
 //! After a failed write or sync nobody knows what the disk holds. A later success would prove nothing, because Linux
 //! reports a failed writeback only once.
@@ -6,38 +6,31 @@
 use std::io;
 use std::sync::{Arc, OnceLock};
 
-use crate::disk::{Disk, DiskFuture, KeyRange, Row, Table, copy_of};
+use super::{Disk, DiskFuture, KeyRange, Row, Table, copy_of};
 
-/// A disk whose writes all fail after the first failure. Reads still work.
-pub(super) struct FailStopDisk {
+pub(crate) struct FailStopDisk {
     disk: Arc<dyn Disk>,
     failure: Arc<OnceLock<io::Error>>,
 }
 
 impl FailStopDisk {
-    pub(super) fn new(disk: Arc<dyn Disk>) -> FailStopDisk {
+    pub(crate) fn new(disk: Arc<dyn Disk>) -> FailStopDisk {
         FailStopDisk { disk, failure: Arc::default() }
     }
 
     /// Why the disk has failed, if it has.
-    pub(super) fn failure(&self) -> Option<io::Error> {
+    pub(crate) fn failure(&self) -> Option<io::Error> {
         self.failure.get().map(copy_of)
     }
 
-    /// Writes, unless the disk has failed before.
-    fn checked(&self, write: impl FnOnce(&dyn Disk) -> io::Result<()>) -> io::Result<()> {
-        self.check()?;
-        note(&self.failure, write(&*self.disk))
-    }
-
-    /// Like [`Self::checked`], but for an asynchronous operation.
-    fn checked_later(&self, write: impl FnOnce(&dyn Disk) -> DiskFuture<()>) -> DiskFuture<()> {
+    /// Begins a sync, unless the disk has failed before.
+    fn checked_sync(&self, sync: impl FnOnce(&dyn Disk) -> DiskFuture<()>) -> DiskFuture<()> {
         if let Err(error) = self.check() {
             return Box::pin(std::future::ready(Err(error)));
         }
-        let written = write(&*self.disk);
+        let synced = sync(&*self.disk);
         let failure = Arc::clone(&self.failure);
-        Box::pin(async move { note(&failure, written.await) })
+        Box::pin(async move { note(&failure, synced.await) })
     }
 
     fn check(&self) -> io::Result<()> {
@@ -71,15 +64,17 @@ impl Disk for FailStopDisk {
     }
 
     fn put(&self, table: Table, key: &[u8], value: &[u8]) -> io::Result<()> {
-        self.checked(|disk| disk.put(table, key, value))
+        self.check()?;
+        note(&self.failure, self.disk.put(table, key, value))
     }
 
     fn remove(&self, table: Table, key: &[u8]) -> io::Result<()> {
-        self.checked(|disk| disk.remove(table, key))
+        self.check()?;
+        note(&self.failure, self.disk.remove(table, key))
     }
 
     fn sync(&self) -> DiskFuture<()> {
-        self.checked_later(|disk| disk.sync())
+        self.checked_sync(|disk| disk.sync())
     }
 
     fn is_behind(&self) -> bool {
@@ -91,11 +86,12 @@ impl Disk for FailStopDisk {
     }
 
     fn put_mark(&self, mark: &[u8]) -> io::Result<()> {
-        self.checked(|disk| disk.put_mark(mark))
+        self.check()?;
+        note(&self.failure, self.disk.put_mark(mark))
     }
 
     fn sync_mark(&self) -> DiskFuture<()> {
-        self.checked_later(|disk| disk.sync_mark())
+        self.checked_sync(|disk| disk.sync_mark())
     }
 
     fn size_bytes(&self) -> u64 {
