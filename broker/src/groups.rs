@@ -58,6 +58,10 @@ impl Groups {
         self.file.look().groups.get(name).cloned()
     }
 
+    pub(crate) fn has(&self, name: &str) -> bool {
+        name == TOOLS_GROUP || self.file.look().groups.contains_key(name)
+    }
+
     /// A group's settings, created with RocketMQ's defaults if there are none.
     pub(crate) async fn ensure(&self, name: &str) -> Result<SubscriptionGroup, Refused> {
         if let Some(known) = self.get(name) {

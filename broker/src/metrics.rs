@@ -1,6 +1,7 @@
 //! Counts what passes through the broker, for operators, and serves it to Prometheus with `GET /metrics`.
 //! The names are RocketMQ 5's (`BrokerMetricsConstant`, `DefaultStoreMetricsConstant`).
 
+use std::collections::HashMap;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -11,7 +12,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use prometheus_client::encoding::text;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -43,6 +44,35 @@ struct Rates {
     a_second: [f64; 4],
 }
 
+/// Counts messages and their bytes by labels. A [`Family`] cannot list its series, so it cannot find the obsolete ones.
+#[derive(Debug, Default)]
+struct Traffic<const N: usize>(RwLock<HashMap<Labels<N>, [Counter; 2]>>);
+
+impl<const N: usize> Traffic<N> {
+    fn add(&self, labels: Labels<N>, messages: usize, bytes: usize) {
+        let known = self.0.read().get(&labels).cloned();
+        let counters = known.unwrap_or_else(|| self.0.write().entry(labels).or_default().clone());
+        counters[0].inc_by(messages as u64);
+        counters[1].inc_by(bytes as u64);
+    }
+
+    fn retain(&self, exists: impl Fn(&Labels<N>) -> bool) {
+        // The write lock stops sends and pulls, so it is taken only if there is something to remove.
+        if !self.0.read().keys().all(&exists) {
+            self.0.write().retain(|labels, _| exists(labels));
+        }
+    }
+
+    fn family(&self, unit: Unit) -> Family<Labels<N>, Counter> {
+        let family = Family::<_, Counter>::default();
+        for (labels, [messages, bytes]) in self.0.read().iter() {
+            let counter = if unit == Unit::Bytes { bytes } else { messages };
+            family.get_or_create(labels).inc_by(counter.get());
+        }
+        family
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Metrics {
     /// When the broker started, in ms since 1970.
@@ -62,11 +92,9 @@ pub(crate) struct Metrics {
     /// Messages that a group got, and that it sent back, by `topic@group`.
     groups_got: Statistics,
     groups_gave_back: Statistics,
-    messages_in: Family<Labels<2>, Counter>,
-    bytes_in: Family<Labels<2>, Counter>,
-    messages_out: Family<Labels<3>, Counter>,
-    bytes_out: Family<Labels<3>, Counter>,
-    dead_letters: Family<Labels<1>, Counter>,
+    stored: Traffic<2>,
+    pulled: Traffic<3>,
+    dead_letters: Traffic<1>,
 }
 
 impl Metrics {
@@ -83,11 +111,9 @@ impl Metrics {
             topics_put: Statistics::default(),
             groups_got: Statistics::default(),
             groups_gave_back: Statistics::default(),
-            messages_in: Family::default(),
-            bytes_in: Family::default(),
-            messages_out: Family::default(),
-            bytes_out: Family::default(),
-            dead_letters: Family::default(),
+            stored: Traffic::default(),
+            pulled: Traffic::default(),
+            dead_letters: Traffic::default(),
         }
     }
 
@@ -96,9 +122,7 @@ impl Metrics {
         self.broker_put.add(messages, bytes);
         self.topics_put.add(topic, messages, bytes, || self.elapsed_ms());
         let is_system = names::is_forbidden(topic).to_string();
-        let labels = [("topic", topic.to_owned()), ("is_system", is_system)];
-        self.messages_in.get_or_create(&labels).inc_by(messages as u64);
-        self.bytes_in.get_or_create(&labels).inc_by(bytes as u64);
+        self.stored.add([("topic", topic.to_owned()), ("is_system", is_system)], messages, bytes);
     }
 
     /// Messages of a topic have been handed to a group.
@@ -116,8 +140,7 @@ impl Metrics {
         self.broker_got.add(records.len(), bytes);
         let key = in_topic(topic, group);
         self.groups_got.add(&key, records.len(), bytes, || self.elapsed_ms());
-        self.messages_out.get_or_create(&labels).inc_by(records.len() as u64);
-        self.bytes_out.get_or_create(&labels).inc_by(bytes as u64);
+        self.pulled.add(labels, records.len(), bytes);
     }
 
     /// A group has given a message of a topic back.
@@ -170,7 +193,7 @@ impl Metrics {
 
     /// A message has become a dead letter of a group.
     pub(crate) fn dead_letter(&self, group: &str) {
-        self.dead_letters.get_or_create(&[("consumer_group", group.to_owned())]).inc();
+        self.dead_letters.add([("consumer_group", group.to_owned())], 1, 0);
     }
 
     /// How often something has happened a second since the last question: messages stored, messages handed out, pulls that
@@ -196,6 +219,15 @@ fn in_topic(topic: &str, group: &str) -> String {
     format!("{topic}@{group}")
 }
 
+/// Removes the counters of topics and groups that no longer exist.
+pub(crate) fn remove_deleted(Service { metrics, topics, groups, .. }: &Service) {
+    metrics.stored.retain(|[(_, topic), _]| topics.get(topic).is_some());
+    metrics
+        .pulled
+        .retain(|[(_, topic), (_, group), _]| topics.get(topic).is_some() && groups.has(group));
+    metrics.dead_letters.retain(|[(_, group)]| groups.has(group));
+}
+
 /// Serves until the token is cancelled. A connection may outlive this function, and must not keep the broker's state.
 pub(crate) async fn serve(listener: TcpListener, service: Weak<Service>, stop: CancellationToken) {
     let app = Router::new().route("/metrics", get(answer)).with_state(service);
@@ -217,6 +249,7 @@ async fn answer(State(service): State<Weak<Service>>) -> Response {
 
 /// All metrics as text. Reads the ends of queues.
 fn metrics_of(service: &Service) -> Result<String, Refused> {
+    remove_deleted(service);
     let watermark = Family::<Labels<1>, Gauge>::default();
     for (processor, count) in [("pull", service.reads.taken()), ("held_pull", service.held.count())]
     {
@@ -244,17 +277,17 @@ fn metrics_of(service: &Service) -> Result<String, Refused> {
     let oldest_ms = earliest.map_or(0, |earliest| (clock::wall_ms() - earliest).max(0));
     let permission = if service.may_store().is_ok() { 6 } else { 4 };
 
-    let Service { config, metrics, .. } = service;
+    let Service { config, metrics: Metrics { stored, pulled, dead_letters, .. }, .. } = service;
     let labels =
         [("cluster", &*config.cluster), ("node_type", "broker"), ("node_id", &config.name)];
     let labels = labels.into_iter().map(|(name, value)| (name.into(), value.to_owned().into()));
     let registry = &mut Registry::with_prefix_and_labels("rocketmq", labels);
-    registry.register("messages_in", "Messages stored", metrics.messages_in.clone());
-    registry.register("throughput_in", "Bytes of their bodies", metrics.bytes_in.clone());
-    registry.register("messages_out", "Messages handed out", metrics.messages_out.clone());
-    registry.register("throughput_out", "Bytes of their records", metrics.bytes_out.clone());
+    registry.register("messages_in", "Messages stored", stored.family(Unit::Messages));
+    registry.register("throughput_in", "Bytes of their bodies", stored.family(Unit::Bytes));
+    registry.register("messages_out", "Messages handed out", pulled.family(Unit::Messages));
+    registry.register("throughput_out", "Bytes of their records", pulled.family(Unit::Bytes));
     let help = "Messages that a group could not consume";
-    registry.register("send_to_dlq_messages", help, metrics.dead_letters.clone());
+    registry.register("send_to_dlq_messages", help, dead_letters.family(Unit::Messages));
     let help = "Messages that a group has yet to consume";
     registry.register("consumer_lag_messages", help, lag);
     let help = "Requests inside or waiting for their turn; held pulls";

@@ -152,7 +152,7 @@ fn start_background(
     tasks
 }
 
-/// Now and then notes the statistics, and removes expired locks, silent clients and old messages.
+/// Now and then notes the statistics, and removes obsolete counters, expired locks, silent clients and old messages.
 /// Source: RocketMQ `ClientHousekeepingService`.
 async fn upkeep(service: Arc<Service>, stop: CancellationToken) {
     let mut ticks = interval(UPKEEP_EVERY);
@@ -160,6 +160,7 @@ async fn upkeep(service: Arc<Service>, stop: CancellationToken) {
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
         let now_ms = service.clock.now_ms();
         service.metrics.note();
+        metrics::remove_deleted(&service);
         service.locks.lock().expire(now_ms);
         let (changed, silent) = service.clients.lock().expire(now_ms);
         for connection in silent {

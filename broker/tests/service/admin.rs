@@ -132,7 +132,8 @@ async fn metrics_have_rocketmq_s_names() {
     let consumer = stage.consumer(&["T"]).await;
     assert_eq!(consumer.pull("T", 0, 0).await.messages.len(), 2);
     assert_eq!(consumer.commit("T", "0", "1").await, 0);
-    let answer = http::get(stage.broker.metrics_addr().unwrap(), "/metrics", SOON).await.unwrap();
+    let scrape = || http::get(stage.broker.metrics_addr().unwrap(), "/metrics", SOON);
+    let answer = scrape().await.unwrap();
     let said = answer.text();
     let labels = r#"cluster="DefaultCluster",node_type="broker",node_id="broker-a""#;
     for (name, further_labels, value) in [
@@ -149,5 +150,11 @@ async fn metrics_have_rocketmq_s_names() {
         assert!(said.contains(&line), "{line}\nin\n{said}");
     }
     assert!(said.contains("rocketmq_storage_size{") && answer.status == 200, "{said}");
+    // Counters go with their group (207), and with their topic (215).
+    for (code, name, left) in [(207, ("groupName", "g"), 2), (215, ("topic", "T"), 0)] {
+        assert_eq!(consumer.call(code, &[name]).await.code, 0);
+        let counter = format!("_total{{{labels},topic=");
+        assert_eq!(scrape().await.unwrap().text().matches(&counter).count(), left);
+    }
     assert!(stage.broker.shutdown().await.is_clean());
 }
