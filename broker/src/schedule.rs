@@ -254,8 +254,8 @@ impl Service {
             tracing::warn!("a delayed message does not say where it was to go: dropped");
             return Ok(None);
         };
-        let _removal_blocked = self.topics.block_removal();
-        if self.topics.get(&message.topic).is_none()
+        let removal_blocked = self.topics.block_removal(&message.topic);
+        if removal_blocked.is_err()
             || self.deletions.is_deleted_since(&message.topic, message.physical_offset)
         {
             tracing::debug!(topic = message.topic, "a delayed message's topic has gone");

@@ -188,10 +188,11 @@ impl TopicFile {
         self.file.look().topics.get(name).cloned()
     }
 
-    /// [`Self::remove`] waits for this guard. So if the holder finds a topic in the table, its messages reach the store
+    /// Refuses a topic that does not exist. [`Self::remove`] waits for the guard, so the holder's messages reach the store
     /// before the topic's deletion does.
-    pub(crate) fn block_removal(&self) -> RwLockReadGuard<'_, ()> {
-        self.removal_lock.read()
+    pub(crate) fn block_removal(&self, name: &str) -> Result<RwLockReadGuard<'_, ()>, Refused> {
+        let guard = self.removal_lock.read();
+        self.get(name).map(|_| guard).ok_or_else(|| Refused::no_topic(name))
     }
 
     /// Changes a topic to what `decide` returns, which sees the table after all earlier changes; if it returns None,
@@ -383,7 +384,9 @@ mod tests {
         assert_eq!(again.table(), file.table());
         assert_eq!(again.change("T", |_| Ok(None)).await, Ok(Some(topic)));
         assert!(silent.try_recv().is_err());
+        assert!(again.block_removal("T").is_ok_and(|_guard| again.removal_lock.is_locked()));
         again.remove("T").await.unwrap();
+        assert_eq!(again.block_removal("T").err(), Some(Refused::no_topic("T")));
         assert_eq!(silent.recv().await.unwrap().topics["T"], None);
         again.remove("T").await.unwrap();
         assert!(silent.try_recv().is_err(), "it was gone already");

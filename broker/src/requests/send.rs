@@ -157,10 +157,8 @@ impl Service {
         let SendRequest { header, mut messages } = send;
         check_writable(&header.topic, topic)?;
         // The topic may have been deleted since it was found, and then nothing may be stored in it.
-        let removal_blocked = self.topics.block_removal();
-        if let Some(gone) = messages.first().filter(|one| self.topics.get(&one.topic).is_none()) {
-            return Err(Refused::no_topic(&gone.topic));
-        }
+        let name = messages.first().map_or(&header.topic, |message| &message.topic);
+        let removal_blocked = self.topics.block_removal(name)?;
         let queue_id = match messages.first().map_or(0, |message| message.queue_id) {
             chosen @ 0.. => chosen,
             _ => self.choose_queue(topic),

@@ -79,6 +79,7 @@ impl Service {
         }
         message.reconsume_times = message.reconsume_times.saturating_add(1);
         message.store_host = self.store_host;
+        let _removal_blocked = self.topics.block_removal(&message.topic)?;
         Ok(Some(self.storing(|store| store.append(vec![message]))?))
     }
 
