@@ -37,6 +37,8 @@ pub struct SeriesSettings {
     pub program: PathBuf,
     /// The directory for each run's report and log.
     pub dir: PathBuf,
+    /// Each run keeps its data in a directory under this one, or else in a temporary one.
+    pub data_dir: Option<PathBuf>,
     /// How many run at the same time.
     pub at_once: usize,
 }
@@ -88,6 +90,9 @@ async fn one(planned: PlannedRun, place: &SeriesSettings) -> Result<FinishedRun,
     let mut command = Command::new(&place.program);
     command.arg("chaos").args(&words).args(["--seed", &seed.to_string(), "--output", "json"]);
     command.arg("--report").arg(&report);
+    if let Some(dir) = &place.data_dir {
+        command.arg("--data-dir").arg(dir.join(format!("{name}-{seed}")));
+    }
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(File::create(&log)?);
     command.kill_on_drop(true);
     remove_own_variables(command.as_std_mut());
@@ -124,7 +129,7 @@ mod tests {
         let program = dir.path().join("program");
         std::fs::write(&program, "#!/bin/sh\necho 'why it ended' >&2\nexit 1\n").expect("written");
         std::fs::set_permissions(&program, PermissionsExt::from_mode(0o700)).expect("set");
-        let place = SeriesSettings { program, dir: dir.path().join("runs"), at_once: 2 };
+        let place = SeriesSettings { program, dir: dir.path().into(), data_dir: None, at_once: 2 };
         let planned = |seed| PlannedRun { name: "one".into(), seed, words: Vec::new() };
         let (stop, mut heard) = (CancellationToken::new(), 0);
         let came = run(vec![planned(1), planned(2)], &place, &stop, |_| heard += 1).await;

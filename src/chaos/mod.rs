@@ -106,10 +106,16 @@ async fn break_one(
 /// Makes many runs, each in a process of its own, and one summary.
 async fn run_series(options: &ChaosArgs, format: Format) -> Result<u8, Failure> {
     let planned = planned_runs(options)?;
+    if options.history.is_some() {
+        output::complain("--history is ignored: it holds one run, and --scenario all makes many");
+    }
+    // A run refuses a used directory, so each series gets a new one.
+    let series = format!("series-{:08x}", uuid::Uuid::new_v4().as_fields().0);
     let stop = stop::on_signals()?;
     let place = SeriesSettings {
         program: std::env::current_exe()?,
         dir: options.report.with_extension("runs"),
+        data_dir: options.data_dir.as_ref().map(|dir| dir.join(series)),
         at_once: options.at_once,
     };
     let (count, mut done) = (planned.len(), 0);

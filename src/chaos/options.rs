@@ -43,7 +43,8 @@ pub(crate) struct ChaosArgs {
     /// How long faults are injected [default: the scenario's, 60s]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) duration: Option<Duration>,
-    /// Which schedule of faults; printed by each run, to run it again [default: a random one]
+    /// Which schedule of faults; printed by each run, to run it again. With --scenario all, the seed of the
+    /// first run [default: a random one; with --scenario all, 1]
     #[arg(long, value_name = "N")]
     pub(crate) seed: Option<u64>,
     /// Many runs, one for each of these seeds, such as 1..=100; ends with one summary
@@ -84,7 +85,7 @@ pub(crate) struct ChaosArgs {
     /// Where to write the report, a page for a browser
     #[arg(long, value_name = "FILE", default_value = "signpost-chaos.html")]
     pub(crate) report: PathBuf,
-    /// Where to write what clients did and were told, one JSON object a line
+    /// Where to write what clients did and were told, one JSON object a line; not with --scenario all
     #[arg(long, value_name = "FILE")]
     pub(crate) history: Option<PathBuf>,
     /// Where to keep data, journals and logs [default: a temporary directory, removed unless
@@ -188,8 +189,11 @@ pub(super) fn planned_runs(options: &ChaosArgs) -> Result<Vec<PlannedRun>, Failu
         Some(ALL) => scenario::short().map(|name| Some(name.to_owned())).collect(),
         _ => vec![options.scenario.clone().filter(|name| !name.is_empty())],
     };
-    let (first, last) = options.seeds.unwrap_or((1, names.len() as u64));
-    let planned = (first..=last).map(|seed| {
+    let (first, count) = match options.seeds {
+        Some((first, last)) => (first, last - first + 1),
+        None => (options.seed.unwrap_or(1), names.len() as u64),
+    };
+    let planned = (0..count).map(|number| first.wrapping_add(number)).map(|seed| {
         // Whichever seeds are asked for, one seed is always of one scenario.
         let name = names[(seed % names.len() as u64) as usize].clone();
         let one = ChaosArgs { scenario: name, ..options.clone() };

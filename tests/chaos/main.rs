@@ -76,6 +76,7 @@ fn main() -> ExitCode {
         ("scenarios", scenarios),
         ("messages", messages),
         ("demo", demo),
+        ("unusable_directories", || unusable_directories().map_err(|error| error.to_string())),
         ("terminated", || terminated().map_err(|error| error.to_string())),
     ];
     if !needs::is_long() {
@@ -131,6 +132,7 @@ async fn all_pass(
     let place = SeriesSettings {
         program: program(),
         dir: PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("chaos"),
+        data_dir: None,
         at_once: AT_ONCE,
     };
     println!("seed {seed}; reports and logs in {}", place.dir.display());
@@ -194,6 +196,24 @@ async fn observed() -> Result<(), Box<dyn Error>> {
         assert!(!body.contains("chaos-observe"), "{path} still has {body}");
     }
     println!("observed: {operations} operations, nothing left behind");
+    Ok(())
+}
+
+/// A run refuses a used directory, and a series passes its options on. No run gets as far as starting a replica.
+fn unusable_directories() -> std::io::Result<()> {
+    let dir = tempfile::tempdir()?;
+    std::fs::write(dir.path().join("logs"), "")?;
+    let said = |line: &str| {
+        let ended = Command::new(program()).args(line.split(' ')).current_dir(&dir).output();
+        ended.map(|ended| String::from_utf8_lossy(&ended.stderr).into_owned())
+    };
+    let one = said("chaos --data-dir .")?;
+    assert!(one.contains("holds an earlier run"), "{one}");
+    // `logs` is a file, so each run fails at once.
+    let all = said("chaos --scenario all --seed 100 --history h --data-dir logs")?;
+    for part in ["--history is ignored", "seed 100: unknown, 0 faults", "seed 115: "] {
+        assert!(all.contains(part), "{all}");
+    }
     Ok(())
 }
 
