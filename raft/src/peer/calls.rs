@@ -70,6 +70,12 @@ pub trait CallHandler: Send + Sync + 'static {
     fn handle(&self, from: NodeId, request: Vec<u8>) -> CallFuture;
 }
 
+impl<F: Fn(Vec<u8>) -> CallFuture + Send + Sync + 'static> CallHandler for F {
+    fn handle(&self, _from: NodeId, request: Vec<u8>) -> CallFuture {
+        self(request)
+    }
+}
+
 /// The answer to a call of the application.
 pub type CallFuture = BoxFuture<'static, Vec<u8>>;
 

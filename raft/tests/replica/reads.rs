@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use signpost_raft::machine::NodeId;
+use futures_util::{FutureExt as _, StreamExt as _};
 use signpost_raft::reach::Trouble;
-use signpost_raft::replica::{CallError, CallFuture, CallHandler};
+use signpost_raft::replica::CallError;
 use signpost_raft::status::Role;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -59,21 +58,12 @@ async fn a_cluster_of_one_always_has_its_quorum() {
     assert_eq!((status.role, status.leader, status.trouble), (Role::Leader, Some(1), None));
 }
 
-/// Never answers.
-struct Busy;
-
-impl CallHandler for Busy {
-    fn handle(&self, _: NodeId, _: Vec<u8>) -> CallFuture {
-        Box::pin(std::future::pending())
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_reads_and_pings_although_its_calls_have_reached_the_limit_of_the_leader() {
     let (_cluster, mut nodes) = Cluster::patient([1, 2, 3]).started().await;
     until_all_read(&nodes, &["before"]).await;
     let lead = take_leader(&mut nodes).await;
-    lead.replica.set_call_handler(Arc::new(Busy));
+    lead.replica.set_call_handler(Arc::new(|_| std::future::pending().boxed()));
     let follower = &nodes[0].replica;
     let mut calls = FuturesUnordered::new();
     let refusal = loop {
