@@ -163,13 +163,13 @@ pub struct Limits {
     /// they are fewer than the log accepts from one peer (`raft/src/peer/calls.rs`).
     #[arg(skip = 4_096_usize)]
     pub forwards_in_flight: usize,
-    /// Calls from other replicas that are being answered.
+    /// Calls from other replicas that are being answered, except those for leases and broker groups.
     #[arg(skip = 32_768_usize)]
     pub forwarded_in_flight: usize,
     /// Registrations that wait for another one of the same or another broker.
     #[arg(skip = 4_096_usize)]
     pub registrations_waiting: usize,
-    /// Heartbeats and reads that wait for a read-index round or for an index.
+    /// Reads that wait for a read-index round or for an index. As many heartbeats may wait for a round.
     #[arg(skip = 65_536_usize)]
     pub reads_waiting: usize,
     /// Waiting reads.
@@ -326,6 +326,8 @@ mod tests {
     #[test]
     fn defaults_are_valid_and_each_wrong_setting_is_named() {
         NodeConfig::new(1, "c").validate().expect("the defaults fit together");
+        let reads_and_heartbeats = 2 * Limits::default().reads_waiting;
+        assert!(reads_and_heartbeats < signpost_raft::rounds::WAITING_MAX, "the scanner has room");
         type Spoil = fn(&mut NodeConfig);
         let cases: [(&str, Spoil); 9] = [
             ("node-id", |c| c.node_id = 0),

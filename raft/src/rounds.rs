@@ -33,8 +33,9 @@ use crate::running::RunningReplica;
 use crate::shared::Core;
 use crate::types::{LogId, Vote};
 
-/// The largest number of reads that wait for a round to begin.
-pub(crate) const WAITING_MAX: usize = 65_536;
+/// The largest number of callers that wait for a round to begin. The application should stay well below this, because
+/// only it knows which callers matter most.
+pub const WAITING_MAX: usize = 262_144;
 
 /// How many times to yield before a round, so that more reads can join it.
 const YIELDS_MAX: usize = 8;

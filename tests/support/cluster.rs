@@ -36,7 +36,7 @@ const ALLOWED_ALWAYS: &[&str] = &[
     "this replica belongs to no cluster yet, and was not expected in yours",
     // On a busy machine a leader may be out of touch for a quarter of a short lease, which harms nobody.
     " WARN signpost_raft::status: no quorum: ",
-    "no quorum confirmed this leader for a while: each broker has its full ttl again",
+    "no quorum confirmed this leader for a while: ",
     "no leader speaks to this replica",
     // Replicas are started again with those that were removed meanwhile.
     "signpost_raft::lifecycle: --peers names replica",

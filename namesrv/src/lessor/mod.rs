@@ -108,8 +108,9 @@ impl Lessor {
         heartbeat: &Heartbeat,
         deadline: Instant,
     ) -> Result<Renewed, ServiceError> {
+        let _permit = self.rounds.heartbeat_limit.acquire()?;
         loop {
-            let round = self.rounds.confirm_early(deadline, &self.published).await?;
+            let round = self.rounds.confirm_early_without_limit(deadline, &self.published).await?;
             match self.renew(&round, heartbeat)? {
                 RenewalOutcome::Renewed(renewed) => return Ok(renewed),
                 RenewalOutcome::Expiring(outcome) => wait_for(outcome, deadline).await?,
@@ -234,7 +235,7 @@ impl Lessor {
                 self.counters.long_gaps.fetch_add(1, Ordering::Relaxed);
                 tracing::warn!(
                     extended,
-                    "no quorum confirmed this leader for a while: each broker has its full ttl again"
+                    "no quorum confirmed this leader for a while: leases for which this gap was long have their full ttl again"
                 );
             }
         }

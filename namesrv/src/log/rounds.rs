@@ -1,6 +1,8 @@
 //! Read-index rounds: a quorum confirms the leader, so that a read of this replica's tables is linearizable. Reads,
 //! heartbeats, registrations and the lease scanner all need rounds. The time of the latest round also shows how fresh
 //! this replica's answers are.
+//!
+//! Reads and heartbeats wait under separate limits, so that a flood of reads cannot make a live broker expire.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,9 +17,6 @@ use super::{Log, ReadError, Round, Status};
 use crate::concurrency_limit::ConcurrencyLimit;
 use crate::errors::{ServiceError, Unavailable};
 use crate::machine::PublishedTables;
-
-/// The name of the limit in the error "overloaded".
-const WAITING: &str = "reads and heartbeats waiting for a quorum";
 
 /// Which replica has answered, at which index, and how fresh its tables were (the `Signpost-*` headers).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +41,8 @@ pub(crate) struct Freshness {
 pub(crate) struct ReadRounds {
     log: Arc<dyn Log>,
     status: watch::Receiver<Status>,
-    waiting: ConcurrencyLimit,
+    pub(crate) read_limit: ConcurrencyLimit,
+    pub(crate) heartbeat_limit: ConcurrencyLimit,
     /// The instant from which `latest_ns` is counted.
     origin: Instant,
     /// The start of the latest confirmed round, as 1 + the ns since `origin`. Zero means that there
@@ -58,7 +58,8 @@ impl ReadRounds {
         Self {
             log,
             status,
-            waiting: ConcurrencyLimit::new(waiting_max, WAITING),
+            read_limit: ConcurrencyLimit::new(waiting_max, "reads waiting for a quorum"),
+            heartbeat_limit: ConcurrencyLimit::new(waiting_max, "heartbeats waiting for a quorum"),
             origin: Instant::now(),
             latest_ns: AtomicU64::new(0),
             confirmed: AtomicU64::new(0),
@@ -68,13 +69,13 @@ impl ReadRounds {
 
     /// Waits for a round that begins after this call. Returns when the published tables have reached the round's index.
     pub(crate) async fn confirm(&self, deadline: Instant) -> Result<Round, ServiceError> {
-        let _permit = self.waiting.acquire()?;
+        let _permit = self.read_limit.acquire()?;
         self.confirm_without_limit(deadline).await
     }
 
-    /// Like [`ReadRounds::confirm`], but fails if the round confirms another replica as the leader.
+    /// Like [`ReadRounds::confirm_without_limit`], but fails if the round confirms another replica as the leader.
     pub(crate) async fn confirm_as_leader(&self, deadline: Instant) -> Result<Round, ServiceError> {
-        let round = self.confirm(deadline).await?;
+        let round = self.confirm_without_limit(deadline).await?;
         if round.leader == self.status.borrow().node_id {
             Ok(round)
         } else {
@@ -82,8 +83,8 @@ impl ReadRounds {
         }
     }
 
-    /// Like [`ReadRounds::confirm`], but without its limit on waiting callers. Background tasks use this, so that they
-    /// are not refused when clients have reached that limit.
+    /// Like [`ReadRounds::confirm`], but without the limit of reads. This is for callers whose number is bounded
+    /// elsewhere: background tasks, batches of renewals, and writes.
     pub(crate) async fn confirm_without_limit(
         &self,
         deadline: Instant,
@@ -100,7 +101,16 @@ impl ReadRounds {
         deadline: Instant,
         published: &PublishedTables,
     ) -> Result<Round, ServiceError> {
-        let _permit = self.waiting.acquire()?;
+        let _permit = self.read_limit.acquire()?;
+        self.confirm_early_without_limit(deadline, published).await
+    }
+
+    /// Like [`ReadRounds::confirm_early`], but without the limit of reads.
+    pub(crate) async fn confirm_early_without_limit(
+        &self,
+        deadline: Instant,
+        published: &PublishedTables,
+    ) -> Result<Round, ServiceError> {
         let round = self.log.read_index(deadline, Some(&published.early_index)).await;
         let round = self.counted(round)?;
         if published.applied() >= round.index {
@@ -125,7 +135,7 @@ impl ReadRounds {
                 Unavailable::LeaderUnreachable(format!("no connection to replica {leader}")).into()
             }
             ReadError::NoQuorum => Unavailable::NoQuorum.into(),
-            ReadError::Overloaded => ServiceError::overloaded(WAITING),
+            ReadError::Overloaded => ServiceError::overloaded("calls waiting for a quorum"),
             ReadError::Stopped => Unavailable::Stopping.into(),
             ReadError::NotMember => Unavailable::NotMember(error.to_string()).into(),
             ReadError::Removed => removed(&self.status.borrow()),

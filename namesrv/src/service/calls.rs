@@ -190,7 +190,10 @@ impl NameService {
                 // It is rare and large, and would make the future of every write larger.
                 Box::pin(self.lead_group_call(caller, (cluster, name), call, deadline)).await?
             }
-            Request::Groups(names) => self.lead_group_states(names, deadline).await?.into(),
+            Request::Groups(names) => {
+                let _permit = self.rounds.read_limit.acquire()?;
+                self.lead_group_states(names, deadline).await?.into()
+            }
             Request::HeardOfGroups(names) => self.controller.heard_of(&names).into(),
             Request::DialMasters(sockets) => self.dial_all(&sockets).await.into(),
 

@@ -131,10 +131,11 @@ impl NameService {
 
     /// Answers a call that another replica has sent. It is never forwarded again.
     async fn answer_forwarded(self: &Arc<Self>, from: NodeId, bytes: &[u8]) -> Reply {
-        let _permit = self.incoming_limit.acquire()?;
         self.counters.forwarded.fetch_add(1, Ordering::Relaxed);
         let Envelope { remaining_ms, request } = decode(bytes)
             .map_err(|why| Unavailable::Refused(format!("{UNREADABLE_CALL}: {why}")))?;
+        // Vital calls are bounded by their senders, and by the log's limit for each peer.
+        let _permit = (!request.is_vital()).then(|| self.incoming_limit.acquire()).transpose()?;
         let asked = Duration::from_millis(remaining_ms);
         let deadline = Instant::now() + asked.min(self.config.timings.call_timeout_max);
         let (caller, request) = match request {

@@ -3,11 +3,12 @@
 mod access;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use signpost_raft::machine::NodeId;
-use signpost_raft::replica::{CallFuture, CallHandler};
+use signpost_raft::replica::CallHandler;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::forwarding::{Envelope, Reply, decode, encode};
@@ -78,7 +79,7 @@ async fn a_follower_forwards_every_call_to_the_leader() {
     assert_eq!(missing, ServiceError::NotFound(Missing::Broker("nobody".into())));
     assert_eq!(pair.follower_log.proposed(), [], "nothing is proposed where nobody leads");
     assert_eq!(pair.follower.counters().forwards, 5);
-    assert_eq!(pair.leader.counters().forwarded, 5);
+    assert_eq!(pair.leader.counters.forwarded.load(Relaxed), 5);
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,21 +102,13 @@ async fn the_callers_deadline_travels_with_the_call() {
     assert_eq!(begun.elapsed().as_millis(), 700, "the leader gives up when the caller does");
 }
 
-/// An answer that takes a moment on its way back.
-struct Distant(PeerCallHandler);
-
-impl CallHandler for Distant {
-    fn handle(&self, from: NodeId, request: Vec<u8>) -> CallFuture {
-        let delayed = |answer| sleep(Duration::from_millis(60)).map(|()| answer);
-        Box::pin(self.0.handle(from, request).then(delayed))
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn the_caller_of_a_follower_learns_why_the_leader_has_given_up() {
     let pair = Pair::new();
     pair.leader_log.set_rounds(Rounds::Hold);
-    pair.follower_log.set_peer(Arc::new(Distant(PeerCallHandler::to(&pair.leader))));
+    let leader = PeerCallHandler::to(&pair.leader);
+    let way_back = |answer| sleep(Duration::from_millis(60)).map(|()| answer);
+    pair.follower_log.set_peer(Arc::new(move |call| leader.handle(2, call).then(way_back).boxed()));
     let answer = pair.follower.by_operator().heartbeat(heartbeat(1), pair.follower.deadline());
     assert_eq!(answer.await, Err(Unavailable::NoQuorum.into()));
 }
@@ -224,6 +217,7 @@ async fn a_heartbeat_is_forwarded_although_forwarded_writes_have_reached_their_l
     let pair = Pair::of(|node_id| {
         let mut config = NodeConfig::new(node_id, "test");
         config.limits.forwards_in_flight = 1;
+        config.limits.forwarded_in_flight = 1;
         FakeLog::lead(config)
     });
     let (operator, deadline) = (pair.follower.by_operator(), pair.follower.deadline());
@@ -234,4 +228,18 @@ async fn a_heartbeat_is_forwarded_although_forwarded_writes_have_reached_their_l
     assert_eq!(held.as_mut().now_or_never(), None);
     assert_eq!(write().await, Err(ServiceError::overloaded("forwarded calls")));
     operator.heartbeat(heartbeat(epoch), deadline).await.expect("it has a limit of its own");
+}
+
+#[tokio::test(start_paused = true)]
+async fn leases_are_renewed_although_reads_have_reached_their_limit() {
+    let scene = Scene::with(|config| config.limits.reads_waiting = 1);
+    let (service, deadline) = (&scene.service, scene.deadline());
+    let register = || scene.register(registration("a", 1, &["T"]));
+    let epoch = register().await.expect("registered").epoch;
+    let _read = service.rounds.read_limit.acquire().expect("the only place");
+    let refused = service.group_states(None, deadline).await;
+    assert_eq!(refused, Err(ServiceError::overloaded("reads waiting for a quorum")));
+    scene.operator().heartbeat(heartbeat(epoch), deadline).await.expect("a heartbeat");
+    service.lessor.renew_unchanged(&[], deadline).await.expect("the renewals of stock brokers");
+    register().await.expect("an unchanged registration");
 }

@@ -213,14 +213,10 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
 }
 
 /// A replica of the first release, which cannot read any of the new questions.
-struct Released;
-
-impl CallHandler for Released {
-    fn handle(&self, _: NodeId, _: Vec<u8>) -> CallFuture {
-        let why = format!("{UNREADABLE_CALL}: invalid value");
-        let reply: Reply = Err(Unavailable::Refused(why).into());
-        Box::pin(async move { encode(&reply).expect("small") })
-    }
+fn first_release(_call: Vec<u8>) -> CallFuture {
+    let why = format!("{UNREADABLE_CALL}: invalid value");
+    let reply: Reply = Err(Unavailable::Refused(why).into());
+    Box::pin(async move { encode(&reply).expect("small") })
 }
 
 #[tokio::test(start_paused = true)]
@@ -232,7 +228,7 @@ async fn an_upgrade_is_finished_when_all_members_are_new() {
     refused_with(too_early.expect_err("version 1"), 503, "`signpost cluster finish-upgrade`");
     let silent = operator.finish_upgrade(deadline).await.expect_err("replica 3 is down");
     refused_with(silent, 503, "replica 3 does not say");
-    pair.leader_log.set_peer_of(3, Arc::new(Released));
+    pair.leader_log.set_peer_of(3, Arc::new(first_release));
     let old = operator.finish_upgrade(deadline).await.expect_err("replica 3 is old");
     refused_with(old, 503, "replica 3 runs an earlier release");
     assert_eq!(pair.leader_log.proposed(), []);
@@ -243,7 +239,7 @@ async fn an_upgrade_is_finished_when_all_members_are_new() {
     let again = operator.finish_upgrade(deadline).await.expect("no error");
     assert_eq!((again.cluster_version, again.index), (2, finished.index));
 
-    pair.follower_log.set_peer(Arc::new(Released));
+    pair.follower_log.set_peer(Arc::new(first_release));
     let old_leader = pair.follower.by_operator().finish_upgrade(deadline).await;
     refused_with(old_leader.expect_err("it cannot read it"), 503, "the leader runs an earlier");
 }
