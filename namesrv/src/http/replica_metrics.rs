@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric, NoLabelSet};
@@ -92,11 +92,12 @@ impl ReplicaMetrics {
         let quorum_age = freshness.quorum_age.map_or(-1.0, |age| age.as_secs_f64());
         let help = "Age of the latest round applied here; -1: none yet";
         out.one("quorum_age_seconds", help, ConstGauge::new(quorum_age))?;
-        let (tables, counters) = (&view.tables, self.service.counters());
+        let (tables, reads) = (&view.tables, self.service.reads());
+        let (leases, brake_holds) = self.service.lessor.gauges();
         let registrations = tables.registrations().count() as u64;
         let groups = tables.groups().count() as u64;
-        let proposals = counters.proposals_in_flight as u64;
-        let cached = counters.answer_cache_bytes as u64;
+        let proposals = self.service.proposals.in_flight.taken() as u64;
+        let cached = reads.answer_cache_bytes() as u64;
         out.gauges([
             ("applied_index", "Log index that readers see here", view.applied),
             ("topics", "Topics in the tables", tables.topics().count() as u64),
@@ -104,9 +105,9 @@ impl ReplicaMetrics {
             ("fences", "Removed identities remembered", tables.fences_len() as u64),
             ("drains", "Broker names that are drained", tables.drains().count() as u64),
             ("groups", "Broker groups whose masters are elected here", groups),
-            ("leases", "Leases kept here; 0 unless it leads", counters.leases as u64),
-            ("brake_holds", "Does the mass-expiry brake hold", counters.brake_holds.into()),
-            ("waiters", "Topics that reads are waiting for", counters.waiters as u64),
+            ("leases", "Leases kept here; 0 unless it leads", leases as u64),
+            ("brake_holds", "Does the mass-expiry brake hold", brake_holds.into()),
+            ("waiters", "Topics that reads are waiting for", reads.waiters() as u64),
             ("proposals_in_flight", "Writes in flight", proposals),
             ("answer_cache_bytes", "Bytes of encoded answers kept", cached),
         ])
@@ -128,30 +129,35 @@ impl ReplicaMetrics {
 
     /// What the name service has done since it started.
     fn calls(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
-        let counters = self.service.counters();
-        let elections = self.service.controller.elections.load(Ordering::Relaxed);
-        let (confirmed, failed) = (counters.rounds_confirmed, counters.rounds_failed);
+        let NameService { counters, lessor, access, controller, rounds, .. } = &*self.service;
+        let lessor = &lessor.counters;
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let (confirmed, failed) = rounds.counts();
         let renewed_at_once = "Times that leases were granted anew for want of a quorum";
         out.counters([
-            ("leases_renewed", "Leases renewed here", counters.renewed),
-            ("scans", "Scans that judged leases here", counters.scans),
-            ("expiries_proposed", "Expiries proposed here", counters.proposed_expiries),
-            ("rounds_missed", renewed_at_once, counters.long_gaps),
-            ("registrations_begun", "Registrations that began", counters.registered),
+            ("leases_renewed", "Leases renewed here", read(&lessor.renewed)),
+            ("scans", "Scans that judged leases here", read(&lessor.scans)),
+            ("expiries_proposed", "Expiries proposed here", read(&lessor.proposed_expiries)),
+            ("rounds_missed", renewed_at_once, read(&lessor.long_gaps)),
+            ("registrations_begun", "Registrations that began", read(&counters.registered)),
             ("rounds_confirmed", "Calls that got a confirmed read-index round", confirmed),
             ("rounds_failed", "Calls whose read-index round was not confirmed", failed),
-            ("masters_elected", "Masters that this replica has elected", elections),
-            ("forwards", "Calls forwarded to a leader", counters.forwards),
-            ("forwards_failed", "Forwarded calls without answer", counters.forwards_failed),
-            ("forwarded", "Calls answered for other replicas", counters.forwarded),
-            ("access_denied", "Calls refused by access control", counters.denied),
-            ("access_observed", "Calls that it would refuse if enforced", counters.observed),
+            (
+                "masters_elected",
+                "Masters that this replica has elected",
+                read(&controller.elections),
+            ),
+            ("forwards", "Calls forwarded to a leader", read(&counters.forwards)),
+            ("forwards_failed", "Forwarded calls without answer", read(&counters.forwards_failed)),
+            ("forwarded", "Calls answered for other replicas", read(&counters.forwarded)),
+            ("access_denied", "Calls refused by access control", read(&access.denied)),
+            ("access_observed", "Calls that it would refuse if enforced", read(&access.observed)),
         ])?;
         let ended = [
-            ("silent", counters.expired_silent),
-            ("closed", counters.expired_closed),
-            ("unregistered", counters.unregistered),
-            ("superseded", counters.superseded),
+            ("silent", read(&counters.expired_silent)),
+            ("closed", read(&counters.expired_closed)),
+            ("unregistered", read(&counters.unregistered)),
+            ("superseded", read(&counters.superseded)),
         ];
         let ended = ended.map(|(cause, count)| ([("cause", cause)], ConstCounter::new(count)));
         out.family("registrations_ended", "Registrations that ended, by cause", ended)?;

@@ -1,6 +1,7 @@
 //! "How 7 is kept" (docs/GUARANTEES.md), line by line: each test fails when its line is taken out.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use signpost_raft::machine::Index;
@@ -90,7 +91,7 @@ async fn a_silent_broker_goes_in_ttl_and_two_seconds_and_a_kept_one_stays() {
     assert!(scene.is_alive("kept"));
     let answer = scene.heartbeat("silent", silent).await.expect("no panic");
     assert_eq!(answer, Err(ServiceError::Expired));
-    assert_eq!(scene.service.counters().expired_silent, 1);
+    assert_eq!(scene.service.counters.expired_silent.load(Relaxed), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -171,7 +172,7 @@ async fn a_paused_leader_takes_nobody_away_when_it_goes_on() {
     let resumed = Instant::now();
     sleep(TTL - Duration::from_secs(1)).await;
     assert!(scene.is_alive("kept") && scene.is_alive("silent"));
-    assert!(scene.service.counters().long_gaps >= 1);
+    assert!(scene.service.lessor.counters.long_gaps.load(Relaxed) >= 1);
     within(2 * TTL, || !scene.is_alive("silent")).await;
     assert!(resumed.elapsed() <= TTL + 2 * SCAN + Duration::from_secs(1));
     assert!(scene.is_alive("kept"));
@@ -208,10 +209,10 @@ async fn a_short_ttl_is_looked_at_more_often() {
 async fn missed_scans_are_not_made_up_for() {
     let scene = Scene::new();
     sleep(Duration::from_secs(6)).await;
-    let before = scene.service.counters().scans;
+    let before = scene.service.lessor.counters.scans.load(Relaxed);
     advance(Duration::from_secs(3600)).await;
     sleep(Duration::from_secs(1)).await;
-    assert!(scene.service.counters().scans <= before + 2);
+    assert!(scene.service.lessor.counters.scans.load(Relaxed) <= before + 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -202,7 +202,7 @@ impl From<MemberError> for ServiceError {
 pub(crate) struct Proposer {
     log: Arc<dyn Log>,
     published: Arc<PublishedTables>,
-    in_flight: ConcurrencyLimit,
+    pub(crate) in_flight: ConcurrencyLimit,
 }
 
 impl Proposer {
@@ -292,11 +292,6 @@ impl Proposer {
             }
             _ => Ok(applied),
         }
-    }
-
-    /// How many commands are being proposed now.
-    pub(crate) fn in_flight(&self) -> usize {
-        self.in_flight.taken()
     }
 }
 

@@ -116,34 +116,17 @@ pub(crate) struct ServiceCounters {
     pub(crate) superseded: AtomicU64,
 }
 
-/// What a replica's name service has done since start, and what it is doing now, for metrics.
-/// `http/replica_metrics.rs` says what each number means.
+/// The metrics that tests look at.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(missing_docs, reason = "`http/replica_metrics.rs` says what each number means")]
 pub struct Counters {
-    pub(crate) leases: usize,
-    /// Whether the mass-expiry brake holds. Only the leader knows.
     pub brake_holds: bool,
-    /// Heartbeats that renewed a lease here.
     pub renewed: u64,
-    pub(crate) scans: u64,
-    pub(crate) proposed_expiries: u64,
-    pub(crate) long_gaps: u64,
-    pub(crate) registered: u64,
-    pub(crate) superseded: u64,
-    pub(crate) unregistered: u64,
-    pub(crate) expired_silent: u64,
-    pub(crate) expired_closed: u64,
-    pub(crate) rounds_confirmed: u64,
-    pub(crate) rounds_failed: u64,
-    pub(crate) forwards: u64,
-    pub(crate) forwards_failed: u64,
-    pub(crate) forwarded: u64,
-    pub(crate) denied: u64,
-    pub(crate) observed: u64,
-    pub(crate) proposals_in_flight: usize,
-    /// How many topics are waited for.
+    pub expired_closed: u64,
+    pub forwards: u64,
+    pub denied: u64,
+    pub observed: u64,
     pub waiters: usize,
-    pub(crate) answer_cache_bytes: usize,
 }
 
 impl NameService {
@@ -207,32 +190,16 @@ impl NameService {
 
     /// What it has done since start, and what it is doing now.
     pub fn counters(&self) -> Counters {
-        let (leases, brake_holds) = self.lessor.gauges();
-        let (rounds_confirmed, rounds_failed) = self.rounds.counts();
+        let (_, brake_holds) = self.lessor.gauges();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let (lessor, own) = (&self.lessor.counters, &self.counters);
         Counters {
-            leases,
             brake_holds,
-            renewed: read(&lessor.renewed),
-            scans: read(&lessor.scans),
-            proposed_expiries: read(&lessor.proposed_expiries),
-            long_gaps: read(&lessor.long_gaps),
-            registered: read(&own.registered),
-            superseded: read(&own.superseded),
-            unregistered: read(&own.unregistered),
-            expired_silent: read(&own.expired_silent),
-            expired_closed: read(&own.expired_closed),
-            rounds_confirmed,
-            rounds_failed,
-            forwards: read(&own.forwards),
-            forwards_failed: read(&own.forwards_failed),
-            forwarded: read(&own.forwarded),
+            renewed: read(&self.lessor.counters.renewed),
+            expired_closed: read(&self.counters.expired_closed),
+            forwards: read(&self.counters.forwards),
             denied: read(&self.access.denied),
             observed: read(&self.access.observed),
-            proposals_in_flight: self.proposals.in_flight(),
             waiters: self.reads.waiters(),
-            answer_cache_bytes: self.reads.answer_cache_bytes(),
         }
     }
 }
