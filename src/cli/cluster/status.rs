@@ -23,6 +23,9 @@ struct ClusterReport {
     clusters: BTreeMap<String, Vec<u64>>,
     /// The alarms that the leader reports.
     alarms: Vec<Alarm>,
+    /// How many voters answer and how many there are, if those that answer are no quorum.
+    #[serde(skip)]
+    minority: Option<(usize, usize)>,
 }
 
 #[derive(Debug, Serialize)]
@@ -107,9 +110,12 @@ fn judge(mut replicas: Vec<ReplicaReport>) -> ClusterReport {
     let statuses: Vec<&ClusterStatus> = replicas.iter().filter_map(ReplicaReport::status).collect();
     let leader = statuses.iter().find(|status| status.role == "leader").map(|s| s.node_id);
     let members = statuses.iter().max_by_key(|status| status.applied).map(|s| &s.members);
-    let voters_answer = members.into_iter().flatten().filter(|m| m.role == "voter").all(|voter| {
-        statuses.iter().any(|status| status.node_id == voter.id && status.leader == leader)
-    });
+    let voters: Vec<_> = members.into_iter().flatten().filter(|m| m.role == "voter").collect();
+    let answers_of = |id| statuses.iter().filter(move |status| status.node_id == id);
+    let voters_agree = voters.iter().all(|voter| answers_of(voter.id).any(|s| s.leader == leader));
+    let answering = voters.iter().filter_map(|voter| answers_of(voter.id).next()).count();
+    let is_minority = !voters.is_empty() && 2 * answering <= voters.len();
+    let minority = is_minority.then_some((answering, voters.len()));
     let mut clusters: BTreeMap<String, Vec<u64>> = BTreeMap::new();
     for status in &statuses {
         if let Some(cluster) = &status.cluster {
@@ -119,13 +125,16 @@ fn judge(mut replicas: Vec<ReplicaReport>) -> ClusterReport {
     if clusters.len() == 1 {
         clusters.clear();
     }
-    let ok = leader.is_some() && voters_answer && clusters.is_empty();
-    ClusterReport { ok, replicas, clusters, alarms: Vec::new() }
+    let ok = leader.is_some() && voters_agree && clusters.is_empty();
+    ClusterReport { ok, replicas, clusters, alarms: Vec::new(), minority }
 }
 
 fn report_table(report: &ClusterReport) -> String {
     let mut table = Table::new(["ID", "ROLE", "TERM", "LEADER", "APPLIED", "DIGEST", "HTTP"]);
-    let mut notes = String::new();
+    // The replicas themselves report a lost quorum only after a while.
+    let mut notes = report.minority.map_or_else(String::new, |(answering, voters)| {
+        format!("only {answering} of {voters} voters answered, too few for a quorum\n")
+    });
     for ReplicaReport { http, answer, reasons } in &report.replicas {
         for reason in reasons {
             notes.push_str(&format!("{http}: {reason}\n"));
@@ -253,7 +262,8 @@ mod tests {
         let report = judge(vec![up(1, "leader", Some(1)), up(1, "leader", Some(1)), down("h:2")]);
         assert_eq!(report.replicas.len(), 2);
         let shown = report_table(&report);
-        assert_eq!(shown.lines().count(), 4, "headers, one up, one down and why:\n{shown}");
+        assert_eq!(shown.lines().count(), 5, "headers, one up, one down, two notes:\n{shown}");
+        assert!(shown.contains("only 1 of 2 voters answered, too few for a quorum"), "{shown}");
         let json = serde_json::to_value(&report).expect("JSON");
         assert_eq!(json["replicas"][0]["status"]["nodeId"], 1);
         assert_eq!(json["replicas"][1]["error"], "failed: nobody there");
