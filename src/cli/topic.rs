@@ -85,7 +85,10 @@ pub(crate) async fn run(options: &TopicArgs, format: Format) -> Result<u8, Failu
                 let index = changed.index;
                 let text = match is_there {
                     true => format!("{topic} is deleted, at index {index}\n"),
-                    false => format!("there was no topic {topic}, at index {index}{other}\n"),
+                    false => format!(
+                        "there was no topic {topic}, at index {index}{other}\n\
+                         a broker that is away may still have it: delete it again when that broker is back\n"
+                    ),
                 };
                 text + &missing(&changed)
             })?;

@@ -45,11 +45,6 @@ impl Failures {
         }
     }
 
-    /// Whether any of the requests may have been executed.
-    pub(super) fn maybe_done(&self) -> bool {
-        self.unknown.is_some()
-    }
-
     /// Whether no replica that answered admits the caller. Then repeating the call is useless.
     pub(super) fn is_not_admitted(&self) -> bool {
         let Cause::Refused { problem, .. } = &self.cause else { return false };
@@ -70,7 +65,7 @@ impl Failures {
     /// The error of a call that ends because of `error`. An earlier attempt may still have been executed.
     pub(super) fn stopped(self, error: CallError) -> CallError {
         match error {
-            CallError::Failed(cause) if self.maybe_done() => CallError::Unknown(cause),
+            CallError::Failed(cause) if self.unknown.is_some() => CallError::Unknown(cause),
             error => error,
         }
     }

@@ -1,6 +1,9 @@
 //! What people type by habit or mistake works, or the answer says what would be right.
 
 use std::fs;
+use std::time::Duration;
+
+use tokio::time::timeout;
 
 use super::{addresses, bodies};
 use crate::support::cluster::{Cluster, Settings};
@@ -29,7 +32,10 @@ async fn what_people_type_works_or_is_answered_with_what_is_right() {
         signpost(line, &variables).await.exits(1, &["did you mean orders?"]);
     }
     let deleted = signpost("topic delete order", &variables).await;
-    deleted.exits(0, &["there was no topic order,", "did you mean orders?"]);
+    deleted.exits(0, &["there was no topic order,", "did you mean orders?", "broker that is away"]);
+    let removed =
+        timeout(Duration::from_secs(30), cluster.as_admin(1, "cluster remove 9 --timeout 1m"));
+    removed.await.expect("not repeated").exits(1, &["refused: replica 9 is no member"]);
     let status = signpost("status", &variables).await;
     assert_eq!((status.code, status.stdout.lines().count()), (0, 4), "{status:?}");
 

@@ -194,7 +194,11 @@ impl ServiceCall {
                 let (is_deleted, missing) = (*change == TopicChange::Delete, &changed.missing);
                 let notice = html! {
                     div.note.good[missing.is_empty()].warn[!missing.is_empty()] {
-                        (name(topic)) @if is_deleted { " is deleted" } @else { " is saved" } ", at index " (changed.index) "."
+                        @if is_deleted && changed.changed == 0 {
+                            (name(topic)) " had no route. If a broker that is away has it, delete it again when that broker is back."
+                        } @else {
+                            (name(topic)) @if is_deleted { " is deleted" } @else { " is saved" } ", at index " (changed.index) "."
+                        }
                         @for of in missing.iter().take(MISSING_SHOWN) {
                             p { "Not yet on " (name(&of.broker)) ": " (sentence(&of.reason)) }
                         }

@@ -43,6 +43,9 @@ async fn nothing_is_done_that_the_preview_has_not_shown() {
     let done = scene.confirm(&admin, PutTopic, &again).await;
     let page = scene.get(&admin, done.header("location")).await;
     page.says(200, &["new is saved", "Not yet on broker-c"]);
+    let preview = scene.preview(&admin, DeleteTopic, &[("topic", "unknown")]).await;
+    let done = scene.confirm(&admin, DeleteTopic, &preview).await;
+    scene.get(&admin, done.header("location")).await.says(200, &["unknown had no route"]);
 }
 
 #[tokio::test(start_paused = true)]
