@@ -24,9 +24,7 @@ pub(crate) struct QueueLocks {
 
 impl QueueLocks {
     /// Gives the client the queues that no other has. Returns those that it now has.
-    /// Half of the table is reserved for groups that the broker knows, so that invented names cannot fill it.
-    pub(crate) fn acquire(&mut self, batch: LockBatch, known: bool, now_ms: i64) -> Vec<QueueRef> {
-        let limit = if known { LOCKS_MAX } else { LOCKS_MAX / 2 };
+    pub(crate) fn acquire(&mut self, batch: LockBatch, now_ms: i64) -> Vec<QueueRef> {
         let LockBatch { client_id, consumer_group, mq_set } = batch;
         let mut locked = Vec::new();
         for queue in mq_set {
@@ -34,7 +32,7 @@ impl QueueLocks {
             let held = self.locks.get(&key);
             let others =
                 held.is_some_and(|lock| lock.client != client_id && lock.until_ms > now_ms);
-            if others || (held.is_none() && self.locks.len() >= limit) {
+            if others || (held.is_none() && self.locks.len() >= LOCKS_MAX) {
                 continue;
             }
             let lock = Lock { client: client_id.clone(), until_ms: now_ms + LOCK_MS };
@@ -88,24 +86,20 @@ mod tests {
     #[test]
     fn a_queue_is_one_client_s_until_it_lets_go_or_falls_silent() {
         let mut locks = QueueLocks::default();
-        assert_eq!(locks.acquire(batch("a", "g", &[0, 1]), true, 0), [queue(0), queue(1)]);
-        assert_eq!(locks.acquire(batch("b", "g", &[0, 2]), true, 1), [queue(2)]);
-        assert_eq!(locks.acquire(batch("b", "h", &[0]), true, 1), [queue(0)], "another group");
+        assert_eq!(locks.acquire(batch("a", "g", &[0, 1]), 0), [queue(0), queue(1)]);
+        assert_eq!(locks.acquire(batch("b", "g", &[0, 2]), 1), [queue(2)]);
+        assert_eq!(locks.acquire(batch("b", "other", &[0]), 1), [queue(0)], "groups do not meet");
         locks.release(batch("b", "g", &[1]));
-        assert_eq!(locks.acquire(batch("b", "g", &[1]), true, 2), [], "not b's to give back");
+        assert_eq!(locks.acquire(batch("b", "g", &[1]), 2), [], "not b's to give back");
         locks.release(batch("a", "g", &[1]));
-        assert_eq!(locks.acquire(batch("b", "g", &[1]), true, 3), [queue(1)]);
+        assert_eq!(locks.acquire(batch("b", "g", &[1]), 3), [queue(1)]);
         // a asks again in time, and then no more.
-        assert_eq!(locks.acquire(batch("a", "g", &[0]), true, 50_000), [queue(0)]);
-        assert_eq!(locks.acquire(batch("b", "g", &[0]), true, 109_999), []);
-        assert_eq!(locks.acquire(batch("b", "g", &[0]), true, 110_000), [queue(0)]);
+        assert_eq!(locks.acquire(batch("a", "g", &[0]), 50_000), [queue(0)]);
+        assert_eq!(locks.acquire(batch("b", "g", &[0]), 109_999), []);
+        assert_eq!(locks.acquire(batch("b", "g", &[0]), 110_000), [queue(0)]);
         assert!(locks.is_ordered("g", 169_999) && !locks.is_ordered("f", 1));
         assert!(!locks.is_ordered("g", 170_000));
         locks.expire(170_000);
         assert!(locks.locks.is_empty());
-        // An invented group leaves room for the known ones.
-        let all: Vec<i32> = (0..).take(LOCKS_MAX).collect();
-        assert_eq!(locks.acquire(batch("a", "invented", &all), false, 0).len(), LOCKS_MAX / 2);
-        assert_eq!(locks.acquire(batch("b", "g", &all), true, 0).len(), LOCKS_MAX / 2);
     }
 }

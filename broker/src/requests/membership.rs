@@ -91,8 +91,7 @@ impl Service {
             queue.broker_name == self.config.name
                 && u32::try_from(queue.queue_id).is_ok_and(|id| id < queues)
         });
-        let known = self.groups.has(&batch.consumer_group);
-        let locked = self.locks.lock().acquire(batch, known, self.clock.now_ms());
+        let locked = self.locks.lock().acquire(batch, self.clock.now_ms());
         Ok(done().with_body(LockedQueues { locked }.to_json()))
     }
 
