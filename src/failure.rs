@@ -67,12 +67,7 @@ impl From<signpost_local::Error> for Failure {
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
         let code = if error.is_definite() { FAILED } else { UNKNOWN };
-        // The status of such a refusal, 503, would suggest an outage.
-        let refusal = error.problem().filter(|said| said.reason.as_deref() == Some("refused"));
-        match refusal {
-            Some(said) if code == FAILED => Self::failed(format!("refused: {}", said.detail)),
-            _ => Self { code, message: error.to_string() },
-        }
+        Failure { code, message: error.to_string() }
     }
 }
 

@@ -35,7 +35,7 @@ async fn what_people_type_works_or_is_answered_with_what_is_right() {
     deleted.exits(0, &["there was no topic order,", "did you mean orders?", "broker that is away"]);
     let removed =
         timeout(Duration::from_secs(30), cluster.as_admin(1, "cluster remove 9 --timeout 1m"));
-    removed.await.expect("not repeated").exits(1, &["refused: replica 9 is no member"]);
+    removed.await.expect("not repeated").exits(1, &["replica 9 is no member"]);
     let status = signpost("status", &variables).await;
     assert_eq!((status.code, status.stdout.lines().count()), (0, 4), "{status:?}");
 
