@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::{SinkExt as _, StreamExt as _};
 use signpost_raft::machine::{Index, NodeId};
 use signpost_raft::network::{Network, NetworkFuture, Stream};
-use signpost_raft::replica::{CallFuture, CallHandler};
+use signpost_raft::replica::CallFuture;
 use signpost_remoting::server::Listener;
 use signpost_remoting::{FrameCodec, RemotingCommand, ServerLimits, response, serve};
 use signpost_testkit::lock;
@@ -104,15 +104,6 @@ impl Network for Hosts {
     }
 }
 
-/// Answers the calls to a replica in its place.
-struct FakePeer<F>(F);
-
-impl<F: Fn(Vec<u8>) -> CallFuture + Send + Sync + 'static> CallHandler for FakePeer<F> {
-    fn handle(&self, _from: NodeId, request: Vec<u8>) -> CallFuture {
-        self.0(request)
-    }
-}
-
 struct Arrivals(mpsc::UnboundedReceiver<DuplexStream>);
 
 impl Listener for Arrivals {
@@ -147,7 +138,7 @@ impl Replica {
         to: NodeId,
         answer: impl Fn(Vec<u8>) -> CallFuture + Send + Sync + 'static,
     ) {
-        self.log.set_peer_of(to, Arc::new(FakePeer(answer)));
+        self.log.set_peer_of(to, Arc::new(answer));
     }
 
     pub(super) fn connect(&self) -> Wire {
