@@ -60,8 +60,9 @@ impl ExtFields {
 
     /// Sets the fields whose names and values are parts of this text.
     pub(crate) fn set_parts(&mut self, text: &str, mut parts: Vec<Entry>) {
-        let key = |part: &Entry| &text[part.key.range()];
-        if !parts.is_sorted_by(|one, next| key(one) < key(next)) {
+        let key = |part: &Entry| &text.as_bytes()[part.key.range()];
+        // Names differ within their first bytes, so a loop is faster than a call of `memcmp`.
+        if !parts.is_sorted_by(|one, next| key(one).iter().lt(key(next))) {
             parts.sort_by_key(key);
             // If a name occurs twice, the last value counts. The sort is stable.
             parts.reverse();
@@ -84,10 +85,12 @@ impl ExtFields {
     }
 
     /// The value of a field.
+    #[inline]
     pub fn get(&self, key: &str) -> Option<&str> {
         let entry = if self.entries.len() <= LINEAR_SEARCH_MAX {
-            // Most names differ in length, which makes the comparison fast.
-            self.entries.iter().find(|entry| self.slice(entry.key) == key)
+            // Most names differ in length, and after inlining the caller's name is a constant.
+            let (text, key) = (self.text.as_bytes(), key.as_bytes());
+            self.entries.iter().find(|entry| text.get(entry.key.range()) == Some(key))
         } else {
             self.find(key).ok().map(|at| &self.entries[at])
         };

@@ -36,6 +36,9 @@ impl Outbox {
         time_limits: &mut TimeLimits,
         cx: &mut Context<'_>,
     ) -> std::io::Result<bool> {
+        if self.is_empty() {
+            return Ok(false);
+        }
         let mut has_written = false;
         while !self.bytes.is_empty() {
             match Pin::new(&mut *io).poll_write(cx, &self.bytes) {

@@ -58,7 +58,7 @@ fn text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok()
 }
 
-/// The bytes that have not been read yet.
+/// The bytes that have not been read yet. Reading strings and integers is inlined, so that the position stays in registers.
 struct Scan<'h> {
     rest: &'h [u8],
 }
@@ -110,6 +110,7 @@ impl<'h> Scan<'h> {
     }
 
     /// A string's content.
+    #[inline(always)]
     fn string(&mut self) -> Option<&'h [u8]> {
         let rest = self.rest.strip_prefix(b"\"")?;
         let content = &rest[..string_end(rest)?];
@@ -128,6 +129,7 @@ impl<'h> Scan<'h> {
         is_json.then_some(literal)
     }
 
+    #[inline(always)]
     fn integer(&mut self) -> Option<i32> {
         let negative = self.take(b"-").is_some();
         let (mut value, mut digits) = (0_i64, 0_u32);
@@ -144,6 +146,7 @@ impl<'h> Scan<'h> {
 }
 
 /// The position of the first quotation mark, backslash or control character.
+#[inline(always)]
 fn string_end(bytes: &[u8]) -> Option<usize> {
     const EACH: u64 = u64::from_ne_bytes([1; 8]);
     const HIGH: u64 = EACH << 7;
