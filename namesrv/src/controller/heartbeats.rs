@@ -116,6 +116,16 @@ struct Entry {
     allowed_at: Option<Index>,
 }
 
+impl Entry {
+    /// Whether a heartbeat comes in time, and has the time-out and the master epoch of the previous one.
+    fn expects(&self, timeout: Duration, progress: Option<Progress>, now: Duration) -> bool {
+        let epoch = |progress: Option<Progress>| Some(progress?.epoch);
+        now < self.at + timeout
+            && timeout == self.beat.timeout
+            && epoch(progress) == epoch(self.beat.progress)
+    }
+}
+
 /// Stands for a broker's name, cluster, id and address: their hash, with a key that is this process's secret.
 type Fingerprint = u64;
 
@@ -126,6 +136,8 @@ pub(super) struct Heartbeats {
     entries: HashMap<Fingerprint, Entry>,
     by_name: HashMap<BrokerName, Vec<Fingerprint>>,
     by_connection: BTreeMap<u64, BTreeSet<Fingerprint>>,
+    /// Rises with whatever may put a group in doubt: an unexpected heartbeat, a closed connection, or a broker's stop or return.
+    pub(super) revision: u64,
 }
 
 impl Heartbeats {
@@ -138,6 +150,7 @@ impl Heartbeats {
         let is_full = self.entries.len() >= BROKERS_MAX;
         match self.entries.get_mut(&broker) {
             Some(entry) if entry.connection.is_some_and(|(id, _)| id == connection) => {
+                self.revision += u64::from(!entry.expects(beat.timeout, beat.progress, now));
                 (entry.beat, entry.at, entry.checked_at) = (beat, now, now);
                 return;
             }
@@ -151,6 +164,7 @@ impl Heartbeats {
                 of_name.push(broker);
             }
         }
+        self.revision += 1;
         self.by_connection.entry(connection).or_default().insert(broker);
         let connection = Some((connection, now));
         let entry = Entry {
@@ -180,21 +194,23 @@ impl Heartbeats {
                 && entry.beat.is_callable
                 && now < entry.checked_at + CHECK_HOLDS_FOR
         });
-        let Some(Entry { beat, at, allowed_at, .. }) = known else { return false };
+        let Some(entry) = known else { return false };
         match permission {
-            Permission::Judged(index) => *allowed_at = index,
-            Permission::AsBefore(index) if *allowed_at == Some(index) => {}
+            Permission::Judged(index) => entry.allowed_at = index,
+            Permission::AsBefore(index) if entry.allowed_at == Some(index) => {}
             Permission::AsBefore(_) => return false,
         }
-        (beat.timeout, beat.progress, beat.priority) =
+        self.revision += u64::from(!entry.expects(again.timeout, Some(again.progress), now));
+        (entry.beat.timeout, entry.beat.progress, entry.beat.priority) =
             (again.timeout, Some(again.progress), again.priority);
-        *at = now;
+        entry.at = now;
         true
     }
 
     /// A connection has ended. Returns whether it has brought heartbeats.
     pub(super) fn ended(&mut self, connection: u64) -> bool {
         let Some(brokers) = self.by_connection.remove(&connection) else { return false };
+        self.revision += 1;
         for broker in brokers {
             if let Some(entry) = self.entries.get_mut(&broker) {
                 entry.connection.take_if(|(id, _)| *id == connection);
@@ -219,6 +235,7 @@ impl Heartbeats {
                 (entry.unregistered_at, is_known) = (at, true);
             }
         }
+        self.revision += u64::from(is_known);
         is_known
     }
 

@@ -171,10 +171,16 @@ fn only_the_same_broker_on_the_same_connection_is_heard_without_a_check() {
     ] {
         assert!(!heartbeats.hear_again(connection, &again, judged, seconds * SECOND), "{what}");
     }
-    assert!(heartbeats.hear_again(7, &again, judged, 4 * SECOND));
+    // The first has a new time-out and epoch, the second is expected, and the third is late.
+    for (seconds, revision) in [(0, 3), (0, 3), (4, 4)] {
+        assert!(heartbeats.hear_again(7, &again, judged, seconds * SECOND));
+        assert_eq!(heartbeats.revision, revision);
+    }
     let heard = heartbeats.of(name, 5 * SECOND).next().expect("it is known");
     let said = Beat { timeout: SECOND, progress: Some(progress), priority: 3, ..beat(1) };
     assert_eq!((heard.beat, heard.age, heard.open_for), (said, SECOND, Some(5 * SECOND)));
+    assert!(heartbeats.set_unregistered(name, address, Some(5 * SECOND)) && heartbeats.ended(7));
+    assert_eq!(heartbeats.revision, 6);
 }
 
 #[test]
@@ -301,5 +307,27 @@ async fn a_leader_elects_nobody_in_a_new_term_until_it_has_caught_up() {
         scene.log.set_rounds(Rounds::Confirm);
         sleep(SECOND).await;
         assert_eq!(master(), Some(2));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_skips_looks_still_acts_on_each_unexpected_heartbeat() {
+    let slave = Beat { address: "a-2:10911".into(), timeout: 600 * SECOND, ..beat(2) };
+    let later = Some(Progress { epoch: 7, max_offset: 0 });
+    let impatient =
+        Beat { address: "a-1:10911".into(), timeout: SECOND, progress: None, ..beat(1) };
+    for (beat, epoch_and_members) in
+        [(Beat { progress: later, ..slave }, (7, 2)), (beat(3), (1, 3)), (impatient, (2, 2))]
+    {
+        let scene = Scene::new();
+        scene.log.set_status(|status| status.members.truncate(1));
+        scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
+        scene.log.add_pair(&scene.service, "a", true);
+        // All notices are sent by then, and the next regular look is more than 3 s away.
+        sleep(5 * SECOND).await;
+        scene.service.controller.hear(0, "a", Beat { is_callable: false, ..beat });
+        sleep(3 * SECOND).await;
+        let group = scene.tables().group("a").map(|of| (of.master_epoch, of.members.len()));
+        assert_eq!(group, Some(epoch_and_members));
     }
 }

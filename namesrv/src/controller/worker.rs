@@ -19,8 +19,11 @@ use crate::service::NameService;
 
 /// The pause between two looks while any group is in doubt.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// The longest pause while none is. A look at a thousand groups costs as much as a hundred of their heartbeats.
+/// The longest pause while none is.
 const CALM_INTERVAL: Duration = Duration::from_secs(2);
+/// A look at a thousand groups costs as much as several hundred of their heartbeats. So while all groups are well, looks are
+/// skipped until the tables or the heartbeats' revision change, a master may count as silent, or this time has passed.
+const SKIPPED_FOR_MAX: Duration = Duration::from_secs(10);
 /// After news the pause begins so short and doubles: the other replicas see the same a moment later.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The pause between two sweeps of the heartbeats.
@@ -80,9 +83,17 @@ impl NameService {
             let still_leads =
                 |status: &Status| status.role == Role::Leader && status.term == round.term;
             let (mut notices, mut pause) = (Notices::default(), FIRST_PAUSE);
+            let (mut last_inputs, mut calm_until) = (None, Instant::now());
             while still_leads(&status.borrow()) {
-                let calm_for = self.look_at_groups(&mut notices, &mut troubles).await;
-                pause = pause.min(calm_for.clamp(INTERVAL, CALM_INTERVAL));
+                let inputs = Some((self.reads.applied(), self.controller.heartbeats().revision));
+                if inputs == last_inputs && Instant::now() < calm_until {
+                    troubles.follow(self, &[]);
+                } else {
+                    let calm_for = self.look_at_groups(&mut notices, &mut troubles).await;
+                    calm_until = Instant::now() + calm_for.min(SKIPPED_FOR_MAX);
+                    last_inputs = inputs;
+                }
+                pause = pause.min((calm_until - Instant::now()).clamp(INTERVAL, CALM_INTERVAL));
                 pause = tokio::select! {
                     () = sleep(pause) => 2 * pause,
                     // Connections that end one after the other must not keep the leader busy.

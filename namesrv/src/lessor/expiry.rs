@@ -74,7 +74,11 @@ impl Lessor {
             return;
         }
         self.counters.scans.fetch_add(1, Ordering::Relaxed);
-        state.reconcile(&self.published.load().tables, now);
+        // Heartbeats write nothing, so most scans find the same tables as the previous one.
+        let view = self.published.load();
+        if state.reconciled_index.replace(view.applied) != Some(view.applied) {
+            state.reconcile(&view.tables, now);
+        }
         let overdue = state.leases.overdue(now);
         self.begin_expiries(state, overdue, None, ExpiryCause::Silent);
     }

@@ -21,6 +21,8 @@ pub(super) struct LessorState {
     /// Expiries that this replica has proposed and whose outcome it does not know yet. They outlast a change of term:
     /// the lease is expiring for as long as the proposal may still reach a log.
     pub(super) pending: BTreeMap<(BrokerKey, Index), watch::Sender<ExpiryOutcome>>,
+    /// The index of the tables with which the last scan has reconciled the leases.
+    pub(super) reconciled_index: Option<Index>,
 }
 
 impl LessorState {
@@ -31,6 +33,7 @@ impl LessorState {
             leases: Leases::new(2 * config.timings.election_timeout_max),
             brake: Brake::new(config.brake),
             pending: BTreeMap::new(),
+            reconciled_index: None,
         }
     }
 
