@@ -75,11 +75,11 @@ impl Service {
             let topic = self.ensure_topic(&message.topic, queues).await?;
             check_writable(&message.topic, &topic)?;
             message.queue_id = self.choose_queue(&topic);
-            self.schedule.delay_if_asked(&mut message)?;
         }
         message.reconsume_times = message.reconsume_times.saturating_add(1);
         message.store_host = self.store_host;
         let _removal_blocked = self.topics.block_removal(&message.topic)?;
+        self.schedule.delay_if_asked(&mut message)?;
         Ok(Some(self.storing(|store| store.append(vec![message]))?))
     }
 

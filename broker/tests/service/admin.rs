@@ -150,7 +150,7 @@ async fn metrics_have_rocketmq_s_names() {
         assert!(said.contains(&line), "{line}\nin\n{said}");
     }
     assert!(said.contains("rocketmq_storage_size{") && answer.status == 200, "{said}");
-    // Counters go with their group (207), and with their topic (215).
+    // Counters are removed with their group (207), and with their topic (215).
     for (code, name, left) in [(207, ("groupName", "g"), 2), (215, ("topic", "T"), 0)] {
         assert_eq!(consumer.call(code, &[name]).await.code, 0);
         let counter = format!("_total{{{labels},topic=");
