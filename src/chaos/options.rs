@@ -48,7 +48,7 @@ pub(crate) struct ChaosArgs {
     #[arg(long, value_name = "N")]
     pub(crate) seed: Option<u64>,
     /// Many runs, one for each of these seeds, such as 1..=100; ends with one summary
-    #[arg(long, value_name = "FROM..=TO", value_parser = parse_seeds, conflicts_with_all = ["seed", "observe", "history", "data_dir"])]
+    #[arg(long, value_name = "FROM..=TO", value_parser = parse_seeds, conflicts_with_all = ["seed", "observe", "history"])]
     pub(crate) seeds: Option<(u64, u64)>,
     /// So many of these runs go on at the same time
     #[arg(long, value_name = "N", default_value = "1", value_parser = parse_at_once)]

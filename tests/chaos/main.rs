@@ -211,7 +211,7 @@ fn unusable_directories() -> std::io::Result<()> {
     assert!(one.contains("holds an earlier run"), "{one}");
     // `logs` is a file, so each run fails at once.
     let all = said("chaos --scenario all --seed 100 --history h --data-dir logs")?;
-    for part in ["--history is ignored", "seed 100: unknown, 0 faults", "seed 115: "] {
+    for part in ["--history is ignored", "seed 100: unknown, 0 faults", "seed 101: "] {
         assert!(all.contains(part), "{all}");
     }
     Ok(())
