@@ -7,7 +7,7 @@
 //! | sent, no answer; 504 and other 5xx | next replica | next replica | **unknown** |
 //! | 503, 421, 429 of a proxy | next replica | next replica | **unknown** |
 //! | 401 of a replica to a token or certificate | each replica once | each replica once | each replica once |
-//! | 503 `refused` to a change of access control, or of an unknown member | failed | failed | failed |
+//! | 503 `refused` to a change of access control, or to promoting or removing a non-member | failed | failed | failed |
 //! | other 4xx | failed | failed | failed |
 //!
 //! Answers of replicas have the header `Signpost-Index`. A proxy (Envoy) also answers 503 when the connection to the

@@ -163,13 +163,13 @@ pub struct Limits {
     /// they are fewer than the log accepts from one peer (`raft/src/peer/calls.rs`).
     #[arg(skip = 4_096_usize)]
     pub forwards_in_flight: usize,
-    /// Calls from other replicas that are being answered, except those for leases and broker groups.
+    /// Calls from other replicas that are being answered, except vital ones (`Request::is_vital`).
     #[arg(skip = 32_768_usize)]
     pub forwarded_in_flight: usize,
     /// Registrations that wait for another one of the same or another broker.
     #[arg(skip = 4_096_usize)]
     pub registrations_waiting: usize,
-    /// Reads that wait for a read-index round or for an index. As many heartbeats may wait for a round.
+    /// Reads that wait for a read-index round or for an index. Heartbeats have a separate limit of the same size.
     #[arg(skip = 65_536_usize)]
     pub reads_waiting: usize,
     /// Waiting reads.

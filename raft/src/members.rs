@@ -162,6 +162,7 @@ impl RunningReplica {
     pub async fn remove(&self, id: NodeId, deadline: Instant) -> Result<Index, MemberError> {
         let guard @ MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
         let Some(member) = members.iter().find(|member| member.id == id) else {
+            // By these words, here and above, clients know that repeating the call is useless.
             return refused(format!("replica {id} is no member"));
         };
         let ids = BTreeSet::from([id]);

@@ -83,7 +83,7 @@ pub(super) fn judge(
         UNANSWERED.clone_into(&mut problem.title);
     }
     let other_history = problem.conflict() == Some(Conflict::OtherHistory);
-    // Other refusals of a change of the members may pass. Replicas of all releases use these words.
+    // Other refusals of a membership change may be temporary. Replicas of all releases use these words.
     let for_good = (request.refused_for_good || problem.detail.ends_with(" is no member"))
         && matches!(problem.reason.as_deref(), Some("refused" | "cluster-version"));
     let cause = Cause::Refused { problem, retry_after, replica: raw.freshness.replica };

@@ -49,6 +49,7 @@ impl NameService {
         caller: &Caller,
         deadline: Instant,
     ) -> Result<UpgradeFinished, ServiceError> {
+        let _permit = self.rounds.read_limit.acquire()?;
         let round = self.rounds.confirm_as_leader(deadline).await?;
         let cluster_version = self.access.cluster_version();
         if cluster_version >= SUPPORTED_VERSION {
