@@ -1,11 +1,11 @@
 //! Slots for connections. When all are taken, a few more connections are accepted for one request each: requests of
-//! health checks and operators are answered, others only if a slot becomes free soon.
+//! health checks and operators and the heartbeats of leases are answered, others only if a slot becomes free soon.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
 use crate::mutex::lock;
@@ -13,8 +13,10 @@ use crate::mutex::lock;
 /// Connections that are accepted when all slots are taken.
 const EXTRA: usize = 64;
 
-/// How many of their requests may wait for a slot. The other half is kept for health checks and operators.
+/// How many of their requests may wait for a slot, and how many may be heartbeats. The rest is kept for health checks
+/// and operators.
 const WAITING: usize = EXTRA / 2;
+const HEARTBEATS: usize = EXTRA / 4;
 
 /// How long a request may wait for a slot.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -30,6 +32,7 @@ pub(super) struct ConnectionSlots {
     regular: Arc<Semaphore>,
     extra: Arc<Semaphore>,
     waiting: Semaphore,
+    heartbeats: Semaphore,
     limit: usize,
     warned_at: Mutex<Option<Instant>>,
 }
@@ -49,6 +52,7 @@ impl ConnectionSlots {
             regular: semaphore(limit),
             extra: semaphore(EXTRA),
             waiting: Semaphore::new(WAITING),
+            heartbeats: Semaphore::new(HEARTBEATS),
             limit,
             warned_at: Mutex::default(),
         })
@@ -72,7 +76,7 @@ impl ConnectionSlots {
             tracing::warn!(
                 connections = self.limit,
                 "all connections that --connections-max allows are open: new ones wait, and are refused after {} s; \
-                 health checks and operators are still answered",
+                 health checks, operators and heartbeats are still answered",
                 WAIT_MAX.as_secs()
             );
         }
@@ -100,6 +104,12 @@ impl ConnectionSlot {
     fn become_regular(&self, permit: OwnedSemaphorePermit) {
         *lock(&self.permit) = permit;
         self.is_extra.store(false, Ordering::Relaxed);
+    }
+
+    /// Lets the heartbeat of a lease be answered without a regular slot, so that readers cannot make a live broker expire.
+    pub(super) fn admit_heartbeat(&self, path: &str) -> Option<SemaphorePermit<'_>> {
+        let is_heartbeat = path.starts_with("/v1/brokers/") && path.ends_with("/heartbeat");
+        is_heartbeat.then(|| self.slots.heartbeats.try_acquire().ok())?
     }
 
     /// Waits for a regular slot, and returns whether there was one in time.
@@ -168,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waiting_requests_leave_half_of_the_extra_slots_to_operators() {
+    async fn waiting_requests_and_heartbeats_leave_extra_slots_to_operators() {
         let slots = ConnectionSlots::new(0);
         let extra = join_all((0..WAITING).map(|_| slots.next())).await;
         let begun = Instant::now();
@@ -180,5 +190,8 @@ mod tests {
             begun.elapsed()
         });
         assert_eq!(refused_after, Duration::ZERO);
+        let admit = |_| last.admit_heartbeat("/v1/brokers/C/a/0/heartbeat");
+        let admitted: Vec<_> = (0..EXTRA).filter_map(admit).collect();
+        assert_eq!(admitted.len(), HEARTBEATS);
     }
 }

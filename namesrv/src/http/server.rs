@@ -33,7 +33,7 @@ use crate::errors::ServiceError;
 #[derive(Debug, Clone)]
 pub struct ServeLimits {
     /// Connections that may be open at once. Requests on further ones wait a few seconds and are then refused, except
-    /// those of health checks and operators.
+    /// those of health checks and operators, and the heartbeats of leases.
     pub connections_max: usize,
     /// How long a request's head may take to arrive, and how long a connection may be idle. It is closed after this
     /// time to twice this time.
@@ -171,7 +171,8 @@ impl ServedConnection {
     /// Answers a request on a connection beyond the limit. The connection is closed afterwards, unless it has got a
     /// regular slot.
     async fn answer_beyond_the_limit(&self, request: hyper::Request<Incoming>) -> Response {
-        let mut response = if is_for_operators(request.uri().path()) {
+        let heartbeat = self.slot.admit_heartbeat(request.uri().path());
+        let mut response = if heartbeat.is_some() || is_for_operators(request.uri().path()) {
             self.api.answer(request, &self.client).await
         } else if self.slot.upgrade().await {
             return self.api.answer(request, &self.client).await;

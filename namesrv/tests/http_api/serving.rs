@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::fixture::TestApi;
+use crate::fixture::{BROKER, TestApi};
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -116,6 +116,18 @@ async fn connections_beyond_the_bound_wait_for_a_place() {
     drop(first);
     is_answered(&mut third).await;
     drop((second, third));
+    served.end().await;
+}
+
+#[tokio::test]
+async fn a_lease_is_renewed_although_no_connection_is_free() {
+    let served = serving(ServeLimits { connections_max: 0, ..ServeLimits::default() }).await;
+    let epoch = served.api.register("broker-a", &[]).await;
+    let body = format!(r#"{{"incarnation":7,"epoch":{epoch}}}"#);
+    let headers = format!("content-type: application/json\r\ncontent-length: {}", body.len());
+    let request = format!("POST {BROKER}/heartbeat HTTP/1.1\r\nhost: x\r\n{headers}\r\n\r\n{body}");
+    let heard = hear_all(&mut served.sent(&request).await).await;
+    assert!(heard.starts_with("HTTP/1.1 200") && heard.contains("connection: close"), "{heard}");
     served.end().await;
 }
 
