@@ -117,12 +117,18 @@ struct Entry {
 }
 
 impl Entry {
-    /// Whether a heartbeat comes in time, and has the time-out and the master epoch of the previous one.
+    fn is_stopping(&self, now: Duration) -> bool {
+        self.unregistered_at.is_some_and(|at| now < at + STOPPING_FOR)
+    }
+
+    /// Whether a heartbeat comes in time, has the time-out and the master epoch of the previous one, and is not the first
+    /// since the broker ceased to count as stopping.
     fn expects(&self, timeout: Duration, progress: Option<Progress>, now: Duration) -> bool {
         let epoch = |progress: Option<Progress>| Some(progress?.epoch);
         now < self.at + timeout
             && timeout == self.beat.timeout
             && epoch(progress) == epoch(self.beat.progress)
+            && self.is_stopping(now) == self.is_stopping(self.at)
     }
 }
 
@@ -246,7 +252,7 @@ impl Heartbeats {
             beat: entry.beat.clone(),
             age: now.saturating_sub(entry.at),
             open_for: entry.connection.map(|(_, since)| now.saturating_sub(since)),
-            is_stopping: entry.unregistered_at.is_some_and(|at| now < at + STOPPING_FOR),
+            is_stopping: entry.is_stopping(now),
         })
     }
 

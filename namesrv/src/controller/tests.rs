@@ -179,8 +179,13 @@ fn only_the_same_broker_on_the_same_connection_is_heard_without_a_check() {
     let heard = heartbeats.of(name, 5 * SECOND).next().expect("it is known");
     let said = Beat { timeout: SECOND, progress: Some(progress), priority: 3, ..beat(1) };
     assert_eq!((heard.beat, heard.age, heard.open_for), (said, SECOND, Some(5 * SECOND)));
-    assert!(heartbeats.set_unregistered(name, address, Some(5 * SECOND)) && heartbeats.ended(7));
-    assert_eq!(heartbeats.revision, 6);
+    assert!(heartbeats.set_unregistered(name, address, Some(5 * SECOND)));
+    // The first is late, the second is expected, and at the third the broker has outlived its stop.
+    for (seconds, revision) in [(33, 6), (34, 6), (35, 7), (36, 7)] {
+        heartbeats.hear(7, name, beat(1), seconds * SECOND);
+        assert_eq!(heartbeats.revision, revision);
+    }
+    assert!(heartbeats.ended(7) && heartbeats.revision == 8);
 }
 
 #[test]
