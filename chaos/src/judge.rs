@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::checks::findings::{CheckResults, Judged, Violation};
 use crate::checks::leases;
-use crate::checks::stock::{self, RemovalBounds};
+use crate::checks::stock::{self, REFUSED, RemovalBounds, SILENT};
 use crate::checks::{self, Evidence, harmless, sends};
 use crate::claims::{self, CLAIMS, Claim, NotMade, Row};
 use crate::coverage::{self, Failover};
@@ -21,10 +21,6 @@ const COMMIT: Duration = Duration::from_secs(1);
 /// A leader counts its rounds as broken only when none was confirmed for so long: twice the longest
 /// election timeout. Shorter breaks, in which no scan counts, cannot be seen from outside.
 const UNSEEN_BREAK: Duration = Duration::from_secs(1);
-/// A stock broker whose port refuses is gone within this time.
-const REFUSED: Duration = Duration::from_millis(1_500);
-/// A silent one within this time after its ttl.
-const SILENT: Duration = Duration::from_secs(2);
 /// The value of the replicas' option `brake-share` with which the mass-expiry brake never holds.
 const NO_BRAKE: &str = "1.0";
 

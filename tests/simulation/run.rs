@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use signpost_chaos::checks::convergence::{Convergence, is_uniform};
 use signpost_chaos::checks::findings::Violation;
-use signpost_chaos::checks::stock::{self, RemovalBounds};
+use signpost_chaos::checks::stock::{self, REFUSED, RemovalBounds, SILENT};
 use signpost_chaos::checks::{self, Evidence, agreement};
 use signpost_chaos::history::Operation;
 use signpost_chaos::random::Random;
@@ -52,10 +52,7 @@ const REST_WITHIN: Duration = ELECTION_MAX.saturating_mul(10);
 /// a connection to a machine that lost its power must be found dead first. Each run counts how long it really took.
 const REST_AT_LAST: Duration = Duration::from_secs(20);
 
-/// How long after its end a stock broker may be listed whose port refuses, and how long after its ttl a silent one.
-const REFUSED: Duration = Duration::from_millis(1_500);
-const SILENT: Duration = Duration::from_secs(2);
-/// Over slow links the former is the grace, a log entry's syncs, and so many messages, one after the other.
+/// Over slow links [`REFUSED`] is the grace, a log entry's syncs, and so many messages, one after the other.
 const GRACE_AND_SYNCS: Duration = Duration::from_millis(1_200);
 const MESSAGES_UNTIL_GONE: u32 = 16;
 
