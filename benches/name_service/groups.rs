@@ -2,12 +2,10 @@
 //! replaces a master that has ended. The brokers are scripts, so the time that a real one needs to change its role is not
 //! in it.
 
-use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
-use signpost_local::usage;
 use signpost_testkit::group_broker::GroupBroker;
 use signpost_testkit::report;
 use tokio::time::{Instant, sleep};
@@ -87,7 +85,7 @@ pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
 
 /// The share of a core that each of these processes uses in the next seconds.
 async fn shares<const N: usize>(pids: [u32; N], seconds: u64) -> Result<[f64; N]> {
-    let used = || pids.iter().map(|pid| usage::cpu_time(*pid)).collect::<io::Result<Vec<_>>>();
+    let used = || pids.iter().map(|pid| cluster::cpu_time(&[*pid])).collect::<Result<Vec<_>>>();
     let (before, begun) = (used()?, Instant::now());
     sleep(Duration::from_secs(seconds)).await;
     let (after, span) = (used()?, begun.elapsed());

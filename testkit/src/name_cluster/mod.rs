@@ -36,7 +36,7 @@ pub enum Mode {
 }
 
 /// An answer given instead of the real one.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Scripted {
     pub status: u16,
     pub body: String,
@@ -50,8 +50,7 @@ pub struct Scripted {
 impl Scripted {
     /// As a proxy answers, without any of a replica's headers.
     pub fn status(status: u16) -> Self {
-        let delay = Duration::ZERO;
-        Self { status, body: String::new(), headers: Vec::new(), executed: false, delay }
+        Self { status, ..Self::default() }
     }
 
     /// As a replica answers.
