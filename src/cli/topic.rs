@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
-use signpost_client::types::{MissingBroker, Route, TopicChanged, TopicConfig, TopicSettings};
+use signpost_client::types::{MissingBroker, QueueData, TopicChanged, TopicConfig, TopicSettings};
 use signpost_client::{Client, ReadMode};
 
 use super::target::{Freshness, Target, other_topic};
@@ -40,8 +40,8 @@ enum TopicAction {
 
 /// Creates a topic, or changes its queues, in the routes and on its brokers
 ///
-/// What is not named stays as it is; a new topic has 16 queues to read and to write. Brokers that cannot be
-/// reached are named. They get the change when they are back.
+/// What is not named stays as it is; on a broker that does not have the topic yet, it gets 16 queues to read and
+/// to write. Brokers that cannot be reached are named. They get the change when they are back.
 #[derive(Debug, Args)]
 struct Create {
     /// The topic
@@ -122,9 +122,10 @@ async fn run_create(client: &Client, create: &Create, format: Format) -> Result<
         order: create.order,
         ..TopicSettings::default()
     };
+    let before = client.route(&create.topic, ReadMode::Linearizable).await?.value;
+    let before = before.unwrap_or_default().queue_datas;
     if let (Some(read), false) = (create.read_queues, create.force) {
-        let route = client.route(&create.topic, ReadMode::Linearizable).await?.value;
-        let written = written_queues(route.as_ref(), &names, create.write_queues);
+        let written = written_queues(&before, &names, create.write_queues);
         if read < written {
             return Err(Failure::usage(format!(
                 "with {read} queues to read and {written} to write, nobody would read the messages in {} of them: \
@@ -133,25 +134,42 @@ async fn run_create(client: &Client, create: &Create, format: Format) -> Result<
             )));
         }
     }
-    let brokers: BTreeMap<String, TopicSettings> =
-        names.into_iter().map(|name| (name, settings)).collect();
-    let on = brokers.keys().cloned().collect::<Vec<_>>().join(", ");
+    let brokers: BTreeMap<_, _> = names.into_iter().map(|name| (name, settings)).collect();
+    let names: Vec<String> = brokers.keys().cloned().collect();
     let changed = client.change_topic(&create.topic, brokers).await?.value;
-    output::answer(format, &changed, || {
-        format!("{} is on {on}, at index {}\n", create.topic, changed.index) + &missing(&changed)
-    })?;
-    Ok(())
+    for warning in names.iter().filter_map(|broker| warning(create, &before, broker)) {
+        output::complain(format!("signpost: {warning}"));
+    }
+    let text = format!("{} is on {}, at index {}\n", create.topic, names.join(", "), changed.index);
+    Ok(output::answer(format, &changed, || text + &missing(&changed))?)
+}
+
+/// What the change of an existing topic does at this broker that the user may not have meant.
+fn warning(create: &Create, before: &[QueueData], broker: &str) -> Option<String> {
+    let (topic, new) = (&create.topic, TopicConfig::default());
+    if let Some(present) = before.iter().find(|queues| queues.broker_name == broker) {
+        let former = present.read_queue_nums;
+        let read = create.read_queues.filter(|read| *read < former)?;
+        return Some(format!(
+            "{topic} on {broker} has {read} queues to read instead of {former}: nobody reads messages \
+             that are stored in the others; --read-queues {former} shows them again"
+        ));
+    }
+    let write = create.write_queues.unwrap_or(new.write_queue_nums);
+    let read = create.read_queues.unwrap_or(new.read_queue_nums.max(write));
+    let perm = create.perm.unwrap_or(new.perm);
+    (!before.is_empty()).then_some(format!(
+        "{topic} is new on {broker}, with {read} queues to read, {write} to write and permission \
+         {perm}; --brokers limits a change to the brokers that it names"
+    ))
 }
 
 /// How many queues producers will write on one of these brokers, at most.
-fn written_queues(route: Option<&Route>, brokers: &[String], named: Option<u32>) -> u32 {
-    let present = |broker: &String| {
-        let mut queues = route.into_iter().flat_map(|route| &route.queue_datas);
-        queues.find(|queues| queues.broker_name == *broker).map(|queues| queues.write_queue_nums)
-    };
+fn written_queues(before: &[QueueData], brokers: &[String], named: Option<u32>) -> u32 {
+    let present = |broker: &String| before.iter().find(|queues| queues.broker_name == *broker);
     let new = TopicConfig::default().write_queue_nums;
-    let most = brokers.iter().map(|broker| present(broker).unwrap_or(new)).max();
-    named.or(most).unwrap_or(new)
+    let each = brokers.iter().map(|broker| present(broker).map_or(new, |of| of.write_queue_nums));
+    named.or(each.max()).unwrap_or(new)
 }
 
 /// A line for each broker that does not have the change yet.
@@ -176,8 +194,6 @@ async fn brokers_of(client: &Client, cluster: Option<&str>) -> Result<Vec<String
 
 #[cfg(test)]
 mod tests {
-    use signpost_client::types::QueueData;
-
     use super::*;
 
     #[test]
@@ -187,15 +203,14 @@ mod tests {
             write_queue_nums,
             ..QueueData::default()
         };
-        let route = Route { queue_datas: vec![queues("a", 4), queues("b", 8)], ..Route::default() };
         let written = |names: &[&str], named| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            written_queues(Some(&route), &names, named)
+            written_queues(&[queues("a", 4), queues("b", 8)], &names, named)
         };
         assert_eq!(written(&["a"], None), 4);
         assert_eq!(written(&["a", "b"], None), 8);
         assert_eq!(written(&["a", "c"], None), 16);
         assert_eq!(written(&["a", "b"], Some(2)), 2);
-        assert_eq!(written_queues(None, &["a".to_owned()], None), 16);
+        assert_eq!(written_queues(&[], &["a".to_owned()], None), 16);
     }
 }

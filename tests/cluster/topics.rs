@@ -76,7 +76,7 @@ async fn a_broker_that_was_away_does_not_bring_a_deleted_topic_into_the_routes_f
 
 #[tokio::test]
 async fn more_queues_are_written_and_read_at_once() {
-    let (cluster, _broker) = Cluster::with_broker(Settings::ttl(TTL)).await;
+    let (mut cluster, _broker) = Cluster::with_broker(Settings::ttl(TTL)).await;
     cluster.signpost("topic create t --read-queues 4 --write-queues 4").await.ok();
     cluster.produce_once("--topic t --count 8").await;
     cluster.signpost("topic create t --write-queues 32").await.ok();
@@ -86,6 +86,13 @@ async fn more_queues_are_written_and_read_at_once() {
     assert!(shrunk.code != 0 && shrunk.stderr.contains("--force"), "{shrunk:?}");
     cluster.signpost("topic create t --read-queues 8 --force").await.ok();
     assert!(consumed(&cluster, "t").await < 648, "nobody reads the others");
+
+    let fewer = cluster.signpost("topic create t --read-queues 2 --write-queues 2").await;
+    fewer.exits(0, &["t on broker-a has 2 queues to read instead of 8"]);
+    let _b = cluster.registered_broker("broker-b").await;
+    let spread = cluster.signpost("topic create t --order").await;
+    spread.exits(0, &["t is new on broker-b, with 16 queues to read, 16 to write"]);
+    assert!(!spread.stderr.contains("broker-a"), "{spread:?}");
 }
 
 /// How many messages somebody reads who reads all.
