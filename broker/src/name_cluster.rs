@@ -78,6 +78,8 @@ pub(crate) struct NameCluster {
     /// which would delete new messages, so it refuses them. This repeats what `TopicChanges` knows, for sends to read
     /// without its lock.
     pub(crate) being_deleted: TopicSet,
+    /// Why pending changes failed at the last catch-up, by topic. A failure that repeats is logged once.
+    pub(crate) failed_changes: Mutex<BTreeMap<String, String>>,
     /// Locked while changes of topics are asked for and made. The value is the time at which the last catch-up began.
     pub(crate) catching_up: AsyncMutex<Option<Instant>>,
     /// The registration's epoch at the last catch-up.
@@ -98,6 +100,7 @@ impl NameCluster {
             unconfirmed: TopicSet::default(),
             changed_here: TopicSet::default(),
             being_deleted: TopicSet::default(),
+            failed_changes: Mutex::default(),
             catching_up: AsyncMutex::default(),
             caught_up_in: AtomicU64::new(NEVER),
         }

@@ -20,8 +20,8 @@ use crate::names::{self, DEFAULT_TOPIC, RETRY_PREFIX, SCHEDULE_TOPIC, TRACE_TOPI
 use crate::refused::Refused;
 use crate::table_file::{Table, TableFile, TableVersion, Version as _};
 
-/// The maximum number of queues that a topic may have.
-pub(crate) const QUEUES_MAX: u32 = 4096;
+/// The maximum number of queues that a topic may have, as in the name cluster. A queue is stored only once it has a message.
+pub(crate) const QUEUES_MAX: u32 = 65_535;
 
 /// Permission bits of a topic.
 pub(crate) mod perm {

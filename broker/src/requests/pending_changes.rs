@@ -70,11 +70,14 @@ impl Service {
     async fn make_all_changes(&self, mut pending: PendingTopicChanges<'_>) {
         self.abandon_unlisted_deletions(&pending).await;
         let (cluster, listed) = pending.listed.take().unwrap_or_default();
+        let logged = std::mem::take(&mut *self.name_cluster.failed_changes.lock());
         for (topic, todo) in listed {
-            if let Err(refused) = self.make_changes(&cluster, &topic, todo).await {
-                let reason = refused.remark;
+            let Err(refused) = self.make_changes(&cluster, &topic, todo).await else { continue };
+            let reason = refused.remark;
+            if logged.get(&topic) != Some(&reason) {
                 tracing::warn!(topic, reason, "cannot change a topic as the name cluster has it");
             }
+            self.name_cluster.failed_changes.lock().insert(topic, reason);
         }
         self.name_cluster.caught_up(pending);
     }
@@ -121,9 +124,7 @@ impl Service {
             self.drop_topic(topic, Some(LogPosition { cluster, index }), Instant::now()).await?;
         }
         if let Some(TopicPut { index, queues }) = todo.put {
-            self.may_change()?;
-            let position = Some(LogPosition { cluster, index });
-            self.set_topic(topic, queues.into(), "", position).await?;
+            self.set_topic(topic, queues.into(), "", Some(LogPosition { cluster, index })).await?;
         }
         Ok(())
     }

@@ -17,7 +17,7 @@ use crate::names;
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
 use crate::topic_changes::{LogPosition, TopicChanges};
-use crate::topics::{self, ListedTopic, QUEUES_MAX, Topic, TopicListing, TopicTable};
+use crate::topics::{self, ListedTopic, QUEUES_MAX, Topic, TopicListing, TopicTable, perm};
 
 /// The name cluster calls all brokers of a topic before it lists a failed deletion as pending. This is ample time for that.
 const LISTED_WITHIN: Duration = Duration::from_secs(10);
@@ -97,20 +97,6 @@ impl Service {
     /// UPDATE_AND_CREATE_TOPIC (17).
     pub(super) async fn create_topic(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = CreateTopicHeader::from_ext(&request.ext)?;
-        self.check_changeable(&header.topic)?;
-        for (name, queues) in
-            [("readQueueNums", header.read_queue_nums), ("writeQueueNums", header.write_queue_nums)]
-        {
-            if !(1..=QUEUES_MAX).contains(&queues) {
-                let text = format!("{name} must be from 1 to {QUEUES_MAX}, got {queues}");
-                return Err(Refused::system(text));
-            }
-        }
-        if header.perm > 7 {
-            let text =
-                format!("perm must be made of 4 (read), 2 (write) and 1, got {}", header.perm);
-            return Err(Refused::system(text));
-        }
         let topic = Topic {
             read_queue_nums: header.read_queue_nums,
             write_queue_nums: header.write_queue_nums,
@@ -149,6 +135,17 @@ impl Service {
         attributes: &str,
         position: Option<LogPosition<'_>>,
     ) -> Result<(), Refused> {
+        self.check_changeable(name)?;
+        // The name cluster has the same limits. With narrower ones, a change could stay pending for ever.
+        for (field, value, max) in [
+            ("readQueueNums", topic.read_queue_nums, QUEUES_MAX),
+            ("writeQueueNums", topic.write_queue_nums, QUEUES_MAX),
+            ("perm", topic.perm, perm::READ | perm::WRITE | perm::INHERIT),
+        ] {
+            if value > max {
+                return Err(Refused::system(format!("{field} must be at most {max}, got {value}")));
+            }
+        }
         let mut changes = self.topic_changes.lock().await;
         if changes.is_late(name, position) {
             return Ok(());

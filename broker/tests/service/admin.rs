@@ -19,8 +19,7 @@ async fn topics_are_made_changed_shown_and_deleted_and_the_name_cluster_knows() 
     assert_eq!(operator.call(17, &topic("Made", "3", "4")).await.code, 0);
     assert_eq!(producer.send("Made", 2, "x").await.code, response::NO_PERMISSION);
     for wrong in [
-        topic("Made", "0", "6"),
-        topic("Made", "100000", "6"),
+        topic("Made", "65536", "6"),
         topic("Made", "-1", "6"),
         topic("Made", "3", "9"),
         topic("a b", "3", "6"),

@@ -271,6 +271,19 @@ async fn a_topic_that_could_not_be_created_is_never_reported() {
     assert!(asked.patches.iter().all(|patch| !patch.topics.contains_key("Refused")));
 }
 
+#[tokio::test]
+async fn requests_and_pending_changes_have_the_limits_of_the_name_cluster() {
+    let stage = Stage::start(&[]).await;
+    let operator = stage.client("c");
+    for queues in ["0", "65535"] {
+        assert_eq!(operator.call(17, &topic_fields("U", queues, "6")).await.code, 0, "{queues}");
+    }
+    let put = r#"put\":{\"index\":5,\"queues\":{\"readQueueNums\":65536}}"#;
+    stage.names.set_route("SIGNPOST_PENDING_TOPICS", &DELETE_T.replace(r#"delete\":5"#, put));
+    until_polled_twice(&stage).await;
+    assert_eq!(operator.call(351, &[("topic", "T")]).await.code, response::TOPIC_NOT_EXIST);
+}
+
 /// Waits until one whole round of asking for pending changes has passed.
 async fn until_polled_twice(stage: &Stage) {
     let before = stage.names.asked().key_reads;

@@ -142,12 +142,10 @@ impl<'s> LockedTopic<'s> {
                 return Err("it has no master now; it gets the change when one registers".into());
             }
         };
-        let later = |why| format!("{why}; it gets the change when it is back");
         let until = self.patience();
         if let Some(index) = todo.delete {
             let ext = TopicHeader { topic: self.topic.clone() }.to_ext();
-            let call = self.call(broker, request::DELETE_TOPIC_IN_BROKER, index, ext, until);
-            call.await.map_err(later)?;
+            self.call(broker, request::DELETE_TOPIC_IN_BROKER, index, ext, until).await?;
             todo.delete = None;
             self.set_override(name, TopicOverride::Accepted);
         }
@@ -162,14 +160,13 @@ impl<'s> LockedTopic<'s> {
             };
             let ext = header.to_ext();
             let ext = ext.with("defaultTopic", "TBW102").with("topicFilterType", "SINGLE_TAG");
-            let call = self.call(broker, request::UPDATE_AND_CREATE_TOPIC, *index, ext, until);
-            call.await.map_err(later)?;
+            self.call(broker, request::UPDATE_AND_CREATE_TOPIC, *index, ext, until).await?;
             todo.put = None;
         }
         Ok(())
     }
 
-    /// Sends a broker the change that has this log index. The error says why it has not confirmed it.
+    /// Sends a broker the change that has this log index. The error says why it has not confirmed it, and what happens next.
     async fn call(
         &self,
         broker: SocketAddr,
@@ -201,9 +198,12 @@ impl<'s> LockedTopic<'s> {
                     }
                     _ => "",
                 };
-                Err(format!("it refuses: {}{advice}", remark.trim()))
+                Err(format!("it refuses: {}{advice}; it is asked until it accepts", remark.trim()))
             }
-            Err(error) => Err(format!("it does not answer at {broker}: {}", error.cause())),
+            Err(error) => Err(format!(
+                "it does not answer at {broker}: {}; it gets the change when it is back",
+                error.cause()
+            )),
         }
     }
 }

@@ -198,7 +198,8 @@ async fn a_refusal_is_told_with_its_reason() {
     let scene = Scene::on_loopback(|_| ());
     scene.start(Broker { refuses: true, ..Broker::default() }, &[]).await;
     let changed = scene.change("T", put("a", None)).await.expect("made in the routes");
-    assert!(changed.missing[0].reason.contains("no, thank you"), "{changed:?}");
+    let why = &changed.missing[0].reason;
+    assert_eq!(why, "it refuses: no, thank you; it is asked until it accepts");
 }
 
 #[tokio::test]
