@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use signpost_client::types::{BrokerEntry, GroupMember};
 use signpost_client::{Client, Options as ClientOptions, ReadMode};
-use signpost_local::cluster::{LocalCluster, START_TIMEOUT, STOP_GRACE};
+use signpost_local::cluster::{LocalCluster, START_TIMEOUT};
 use signpost_local::plan::replica_name;
 use signpost_namesrv::http::{ADMIN_TOKEN_FILE, AdminToken, admin_token};
 use tokio::time::Instant;
@@ -15,6 +16,9 @@ use super::plan::{BrokerPlan, Plan, REPLICAS};
 use super::security::patiently;
 use crate::failure::Failure;
 use crate::{output, pid_file};
+
+/// How long a process may take to stop. A broker may wait 5 s for the name cluster, and then 5 s for its clients.
+const STOP_GRACE: Duration = Duration::from_secs(12);
 
 /// A group of brokers, by the names of their processes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -127,13 +131,16 @@ impl DevCluster {
     }
 
     async fn stop_one(&self, name: &str) {
-        self.local.stop(name).await;
-        let stopped = pid_file::stop_holder(&self.plan.pid_file_of(name), STOP_GRACE).await;
-        if let Err(error) = stopped {
-            output::complain(format!(
-                "signpost: {name}, which was started again, goes on: {error}"
-            ));
+        let begun = Instant::now();
+        if let Some(mut process) = self.local.take(name) {
+            process.stop(STOP_GRACE).await;
         }
+        let problem = match pid_file::stop_holder(&self.plan.pid_file_of(name), STOP_GRACE).await {
+            Ok(()) if begun.elapsed() < STOP_GRACE => return,
+            Ok(()) => format!("{name} did not stop within {STOP_GRACE:?} and was killed"),
+            Err(error) => format!("{name}, which was started again, goes on: {error}"),
+        };
+        output::complain(format!("signpost: {problem}"));
     }
 }
 

@@ -89,7 +89,9 @@ async fn what_was_started_again_as_told_stops_with_it() {
     dev.says("replica 2 answers again").await;
     dev.says("broker-a is registered anew").await;
 
+    kill_process(pid_of(&dev.log(), "broker-b"), Signal::STOP).expect("it runs");
     dev.stop().await;
+    dev.says("broker-b did not stop within 12s and was killed").await;
     for process in &mut restarted {
         let ended = process.end();
         assert_eq!(ended.and_then(|status| status.code()), Some(0), "{}", process.log());
