@@ -95,10 +95,7 @@ pub(super) fn read(path: &Path, run: &str) -> Result<Vec<Found>, String> {
         } else if let Some((run, arg)) = run.and_then(|run| Some((run, option(run, key)?))) {
             reader.found.push(reader.setting(&[run], arg, key, value));
         } else {
-            let names = tree.get_subcommands().map(|command| command.get_name().to_owned());
-            let known =
-                names.chain(option_names(tree)).chain(run.into_iter().flat_map(option_names));
-            reader.unknown(key, key, known.collect());
+            reader.unknown(key, key, tree, run);
         }
     }
     Ok(reader.found)
@@ -139,8 +136,7 @@ impl<'a> KeyReader<'a> {
                     self.found.push(found);
                 }
             } else {
-                let names = command.get_subcommands().map(|command| command.get_name().to_owned());
-                self.unknown(key, &path, option_names(command).chain(names).collect());
+                self.unknown(key, &path, command, None);
             }
         }
     }
@@ -148,7 +144,7 @@ impl<'a> KeyReader<'a> {
     fn setting(&self, commands: &[&Command], arg: &Arg, path: &str, value: &Value) -> Found {
         if let Value::Table(table) = value {
             let owners = commands.iter().copied().chain([self.tree]);
-            let strays = owners.flat_map(option_names).filter(|name| table.contains_key(name));
+            let strays = owners.flat_map(option_names).filter(|name| table.contains_key(*name));
             if let Some(stray) = strays.min() {
                 return Err(format!(
                     "{path}.{stray}: this key must stand above the line [{path}]: in TOML, all that \
@@ -170,14 +166,19 @@ impl<'a> KeyReader<'a> {
         })
     }
 
-    fn unknown(&mut self, key: &str, path: &str, known: Vec<String>) {
-        let mut owners =
-            self.tree.get_subcommands().filter(|command| option(command, key).is_some());
-        let nearest = known.into_iter().min_by_key(|name| strsim::damerau_levenshtein(name, key));
-        let advice = match (owners.next(), nearest) {
-            (Some(owner), _) => format!("it belongs into the table [{}]", owner.get_name()),
-            (None, Some(name)) => format!("the nearest known one is {name:?}"),
-            (None, None) => "there is none here".to_owned(),
+    /// Refuses a key in the table of `command`. Above all tables, the options of `run` may stand too.
+    fn unknown(&mut self, key: &str, path: &str, command: &Command, run: Option<&Command>) {
+        let here = || std::iter::once(command).chain(run);
+        let is_flag = here().flat_map(Command::get_opts).any(|arg| arg.get_long() == Some(key));
+        let owners = self.tree.get_subcommands().filter(|owner| option(owner, key).is_some());
+        let tables: Vec<_> = owners.map(|owner| format!("[{}]", owner.get_name())).collect();
+        let names = command.get_subcommands().map(Command::get_name);
+        let known = here().flat_map(option_names).chain(names);
+        let advice = match known.min_by_key(|name| strsim::damerau_levenshtein(name, key)) {
+            _ if is_flag => format!("give --{key} on the command line: a file cannot set it"),
+            _ if !tables.is_empty() => format!("it belongs in the table {}", tables.join(" or ")),
+            Some(name) => format!("the nearest known one is {name:?}"),
+            None => "there is none here".to_owned(),
         };
         self.found.push(Err(format!("unknown key {path:?}; {advice}")));
     }
@@ -234,7 +235,6 @@ fn option<'a>(command: &'a Command, key: &str) -> Option<&'a Arg> {
     command.get_opts().find(|arg| arg.get_long() == Some(key) && !is_flag_only(arg))
 }
 
-fn option_names(command: &Command) -> impl Iterator<Item = String> {
-    let options = command.get_opts().filter(|arg| !is_flag_only(arg));
-    options.filter_map(|arg| arg.get_long().map(str::to_owned))
+fn option_names(command: &Command) -> impl Iterator<Item = &str> {
+    command.get_opts().filter(|arg| !is_flag_only(arg)).filter_map(Arg::get_long)
 }

@@ -97,6 +97,8 @@ fn a_wrong_key_or_value_is_refused_with_its_place_and_what_would_be_right() {
         ("[namesrc]", &["\"namesrv\""]),
         ("[namesrv]\nexit-on-stdin-close = true", &["unknown key"]),
         ("[namesrv]\nretention = '100h'", &["\"namesrv.retention\"", "[broker]"]),
+        ("[consume]\ngroup = 'g'", &["give --group on the command line"]),
+        ("[namesrv]\ntag = 'a'", &["[produce] or [consume]"]),
         ("[peers]\n2 = 'b:1'\nlease-ttl = '60s'", &["peers.lease-ttl", "above the line [peers]"]),
         ("lease-ttl = 120", &["unit", "--lease-ttl", "configuration file"]),
         ("lease-ttl = ['1s', '2s']", &["lease-ttl: expected one value, got 2"]),
