@@ -58,7 +58,7 @@ impl Replicas {
         replicas
     }
 
-    fn add(&mut self, authority: String, is_member_only: bool) {
+    pub(crate) fn add(&mut self, authority: String, is_member_only: bool) {
         let known = self.list.iter().any(|replica| replica.endpoint.authority == authority);
         if known || self.list.len() >= MAX_REPLICAS {
             return;
@@ -147,11 +147,6 @@ impl Replicas {
         self.list.retain(|replica| !replica.is_member_only || is_member(replica));
         // A removed replica's address may have been given to a new one.
         self.list.iter_mut().filter(|it| is_member(it)).for_each(|it| it.removed = false);
-        self.add_members(members);
-    }
-
-    /// Adds members.
-    pub(crate) fn add_members(&mut self, members: impl IntoIterator<Item = String>) {
         members.into_iter().for_each(|authority| self.add(authority, true));
     }
 

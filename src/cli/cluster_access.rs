@@ -102,10 +102,6 @@ mod tests {
         parse(line)
     }
 
-    fn client(line: &str, replica: &str) -> Result<Client, Failure> {
-        access(line).client(&[replica.to_owned()], Options::default())
-    }
-
     #[test]
     fn who_trusts_an_authority_speaks_tls_and_nobody_else_does() {
         let dir = certificate_dir();
@@ -118,11 +114,12 @@ mod tests {
             (&*tls, "h:1", true),
             (&*tls, "http://h:1", false),
         ] {
-            let made = client(line, replica);
+            let made = access(line).client(&[replica.to_owned()], Options::default());
             assert_eq!(made.is_ok(), is_right, "{line} {replica}: {made:?}");
         }
         let path = dir.path().display();
-        let untrusting = client(&format!("--cert {path}/tls.crt --key {path}/tls.key"), "h:1");
+        let untrusting = access(&format!("--cert {path}/tls.crt --key {path}/tls.key"));
+        let untrusting = untrusting.client(&["h:1".to_owned()], Options::default());
         assert!(untrusting.expect_err("whom to trust?").message.contains("--tls-ca"));
     }
 

@@ -149,29 +149,16 @@ async fn watch(client: &Client, topic: &str, format: Format) -> Result<u8, Failu
 #[cfg(test)]
 mod tests {
     use signpost_client::types::QueueData;
+    use signpost_testkit::name_cluster::route;
 
     use super::*;
 
     #[test]
     fn people_see_each_broker_with_its_queues() {
-        let broker = |name: &str| BrokerData {
-            broker_addrs: [(0, format!("{name}:10911"))].into(),
-            broker_name: name.to_owned(),
-            cluster: "C".to_owned(),
-            ..BrokerData::default()
-        };
-        let queues = QueueData {
-            broker_name: "broker-a".to_owned(),
-            perm: 4,
-            read_queue_nums: 16,
-            write_queue_nums: 8,
-            topic_sys_flag: 0,
-        };
-        let route = Route {
-            broker_datas: vec![broker("broker-a"), broker("broker-b")],
-            queue_datas: vec![queues],
-            ..Route::default()
-        };
+        let mut route = route(&[("broker-a", "broker-a:10911"), ("broker-b", "broker-b:10911")]);
+        let of_a = route.queue_datas.remove(0);
+        route.queue_datas =
+            vec![QueueData { perm: 4, read_queue_nums: 16, write_queue_nums: 8, ..of_a }];
         let shown = ShownRoute {
             topic: "orders",
             index: 12,

@@ -23,7 +23,7 @@ impl Client {
         I::Item: AsRef<str>,
     {
         let members = members.into_iter().filter_map(|member| parse_replica(member.as_ref()).ok());
-        self.shared.replicas().add_members(members);
+        members.for_each(|member| self.shared.replicas().add(member, true));
     }
 
     /// Follows the members, also if only one replica was given. For calls that may run longer than the given replicas.
