@@ -73,7 +73,7 @@ impl GroupStatus {
 
 impl Client {
     /// The consumer groups that have members or progress, sorted by name; or only the one that is named. The second
-    /// list has an error for each master that could not be asked: what it knows is missing in the first.
+    /// list has an error for each broker that could not be asked: what it knows is missing in the first.
     ///
     /// # Errors
     /// The name cannot be a group's, or the name service does not answer.
@@ -83,8 +83,12 @@ impl Client {
     ) -> Result<(Vec<GroupStatus>, Vec<Error>), Error> {
         only.map(check_group).transpose()?;
         let (masters, brokers) = (self.masters(ReadMode::Local).await?, self.brokers(None));
-        let answers = join_all(masters.values().map(|at| groups_at(&brokers, at, only))).await;
+        let asked = masters.values().flatten().map(|at| groups_at(&brokers, at, only));
+        let answers = join_all(asked).await;
         let (mut groups, mut errors) = (BTreeMap::<String, GroupStatus>::new(), Vec::new());
+        for (name, _) in masters.iter().filter(|(_, address)| address.is_none()) {
+            errors.push(Error::NoRoute(format!("broker {name} has no master")));
+        }
         for answer in answers {
             let parts = answer.map_err(|error| errors.push(error)).unwrap_or_default();
             for part in parts {

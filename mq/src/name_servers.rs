@@ -80,14 +80,11 @@ impl NameServers {
         }
     }
 
-    /// The address of each master, by broker name.
-    pub(crate) async fn masters(&self) -> Result<BTreeMap<String, String>, Error> {
+    /// Each broker name, with the address of its master if it has one.
+    pub(crate) async fn masters(&self) -> Result<BTreeMap<String, Option<String>>, Error> {
         let request = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
         let brokers = self.ask(request, ClusterInfo::from_json).await?.broker_addr_table;
-        let masters = brokers.iter().filter_map(|(name, broker)| {
-            Some((name.clone(), broker.broker_addrs.get(&0)?.clone()))
-        });
-        Ok(masters.collect())
+        Ok(brokers.into_iter().map(|(name, of)| (name, of.broker_addrs.get(&0).cloned())).collect())
     }
 
     pub(crate) async fn topics(&self) -> Result<Vec<String>, Error> {

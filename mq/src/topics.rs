@@ -32,6 +32,7 @@ impl Client {
             return Err(Error::Invalid(format!("expected 1 to {QUEUES_MAX} queues, not {queues}")));
         }
         let mut masters = self.masters(ReadMode::Linearizable).await?;
+        masters.retain(|_, address| address.is_some());
         if masters.is_empty() {
             return Err(Error::NoRoute(format!("no broker is registered that could hold {topic}")));
         }
@@ -59,7 +60,7 @@ impl Client {
         let ext = header.to_ext().with("defaultTopic", "TBW102");
         let ext = ext.with("topicFilterType", "SINGLE_TAG");
         let brokers = self.brokers(None);
-        for address in masters.values() {
+        for address in masters.values().flatten() {
             brokers.call(address, command(request::UPDATE_AND_CREATE_TOPIC, ext.clone())).await?;
         }
         Ok(())
@@ -108,13 +109,22 @@ impl Client {
         Ok(readable(topic, &route))
     }
 
-    /// The address of each master, by broker name.
-    pub(crate) async fn masters(&self, mode: ReadMode) -> Result<BTreeMap<String, String>, Error> {
+    /// Each broker name, with the address of its master if it has one.
+    pub(crate) async fn masters(
+        &self,
+        mode: ReadMode,
+    ) -> Result<BTreeMap<String, Option<String>>, Error> {
         match &self.names {
             Names::Servers(servers) => servers.masters().await,
             Names::Cluster(cluster) => {
-                let brokers = cluster.brokers(mode).await?.value.brokers.into_iter();
-                Ok(brokers.filter(|one| one.id == 0).map(|one| (one.name, one.address)).collect())
+                let mut masters = BTreeMap::new();
+                for one in cluster.brokers(mode).await?.value.brokers {
+                    let master = masters.entry(one.name).or_default();
+                    if one.id == 0 {
+                        *master = Some(one.address);
+                    }
+                }
+                Ok(masters)
             }
         }
     }

@@ -97,6 +97,9 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
     if options.consumer_group.is_none() && (options.ordered || options.stored_within.is_some()) {
         return Err(Failure::usage("--ordered and --stored-within need --group"));
     }
+    if options.tag.as_ref().is_some_and(|tags| tags.contains(',')) {
+        output::complain("signpost: a comma is part of a tag; for several, write --tag 'A || B'");
+    }
     let stop = stop::on_signals()?;
     let (client, topic) = (options.target.client()?, options.topic.name());
     let connections = options.brokers.connections(options.target.tls())?;
@@ -109,7 +112,7 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
     };
     let queues = readable(topic, &route);
     if queues.is_empty() {
-        return Err(Failure::failed(format!("topic {topic} has no readable queue on any master")));
+        return Err(Failure::failed(format!("topic {topic} has no readable queue")));
     }
     if let Some(group) = &options.consumer_group {
         let mq = signpost_mq::Client::of_cluster(client, connections, key);
@@ -118,17 +121,15 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
     let brokers = Client::new(connections).signing_with(key);
     let (messages, mut arriving) = mpsc::channel(READ_AHEAD);
     let reader = QueueReader { brokers, from: options.from, tags: options.tag.clone(), messages };
-    let mut reading = match options.follow {
+    let reading = match options.follow {
         true => JoinSet::from_iter([reader.follow(client, topic.to_owned(), queues).map(Ok)]),
-        false => queues.into_iter().map(move |queue| reader.clone().read(queue)).collect(),
+        false => JoinSet::from_iter([reader.read(queues)]),
     };
     for _ in 0..options.count.unwrap_or(u64::MAX) {
         let Some(next) = stop.run_until_cancelled(arriving.recv()).await else { break };
         let Some(message) = next else {
-            // All readers have ended, and some may have failed.
-            while let Some(ended) = reading.join_next().await {
-                ended.map_err(Failure::failed)??;
-            }
+            // All queues have ended, and some may have failed.
+            reading.join_all().await.into_iter().collect::<Result<(), _>>()?;
             break;
         };
         if !output::streamed(format, &message, || message.for_people())? {

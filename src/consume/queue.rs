@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chrono::Utc;
+use futures_util::future::join_all;
 use signpost_client::types::Route;
 use signpost_client::{Client as Names, ReadMode};
 use signpost_local::lock;
@@ -45,26 +46,26 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// RocketMQ's `PermName.PERM_READ`.
 const PERM_READ: u32 = 4;
 
-/// A queue, and where its master is.
+/// A queue, and where its master is, if it has one.
 #[derive(Debug, Clone)]
 pub(super) struct Queue {
     pub(super) topic: String,
     pub(super) broker: String,
-    pub(super) address: String,
+    pub(super) address: Option<String>,
     pub(super) id: u32,
 }
 
-/// The readable queues of brokers that have a master.
+/// The readable queues. Those of a broker without a master count too, so that it is not left out silently.
 pub(super) fn readable(topic: &str, route: &Route) -> Vec<Queue> {
     let mut queues = Vec::new();
     for data in route.queue_datas.iter().filter(|data| data.perm & PERM_READ != 0) {
         let mut brokers = route.broker_datas.iter();
         let broker = brokers.find(|broker| broker.broker_name == data.broker_name);
-        let Some(address) = broker.and_then(|broker| broker.master()) else { continue };
+        let address = broker.and_then(|broker| broker.master());
         queues.extend((0..data.read_queue_nums).map(|id| Queue {
             topic: topic.to_owned(),
             broker: data.broker_name.clone(),
-            address: address.to_owned(),
+            address: address.map(str::to_owned),
             id,
         }));
     }
@@ -83,12 +84,12 @@ pub(super) enum Place {
 /// What is known of the master of a broker that is followed.
 #[derive(Default)]
 struct Master {
-    address: String,
+    address: Option<String>,
     /// Whether it was reported as not answering. That is said once for all its queues.
     is_silent: bool,
 }
 
-/// Each queue's task has a clone, so the channel of messages ends with the last task.
+/// Each task that reads has a clone, so the channel of messages ends with the last task.
 #[derive(Clone)]
 pub(super) struct QueueReader {
     pub(super) brokers: Client,
@@ -98,20 +99,26 @@ pub(super) struct QueueReader {
 }
 
 impl QueueReader {
-    /// Reads a queue to its end as it is now.
-    pub(super) async fn read(self, queue: Queue) -> Result<(), Failure> {
-        let end = self.offset(&queue, Place::End).await?;
+    /// Reads the queues to their ends as they are now. A failure has a line for each broker that could not be read.
+    pub(super) async fn read(self, queues: Vec<Queue>) -> Result<(), Failure> {
+        let ends = join_all(queues.iter().map(|queue| self.read_queue(queue))).await;
+        let failed = queues.iter().zip(ends).filter_map(|(of, end)| Some((&of.broker, end.err()?)));
+        BTreeMap::from_iter(failed).into_values().reduce(Failure::with_line).map_or(Ok(()), Err)
+    }
+
+    async fn read_queue(&self, queue: &Queue) -> Result<(), Failure> {
+        let end = self.offset(queue, Place::End).await?;
         let mut offset = match self.from {
-            StartAt::Earliest => self.offset(&queue, Place::First).await?,
+            StartAt::Earliest => self.offset(queue, Place::First).await?,
             StartAt::Latest => end,
         };
         while offset < end && !self.messages.is_closed() {
-            let (found, next) = self.pull(&queue, offset, Duration::ZERO).await?;
+            let (found, next) = self.pull(queue, offset, Duration::ZERO).await?;
             if found.is_empty() && next <= offset {
                 break;
             }
             for message in found.iter().filter(|message| message.queue_offset < end) {
-                self.show(&queue, message).await;
+                self.show(queue, message).await;
             }
             offset = next;
         }
@@ -131,7 +138,9 @@ impl QueueReader {
         loop {
             for queue in queues.drain(..) {
                 let master = Arc::clone(masters.entry(queue.broker.clone()).or_default());
-                lock(&master).address.clone_from(&queue.address);
+                if queue.address.is_some() {
+                    lock(&master).address.clone_from(&queue.address);
+                }
                 if known.insert((queue.broker.clone(), queue.id)) {
                     reading.spawn(self.clone().follow_queue(queue, master, begin));
                 }
@@ -242,6 +251,9 @@ impl QueueReader {
         expected: &[i32],
         read: impl FnOnce(RemotingCommand) -> Result<T, Box<dyn Error>>,
     ) -> Result<T, Failure> {
+        let Some(address) = address else {
+            return Err(Failure::failed(format!("broker {broker} has no master to read from")));
+        };
         let why = match self.brokers.invoke(address, command, TIMEOUT).await {
             Ok(answer) if expected.contains(&answer.code) => match read(answer) {
                 Ok(value) => return Ok(value),

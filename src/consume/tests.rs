@@ -75,7 +75,7 @@ impl Handler for Broker {
 async fn stage(tags: &[&'static str]) -> (Arc<Broker>, Queue, DropGuard) {
     let broker = Arc::new(Broker(Mutex::new(tags.to_vec())));
     let (address, stop) = serve_at("127.0.0.1:0", &broker).await;
-    let queue = Queue { topic: "t".into(), broker: "b".into(), address, id: 2 };
+    let queue = Queue { topic: "t".into(), broker: "b".into(), address: Some(address), id: 2 };
     (broker, queue, stop)
 }
 
@@ -97,7 +97,7 @@ fn reader(from: StartAt, tags: Option<&str>) -> (QueueReader, mpsc::Receiver<Sho
 
 async fn offsets(queue: &Queue, from: StartAt, tags: Option<&str>) -> Vec<i64> {
     let (reader, mut arriving) = reader(from, tags);
-    reader.read(queue.clone()).await.expect("read to its end");
+    reader.read(vec![queue.clone()]).await.expect("read to its end");
     std::iter::from_fn(|| arriving.try_recv().ok()).map(|message| message.queue_offset).collect()
 }
 
@@ -121,7 +121,7 @@ async fn a_broker_that_refuses_is_named() {
 #[tokio::test]
 async fn what_arrives_is_shown_once_over_a_broker_s_restart() {
     let (broker, queue, stop) = stage(&["A"]).await;
-    let address = queue.address.clone();
+    let address = queue.address.clone().expect("a master");
     let (reader, mut arriving) = reader(StartAt::Earliest, None);
     // No replica answers, so the queues stay as they are.
     let nobody = signpost_client::Client::new(["127.0.0.1:1"], Options::default()).expect("valid");

@@ -129,7 +129,8 @@ fn of_queues(
             event.broker() == Some(broker)
                 && (is_election || is_removal && event.summary.is_of_master())
         });
-        add("no-master", format!("{broker} has only slaves, which take no messages"), left);
+        let what = "which take no messages, and which only stock consumers read from";
+        add("no-master", format!("{broker} has only slaves, {what}"), left);
     } else if perm & WRITE == 0 {
         match last_change() {
             Some(wiped) if wiped.summary.action == Action::PermissionWiped => {

@@ -2,10 +2,15 @@
 
 use std::process::{Command, Stdio};
 
+use signpost_client::BrokerIdentity;
+use signpost_client::types::Registration;
+
 use super::settings;
 use crate::commands::bodies;
+use crate::support::brokers::{identity, registration};
 use crate::support::cluster::Cluster;
 use crate::support::consumers::program;
+use crate::support::process::Process;
 use crate::support::program::signpost;
 
 #[tokio::test]
@@ -44,6 +49,7 @@ async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
     for (line, code, said) in [
         ("consume orders --group a.b", 64, "is no consumer group"),
         ("consume orders --group g --tag ||", 64, "expected * alone"),
+        ("consume orders --group g --tag new,paid", 0, "--tag 'A || B'"),
         ("consume orders --ordered", 64, "need --group"),
         ("consume order --group g", 1, "did you mean orders?"),
         ("consumers nobody", 1, "has no member and no progress"),
@@ -52,6 +58,30 @@ async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
     }
     broker.kill();
     assert_eq!(run("consume orders --group billing").await.code, 1);
+}
+
+#[tokio::test]
+async fn each_broker_that_has_only_slaves_is_named() {
+    let (mut cluster, _broker) = Cluster::with_broker(settings()).await;
+    cluster.produce_once("orders --count 1 --body hello").await;
+    let client = cluster.client();
+    for name in ["x", "y"] {
+        for broker in [identity(name), BrokerIdentity { id: 1, ..identity(name) }] {
+            let address = cluster.port().to_string();
+            let registration = Registration { address, ..registration(name, &["orders"]) };
+            client.register(&broker, &registration, false).await.expect("registered");
+        }
+        client.unregister(&identity(name), None, None).await.expect("the master has left");
+    }
+    cluster.converged().await;
+    let [x, y] = ["broker x has no master", "broker y has no master"];
+    cluster.signpost("consume orders").await.exits(1, &["hello", x, y]);
+    cluster.signpost("consumers").await.exits(1, &[x, y]);
+    cluster.signpost("explain orders").await.says(&["only stock consumers read"]);
+    for (group, said) in [("", x), ("--group g", "orders@x:0 has no master")] {
+        let line = format!("consume orders --follow {group} --namesrv {}", cluster.namesrv());
+        Process::command("consume", &line, &cluster.path("shown")).says(said).await;
+    }
 }
 
 #[tokio::test]
