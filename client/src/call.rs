@@ -7,6 +7,7 @@
 //! | sent, no answer; 504 and other 5xx | next replica | next replica | **unknown** |
 //! | 503, 421, 429 of a proxy | next replica | next replica | **unknown** |
 //! | 401 of a replica to a token or certificate | each replica once | each replica once | each replica once |
+//! | 404 of a replica whose release lacks the call | each replica once | each replica once | each replica once |
 //! | 503 `refused` to a change of access control, or to promoting or removing a non-member | failed | failed | failed |
 //! | other 4xx | failed | failed | failed |
 //!
@@ -123,7 +124,7 @@ impl Shared {
                     let hedge = request.kind == RequestKind::Read && request.wait.is_zero();
                     launch_at = if hedge { now + self.options.hedge_after } else { never };
                 } else if in_flight.is_empty() {
-                    if failures.is_not_admitted() {
+                    if failures.is_final() {
                         return Err(failures.given_up());
                     }
                     tried.clear();

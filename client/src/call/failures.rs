@@ -45,19 +45,19 @@ impl Failures {
         }
     }
 
-    /// Whether no replica that answered admits the caller. Then repeating the call is useless.
-    pub(super) fn is_not_admitted(&self) -> bool {
-        let Cause::Refused { problem, .. } = &self.cause else { return false };
-        problem.status == StatusCode::UNAUTHORIZED || problem.status == StatusCode::FORBIDDEN
+    /// Whether no replica that answered has the call and admits the caller. Then repeating the call is useless.
+    pub(super) fn is_final(&self) -> bool {
+        matches!(&self.cause, Cause::Refused { problem, .. } if matches!(problem.status, 401 | 403 | 404))
     }
 
     /// The error of a call that ends without an answer.
     pub(super) fn given_up(mut self) -> CallError {
         if let (true, Some(why), Cause::Refused { problem, .. }) =
-            (self.is_not_admitted(), &self.silence, &mut self.cause)
+            (self.is_final(), &self.silence, &mut self.cause)
         {
-            let may_be = "; the caller may be known to a replica that did not answer";
-            problem.detail.push_str(&format!("{may_be} ({why})"));
+            let what = if problem.status == StatusCode::NOT_FOUND { "call" } else { "caller" };
+            let may_be = "may be known to a replica that did not answer";
+            problem.detail.push_str(&format!("; the {what} {may_be} ({why})"));
         }
         self.unknown.map_or(CallError::Failed(self.cause), CallError::Unknown)
     }
@@ -84,9 +84,11 @@ fn weight(cause: &Cause) -> u8 {
             None => 2,
             // Another replica may have accepted the token, and explain more.
             Some(_) if problem.status == StatusCode::UNAUTHORIZED => 3,
+            // The token may be this replica's. One that has the call and accepts the token explains more.
+            Some("no-such-path") => 4,
             // The request is refused for good.
-            Some("refused" | "cluster-version") => 5,
-            Some(_) => 4,
+            Some("refused" | "cluster-version") => 6,
+            Some(_) => 5,
         },
     }
 }

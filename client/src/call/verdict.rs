@@ -14,6 +14,8 @@ use crate::types::{Conflict, Problem, headers};
 const DEFAULT_RETRY_AFTER: Duration = Duration::from_millis(200);
 /// The title of a replica's 503, if the call was a read.
 const UNANSWERED: &str = "It cannot be answered now";
+/// The detail of a 404 for a path that a replica does not know.
+const OUTDATED: &str = "this replica runs a release without this call, and must be upgraded";
 /// So much is kept of the text of an error without problem details.
 const MAX_EXCERPT_CHARS: usize = 256;
 
@@ -82,6 +84,12 @@ pub(super) fn judge(
         // The replica's title says that nothing was done, which makes no sense for a read.
         UNANSWERED.clone_into(&mut problem.title);
     }
+    // No release knows a path with an empty name in it.
+    let is_outdated = problem.reason.as_deref() == Some("no-such-path")
+        && !request.path.split('/').skip(1).any(str::is_empty);
+    if is_outdated {
+        OUTDATED.clone_into(&mut problem.detail);
+    }
     let other_history = problem.conflict() == Some(Conflict::OtherHistory);
     // Other refusals of a membership change may be temporary. Replicas of all releases use these words.
     let for_good = (request.refused_for_good || problem.detail.ends_with(" is no member"))
@@ -89,6 +97,7 @@ pub(super) fn judge(
     let cause = Cause::Refused { problem, retry_after, replica: raw.freshness.replica };
     match status {
         StatusCode::CONFLICT if other_history => retry_or_stop(request, cause),
+        StatusCode::NOT_FOUND if is_outdated => Verdict::retry(cause, false),
         // This may be the admin token of another replica. And a replica that lags behind does not know new credentials
         // and rights.
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if shows_proof && of_replica => {

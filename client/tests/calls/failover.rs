@@ -94,6 +94,19 @@ async fn an_admin_token_finds_its_replica_or_is_refused_at_once() {
     assert!(started.elapsed() < Duration::from_secs(1), "nobody is asked twice");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_lacks_a_call_is_passed_over_or_said_to_need_an_upgrade() {
+    let fake = FakeCluster::new(2);
+    let client = || fake.client(Options { admin_token: Some("t".into()), ..Options::default() });
+    fake.script(0, vec![Scripted::problem(404, r#","reason":"no-such-path""#); 9]);
+    fake.script(1, [unauthorized(), Scripted::problem(503, r#","reason":"no-leader""#)]);
+    let said = client().finish_upgrade().await.unwrap_err().to_string();
+    assert!(said.contains("r0:1") && said.contains("must be upgraded"), "{said}");
+    client().put_kv("n", "k", "v", None).await.expect("the other one, after an election");
+    let said = client().end_drain("").await.unwrap_err().to_string();
+    assert!(!said.contains("upgraded"), "{said}");
+}
+
 /// Connections that count as encrypted, so that they may show a certificate.
 struct Encrypted(FakeCluster);
 

@@ -59,7 +59,7 @@ async fn up_and_back_and_up_again_under_load() {
     for restart in [Restart::Graceful, Restart::Killed] {
         for id in cluster.ids() {
             let early = cluster.command(id, "finish-upgrade").await;
-            early.expect_err("a replica runs the former release");
+            assert!(early.expect_err("it runs the former release").contains("must be upgraded"));
             upgrade.replace(&cluster, id, Release::Present, restart).await;
         }
         // Only this release changes topics on the brokers, and it notes that in the log.
