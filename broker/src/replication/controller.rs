@@ -103,7 +103,7 @@ impl ControllerLink {
     async fn send_heartbeats_to(self: Arc<Self>, replica: Client) {
         // The call is repeated here, each time with the present end of the log.
         let (replica, member) = (replica.with_timeout(AGAIN.1), self.data_dir.broker());
-        let mut known: Option<GroupRoles> = None;
+        let (mut known, mut is_refused) = (None::<GroupRoles>, false);
         loop {
             let progress = MemberProgress { log: self.log(), known: known.take() };
             match replica.report_progress(&member, &progress).await {
@@ -113,9 +113,13 @@ impl ControllerLink {
                         self.is_unknown.notify_one();
                     }
                     self.replication.learn(roles.clone());
-                    known = Some(roles);
+                    (known, is_refused) = (Some(roles), false);
                 }
                 Err(error) => {
+                    if !is_refused && matches!(error.status(), Some(401 | 403)) {
+                        tracing::warn!(%error, "a replica refuses this member's heartbeats");
+                        is_refused = true;
+                    }
                     tracing::debug!(%error, "a heartbeat has failed");
                     sleep(HEARTBEAT_AGAIN).await;
                 }
