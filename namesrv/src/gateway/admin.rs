@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use signpost_remoting::body::{QueueData, TopicRouteData};
 use signpost_remoting::namesrv::{
@@ -13,20 +14,22 @@ use signpost_remoting::namesrv::{
     WipeWritePermResponseHeader, WritePermHeader,
 };
 use signpost_remoting::{RemotingCommand, Reply, request as code, response};
+use tokio::time::{Instant, sleep};
 
 use super::handlers::Admitted;
-use super::writing::until_led;
+use super::writing::{RETRY_INTERVAL, until_led};
 use super::{Handled, Shared, check_length, done};
-use crate::answers::TopicChange;
 use crate::errors::{Missing, ServiceError};
 use crate::reads::{Consistency, ReadOptions};
 use crate::routes::command::QueueConfig;
-use crate::topics::is_listed_by_embedded;
+use crate::topics::routed_brokers;
 
 /// The longest topic name in bytes, as in the HTTP API.
 const TOPIC_BYTES_MAX: usize = 255;
 /// The maximum number of queues of a topic on one broker, as in the HTTP API.
 const QUEUES_MAX: u32 = 65_535;
+/// An embedded broker reports the deletion of a topic a moment after it has answered the tool. So long 216 waits for that.
+const REPORTED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Handles WIPE_WRITE_PERM_OF_BROKER (205) and ADD_WRITE_PERM_OF_BROKER (327). The answer says how many topics the
 /// broker has, also if they had this permission already: tools send the request to every replica, and expect the same
@@ -57,10 +60,10 @@ pub(super) fn set_write_permission(
     })
 }
 
-/// Handles DELETE_TOPIC_IN_NAMESRV (216). It deletes a topic everywhere, or from the brokers of one cluster.
+/// Handles DELETE_TOPIC_IN_NAMESRV (216). It deletes a topic from all routes, or from those of one cluster.
 ///
-/// The sender has deleted the topic on the brokers that it knew. An embedded broker that still has it is
-/// told here: it registers only once, so its route would not come back by itself.
+/// No broker is told, because the sender may have deleted the topic on some brokers only. An embedded broker that still
+/// has the topic keeps its route: it registers only once, so the route would not come back by itself.
 pub(super) fn delete_topic(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Handled {
     shared.write(move |shared, deadline| async move {
         let Ok(header) = DeleteTopicHeader::from_ext(&request.ext) else { return Ok(done()) };
@@ -68,17 +71,26 @@ pub(super) fn delete_topic(Admitted { shared, caller, request, .. }: Admitted<'_
         let cluster = cluster_name.filter(|cluster| !cluster.is_empty());
         let (consistency, min_index) = (Consistency::Linearizable, None);
         let read = ReadOptions { consistency, min_index, deadline };
-        let delete = || async {
-            let reading = shared.service.reads().read(&read).await?;
-            if is_listed_by_embedded(&reading.view.tables, &topic, cluster.as_deref()) {
-                match caller.change_topic(topic.clone(), TopicChange::Delete, deadline).await {
-                    // Brokers keep system topics.
-                    Err(ServiceError::Invalid { .. }) => {}
-                    changed => return changed.map(|_| ()),
-                }
+        let patience = deadline.min(Instant::now() + REPORTED_WITHIN);
+        let (keeping, others) = loop {
+            let reading = until_led(deadline, || shared.service.reads().read(&read)).await?;
+            let routed = routed_brokers(&reading.view.tables, &topic, cluster.as_deref());
+            if routed.0.is_empty() || Instant::now() + RETRY_INTERVAL >= patience {
+                break routed;
             }
-            caller.delete_topic(topic.clone(), cluster.clone(), deadline).await.map(|_| ())
+            sleep(RETRY_INTERVAL).await;
         };
+        if others.is_empty() {
+            return Ok(done());
+        }
+        if let Some(broker) = keeping.first() {
+            let expected = format!(
+                "one that is deleted on {broker} first, or nobody would find its messages there; `signpost topic delete` deletes it \
+                 everywhere"
+            );
+            return Err(ServiceError::invalid("topic", expected));
+        }
+        let delete = || caller.delete_topic(topic.clone(), cluster.clone(), deadline);
         until_led(deadline, delete).await?;
         Ok(done())
     })

@@ -12,7 +12,7 @@ use super::{Handled, Shared, failed};
 use crate::errors::ServiceError;
 
 /// The pause before the next attempt.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Shared {
     /// Runs a change on a task of its own, so that it is finished even if the sender hangs up, as tools do

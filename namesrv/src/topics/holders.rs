@@ -42,15 +42,22 @@ pub(crate) fn holders(tables: &RouteTables, topic: &Topic) -> BTreeSet<BrokerNam
     routed.chain(lists.map(|live| live.key.name.clone())).collect()
 }
 
-/// Whether a broker that has registered over HTTP has this topic, and no broker outside this cluster has it.
-pub(crate) fn is_listed_by_embedded(
+/// The brokers in a topic's route, of one cluster or of all: the embedded ones that still have the topic, and the others.
+pub(crate) fn routed_brokers(
     tables: &RouteTables,
     topic: &str,
     cluster: Option<&str>,
-) -> bool {
-    let listing = || tables.registrations().filter(|live| live.content.get(topic).is_some());
-    listing().any(|live| live.protocol == Protocol::Http)
-        && cluster.is_none_or(|cluster| listing().all(|live| live.key.cluster == cluster))
+) -> (Vec<BrokerName>, Vec<BrokerName>) {
+    let keeps = |master: &Registration| {
+        let lists = |topic: &str| master.content.get(topic).is_some();
+        // Unlike a registration by hand, a broker has a system topic of its own name.
+        master.protocol == Protocol::Http && lists(&master.key.name) && lists(topic)
+    };
+    let queues = tables.topic(topic).into_iter().flat_map(|row| &row.queues);
+    queues
+        .map(|(name, _)| name.to_string())
+        .filter(|name| cluster.is_none_or(|cluster| tables.is_in_cluster(cluster, name)))
+        .partition(|name| tables.live_master(name).is_some_and(|master| keeps(master)))
 }
 
 /// Names of masters that were registered once and are not now, the latest first.

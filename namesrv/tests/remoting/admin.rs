@@ -50,6 +50,17 @@ async fn a_topic_is_deleted_everywhere_or_from_one_cluster() {
 }
 
 #[tokio::test]
+async fn an_embedded_broker_that_still_has_a_topic_keeps_its_route_and_is_told_nothing() {
+    let replica = Replica::with_master(&["a", "Alone", "Shared"]).await;
+    replica.master("by-hand", &["Shared"]);
+    let before = replica.log.digest();
+    assert_eq!(replica.ask(request(216, &[("topic", "Alone")])).await.code, 0);
+    let refused = replica.ask(request(216, &[("topic", "Shared")])).await;
+    assert!(remark(&refused, 1).contains("deleted on a first"), "{refused:?}");
+    assert_eq!(replica.log.digest(), before);
+}
+
+#[tokio::test]
 async fn a_topic_is_made_on_known_brokers_or_quietly_not_at_all() {
     let replica = Replica::with_master(&["T"]).await;
     let on = |brokers: &[&str], queues: i32| {
