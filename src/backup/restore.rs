@@ -177,6 +177,7 @@ impl RestorePlan {
             replica: self.replica.node_id,
             voters: self.peers.keys().copied().collect(),
             forgotten_changes: backup.tables.forget_pending_topics(),
+            groups_without_master: backup.tables.forget_masters(),
             locked_keys,
             former_data: None,
         })
@@ -194,6 +195,8 @@ struct Restored {
     voters: Vec<u64>,
     /// Topics whose changes some brokers had not confirmed.
     forgotten_changes: Vec<String>,
+    /// How many broker groups wait for a running master, or for an operator.
+    groups_without_master: usize,
     locked_keys: Vec<LockedKey>,
     #[serde(skip_serializing_if = "Option::is_none")]
     former_data: Option<PathBuf>,
@@ -211,6 +214,10 @@ impl Restored {
         lines.extend(self.forgotten_changes.iter().map(|topic| {
             format!("some brokers had not confirmed the last change of topic {topic:?}: check it, and repeat it if need be")
         }));
+        if self.groups_without_master > 0 {
+            let advice = "broker groups keep a master that still runs; in the others you must elect one: see `signpost groups`";
+            lines.push(advice.to_owned());
+        }
         if !self.locked_keys.is_empty() {
             lines.push(
                 "this replica cannot decrypt these signing keys. Give all replicas the former secrets.key \

@@ -22,7 +22,7 @@ const PATIENT: &str = "--timeout 30s";
 
 /// On a busy machine replicas seldom lose their leader. If that happens while a restored
 /// replica writes its addresses into the membership, it tries again.
-fn busy(settings: Settings) -> Settings {
+pub(crate) fn busy(settings: Settings) -> Settings {
     settings
         .option("election-timeout", "500ms..800ms")
         .allow("the first step error: has to forward request")
@@ -30,7 +30,7 @@ fn busy(settings: Settings) -> Settings {
 }
 
 /// Saves a backup at this replica. Returns what the command says about it.
-async fn save(cluster: &Cluster, id: u64, file: &Path) -> Value {
+pub(crate) async fn save(cluster: &Cluster, id: u64, file: &Path) -> Value {
     let line = format!("backup save {} {PATIENT} -o json", file.display());
     cluster.as_admin(id, &line).await.json()
 }
@@ -43,7 +43,7 @@ async fn on_replica(cluster: &Cluster, id: u64, words: &str) -> Ended {
 }
 
 /// Starts the others empty, restores a backup at this replica, and starts it, too. Returns what the command says.
-async fn restore(cluster: &Cluster, id: u64, file: &Path) -> String {
+pub(crate) async fn restore(cluster: &Cluster, id: u64, file: &Path) -> String {
     cluster.others(id).into_iter().for_each(|other| cluster.launch(other));
     let words = format!("restore {} --wait-for-peers 30s", file.display());
     let said = on_replica(cluster, id, &words).await.ok();
@@ -52,7 +52,7 @@ async fn restore(cluster: &Cluster, id: u64, file: &Path) -> String {
 }
 
 /// Takes the disk of a replica that does not run away. Returns where it is now.
-fn lose_disk(cluster: &Cluster, id: u64) -> PathBuf {
+pub(crate) fn lose_disk(cluster: &Cluster, id: u64) -> PathBuf {
     let lost = cluster.path(&format!("lost-{id}"));
     fs::rename(cluster.data_dir(id), &lost).expect("moved");
     // The journal of another history would disagree.

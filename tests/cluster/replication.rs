@@ -2,6 +2,7 @@
 
 mod joining;
 mod mistakes;
+mod restored;
 mod slave_reads;
 
 use std::cell::{Cell, RefCell};

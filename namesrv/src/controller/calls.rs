@@ -195,9 +195,12 @@ impl NameService {
         asker: Option<u64>,
     ) -> Option<GroupChange> {
         let view = self.reads.view_unchecked();
-        let epochs =
-            view.tables.registrations_in(&group.cluster, name).map(|live| live.master_epoch());
-        next_change(group, evidence, epochs.max().unwrap_or_default(), asker)
+        let registered = || view.tables.registrations_in(&group.cluster, name);
+        let epoch = registered().map(|live| live.master_epoch()).max().unwrap_or_default();
+        next_change(group, evidence, epoch, asker).or_else(|| {
+            let has_master = registered().any(|live| group.learns_master_from(live));
+            has_master.then_some(GroupChange::Adopt { master_epoch: group.master_epoch })
+        })
     }
 }
 

@@ -41,7 +41,13 @@ fn next_master(
         Mastership::Held(master) => master,
         Mastership::FirstToAsk => return Some((asker?, ElectionCause::First)),
         Mastership::Awaited(_) | Mastership::Unknown => {
-            return Some((successor(group, evidence)?, ElectionCause::First));
+            // A member that is away may have replaced the master, without that master's knowledge.
+            let has_told_epoch = |id: &u64| {
+                let heard = evidence.of(group, *id);
+                heard.is_some_and(|heard| heard.is_alive() && heard.beat.progress.is_some())
+            };
+            let is_sure = !group.is_out_of_date() || group.members.keys().all(has_told_epoch);
+            return is_sure.then_some((successor(group, evidence)?, ElectionCause::First));
         }
     };
     match (evidence.master_end(group), successor(group, evidence)) {
@@ -90,13 +96,17 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
             )
         }
         Mastership::FirstToAsk => "none of its brokers has asked for a master yet".to_owned(),
+        Mastership::Awaited(address) if group.is_out_of_date() => format!(
+            "the broker at {address} has registered as the master, but a member that is away may have replaced it. \
+             Start all members, or accept that risk with `signpost groups elect NAME`"
+        ),
         Mastership::Awaited(address) => format!(
             "its master was at {address}, and does not use this controller yet. Give that broker this \
              controllerAddr, or accept losses with {FORCE}"
         ),
         Mastership::Unknown => format!(
-            "its brokers have worked under another controller, and it is not known which was the master. Choose the \
-             one with the latest log with {FORCE}"
+            "it was restored or had another controller, and it is not known which was the master. A master that still \
+             runs will register. If none does, start all members, and choose the one with the latest log with {FORCE}"
         ),
     })
 }

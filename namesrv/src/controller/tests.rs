@@ -148,6 +148,10 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
         Group::after(Some(&group), (2, "C", &change), None).expect("it fits").expect("a group");
     assert_eq!((&adopted.mastership, adopted.master_epoch), (&Mastership::Unknown, 7));
     assert_eq!(next_change(&adopted, &evidence, 7, Some(2)), None);
+    let awaiting = Group { mastership: Mastership::Awaited("a:2".into()), ..adopted };
+    let with_members = |last| election(&awaiting, (1..=last).map(|id| heard(id, 0)).collect());
+    assert_eq!(with_members(3), None, "member 4 may know a still later one");
+    assert_eq!(with_members(4), Some((2, ElectionCause::First)));
 }
 
 #[test]

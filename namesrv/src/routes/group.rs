@@ -65,7 +65,7 @@ pub enum Mastership {
     /// The group has worked without this controller, and its master was at this address.
     Awaited(String),
     /// The group has worked without this controller, and nobody knows which broker has all messages. An operator must
-    /// choose.
+    /// choose, unless a running master registers.
     Unknown,
 }
 
@@ -120,7 +120,8 @@ pub enum GroupChange {
     ClaimId { id: u64, check_code: String },
     /// A broker is at this address. An unknown id was given by another controller.
     Join { id: u64, address: String },
-    /// Brokers know this master epoch, which is above the group's: the group is out of date.
+    /// Brokers know this master epoch, which is above the group's: the group is out of date. Or it is the group's, and its
+    /// unknown master has registered.
     Adopt { master_epoch: i32 },
     /// `former_epoch` is the master epoch that the evidence for `cause` belongs to.
     Elect { id: u64, former_epoch: i32, cause: ElectionCause },
@@ -194,6 +195,17 @@ impl Group {
             Mastership::Awaited(address) => member.address == *address,
             Mastership::Unknown => false,
         }
+    }
+
+    /// Whether it has had a master under this controller, and has worked without it since, as after a restore.
+    pub(crate) fn is_out_of_date(&self) -> bool {
+        self.master().is_none() && !self.elections.is_empty()
+    }
+
+    /// Whether this registration shows who its unknown master is.
+    pub(crate) fn learns_master_from(&self, live: &Registration) -> bool {
+        let is_master = live.key.id == 0 && live.master_epoch() >= self.master_epoch.max(1);
+        is_master && self.mastership == Mastership::Unknown
     }
 
     /// Whether a broker that says it is the master in this epoch has been replaced.
@@ -289,7 +301,8 @@ impl Group {
     }
 
     fn adopt(&mut self, master_epoch: i32, registered: Option<&Registration>) {
-        if master_epoch <= self.master_epoch {
+        let is_known = self.mastership != Mastership::Unknown;
+        if master_epoch < self.master_epoch || (master_epoch == self.master_epoch && is_known) {
             return;
         }
         self.mastership = match registered.filter(|master| master.master_epoch() >= master_epoch) {

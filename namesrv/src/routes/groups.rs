@@ -9,7 +9,7 @@ use signpost_raft::machine::Index;
 
 use super::changes::RegistrationEvent;
 use super::command::{BrokerKey, Refusal, Register, RouteOutcome};
-use super::group::{ADOPTED_EPOCH_MAX, Group, GroupChange, GroupRefusal};
+use super::group::{ADOPTED_EPOCH_MAX, Group, GroupChange, GroupRefusal, Mastership};
 use super::pace::Pace;
 use super::row::{Name, Registration, Row};
 use super::tables::RouteTables;
@@ -86,12 +86,35 @@ impl RouteTables {
         let is_deposed = after.as_ref().zip(live).is_some_and(|(group, live)| {
             group.has_replaced(&live.address, live.data_version.state_version)
         });
-        let name = self.name(name);
-        let before = replace(&mut self.groups, &name, after.clone());
-        self.replace_in_digest(before, after, |group| Row::Group { name: name.clone(), group });
+        self.set_group(&self.name(name), after);
         if is_deposed {
             self.remove_with_queues(index, &key, None, RegistrationEvent::Deposed, pace).await;
         }
         RouteOutcome::Written { changed: 1 }
+    }
+
+    fn set_group(&mut self, name: &Name, after: Option<Arc<Group>>) {
+        let before = replace(&mut self.groups, name, after.clone());
+        self.replace_in_digest(before, after, |group| Row::Group { name: name.clone(), group });
+    }
+
+    /// Forgets the masters and in-sync sets of all groups, and returns how many groups there are. This is for tables that
+    /// come from a backup: a member that was in sync then may lack the messages that were acknowledged since.
+    pub fn forget_masters(&mut self) -> usize {
+        for (name, group) in self.groups.clone() {
+            let key = BrokerKey { cluster: group.cluster.clone(), name: name.to_string(), id: 0 };
+            // The master stays in the routes, but only its next registration shows that it still is the master. With
+            // another hash, that one counts as a change.
+            if let Some(mut live) = self.registration(&key).map(|live| Registration::clone(live)) {
+                (live.data_version.state_version, live.rest_hash) = (0, 0);
+                live.content_digest = live.content.digest(live.rest_hash);
+                self.put_live(live);
+            }
+            let mut group = Arc::unwrap_or_clone(group);
+            group.mastership = Mastership::Unknown;
+            group.in_sync.clear();
+            self.set_group(&name, Some(Arc::new(group)));
+        }
+        self.groups.len()
     }
 }

@@ -1,0 +1,51 @@
+//! A restored name cluster elects nobody by the masters and in-sync sets of its backup, which may be out of date.
+
+use signpost_client::types::GroupEntry;
+
+use super::{client, pair_under, serves};
+use crate::backup::{busy, lose_disk, restore, save};
+use crate::support::cluster::{Cluster, Settings};
+use crate::support::group::{Member, NAME, TOPIC, insist, led_by, send};
+use crate::support::patient::{STEP_WITHIN, until};
+
+/// A master and a slave, and a backup that has both in sync.
+async fn saved_pair() -> (Cluster, Member, Member) {
+    let (cluster, master, slave) = pair_under(busy(Settings::calm()), "--lease-ttl 15s").await;
+    save(&cluster, 1, &cluster.path("backup")).await;
+    (cluster, master, slave)
+}
+
+async fn return_to_backup(cluster: &Cluster) {
+    cluster.ids().into_iter().for_each(|id| cluster.kill(id));
+    cluster.ids().into_iter().for_each(|id| drop(lose_disk(cluster, id)));
+    restore(cluster, 1, &cluster.path("backup")).await;
+}
+
+#[tokio::test]
+async fn a_member_that_has_fallen_behind_since_the_backup_is_not_elected() {
+    let ((cluster, mut behind, mut ahead), client) = (saved_pair().await, client());
+    behind.kill();
+    insist(&client, ahead.address, send(TOPIC, "", "only here")).await;
+    ahead.kill();
+    return_to_backup(&cluster).await;
+    behind.start("");
+    behind.process().says("not known which was the master").await;
+    ahead.start("");
+    let are_alive = |group: &GroupEntry| group.members.iter().all(|member| member.alive);
+    assert_eq!(cluster.group(STEP_WITHIN, "both are alive", are_alive).await.master, None);
+    let elect = format!("groups elect {NAME} --member 2 --force");
+    until("the latest log is elected", async || cluster.signpost(&elect).await.result()).await;
+    led_by(&cluster, ahead.address, 2).await;
+    serves(&client, behind.address, TOPIC, &["only here"]).await;
+}
+
+#[tokio::test]
+async fn a_master_that_runs_through_a_restore_is_elected_again() {
+    let ((cluster, mut master, slave), client) = (saved_pair().await, client());
+    insist(&client, master.address, send(TOPIC, "", "kept")).await;
+    return_to_backup(&cluster).await;
+    assert_eq!(led_by(&cluster, master.address, 2).await.master_epoch, 1_001);
+    master.kill();
+    led_by(&cluster, slave.address, 1).await;
+    serves(&client, slave.address, TOPIC, &["kept"]).await;
+}
