@@ -119,12 +119,11 @@ impl Drop for LeaderConnection<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::LeaderId;
 
     const SILENCE_MAX: Duration = Duration::from_millis(250);
 
     fn vote(term: u64) -> Vote {
-        Vote { leader_id: LeaderId { term, voted_for: 1 }, committed: true }
+        Vote::new_committed(term, 1)
     }
 
     fn lost(contact: &LeaderContact) -> Option<Vote> {

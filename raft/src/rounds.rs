@@ -295,15 +295,10 @@ mod tests {
     #[test]
     fn a_follower_that_completes_a_quorum_has_confirmed_the_leader() {
         let committed = Some(log_id(TERM, 40));
-        for voters in [&[1, 2, 3][..], &[1, 2], &[2]] {
-            assert_eq!(
-                confirmed(&[voters], committed, LEADS, LEADS),
-                Some((40, TERM)),
-                "{voters:?}"
-            );
+        let joint: &[&[NodeId]] = &[&[1, 2, 3], &[1, 2, 4]];
+        for voters in [joint, &[&[1, 2, 3]], &[&[1, 2]], &[&[2]]] {
+            assert_eq!(confirmed(voters, committed, LEADS, LEADS), Some((40, TERM)), "{voters:?}");
         }
-        let joint = confirmed(&[&[1, 2, 3], &[1, 2, 4]], committed, LEADS, LEADS);
-        assert_eq!(joint, Some((40, TERM)));
     }
 
     #[test]

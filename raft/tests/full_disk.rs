@@ -16,6 +16,7 @@ use signpost_raft::disk::sled::{DiskOpenError, SledDisk, SledOptions};
 use signpost_raft::disk::{Disk, Table, VALUE_BYTES_MAX, is_transient};
 use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::power_cut::writes_before;
+use signpost_testkit::random::number_from;
 use signpost_testkit::small_disk;
 
 const CACHE_BYTES: u64 = 16 << 20;
@@ -48,18 +49,16 @@ fn write(number: u64) -> (Vec<u8>, Vec<u8>) {
 async fn child() {
     let dir = std::env::var_os(DIR).expect("the parent says where");
     let dir = Path::new(&dir);
-    let from = std::env::var(FROM).ok().and_then(|from| from.parse().ok()).expect("a number");
+    let from = number_from(FROM).expect("the parent says it");
     let disk = match SledDisk::open_with(&dir.join("data"), CACHE_BYTES, OPTIONS) {
         Ok(disk) => disk,
         Err(damaged @ DiskOpenError::Damaged { .. }) => panic!("without room: {damaged}"),
         Err(error) => return println!("not opened: {error}"),
     };
-    let mut written = from;
-    let mut acknowledge = async |number| -> io::Result<()> {
-        while written < from + writes_before(number) {
-            let (key, value) = write(written);
+    let acknowledge = async |number| -> io::Result<()> {
+        let writes = from + writes_before(number - 1)..from + writes_before(number);
+        for (key, value) in writes.map(write) {
             disk.put(Table::Log, &key, &value)?;
-            written += 1;
         }
         disk.sync().await
     };

@@ -45,16 +45,14 @@ async fn child() {
     let mut watched = Watched::here();
     let without = std::env::var(WITHOUT).unwrap_or_default();
     let options = SledOptions { wal: without != "wal", sled: without != "sled", ..OPTIONS };
-    let mut written = 0;
     for half in 0..2 {
         let disk = open(&watched.data_dir(), options).expect("it opens");
         for number in half * ACKNOWLEDGEMENTS / 2..(half + 1) * ACKNOWLEDGEMENTS / 2 {
-            while written < writes_before(number + 1) {
+            for written in writes_before(number)..writes_before(number + 1) {
                 match write(written) {
                     (key, Some(value)) => disk.put(Table::Log, &key, &value).expect("written"),
                     (key, None) => disk.remove(Table::Log, &key).expect("removed"),
                 }
-                written += 1;
             }
             disk.sync().await.expect("synced");
             disk.put_mark(&(number + 1).to_le_bytes()).expect("put");

@@ -108,10 +108,9 @@ impl State {
         self.requests.lock().unwrap().push(request.clone());
         let mode = *self.changed.borrow();
         if !SENDS.contains(&request.code) {
-            let answers = request.code == request::GET_MAX_OFFSET;
-            return match mode {
-                Mode::Hung => Reply::Nothing,
-                _ if answers => Reply::Now(RemotingCommand::response(0)),
+            return match request.code {
+                _ if mode == Mode::Hung => Reply::Nothing,
+                request::GET_MAX_OFFSET => Reply::Now(RemotingCommand::response(0)),
                 // As a broker that knows producers by their sends only.
                 _ => Reply::Now(RemotingCommand::not_supported(request.code)),
             };

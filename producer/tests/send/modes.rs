@@ -175,7 +175,7 @@ async fn bodies_from_four_kib_on_arrive_compressed_unless_that_is_off() {
         let compression = Some(Compression { codec, ..Compression::default() });
         let stage = stage(1, ProducerConfig { compression, ..config() }).await;
         for bytes in [4095, 4096, body.len()] {
-            stage.producer.send(&message(&body[..bytes])).await.unwrap();
+            stage.send(&body[..bytes]).await.unwrap();
         }
         let stored = stage.brokers[0].stored();
         let flags: Vec<_> = stored.iter().map(|stored| stored.header.sys_flag).collect();
@@ -185,6 +185,6 @@ async fn bodies_from_four_kib_on_arrive_compressed_unless_that_is_off() {
         assert_eq!(plain, body.as_bytes());
     }
     let stage = stage(1, ProducerConfig { compression: None, ..config() }).await;
-    stage.producer.send(&message(&body)).await.unwrap();
+    stage.send(&body).await.unwrap();
     assert_eq!(stage.brokers[0].stored()[0].body, body.as_bytes());
 }

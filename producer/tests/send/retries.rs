@@ -54,7 +54,6 @@ async fn what_is_stored_less_safely_is_sent_again_only_if_wished() {
     // Nothing better is to be had: it is stored all the same.
     for second in [Mode::StoresAndAnswers(11), Mode::Answers(13), Mode::Answers(14)] {
         stage.brokers[1].set(second);
-        stage.brokers[0].set(Mode::StoresAndAnswers(10));
         let mut stored = 0;
         for _ in 0..8 {
             stored += usize::from(stage.send("x").await.is_ok());

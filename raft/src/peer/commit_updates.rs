@@ -48,12 +48,12 @@ mod tests {
     use tokio::time::{Instant, sleep};
 
     use super::*;
-    use crate::types::{CommittedLeaderId, Entry, EntryPayload, LogId, Payload, Vote};
+    use crate::types::{Entry, EntryPayload, Payload, Vote, log_id};
 
     /// What is sent, and at which millisecond, if appends with so many entries come after these pauses.
     async fn sent(coming: &'static [(u64, u64)], is_batch_waiting: bool) -> Vec<(u128, usize)> {
         let entry = |index| Entry {
-            log_id: LogId::new(CommittedLeaderId::new(1), index),
+            log_id: log_id(1, index),
             payload: EntryPayload::Normal(Payload(Bytes::new())),
         };
         let appends = stream::iter(coming).then(move |&(pause_ms, entries)| async move {

@@ -16,6 +16,7 @@ use signpost_raft::machine::NodeId;
 use signpost_raft::network::{Network, Tcp, secured};
 use signpost_raft::replica::{OpenError, Replica};
 use signpost_raft::status::Status;
+use signpost_testkit::wait::until_seen;
 use signpost_tls::PortSecurity;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
@@ -95,14 +96,8 @@ impl Node {
 
     /// Waits until a linearizable read on this replica sees these words.
     pub(crate) async fn until_read(&self, wanted: &[&str]) {
-        let deadline = soon();
-        while Instant::now() < deadline {
-            if self.replica.read_index(deadline).await.is_ok() && self.values() == wanted {
-                return;
-            }
-            tokio::task::yield_now().await;
-        }
-        panic!("read {:?} instead of {wanted:?}", self.values());
+        let read = || async { self.replica.read_index(soon()).await.map(|_| self.values()) };
+        until_seen(&format!("it reads {wanted:?}"), read, |values| values == wanted).await;
     }
 
     /// Stops the replica, which then lets go of its port and its disk.
@@ -223,11 +218,10 @@ impl Cluster {
         (config, listener, address)
     }
 
-    /// Starts an empty replica that waits to be added. Returns its address too.
-    pub(crate) async fn start_joining(&self, id: NodeId) -> (Node, String) {
+    /// Starts a replica that waits to be added. Returns its address too.
+    pub(crate) async fn start_joining(&self, id: NodeId, disk: impl Disk) -> (Node, String) {
         let (config, listener, address) = self.joining(id);
-        let node = self.open(config, SimulatedDisk::new(id), listener).await;
-        (node.expect("it starts"), address)
+        (self.open(config, disk, listener).await.expect("it starts"), address)
     }
 
     pub(crate) async fn listener(&mut self, id: NodeId) -> TcpListener {

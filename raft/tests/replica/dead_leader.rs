@@ -5,16 +5,15 @@
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::time::Duration;
 
 use signpost_raft::disk::simulated::Loss;
 use signpost_raft::machine::NodeId;
 use signpost_raft::rounds::ReadError;
 use signpost_raft::status::Role;
 use signpost_testkit::certificates::TestAuthority;
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::{throughout, until};
 use signpost_tls::{PortSecurity, replica_name};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::cluster::{
     Cluster, Node, PATIENT_ELECTION_MAX, PATIENT_ELECTION_MIN, leader, propose, soon, take_leader,
@@ -87,12 +86,11 @@ async fn one_follower_that_is_refused_replaces_nobody() {
     let cut_off = if id == 1 { 2 } else { 1 };
     cluster.networks[&cut_off].set(&cluster.common.peers[&id], Trouble::Refused);
     cluster.networks[&id].set(&cluster.common.peers[&cut_off], Trouble::Refused);
-    let end = Instant::now() + PATIENT_ELECTION_MIN;
-    while Instant::now() < end {
+    throughout(PATIENT_ELECTION_MIN, || async {
         let now = lead.replica.status();
         assert_eq!((now.role, now.term), (Role::Leader, term));
-        sleep(Duration::from_millis(5)).await;
-    }
+    })
+    .await;
     assert!(
         cluster.networks[&cut_off].refused() > 0,
         "nothing was refused: this test has shown nothing"

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use signpost_raft::disk::simulated::SimulatedDisk;
+use signpost_testkit::wait::throughout;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, leader, soon, until};
@@ -27,14 +28,13 @@ async fn the_leader_stays_and_reads_go_on_while_all_disks_write_a_large_entry() 
     let meanwhile = async {
         until("all write it", || cluster.disks.values().all(SimulatedDisk::has_blocked)).await;
         // This is longer than any follower waits for a heartbeat.
-        let end = Instant::now() + cluster.common.election_timeout_max * 3;
-        while Instant::now() < end {
+        throughout(cluster.common.election_timeout_max * 3, || async {
             let read = follower.replica.read_index(soon()).await;
             assert_eq!(read.map(|round| (round.leader, round.term)), Ok((lead.id(), term)));
             let is_named = nodes.iter().all(|node| node.replica.status().leader == Some(lead.id()));
             assert!(is_named || begun.elapsed() >= ENTRY_TIME, "a replica names no leader");
-            sleep(Duration::from_millis(10)).await;
-        }
+        })
+        .await;
         block_disks(&cluster, false);
     };
     let large = lead.replica.propose("x".repeat(ENTRY_BYTES), soon());

@@ -37,7 +37,7 @@ async fn no_replica_is_removed_that_the_others_need_for_a_quorum() {
 async fn members_can_be_changed_right_after_an_election() {
     // On a real disk, a follower's sync may take longer than a transfer waits for it.
     let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).simulated().await;
-    let (new, address) = cluster.start_joining(4).await;
+    let (new, address) = cluster.start_joining(4, SimulatedDisk::new(4)).await;
     let first = take_leader(&mut nodes).await;
     first.replica.add_learner(4, address, soon()).await.expect("add 4");
     new.until("4 has data", is_member_4).await;
@@ -52,7 +52,7 @@ async fn members_can_be_changed_right_after_an_election() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_change_is_refused_if_the_members_have_changed_since_it_was_checked() {
     let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).simulated().await;
-    let (_quick, quick_address) = cluster.start_joining(4).await;
+    let (_quick, quick_address) = cluster.start_joining(4, SimulatedDisk::new(4)).await;
     let (config, listener, slow_address) = cluster.joining(4);
     let first = take_leader(&mut nodes).await;
     let mut adding = Box::pin(first.replica.add_learner(4, slow_address, soon()));
@@ -79,7 +79,7 @@ pub(crate) async fn take_over(from: &Node, to: &Node) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_replica_whose_addition_is_not_committed_yet_does_not_say_that_it_was_removed() {
     let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).simulated().await;
-    let (new, address) = cluster.start_joining(4).await;
+    let (new, address) = cluster.start_joining(4, SimulatedDisk::new(4)).await;
     let lead = take_leader(&mut nodes).await;
     cluster.stall_disks_except(&lead);
     let asking = async {
@@ -135,7 +135,7 @@ async fn a_replica_whose_addition_was_lost_can_be_added_again() {
     cluster.stall_disks_except(lead);
     cluster.disks.remove(&lead.id());
     let lead = lead.replica.clone();
-    let (new, address) = cluster.start_joining(4).await;
+    let (new, address) = cluster.start_joining(4, SimulatedDisk::new(4)).await;
     let adding = {
         let address = address.clone();
         tokio::spawn(async move { lead.add_learner(4, address, soon()).await })
@@ -178,9 +178,8 @@ async fn add_kill_and_remove(
     id: u64,
     gets_log: bool,
 ) -> SimulatedDisk {
-    let (config, listener, address) = cluster.joining(id);
     let disk = SimulatedDisk::new(id);
-    let new = cluster.open(config, disk.clone(), listener).await.expect("it starts");
+    let (new, address) = cluster.start_joining(id, disk.clone()).await;
     disk.set_sync_latency((!gets_log).then_some(STUCK));
     let empty = disk.rows();
     let has_log = || disk.rows().iter().any(|row| row.0 == Table::Log);
@@ -204,8 +203,7 @@ async fn a_learner_that_has_not_seen_its_addition_learns_that_it_was_removed() {
     cluster.disks[&1].set_sync_latency(Some(commit_time..=commit_time));
     for (id, gets_log) in [(2, false), (3, true)] {
         let disk = add_kill_and_remove(&cluster, lead, id, gets_log).await;
-        let (config, listener, _) = cluster.joining(id);
-        let back = cluster.open(config, disk, listener).await.expect("it starts");
+        let (back, _) = cluster.start_joining(id, disk).await;
         back.until("it knows", |status| status.role == Role::Removed).await;
         assert_eq!(back.replica.read_index(soon()).await, Err(ReadError::Removed));
     }
@@ -221,8 +219,7 @@ async fn only_a_leader_with_a_quorum_tells_a_learner_that_it_was_removed() {
     nodes.remove(0).stop().await;
     lead.until("it has lost its quorum", |status| status.leader.is_none()).await;
 
-    let (config, listener, _) = cluster.joining(3);
-    let back = cluster.open(config, disk, listener).await.expect("it starts");
+    let (back, _) = cluster.start_joining(3, disk).await;
     // It names the cluster only after it has asked the leader whether it was removed.
     let has_asked = |status: &Status| {
         status.waiting_for.as_ref().is_some_and(|what| what.contains("to be added to cluster"))

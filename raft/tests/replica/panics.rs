@@ -30,9 +30,8 @@ async fn a_panic_in_openraft_ends_the_replica() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_while_a_peer_is_served_ends_the_replica() {
     let (cluster, nodes) = Cluster::of([1]).simulated().await;
-    let (config, listener, address) = cluster.joining(2);
     let disk = SimulatedDisk::new(2);
-    let broken = cluster.open(config, disk.clone(), listener).await.expect("it starts");
+    let (broken, address) = cluster.start_joining(2, disk.clone()).await;
     // Its next write is the id of the cluster, which the task that serves the leader writes.
     disk.panic_at_puts();
     nodes[0].replica.add_learner(2, address, soon()).await.expect("add 2");

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use signpost_raft::status::Role;
-use tokio::time::{Instant, sleep};
+use signpost_testkit::wait::throughout;
 
 use crate::cluster::{Cluster, take_leader};
 
@@ -18,12 +18,11 @@ async fn nobody_is_elected_by_votes_that_are_not_durable() {
     cluster.stall_disks_except(&lead);
     lead.stop().await;
 
-    let end = Instant::now() + ELECTIONS;
-    while Instant::now() < end {
+    throughout(ELECTIONS, || async {
         for node in &nodes {
             let status = node.replica.status();
             assert_ne!(status.role, Role::Leader, "elected by a vote that may be lost: {status:?}");
         }
-        sleep(Duration::from_millis(5)).await;
-    }
+    })
+    .await;
 }

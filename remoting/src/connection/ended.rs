@@ -126,18 +126,15 @@ mod tests {
             last_answer_code: None,
             draining: false,
         };
-        let with = |change: &dyn Fn(&mut Ended)| {
-            let mut ended = left.clone();
-            change(&mut ended);
-            ended.is_clean_close_by_peer()
-        };
+        let is_clean = |ended: Ended| ended.is_clean_close_by_peer();
+        let answered = |code| Ended { last_answer_code: Some(code), ..left.clone() };
         assert!(left.is_clean_close_by_peer());
-        assert!(with(&|ended| ended.reason = CloseReason::ResetByPeer));
-        assert!(with(&|ended| ended.last_answer_code = Some(response::SUCCESS)));
-        assert!(with(&|ended| ended.last_answer_code = Some(response::TOPIC_NOT_EXIST)));
-        assert!(!with(&|ended| ended.last_answer_code = Some(response::SYSTEM_ERROR)));
-        assert!(!with(&|ended| ended.unanswered = 1));
-        assert!(!with(&|ended| ended.draining = true));
+        assert!(is_clean(Ended { reason: CloseReason::ResetByPeer, ..left.clone() }));
+        assert!(is_clean(answered(response::SUCCESS)));
+        assert!(is_clean(answered(response::TOPIC_NOT_EXIST)));
+        assert!(!is_clean(answered(response::SYSTEM_ERROR)));
+        assert!(!is_clean(Ended { unanswered: 1, ..left.clone() }));
+        assert!(!is_clean(Ended { draining: true, ..left.clone() }));
         for ours in [
             CloseReason::Requested,
             CloseReason::Drained,
@@ -150,7 +147,7 @@ mod tests {
             CloseReason::Failed("timed out".into()),
             CloseReason::Panicked,
         ] {
-            assert!(!with(&|ended| ended.reason = ours.clone()), "{ours}");
+            assert!(!is_clean(Ended { reason: ours.clone(), ..left.clone() }), "{ours}");
         }
     }
 }

@@ -40,16 +40,13 @@ proptest! {
         commands in prop::collection::vec(command(), 1..4),
         cuts in prop::collection::vec(1_usize..40, 1..20),
     ) {
-        let bytes = encode(&commands);
+        let mut rest = encode(&commands);
         let (mut codec, mut inbox, mut read) = (FrameCodec::default(), BytesMut::new(), Vec::new());
-        let mut rest = &bytes[..];
         for cut in cuts.iter().cycle() {
             if rest.is_empty() {
                 break;
             }
-            let (now, later) = rest.split_at((*cut).min(rest.len()));
-            inbox.extend_from_slice(now);
-            rest = later;
+            inbox.extend_from_slice(&rest.split_to(rest.len().min(*cut)));
             while let Some(command) = codec.decode(&mut inbox).unwrap() {
                 read.push(command);
             }
@@ -99,10 +96,8 @@ fn the_largest_frame_goes_and_one_byte_more_does_not() {
     let limits = FrameLimits { max_frame_bytes: 4096, ..FrameLimits::default() };
     let mut codec = FrameCodec::new(limits);
     let command = |body: usize| RemotingCommand::request(10).with_body(vec![7; body]);
+    let room = 4096 - encode(&[command(0)]).len();
     let mut bytes = BytesMut::new();
-    codec.encode(command(0), &mut bytes).unwrap();
-    let room = 4096 - bytes.len();
-    bytes.clear();
     codec.encode(command(room), &mut bytes).unwrap();
     assert_eq!(bytes.len(), 4096);
     assert_eq!(codec.decode(&mut bytes).unwrap().unwrap().body.len(), room);

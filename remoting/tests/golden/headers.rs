@@ -27,14 +27,10 @@ macro_rules! answer {
     }};
 }
 
-fn text(text: &str) -> String {
-    text.to_owned()
-}
-
 #[test]
 fn kv() {
-    let (namespace, key) = (|| text("ORDER_TOPIC_CONFIG"), || text("Fifo"));
-    let value = Some(text("broker-a:4"));
+    let (namespace, key) = (|| "ORDER_TOPIC_CONFIG".to_owned(), || "Fifo".to_owned());
+    let value = Some("broker-a:4".to_owned());
     answer!("101-get-kv", GetKvConfigResponseHeader { value: value.clone() });
     request!("100-put-kv", PutKvConfigHeader { namespace: namespace(), key: key(), value });
     request!("102-delete-kv", DeleteKvConfigHeader { namespace: namespace(), key: key() });
@@ -45,17 +41,17 @@ fn kv() {
 #[test]
 fn registrations() {
     let four = RegisterBrokerHeader {
-        broker_name: text("broker-a"),
-        broker_addr: text("127.0.0.1:29911"),
-        cluster_name: text(CLUSTER),
-        ha_server_addr: text("127.0.0.1:29912"),
+        broker_name: "broker-a".to_owned(),
+        broker_addr: "127.0.0.1:29911".to_owned(),
+        cluster_name: CLUSTER.to_owned(),
+        ha_server_addr: "127.0.0.1:29912".to_owned(),
         ..RegisterBrokerHeader::default()
     };
     let read = |file| RegisterBrokerHeader::from_ext(&Capture::load(file).request.ext);
     // The checksum depends on the time in the body.
     assert_eq!(RegisterBrokerHeader { body_crc32: 0, ..read("103-broker-4.9.7").unwrap() }, four);
     let five = RegisterBrokerHeader {
-        ha_server_addr: text("127.0.0.1:29915"),
+        ha_server_addr: "127.0.0.1:29915".to_owned(),
         enable_acting_master: Some(false),
         ..four
     };
@@ -67,16 +63,16 @@ fn registrations() {
     request!(
         "103-register-slave",
         RegisterBrokerHeader {
-            broker_addr: text("127.0.0.1:10921"),
-            ha_server_addr: text("127.0.0.1:10922"),
+            broker_addr: "127.0.0.1:10921".to_owned(),
+            ha_server_addr: "127.0.0.1:10922".to_owned(),
             broker_id: 1,
             heartbeat_timeout_ms: Some(10_000),
             enable_acting_master: Some(true),
-            zone_name: Some(text("z1")),
+            zone_name: Some("z1".to_owned()),
             ..five
         }
     );
-    let of_master = [Some(text("127.0.0.1:10912")), Some(text("127.0.0.1:10911"))];
+    let of_master = [Some("127.0.0.1:10912".to_owned()), Some("127.0.0.1:10911".to_owned())];
     let answers = [("103-register-slave", of_master), ("103-register", [None, None])];
     for (file, [ha_server_addr, master_addr]) in answers {
         answer!(file, RegisterBrokerResponseHeader { ha_server_addr, master_addr });
@@ -91,17 +87,17 @@ fn brokers() {
         ("104-unregister", "127.0.0.1:10921", 1),
         ("322-version", "127.0.0.1:10911", 0),
     ] {
-        let (broker_name, broker_addr) = (text("broker-a"), text(address));
-        let cluster_name = text(CLUSTER);
+        let (broker_name, broker_addr) = ("broker-a".to_owned(), address.to_owned());
+        let cluster_name = CLUSTER.to_owned();
         request!(file, BrokerIdentityHeader { broker_name, broker_addr, cluster_name, broker_id });
     }
     answer!("322-version", QueryDataVersionResponseHeader { changed: false });
     request!(
         "904-heartbeat",
         BrokerHeartbeatHeader {
-            cluster_name: text(CLUSTER),
-            broker_addr: text("127.0.0.1:10921"),
-            broker_name: text("broker-a"),
+            cluster_name: CLUSTER.to_owned(),
+            broker_addr: "127.0.0.1:10921".to_owned(),
+            broker_name: "broker-a".to_owned(),
             broker_id: Some(1),
             epoch: Some(2),
             max_offset: Some(1000),
@@ -115,24 +111,24 @@ fn brokers() {
         NotifyMinBrokerIdChangeHeader {
             min_broker_id: Some(1),
             broker_name: None,
-            min_broker_addr: Some(text("127.0.0.1:10931")),
+            min_broker_addr: Some("127.0.0.1:10931".to_owned()),
             offline_broker_addr: None,
-            ha_broker_addr: Some(text("127.0.0.1:10932")),
+            ha_broker_addr: Some("127.0.0.1:10932".to_owned()),
         }
     );
 }
 
 #[test]
 fn permissions() {
-    request!("205-wipe", WritePermHeader { broker_name: text("broker-a") });
+    request!("205-wipe", WritePermHeader { broker_name: "broker-a".to_owned() });
     answer!("205-wipe", WipeWritePermResponseHeader { wipe_topic_count: 5 });
-    request!("327-restore", WritePermHeader { broker_name: text("broker-a") });
+    request!("327-restore", WritePermHeader { broker_name: "broker-a".to_owned() });
     answer!("327-restore", AddWritePermResponseHeader { add_topic_count: 5 });
 }
 
 #[test]
 fn topics() {
-    let cluster_name = Some(text(CLUSTER));
-    request!("216-delete-topic", DeleteTopicHeader { topic: text("Made"), cluster_name });
-    request!("217-make-topic", RegisterTopicHeader { topic: text("Made") });
+    let cluster_name = Some(CLUSTER.to_owned());
+    request!("216-delete-topic", DeleteTopicHeader { topic: "Made".to_owned(), cluster_name });
+    request!("217-make-topic", RegisterTopicHeader { topic: "Made".to_owned() });
 }

@@ -1,6 +1,7 @@
 //! A small machine, and short ways to make and write entries.
 
 use std::collections::BTreeMap;
+use std::hash::Hash as _;
 use std::io;
 use std::sync::{Arc, Mutex};
 
@@ -51,11 +52,7 @@ impl Machine for Cells {
 
     fn digest(&self) -> u128 {
         let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
-        for (cell, value) in &self.cells {
-            hasher.update(&cell.to_le_bytes());
-            hasher.update(&value.len().to_le_bytes());
-            hasher.update(value);
-        }
+        self.cells.hash(&mut hasher);
         hasher.digest128()
     }
 
