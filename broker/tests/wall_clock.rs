@@ -117,8 +117,7 @@ async fn a_clock_that_is_set_removes_nothing() {
     let Some(clock) = wall_clock("a_clock_that_is_set_removes_nothing") else { return };
     for (wrong, right) in [(-TWENTY_YEARS, 0), (0, 40 * DAY), (0, TWENTY_YEARS)] {
         clock.set(wrong);
-        let mut stage = Stage::start(&[]).await;
-        stage.producer().store("T", 0, &[&*"x".repeat(10_000); 40]).await;
+        let mut stage = Stage::with_messages("T", 0, &[&*"x".repeat(10_000); 40]).await;
         // A broker removes what is old when it starts; a stop waits until that is done.
         for boot in [false, true, false] {
             let between = |data_dir: &Path| {

@@ -47,10 +47,8 @@ async fn topics_are_made_changed_shown_and_deleted_and_the_name_cluster_knows() 
 
 #[tokio::test]
 async fn queues_groups_and_progress_are_shown_as_mqadmin_reads_them() {
-    let stage = Stage::start(&[]).await;
-    let (producer, consumer) = (stage.producer(), stage.client("c1"));
-    producer.store("T", 1, &["x"; 3]).await;
-    consumer.subscribe(&[("T", "*")]).await;
+    let stage = Stage::with_messages("T", 1, &["x"; 3]).await;
+    let (producer, consumer) = (stage.producer(), stage.member("g", "c1", &["T"]).await);
     let last = consumer.pull("T", 1, 0).await.messages[2].store_timestamp_ms;
     let stats = consumer.show(202, &[("topic", "T")]).await;
     let queue = format!(

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::consumers::ConsumerIds;
+use signpost_testkit::requests::command;
 
 use crate::support::{Asked, Peer, Stage, soon, text};
 
@@ -23,8 +24,7 @@ async fn members_are_told_when_others_come_leave_and_break_off() {
     assert_eq!(ids(&one).await, ["c1"]);
     one.until_pushed(1).await;
 
-    let two = stage.client("c2");
-    two.subscribe(&[("T", "*")]).await;
+    let two = stage.member("g", "c2", &["T"]).await;
     assert_eq!(ids(&one).await, ["c1", "c2"]);
     one.until_pushed(2).await;
     two.until_pushed(1).await;
@@ -37,8 +37,7 @@ async fn members_are_told_when_others_come_leave_and_break_off() {
     assert_eq!(left.code, 0);
     one.until_pushed(4).await;
     assert_eq!(ids(&one).await, ["c1"]);
-    let three = stage.client("c3");
-    three.subscribe(&[("T", "*"), ("U", "*")]).await;
+    let three = stage.member("g", "c3", &["T", "U"]).await;
     one.until_pushed(5).await;
     drop(three);
     one.until_pushed(6).await;
@@ -51,8 +50,7 @@ async fn members_are_told_when_others_come_leave_and_break_off() {
 
 #[tokio::test]
 async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
-    let stage = Stage::start(&[]).await;
-    stage.producer().store("T", 1, &["0", "1", "2"]).await;
+    let stage = Stage::with_messages("T", 1, &["0", "1", "2"]).await;
     let consumer = stage.client("c");
     let query = [("consumerGroup", "g"), ("topic", "T"), ("queueId", "1")];
     // A young queue is read from its beginning by a new group, unless it asks to be told.
@@ -71,8 +69,7 @@ async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
     let consumer = stage.client("c");
     assert_eq!(consumer.progress("T", "1").await, "2");
     // One that nobody waits for is there after an orderly stop.
-    let commit = [&query[..], &[("commitOffset", "3")]].concat();
-    let mut oneway = RemotingCommand::request(15).with_ext(commit.into_iter().collect());
+    let mut oneway = command(15, &[&query[..], &[("commitOffset", "3")]].concat());
     oneway.mark_oneway();
     let connection = signpost_remoting::Client::new(Default::default());
     let address = stage.broker.addr().to_string();
@@ -84,8 +81,7 @@ async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
 
 #[tokio::test]
 async fn ordered_consumers_share_queues_by_locks() {
-    let stage = Stage::start(&[]).await;
-    stage.producer().store("T", 0, &["x"]).await;
+    let stage = Stage::with_messages("T", 0, &["x"]).await;
     let [one, two] = ["c1", "c2"].map(|id| stage.client(id));
     let locked = |answer: &RemotingCommand| text(answer).matches("queueId").count();
     let expected = r#"{"lockOKMQSet":[{"brokerName":"broker-a","queueId":0,"topic":"T"},{"brokerName":"broker-a","queueId":1,"topic":"T"}]}"#;
@@ -97,9 +93,8 @@ async fn ordered_consumers_share_queues_by_locks() {
 
 #[tokio::test]
 async fn invented_queues_and_long_ids_do_not_fill_the_table_of_locks() {
-    let stage = Stage::start(&[]).await;
+    let stage = Stage::with_messages("T", 0, &["x"]).await;
     let client = stage.client("c");
-    client.store("T", 0, &["x"]).await;
     let none = r#"{"lockOKMQSet":[]}"#;
     assert_eq!(text(&client.lock(41, "T", &[-1, i32::MIN]).await), none);
     let elsewhere = r#"{"clientId":"c","consumerGroup":"g","mqSet":[{"brokerName":"other","queueId":0,"topic":"T"}]}"#;

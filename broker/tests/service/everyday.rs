@@ -6,8 +6,7 @@ use crate::support::{Stage, text, topic_fields};
 
 #[tokio::test]
 async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
-    let stage = Stage::start(&[]).await;
-    stage.producer().store("T", 1, &["0", "1", "2"]).await;
+    let stage = Stage::with_messages("T", 1, &["0", "1", "2"]).await;
     let consumer = stage.client("c");
     let reset = async |more: &[(&str, &str)]| {
         let fields = [("group", "g"), ("topic", "T"), ("timestamp", "0"), ("isForce", "true")];
@@ -80,10 +79,8 @@ async fn a_topic_s_attributes_are_judged_kept_and_shown() {
 
 #[tokio::test]
 async fn dashboards_see_what_passes_who_is_there_and_what_the_broker_was_told() {
-    let stage = Stage::start(&[]).await;
-    let (producer, consumer) = (stage.producer(), stage.client("c1"));
-    producer.store("T", 0, &["a", "bcd"]).await;
-    consumer.subscribe(&[("T", "*")]).await;
+    let stage = Stage::with_messages("T", 0, &["a", "bcd"]).await;
+    let (producer, consumer) = (stage.producer(), stage.member("g", "c1", &["T"]).await);
     let first = consumer.pull("T", 0, 0).await.messages.remove(0);
     assert_eq!(consumer.commit("T", "0", "1").await, 0);
 
@@ -135,10 +132,7 @@ async fn the_broker_shares_queues_out_for_consumers_that_ask_it() {
     let stage = Stage::start(&[]).await;
     let route = r#"{"queueDatas":[{"brokerName":"b2","perm":6,"readQueueNums":2,"writeQueueNums":2},{"brokerName":"broker-a","perm":6,"readQueueNums":3,"writeQueueNums":3}]}"#;
     stage.names.set_route("T", route);
-    let consumers = ["c1", "c2"].map(|id| stage.client(id));
-    for consumer in &consumers {
-        consumer.subscribe(&[("T", "*")]).await;
-    }
+    let consumers = [stage.member("g", "c1", &["T"]).await, stage.member("g", "c2", &["T"]).await];
     let share = async |id: &str, strategy: &str, topic: &str| {
         let body = format!(
             r#"{{"topic":"{topic}","consumerGroup":"g","clientId":"{id}","strategyName":"{strategy}","messageModel":"CLUSTERING"}}"#

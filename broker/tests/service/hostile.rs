@@ -6,7 +6,7 @@ use signpost_remoting::{Client, ClientOptions};
 use signpost_testkit::nonsense::request;
 use signpost_testkit::random::Random;
 
-use crate::support::{Peer, Stage};
+use crate::support::Stage;
 
 const CODES: [i32; 31] = [
     10, 310, 320, 11, 12, 14, 15, 17, 28, 29, 30, 31, 32, 33, 34, 35, 36, 38, 41, 42, 46, 200, 201,
@@ -37,10 +37,8 @@ const BODIES: [&str; 3] = [
 #[tokio::test]
 async fn nonsense_is_answered_and_harms_nobody() {
     let mut random = Random::of_environment();
-    let stage = Stage::start(&[]).await;
-    stage.producer().store("Good", 0, &["before"]).await;
-    let consumer = Peer::new(&stage.broker, "good", "c");
-    consumer.subscribe(&[("Good", "*")]).await;
+    let stage = Stage::with_messages("Good", 0, &["before"]).await;
+    let consumer = stage.member("good", "c", &["Good"]).await;
     let peer = Client::new(ClientOptions::default());
     let address = stage.broker.addr().to_string();
     for number in 0..3_000 {
@@ -55,7 +53,6 @@ async fn nonsense_is_answered_and_harms_nobody() {
     assert_eq!(consumer.pull("Good", 0, 0).await.bodies(), ["before"]);
     drop(peer);
     let stage = stage.restart(&[]).await;
-    let consumer = Peer::new(&stage.broker, "good", "c");
-    consumer.subscribe(&[("Good", "*")]).await;
+    let consumer = stage.member("good", "c", &["Good"]).await;
     assert_eq!(consumer.pull("Good", 0, 0).await.bodies(), ["before"]);
 }

@@ -28,7 +28,7 @@ async fn sends_beyond_the_bound_are_busy_and_what_was_acknowledged_is_there() {
         });
         for (answer, body) in join_all(sends).await {
             match answer.code {
-                response::SUCCESS => assert!(acknowledged.insert(body)),
+                response::SUCCESS => assert!(acknowledged.insert(bytes::Bytes::from(body))),
                 response::SYSTEM_BUSY => busy += 1,
                 _ => panic!("{answer:?}"),
             }
@@ -39,12 +39,10 @@ async fn sends_beyond_the_bound_are_busy_and_what_was_acknowledged_is_there() {
     }
     assert!(busy > 0, "{} sends at once, and none was too many", 200);
     assert_eq!(producer.send("T", 0, "after").await.code, 0, "it recovers at once");
-    acknowledged.insert("after".to_owned());
+    acknowledged.insert("after".into());
     let stored = stage.stop().await;
-    let stored: Vec<_> =
-        stored.into_iter().map(|one| String::from_utf8(one.body.to_vec()).unwrap()).collect();
     assert_eq!(stored.len(), acknowledged.len(), "what was refused is not stored");
-    assert_eq!(stored.into_iter().collect::<BTreeSet<_>>(), acknowledged);
+    assert_eq!(stored.into_iter().map(|one| one.body).collect::<BTreeSet<_>>(), acknowledged);
 }
 
 #[tokio::test]
@@ -63,8 +61,7 @@ async fn a_pull_too_many_is_told_to_come_back_soon() {
     let again = consumer.pull_held("T", 0, 2, 10).await;
     assert_eq!(again.code, response::PULL_NOT_FOUND, "its place is free again");
     // So it is when the connection of the one that waits ends.
-    let other = stage.client("c2");
-    other.subscribe(&[("T", "*")]).await;
+    let other = stage.member("g", "c2", &["T"]).await;
     let refused = async {
         while !consumer.show(28, &[]).await.contains(r#""heldPulls":"1""#) {}
         consumer.pull_held("T", 0, 2, 10).await.code
@@ -74,9 +71,8 @@ async fn a_pull_too_many_is_told_to_come_back_soon() {
         code = refused => assert_eq!(code, response::FLOW_CONTROL),
     }
     drop(other);
-    let let_in =
-        async { while consumer.pull_held("T", 0, 2, 10).await.code != response::PULL_NOT_FOUND {} };
-    timeout(PATIENCE, let_in).await.expect("its place is free again");
+    let is_held = async || consumer.pull_held("T", 0, 2, 10).await.code == response::PULL_NOT_FOUND;
+    soon("its place is free again", is_held).await;
 }
 
 #[tokio::test]
@@ -101,8 +97,7 @@ async fn connections_are_bounded_and_silent_ones_are_closed() {
 
 #[tokio::test]
 async fn a_pull_of_what_has_gone_is_told_where_to_go_on() {
-    let stage = Stage::start(&[]).await;
-    stage.producer().store("T", 0, &[&*"x".repeat(10_000); 40]).await;
+    let stage = Stage::with_messages("T", 0, &[&*"x".repeat(10_000); 40]).await;
     // What is older than a moment goes; a broker looks when it starts, and then every ten seconds.
     let stage = stage.restart(&["--delay-levels=1ms", "--retention=2ms"]).await;
     let consumer = stage.consumer(&["T"]).await;
@@ -119,8 +114,7 @@ async fn a_pull_of_what_has_gone_is_told_where_to_go_on() {
 
 #[tokio::test]
 async fn a_disk_above_its_mark_refuses_sends_and_serves_pulls() {
-    let stage = Stage::start(&[]).await;
-    stage.producer().store("T", 1, &["hello"]).await;
+    let stage = Stage::with_messages("T", 1, &["hello"]).await;
     // Every disk is used a little.
     let stage = stage.restart(&["--disk-clean-above=0", "--disk-refuse-above=0"]).await;
     let send = async |stage: &Stage| stage.producer().send("T", 1, "hello").await;

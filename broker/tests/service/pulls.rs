@@ -16,8 +16,7 @@ const LITE_PULL: i32 = 0x10;
 
 #[tokio::test]
 async fn each_position_has_its_code_and_all_four_offsets() {
-    let stage = Stage::start(&[]).await;
-    stage.producer().store("T", 2, &["a", "b", "c"]).await;
+    let stage = Stage::with_messages("T", 2, &["a", "b", "c"]).await;
     let consumer = stage.consumer(&["T"]).await;
     for (queue, from, code, remark, next, max) in [
         (2, 0, response::SUCCESS, "FOUND", 3, 3),
@@ -47,10 +46,10 @@ async fn a_held_pull_is_answered_by_the_next_message_and_not_by_others() {
     let (producer, consumer) = (stage.producer(), stage.consumer(&["T"]).await);
     producer.store("T", 0, &["before"]).await;
     let mut held = std::pin::pin!(consumer.pull_held("T", 0, 1, 20_000));
-    for (queue, body) in [(1, "elsewhere"), (2, "elsewhere")] {
+    for queue in [1, 2] {
         tokio::select! {
             pulled = &mut held => panic!("{pulled:?}"),
-            sent = producer.send("T", queue, body) => assert_eq!(sent.code, 0),
+            sent = producer.send("T", queue, "elsewhere") => assert_eq!(sent.code, 0),
         }
     }
     let (pulled, sent) = tokio::join!(held, producer.send("T", 0, "now"));
@@ -64,8 +63,7 @@ async fn a_held_pull_is_answered_by_the_next_message_and_not_by_others() {
 
 #[tokio::test]
 async fn a_stop_answers_those_who_wait() {
-    let stage = Stage::start(&[]).await;
-    stage.producer().store("T", 0, &["x"]).await;
+    let stage = Stage::with_messages("T", 0, &["x"]).await;
     let consumer = stage.consumer(&["T"]).await;
     let (held, waiting) = (consumer.pull_held("T", 0, 1, 30_000), consumer.pull("T", 0, 0));
     let mut held = std::pin::pin!(held);
@@ -130,8 +128,7 @@ async fn tags_are_filtered_here_by_their_hash() {
 
 #[tokio::test]
 async fn refusals() {
-    let stage = Stage::start(&[]).await;
-    stage.producer().store("T", 0, &["x"]).await;
+    let stage = Stage::with_messages("T", 0, &["x"]).await;
     let consumer = stage.client("c");
     assert_eq!(consumer.pull("T", 0, 0).await.code, 24, "no heartbeat yet");
     consumer.subscribe(&[("T", "*"), ("U", "*")]).await;
@@ -154,8 +151,7 @@ async fn refusals() {
 
 #[tokio::test]
 async fn a_pull_may_carry_the_group_s_progress() {
-    let stage = Stage::start(&[]).await;
-    stage.producer().store("T", 0, &["x"]).await;
+    let stage = Stage::with_messages("T", 0, &["x"]).await;
     let consumer = stage.consumer(&["T"]).await;
     let mut header = consumer.pull_header("T", 0, 0);
     header.sys_flag = sys_flag::COMMIT_OFFSET | sys_flag::SUSPEND;

@@ -10,7 +10,7 @@ use signpost_client::tls::PortSecurity;
 use signpost_client::types::TopicConfig;
 use signpost_client::{Client, Dial, Dialing, Options};
 use signpost_remoting::response;
-use signpost_testkit::wait::{PATIENCE, until_within};
+use signpost_testkit::wait::{PATIENCE, until_seen};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
@@ -95,9 +95,8 @@ async fn without_any_name_replica_it_serves_what_it_knows_and_registers_when_one
     let refused = producer.send("Fresh", 0, "x").await;
     assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
     let names = Names::start_on(&address).await;
-    let is_taken =
-        || async { (producer.send("Fresh", 0, "x").await.code == 0).then_some(()).ok_or(()) };
-    until_within(Duration::from_secs(20), "a new topic is taken", is_taken).await;
+    let send = || async { Ok::<_, ()>(producer.send("Fresh", 0, "x").await) };
+    until_seen("a new topic is taken", send, |answer| answer.code == 0).await;
     names.until("registered", |asked| asked.registered.contains_key("Fresh")).await;
 }
 

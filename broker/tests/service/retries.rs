@@ -3,7 +3,7 @@
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_testkit::requests::send;
 
-use crate::support::{Peer, Stage, header, text};
+use crate::support::{Peer, Stage, header_with, text};
 
 /// Short delays: those of the levels 1 and 2, then those of the first two retries.
 const SHORT: &str = "--delay-levels=100ms,400ms,20ms,20ms";
@@ -104,10 +104,9 @@ async fn a_client_may_send_the_retry_itself() {
     let stage = Stage::start(&[SHORT]).await;
     let (producer, consumer) = (stage.producer(), stage.consumer(&["%RETRY%g", "%DLQ%g"]).await);
     let retry = |times, body: &'static str| {
-        let mut header = header("%RETRY%g", 0);
+        let mut header = header_with("%RETRY%g", 0, properties::DELAY, "3");
         header.reconsume_times = times;
         header.max_reconsume_times = Some(2);
-        properties::append(&mut header.properties, properties::DELAY, "3");
         producer.ask(send(&header, body))
     };
     assert_eq!(retry(2, "once more").await.code, 0);

@@ -8,7 +8,7 @@ use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{HeaderKind, RemotingCommand, response};
 use signpost_testkit::requests::send;
 
-use crate::support::{Stage, batch_of, command, header};
+use crate::support::{Stage, batch_of, command, header, header_with};
 
 #[tokio::test]
 async fn a_batch_may_come_with_the_code_of_a_single_message() {
@@ -82,11 +82,7 @@ async fn refusals() {
     let read_only = r#"{"queueDatas":[{"brokerName":"broker-a","perm":4,"readQueueNums":4,"writeQueueNums":4}]}"#;
     stage.names.set_route("ReadOnly", read_only);
     let producer = stage.producer();
-    let with = |key, value: &str| {
-        let mut header = header("T", 0);
-        properties::append(&mut header.properties, key, value);
-        header
-    };
+    let with = |key, value: &str| header_with("T", 0, key, value);
     let no_default = SendHeader { default_topic: String::new(), ..header("Unknown", 0) };
     for (what, sent, code) in [
         ("queue", send(&header("T", 4), "x"), response::SYSTEM_ERROR),

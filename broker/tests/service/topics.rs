@@ -1,7 +1,6 @@
 //! The broker's topics and those of the name cluster are the same: what is acknowledged can be found.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use signpost_remoting::send::SendHeader;
@@ -31,11 +30,8 @@ fn route(queues: i32) -> String {
 
 #[tokio::test]
 async fn a_deleted_topic_stays_deleted_and_one_made_anew_begins_empty() {
-    let stage = Stage::start(&[]).await;
-    stage.producer().store("T", 0, &["old"]).await;
-    let operator = stage.client("c");
-    assert_eq!(operator.call(215, &at("5", &[("topic", "T")])).await.code, 0);
-    drop(operator);
+    let stage = Stage::with_messages("T", 0, &["old"]).await;
+    assert_eq!(stage.client("c").call(215, &at("5", &[("topic", "T")])).await.code, 0);
     let stage = stage.restart(&[]).await;
     stage.names.until_registered(2).await;
     assert!(!stage.names.asked().registrations[1].topics.contains_key("T"));
@@ -165,8 +161,7 @@ async fn a_message_for_a_new_topic_waits_until_the_name_cluster_has_it() {
     let remark = refused.remark.unwrap_or_default();
     assert!(remark.contains("nobody would find the message"), "{remark}");
     stage.names.asked().routes.clear();
-    let sent = tokio::time::timeout(Duration::from_secs(10), producer.send("T", 0, "x")).await;
-    assert_eq!(sent.unwrap().code, 0);
+    producer.store("T", 0, &["x"]).await;
 }
 
 /// The name cluster ignores a topic while it waits for its deletion here, and may so miss that it was created anew.

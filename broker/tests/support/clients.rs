@@ -24,6 +24,13 @@ pub fn header(topic: &str, queue_id: i32) -> SendHeader {
     SendHeader { flag: 5, properties: text, ..send_header(topic, queue_id) }
 }
 
+/// The same with one more property.
+pub fn header_with(topic: &str, queue_id: i32, key: &str, value: &str) -> SendHeader {
+    let mut header = header(topic, queue_id);
+    properties::append(&mut header.properties, key, value);
+    header
+}
+
 /// The body of an answer that says success.
 pub fn text(answer: &RemotingCommand) -> String {
     assert_eq!(answer.code, 0, "{answer:?}");
@@ -113,8 +120,7 @@ impl Peer {
 
     /// Sends a message that consumers get after the delay of a level.
     pub async fn store_delayed(&self, topic: &str, queue_id: i32, level: &str, body: &str) {
-        let mut header = header(topic, queue_id);
-        properties::append(&mut header.properties, properties::DELAY, level);
+        let header = header_with(topic, queue_id, properties::DELAY, level);
         let answer = self.ask(send(&header, body.to_owned())).await;
         assert_eq!(answer.code, 0, "{answer:?}");
         assert_eq!(SendResponse::decode(&answer.ext).unwrap().queue_id, queue_id);

@@ -13,7 +13,7 @@ use signpost_remoting::message::StoredMessage;
 use signpost_testkit::wait::until_within;
 use tempfile::TempDir;
 
-pub use clients::{Peer, batch_of, command, header, text, topic_fields};
+pub use clients::{Peer, batch_of, command, header, header_with, text, topic_fields};
 pub use names::{Asked, Names};
 
 pub const SOON: Duration = Duration::from_secs(10);
@@ -30,6 +30,13 @@ impl Stage {
     /// Starts a broker with these options, besides those of [`config`].
     pub async fn start(options: &[&str]) -> Self {
         Self::start_on(Names::start().await, tempfile::tempdir().unwrap(), options).await
+    }
+
+    /// Starts a broker, and stores these messages in a queue.
+    pub async fn with_messages(topic: &str, queue_id: i32, bodies: &[&str]) -> Self {
+        let stage = Self::start(&[]).await;
+        stage.producer().store(topic, queue_id, bodies).await;
+        stage
     }
 
     /// Starts a broker that knows these topics; see [`know`].
@@ -56,7 +63,12 @@ impl Stage {
 
     /// A member of the group `g` that subscribes to these topics.
     pub async fn consumer(&self, topics: &[&str]) -> Peer {
-        let consumer = self.client("c");
+        self.member("g", "c", topics).await
+    }
+
+    /// The same in any group, and with any id.
+    pub async fn member(&self, group: &str, id: &str, topics: &[&str]) -> Peer {
+        let consumer = Peer::new(&self.broker, group, id);
         let all: Vec<_> = topics.iter().map(|topic| (*topic, "*")).collect();
         consumer.subscribe(&all).await;
         consumer

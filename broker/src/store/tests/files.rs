@@ -167,26 +167,21 @@ async fn a_checkpoint_that_was_renamed_in_vain_can_be_renamed_back() {
 #[tokio::test]
 async fn a_disk_without_room_for_queues_refuses_and_goes_on_when_there_is_some() {
     let (disk, store) = filled(SMALL, 3).await;
-    let mut stored: Vec<u32> = (0..3).collect();
     // Room in the log, which has its room already, but none for files of queues.
     disk.state().full_for = Some("consumequeue");
     let mut refused = 0;
     for number in 3..60 {
-        match append(&store, number).await {
-            Ok(_) => stored.push(number),
-            Err(error) => {
-                assert!(matches!(error, StoreError::Full(_)), "{error}");
-                refused += 1;
-            }
+        if let Err(error) = append(&store, number).await {
+            assert!(matches!(error, StoreError::Full(_)), "{error}");
+            refused += 1;
         }
     }
     assert!(refused > 20, "{refused}");
     assert!(store.reader.0.derived.queues().unwritten <= SMALL.unwritten_max);
     disk.state().full_for = None;
     send(&store, 60..80).await;
-    stored.extend(60..80);
     let found = store.reader().contents().unwrap();
     let entries: usize = found.queues.values().map(|(_, bytes)| bytes.len() / 20).sum();
-    assert_eq!(entries, stored.len());
+    assert_eq!(entries, 80 - refused);
     assert_eq!(rebuilt(&disk, SMALL), found);
 }

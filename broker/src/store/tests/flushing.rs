@@ -1,7 +1,7 @@
 //! Asynchronous flush: acknowledged before it is synced, synced soon, and a power cut takes an end
 //! of the log and nothing else.
 
-use signpost_testkit::wait::until_within;
+use signpost_testkit::wait::until_true;
 
 use super::super::flush::{FatalError, SyncProgress};
 use super::*;
@@ -20,8 +20,7 @@ async fn appends_do_not_wait_for_a_sync_which_comes_soon() {
     send(&store, 0..200).await;
     let syncs = disk.state().syncs - before;
     assert!(syncs < 100, "{syncs} syncs for 200 appends");
-    let synced = || async { (store.reader().stats().unsynced_bytes == 0).then_some(()).ok_or(()) };
-    until_within(Duration::from_secs(10), "synced", synced).await;
+    until_true("synced", || store.reader().stats().unsynced_bytes == 0).await;
     let cut = disk.copy();
     cut.power_cut(|| false);
     assert_eq!(kept(&cut).len(), 200);

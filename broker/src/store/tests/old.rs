@@ -3,10 +3,6 @@
 use super::super::read::QueueBounds;
 use super::*;
 
-fn open(disk: &SimDisk) -> Store {
-    super::open(disk, SMALL_FILES).0
-}
-
 #[tokio::test]
 async fn old_segments_go_with_their_queue_and_index_files() {
     let (disk, store) = filled(SMALL_FILES, 200).await;
@@ -42,7 +38,7 @@ async fn old_segments_go_with_their_queue_and_index_files() {
     };
     check(&store);
     store.close();
-    let store = open(&disk);
+    let (store, _) = open(&disk, SMALL_FILES);
     check(&store);
     // And the rebuild knows the same from the log alone.
     let expected = store.reader().contents().unwrap();
@@ -57,9 +53,9 @@ async fn the_age_of_a_segment_goes_on_after_a_restart_and_never_jumps() {
     clean(&store, 7 * HOUR_MS);
     store.close();
     let later = disk.copy();
-    assert_eq!(clean(&open(&later), 8 * HOUR_MS + 1).expired, full);
+    assert_eq!(clean(&open(&later, SMALL_FILES).0, 8 * HOUR_MS + 1).expired, full);
     // The time is counted anew: nothing is older than the count.
-    let store = open(&disk);
+    let (store, _) = open(&disk, SMALL_FILES);
     assert_eq!(clean(&store, 1).expired, 0);
     assert_eq!(clean(&store, HOUR_MS).expired, 0);
     assert_eq!(clean(&store, HOUR_MS + 2).expired, full);
@@ -85,7 +81,7 @@ async fn a_queue_whose_messages_have_all_gone_goes_on_where_it_was() {
     check(&store);
     store.close();
     for disk in [log_alone(&disk), disk] {
-        let store = open(&disk);
+        let (store, _) = open(&disk, SMALL_FILES);
         check(&store);
         let placed = append(&store, 0).await.unwrap();
         assert_eq!(placed[0].queue_offset, 5);
@@ -102,7 +98,7 @@ async fn a_segment_that_a_crash_left_behind_goes_with_the_next() {
     let bytes = SMALL_FILES.segment_bytes;
     disk.create("commitlog", left, Space::Reserved(bytes)).unwrap();
     overwrite(&disk, left, 0, &log_bytes(&before, left, 0, bytes as usize));
-    let store = open(&disk);
+    let (store, _) = open(&disk, SMALL_FILES);
     assert_eq!(disk.files("commitlog")[0].1, left, "it is there again");
     assert_eq!(clean(&store, 0).expired, 1);
     assert!(disk.files("commitlog")[0].1 > left);

@@ -1,14 +1,9 @@
 //! What was stored is read: by queue, by offset, by key, by time; and not once it is deleted.
 
-use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::super::read::Boundary;
 use super::*;
-
-fn open(directory: &Path) -> Store {
-    Store::open(directory, OPTIONS).unwrap().0
-}
 
 fn decoded(records: &[Bytes]) -> Vec<StoredMessage> {
     records.iter().map(|record| StoredMessage::decode(&mut record.clone()).unwrap()).collect()
@@ -39,13 +34,13 @@ fn find_all(reader: &Reader, placed: &[MessageOffsets]) {
 #[tokio::test]
 async fn what_was_stored_is_read_across_segments_and_after_a_restart() {
     let directory = tempfile::tempdir().unwrap();
-    let store = open(directory.path());
+    let (store, _) = Store::open(directory.path(), OPTIONS).unwrap();
     let reader = store.reader();
     let mut placed = send(&store, 0..60).await;
     find_all(&reader, &placed);
     assert!(reader.stats().log_end > 3 * OPTIONS.segment_bytes, "several segments");
     store.close();
-    let store = open(directory.path());
+    let (store, _) = Store::open(directory.path(), OPTIONS).unwrap();
     find_all(&store.reader(), &placed);
     placed.extend(send(&store, 60..120).await);
     find_all(&store.reader(), &placed);
@@ -149,7 +144,7 @@ async fn a_wall_clock_that_was_set_back_finds_sensible_offsets_and_all_keys() {
 #[tokio::test]
 async fn a_deleted_topic_stays_deleted_and_begins_anew() {
     let directory = tempfile::tempdir().unwrap();
-    let store = open(directory.path());
+    let (store, _) = Store::open(directory.path(), OPTIONS).unwrap();
     send(&store, 0..60).await;
     let reader = store.reader();
     let before = read_queue(&reader, 0, ALL);
@@ -167,7 +162,7 @@ async fn a_deleted_topic_stays_deleted_and_begins_anew() {
     assert_eq!(reader.bounds("Topic0", 0).max_offset, 1);
     store.close();
 
-    let store = open(directory.path());
+    let (store, _) = Store::open(directory.path(), OPTIONS).unwrap();
     let reader = store.reader();
     assert_eq!(reader.bounds("Topic0", 0).max_offset, 1);
     let batch = read_queue(&reader, 0, ALL);
