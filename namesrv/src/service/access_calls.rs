@@ -5,10 +5,8 @@ use signpost_remoting::Network;
 use tokio::time::Instant;
 
 use super::caller::AdmittedCaller;
-use super::forwarding::explain_old_leader;
-use super::request::Request;
 use crate::access::{AccessChange, AccessRole, BrokerPattern, BrokersKey, Need, Proof};
-use crate::answers::{AccessRefusals, ModeChange, Written};
+use crate::answers::{AccessRefusals, Written};
 use crate::errors::ServiceError;
 
 /// All of these need an administrator in every mode. Otherwise anybody could become one before the rules are enforced.
@@ -44,15 +42,6 @@ impl AdmittedCaller {
         Ok(ProofAdded { index, label })
     }
 
-    /// Changes what happens to calls that the rules do not allow.
-    pub(crate) async fn change_access_mode(
-        &self,
-        change: ModeChange,
-        deadline: Instant,
-    ) -> Result<Written, ServiceError> {
-        self.call(Request::ChangeMode(change), deadline).await.map_err(explain_old_leader)
-    }
-
     /// Sets or removes AccessKey and secret with which calls to brokers are signed.
     pub(crate) async fn set_brokers_key(
         &self,
@@ -76,14 +65,6 @@ impl AdmittedCaller {
     ) -> Result<AccessRefusals, ServiceError> {
         self.service.access.judge(&self.caller, &Need::AdminAlways)?;
         Ok(self.service.ask_members(forget, deadline).await)
-    }
-
-    pub(crate) async fn change_access(
-        &self,
-        change: AccessChange,
-        deadline: Instant,
-    ) -> Result<Written, ServiceError> {
-        self.call(Request::ChangeAccess(change), deadline).await.map_err(explain_old_leader)
     }
 
     fn proof(&self, credential: &str, proof: NewProof) -> Result<Proof, ServiceError> {

@@ -8,14 +8,15 @@ use signpost_raft::machine::{Index, NodeId};
 use tokio::time::Instant;
 
 use super::caller::AdmittedCaller;
-use super::forwarding::Reply;
+use super::forwarding::{Reply, explain_old_leader};
 use super::request::{Answer, RenewalWithIdentity, Request};
 use super::upgrade::SUPPORTED_VERSION;
 use super::{NameService, planted};
-use crate::access::{AccessMode, AccessRole, Caller, Identity, Need};
+use crate::access::{AccessChange, AccessMode, AccessRole, Caller, Identity, Need};
 use crate::alarms::MASS_EXPIRY;
 use crate::answers::{
-    Compared, Heartbeat, Patched, Registered, Renewed, StockRenewal, StockRenewalAnswer, Written,
+    Compared, Heartbeat, ModeChange, Patched, Registered, Renewed, StockRenewal,
+    StockRenewalAnswer, UpgradeFinished, Written,
 };
 use crate::errors::{Missing, ServiceError, Unavailable};
 use crate::routes::command::{
@@ -24,17 +25,18 @@ use crate::routes::command::{
 };
 use crate::topics::pending::PENDING_TOPICS;
 
-/// Declares a method for each request: its arguments, its answer, and the request that the leader gets.
+/// Declares a method for each request: its arguments, its answer, and the request that the leader gets. A function
+/// after the request maps its errors.
 macro_rules! calls {
-    ($($method:ident($($argument:ident: $type:ty),*) -> $answer:ty = $request:expr;)*) => {
+    ($($(#[$doc:meta])* $method:ident($($argument:ident: $type:ty),*) -> $answer:ty = $request:expr $(, $map:path)?;)*) => {
         impl AdmittedCaller {
-            $(pub(crate) fn $method(
+            $($(#[$doc])* pub(crate) fn $method(
                 &self,
                 $($argument: $type,)*
                 deadline: Instant,
             ) -> impl Future<Output = Result<$answer, ServiceError>> + Send + use<> {
                 let Self { service, caller } = self.clone();
-                async move { service.call(Some(&caller), $request, deadline).await }
+                async move { service.call(Some(&caller), $request, deadline).await$(.map_err($map))? }
             })*
         }
     };
@@ -65,6 +67,14 @@ calls! {
     transfer_leadership(to: NodeId) -> () = Request::TransferLeadership(to);
     release_alarm(kind: String) -> () = Request::ReleaseAlarm(kind);
     leases_left(keys: Vec<BrokerKey>) -> Vec<Option<u64>> = Request::LeasesLeft(keys);
+    change_access(change: AccessChange) -> Written = Request::ChangeAccess(change), explain_old_leader;
+    change_access_mode(change: ModeChange) -> Written = Request::ChangeMode(change), explain_old_leader;
+    /// It is no error if the upgrade is finished already.
+    finish_upgrade() -> UpgradeFinished = Request::FinishUpgrade, explain_old_leader;
+    /// Drains a broker name for some time from now on, or with None ends its drain. `force`: even if no other broker
+    /// takes the messages of one of its topics.
+    set_drain(broker: BrokerName, begin: Option<(u64, String)>, force: bool) -> Written
+        = Request::SetDrain { broker, begin, force }, explain_old_leader;
 }
 
 impl NameService {

@@ -13,9 +13,6 @@ use signpost_raft::machine::Index;
 use tokio::time::{Instant, sleep};
 
 use super::NameService;
-use super::caller::AdmittedCaller;
-use super::forwarding::explain_old_leader;
-use super::request::Request;
 use crate::access::Caller;
 use crate::answers::Written;
 use crate::errors::{ServiceError, Unavailable};
@@ -50,21 +47,6 @@ impl DrainClocks {
     /// How long a drain will still last.
     pub(crate) fn left(&self, drain: &Drain) -> Duration {
         Duration::from_millis(drain.left_ms).saturating_sub(self.age(drain))
-    }
-}
-
-impl AdmittedCaller {
-    /// Drains a broker name for some time from now on, or with None ends its drain. `force`: even if no other broker
-    /// takes the messages of one of its topics.
-    pub(crate) async fn set_drain(
-        &self,
-        broker: BrokerName,
-        begin: Option<(u64, String)>,
-        force: bool,
-        deadline: Instant,
-    ) -> Result<Written, ServiceError> {
-        let request = Request::SetDrain { broker, begin, force };
-        self.call(request, deadline).await.map_err(explain_old_leader)
     }
 }
 

@@ -7,8 +7,7 @@ use signpost_raft::machine::NodeId;
 use tokio::time::Instant;
 
 use super::NameService;
-use super::caller::AdmittedCaller;
-use super::forwarding::{answer_in, explain_old_leader};
+use super::forwarding::answer_in;
 use super::request::Request;
 use crate::access::{ACCESS_VERSION, Caller};
 use crate::answers::UpgradeFinished;
@@ -23,16 +22,6 @@ const FIRST_VERSION: u32 = 1;
 
 /// How long a member has to answer.
 const PATIENCE: Duration = Duration::from_secs(2);
-
-impl AdmittedCaller {
-    /// Raises the version of the cluster, if all members support it. It is no error if that was done already.
-    pub(crate) async fn finish_upgrade(
-        &self,
-        deadline: Instant,
-    ) -> Result<UpgradeFinished, ServiceError> {
-        self.call(Request::FinishUpgrade, deadline).await.map_err(explain_old_leader)
-    }
-}
 
 impl NameService {
     /// Refuses a call whose log entry earlier releases could not read, while they may still be members.
