@@ -229,6 +229,11 @@ impl FakeLog {
         self.lock().proposed.clone()
     }
 
+    /// How many of them are expiries.
+    pub fn expiries(&self) -> usize {
+        self.proposed().iter().filter(|command| matches!(command, RouteCommand::Expire(_))).count()
+    }
+
     pub fn last_index(&self) -> Index {
         self.lock().last_index
     }

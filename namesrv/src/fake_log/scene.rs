@@ -1,10 +1,10 @@
 //! The fixture of this crate's unit tests.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use signpost_raft::machine::Index;
-use tokio::time::{Instant, sleep};
+use signpost_testkit::wait::until_true;
+use tokio::time::Instant;
 
 use super::FakeLog;
 use crate::answers::{Compared, Registered};
@@ -63,8 +63,6 @@ impl Scene {
 
     /// Waits until the log holds back this many proposals.
     pub(crate) async fn until_held(&self, count: usize) {
-        while self.log.held() < count {
-            sleep(Duration::from_millis(1)).await;
-        }
+        until_true("the proposals are held", || self.log.held() >= count).await;
     }
 }

@@ -58,11 +58,6 @@ impl Scene {
     fn is_alive(&self, name: &str) -> bool {
         self.tables().registration(&master(name)).is_some()
     }
-
-    fn expiries(&self) -> usize {
-        let is_expiry = |command: &&RouteCommand| matches!(command, RouteCommand::Expire(_));
-        self.log.proposed().iter().filter(is_expiry).count()
-    }
 }
 
 /// Waits until it holds, and fails if that takes longer than `limit`.
@@ -114,7 +109,7 @@ async fn without_a_quorum_nothing_is_acknowledged_and_nobody_expires() {
     let answer = scene.heartbeat("a", epoch).await.expect("no panic");
     assert_eq!(answer, Err(Unavailable::NoQuorum.into()));
     sleep(3 * TTL).await;
-    assert_eq!(scene.expiries(), 0, "the scanner needs a confirmed round");
+    assert_eq!(scene.log.expiries(), 0, "the scanner needs a confirmed round");
     assert!(scene.is_alive("a"));
 }
 
@@ -125,10 +120,10 @@ async fn what_was_overdue_at_one_scan_only_is_not_proposed() {
     sleep(Duration::from_secs(2)).await;
     let epoch = scene.add_broker("a").await;
     sleep(Duration::from_secs(121)).await;
-    assert_eq!(scene.expiries(), 0, "once overdue");
+    assert_eq!(scene.log.expiries(), 0, "once overdue");
     scene.heartbeat("a", epoch).await.expect("no panic").expect("renewed at the last moment");
     sleep(Duration::from_secs(20)).await;
-    assert_eq!(scene.expiries(), 0);
+    assert_eq!(scene.log.expiries(), 0);
     assert!(scene.is_alive("a"));
 }
 
@@ -157,7 +152,7 @@ async fn a_deposed_leader_neither_acknowledges_nor_expires() {
     let renewed = scene.service.lessor.renew(&round, &heartbeat).err();
     assert!(matches!(renewed, Some(ServiceError::Unavailable(Unavailable::NotLeader { .. }))));
     sleep(3 * TTL).await;
-    assert_eq!(scene.expiries(), 0);
+    assert_eq!(scene.log.expiries(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -279,7 +274,7 @@ async fn a_scan_without_a_round_breaks_the_succession() {
     sleep(Duration::from_millis(1_500)).await;
     scene.log.set_rounds(Rounds::Confirm);
     sleep(Duration::from_millis(900)).await;
-    assert_eq!(scene.expiries(), 0, "overdue at two scans, but not at two in succession");
+    assert_eq!(scene.log.expiries(), 0, "overdue at two scans, but not at two in succession");
     within(2 * SCAN, || !scene.is_alive("a")).await;
 }
 

@@ -175,6 +175,7 @@ impl Drop for Waiter<'_> {
 mod tests {
     use std::time::Duration;
 
+    use signpost_testkit::wait::until_true;
     use tokio::time::timeout;
 
     use super::*;
@@ -213,9 +214,7 @@ mod tests {
                 woken.fetch_add(1, Ordering::Relaxed);
             });
         }
-        while waiters.count() < MULTITUDE {
-            tokio::task::yield_now().await;
-        }
+        until_true("all wait", || waiters.count() == MULTITUDE).await;
         waiters.wake(["T"]);
         // Called once more before all are woken: nobody is woken twice for it, and nobody is forgotten.
         waiters.wake(["T"]);

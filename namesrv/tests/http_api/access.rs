@@ -154,7 +154,7 @@ async fn access_control_waits_for_the_end_of_the_upgrade() {
     let api = TestApi::start();
     let put = r#"PUT /v1/access/credentials/new {"role":"reader"}"#;
     let early = api.request(put).token().send().await;
-    assert_eq!((early.status, &*early.reason()), (503, "cluster-version"));
+    early.assert_refused(503, "cluster-version");
     assert!(early.problem().detail.contains("finish-upgrade"), "{early:?}");
     let finish = api.request("POST /v1/cluster/finish-upgrade").token().send().await;
     assert_eq!((finish.status, &*finish.reason()), (503, "refused"), "the others are silent");

@@ -124,7 +124,7 @@ async fn a_broker_speaks_for_itself_alone() {
     let before = state(&api);
     let beat = Example::named("renewLease");
     let foreign = send(&api, "other", &beat).await;
-    assert_eq!((foreign.status, &*foreign.reason()), (403, "denied"));
+    foreign.assert_refused(403, "denied");
     let detail = foreign.problem().detail;
     assert!(detail.contains("may not speak for the broker DefaultCluster/broker-x"), "{detail}");
     assert_eq!(state(&api), before, "the lease was renewed");

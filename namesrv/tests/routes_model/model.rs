@@ -73,7 +73,8 @@ pub(crate) struct Model {
 
 impl Model {
     pub(crate) fn new(fences_max: usize) -> Self {
-        Self { version: 1, fences_max, ..Self::default() }
+        let access = access::Access { anonymous_reads: true, ..Default::default() };
+        Self { version: 1, access, fences_max, ..Self::default() }
     }
 
     /// Applies a command, and notes the index for everything that clients see changed.

@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use signpost_api::{NewProof, SigningKey};
 use signpost_raft::replica::CallFuture;
+use signpost_testkit::wait::until_true;
 
 use super::super::caller::AdmittedCaller;
 use super::super::forwarding::UNREADABLE_CALL;
@@ -103,12 +104,8 @@ async fn a_credential_that_is_removed_while_its_write_is_under_way_writes_nothin
     let (deadline, caller) = (pair.leader.deadline(), ops(&pair.leader));
     pair.leader_log.set_proposals(Proposals::Hold);
     let write = tokio::spawn(caller.register(registration("a", 1, &["T"]), deadline));
-    let removal = pair.leader.by_operator();
-    let removal =
-        tokio::spawn(async move { removal.change_access(removal_of_ops(), deadline).await });
-    while pair.leader_log.held() < 2 {
-        sleep(Duration::from_millis(1)).await;
-    }
+    let removal = tokio::spawn(pair.leader.by_operator().change_access(removal_of_ops(), deadline));
+    until_true("both are proposed", || pair.leader_log.held() >= 2).await;
     assert!(pair.leader_log.decide_at(1, Decision::Apply), "the removal comes first");
     removal.await.expect("no panic").expect("removed");
     assert!(pair.leader_log.decide(Decision::Apply));

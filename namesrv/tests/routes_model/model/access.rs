@@ -14,19 +14,12 @@ pub(crate) struct Entry {
     pub proofs: BTreeMap<String, (Proof, u64)>,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Access {
     pub mode: AccessMode,
     pub anonymous_reads: bool,
     pub brokers_key: Option<BrokersKey>,
     pub credentials: BTreeMap<String, Entry>,
-}
-
-impl Default for Access {
-    fn default() -> Self {
-        let credentials = BTreeMap::new();
-        Self { mode: AccessMode::Open, anonymous_reads: true, brokers_key: None, credentials }
-    }
 }
 
 fn conflict(conflict: AccessConflict) -> RouteOutcome {

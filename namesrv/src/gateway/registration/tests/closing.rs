@@ -51,8 +51,7 @@ async fn who_closes_all_connections_is_gone_after_the_grace_and_not_before() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_master_that_leaves_is_gone_though_the_former_one_lives_on_as_a_slave() {
-    let scene = ClusterScene::new();
-    let mut former = registered(&scene).await;
+    let (scene, mut former) = with_broker().await;
     let new = scene.broker(&stock().at("new:10911")).await;
     former.register_ok(&stock().with_id(1)).await;
     scene.replicate().await;
@@ -97,7 +96,7 @@ async fn who_is_about_to_come_back_stays() {
     assert!(scene.is_alive("a"));
     scene.replica(3).log.set_status(|status| status.leader = Some(1));
     assert_eq!(wire.answered().await, response::SUCCESS);
-    assert_eq!(scene.expiries(), 0);
+    assert_eq!(scene.leader().log.expiries(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -202,7 +201,7 @@ async fn when_too_many_leave_at_once_the_brake_holds_before_the_first_is_gone() 
     let alarms = operator.alarms(deadline).await.expect("the leader's");
     assert!(alarms.iter().any(|alarm| alarm.kind == MASS_EXPIRY), "{alarms:?}");
     operator.release_alarm(MASS_EXPIRY.into(), deadline).await.expect("it stood");
-    scene.until(Duration::from_secs(5), |scene| scene.expiries() == 11).await;
+    scene.until(Duration::from_secs(5), |scene| scene.leader().log.expiries() == 11).await;
     drop(staying);
 }
 

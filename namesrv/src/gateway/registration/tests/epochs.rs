@@ -145,18 +145,12 @@ fn in_a_thousand_random_orders_a_live_broker_is_never_missing() {
     let seed = number_from("RACE_SEED").unwrap_or_else(|| RandomState::new().hash_one("seed"));
     std::thread::scope(|scope| {
         for first in (0..1_000).step_by(250) {
-            scope.spawn(move || races(seed, first..first + 250));
+            scope.spawn(move || (first..first + 250).for_each(|round| race(seed, round)));
         }
     });
 }
 
 #[tokio::main(flavor = "current_thread", start_paused = true)]
-async fn races(seed: u64, rounds: std::ops::Range<u64>) {
-    for round in rounds {
-        race(seed, round).await;
-    }
-}
-
 async fn race(seed: u64, round: u64) {
     let mut rng = Random::new(seed.wrapping_add(round));
     let (scene, stock, mut former) = with_stock().await;

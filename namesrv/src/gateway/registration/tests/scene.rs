@@ -14,6 +14,7 @@ use signpost_raft::replica::CallFuture;
 use signpost_remoting::server::Listener;
 use signpost_remoting::{FrameCodec, RemotingCommand, ServerLimits, response, serve};
 use signpost_testkit::lock;
+use signpost_testkit::wait::until_within;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
@@ -229,10 +230,6 @@ impl ClusterScene {
         self.epoch(name).is_some()
     }
 
-    pub(super) fn expiries(&self) -> usize {
-        self.proposed().iter().filter(|command| matches!(command, RouteCommand::Expire(_))).count()
-    }
-
     /// A broker connected to, and registered at, all three.
     pub(super) async fn broker(&self, broker: &Stock) -> Wires {
         self.broker_at(&[1, 2, 3], broker).await
@@ -273,7 +270,7 @@ impl ClusterScene {
     pub(super) async fn lives_on(&self) {
         sleep(Duration::from_secs(60)).await;
         assert!(self.is_alive("a"));
-        assert_eq!(self.expiries(), 0);
+        assert_eq!(self.leader().log.expiries(), 0);
     }
 
     /// Broker `a` leaves the leader's tables in this time.
@@ -283,18 +280,12 @@ impl ClusterScene {
 
     /// Like [`Self::is_gone_within`], but by this deadline. `case` names what is tested.
     pub(super) async fn is_gone_by(&self, deadline: Instant, case: &str) {
-        while self.is_alive("a") {
-            assert!(Instant::now() < deadline, "{case}");
-            sleep(Duration::from_millis(10)).await;
-        }
+        let is_gone = async || self.epoch("a").map_or(Ok(()), Err);
+        until_within(deadline - Instant::now(), case, is_gone).await;
     }
 
     pub(super) async fn until(&self, within: Duration, holds: impl Fn(&Self) -> bool) {
-        let end = Instant::now() + within;
-        while !holds(self) {
-            assert!(Instant::now() < end, "waited in vain for {within:?}");
-            sleep(Duration::from_millis(10)).await;
-        }
+        until_within(within, "it holds", async || holds(self).then_some(()).ok_or("not yet")).await;
     }
 }
 
