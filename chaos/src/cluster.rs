@@ -94,13 +94,12 @@ impl Cluster {
             options.insert("trusted-networks".to_owned(), network.range().to_owned());
         }
         let local = LocalCluster::new(program, dir, options)?;
-        admin_token(dir)?;
-        let token = fs::read_to_string(dir.join(ADMIN_TOKEN_FILE))?;
+        let token = Secret::from(admin_token(dir)?.secret());
         let mut brokers = BTreeMap::new();
         for letter in ('a'..='z').take(scenario.brokers as usize) {
             brokers.insert(format!("broker-{letter}"), network.own_address()?);
         }
-        let (expected, dir, token) = (Mutex::default(), dir.clone(), Secret::from(token.trim()));
+        let (expected, dir) = (Mutex::default(), dir.clone());
         let cluster =
             Cluster { local, network, expected, brokers, dir, small_disks, enforces_access, token };
         for id in 1..=scenario.replicas {

@@ -128,22 +128,19 @@ pub fn judge(run: &Run) -> Judgement {
 /// The checks that cannot be made for this run. Each gets the first reason that applies.
 fn not_made(run: &Run) -> NotMade {
     let mut not_made = run.not_made.clone();
-    if run.scenario.options.get("brake-share").is_none_or(|share| share != NO_BRAKE) {
-        let why = format!("the mass-expiry brake may hold: brake-share is not {NO_BRAKE}");
-        not_made.entry("late").or_insert(why);
-    }
-    if run.evidence.lifetimes.is_empty() {
-        for check in ["live_brokers", "dead_brokers"] {
-            not_made.entry(check).or_insert_with(|| "there were no stock brokers".to_owned());
+    let may_brake = run.scenario.options.get("brake-share").is_none_or(|share| share != NO_BRAKE);
+    let brake = format!("the mass-expiry brake may hold: brake-share is not {NO_BRAKE}");
+    for (check, applies, why) in [
+        ("late", may_brake, brake.as_str()),
+        ("live_brokers", run.evidence.lifetimes.is_empty(), "there were no stock brokers"),
+        ("dead_brokers", run.evidence.lifetimes.is_empty(), "there were no stock brokers"),
+        ("dead_brokers", may_brake, &brake),
+        ("access", !run.scenario.enforces_access(run.seed), "access control was open"),
+        ("sends", run.scenario.producers == 0, "there were no producers"),
+    ] {
+        if applies {
+            not_made.entry(check).or_insert_with(|| why.to_owned());
         }
-    } else if let Some(why) = not_made.get("late").cloned() {
-        not_made.insert("dead_brokers", why);
-    }
-    if !run.scenario.enforces_access(run.seed) {
-        not_made.entry("access").or_insert_with(|| "access control was open".to_owned());
-    }
-    if run.scenario.producers == 0 {
-        not_made.entry("sends").or_insert_with(|| "there were no producers".to_owned());
     }
     not_made
 }

@@ -103,33 +103,24 @@ async fn possible_faults(
 ) -> Result<(Vec<FaultKind>, Vec<(FaultKind, String)>), Error> {
     let mut kinds = scenario.kinds().map_err(Error::new)?;
     let mut left_out = Vec::new();
-    let mut leave_out = |kind: FaultKind, why: &str| {
-        if kinds.contains(&kind) {
-            kinds.retain(|one| *one != kind);
-            left_out.push((kind, why.to_owned()));
-        }
-    };
     let has_proxies = !*inside || scenario.network == NetworkKind::Proxies;
-    if has_proxies {
-        let why = "needs namespaces, for a small file system of each replica's own";
-        leave_out(FaultKind::DiskFull, why);
-    } else {
-        let why = "needs proxies between the replicas (network = \"proxies\"), which can wait";
-        leave_out(FaultKind::FarLinks, why);
-    }
-    if !namespaces::can_move_clocks().await {
-        let why = "needs time namespaces (unshare -T), which this machine does not allow";
-        leave_out(FaultKind::ClockJump, why);
-    }
-    if scenario.brokers == 0 {
-        leave_out(FaultKind::BrokerChurn, "there are no embedded brokers");
-    }
-    if scenario.stock_brokers == 0 {
-        leave_out(FaultKind::StockBrokerCrash, "there are no stock brokers");
-        leave_out(FaultKind::BalancerRestart, "there are no stock brokers");
-    }
-    if !scenario.enforces_access(*seed) {
-        leave_out(FaultKind::AccessMode, "access control is open in this run");
+    let no_namespaces = "needs namespaces, for a small file system of each replica's own";
+    let no_proxies = "needs proxies between the replicas (network = \"proxies\"), which can wait";
+    let no_clocks = "needs time namespaces (unshare -T), which this machine does not allow";
+    let no_control = "access control is open in this run";
+    for (kind, is_possible, why_not) in [
+        (FaultKind::DiskFull, !has_proxies, no_namespaces),
+        (FaultKind::FarLinks, has_proxies, no_proxies),
+        (FaultKind::ClockJump, namespaces::can_move_clocks().await, no_clocks),
+        (FaultKind::BrokerChurn, scenario.brokers > 0, "there are no embedded brokers"),
+        (FaultKind::StockBrokerCrash, scenario.stock_brokers > 0, "there are no stock brokers"),
+        (FaultKind::BalancerRestart, scenario.stock_brokers > 0, "there are no stock brokers"),
+        (FaultKind::AccessMode, scenario.enforces_access(*seed), no_control),
+    ] {
+        if !is_possible && kinds.contains(&kind) {
+            kinds.retain(|one| *one != kind);
+            left_out.push((kind, why_not.to_owned()));
+        }
     }
     Ok((kinds, left_out))
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use signpost_local::log::LogOutput;
 use signpost_local::{Error, http, retry};
 use signpost_raft::machine::NodeId;
-use tokio::time::{Instant, sleep};
 
 use super::ActiveFault;
 use super::kind::FaultKind;
@@ -152,16 +151,15 @@ async fn break_log(fault: &ActiveFault<'_>, node: NodeId, output: LogOutput) -> 
 
 /// Hands it the leadership until it has it.
 async fn leads(testbed: &Testbed, node: NodeId) -> bool {
-    let begun = Instant::now();
-    while begun.elapsed() < LEAD_TIMEOUT {
+    let attempt = || async {
         if testbed.watch.leader().is_some_and(|(_, leader)| leader == node) {
-            return true;
+            return Ok(());
         }
         if let Ok(client) = testbed.cluster.client() {
             // One that is refused is tried again.
             let _ = client.transfer_leadership(node).await;
         }
-        sleep(AGAIN).await;
-    }
-    false
+        Err(())
+    };
+    retry(LEAD_TIMEOUT, AGAIN, attempt).await.is_ok()
 }
