@@ -104,24 +104,25 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     fn utf16(text: &str, bytes_of: fn(u16) -> [u8; 2]) -> Vec<u8> {
         text.encode_utf16().flat_map(bytes_of).collect()
     }
 
+    /// The text in plain UTF-8, and with a byte-order mark in each encoding.
+    pub(crate) fn saved(text: &str) -> [Vec<u8>; 4] {
+        let marked = format!("\u{FEFF}{text}");
+        let [little, big] = [u16::to_le_bytes, u16::to_be_bytes].map(|order| utf16(&marked, order));
+        [text.into(), marked.into(), little, big]
+    }
+
     #[test]
     fn the_same_text_is_read_however_it_was_saved() {
         let text = "log = \"info\"\r\n# größer 𝄞\n";
-        for bytes in [
-            text.as_bytes().to_vec(),
-            [b"\xEF\xBB\xBF", text.as_bytes()].concat(),
-            utf16(text, u16::to_le_bytes),
-            utf16(text, u16::to_be_bytes),
-            utf16(&format!("\u{FEFF}{text}"), u16::to_le_bytes),
-            utf16(&format!("\u{FEFF}{text}"), u16::to_be_bytes),
-        ] {
+        let unmarked = [utf16(text, u16::to_le_bytes), utf16(text, u16::to_be_bytes)];
+        for bytes in saved(text).into_iter().chain(unmarked) {
             assert_eq!(decode(&bytes).as_deref(), Ok(text), "{:?}", &bytes[..4]);
         }
         assert_eq!(decode(b""), Ok(String::new()));

@@ -10,6 +10,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{mem, thread};
 
+use signpost_local::lock;
+
 /// Bytes of lines that wait at most. Beyond it lines are lost until half of it is free again, so that
 /// a reader who is always too slow gets stretches of the log and not every other line.
 const WAITING_BYTES_MAX: usize = 4 << 20;
@@ -57,12 +59,12 @@ impl LogQueue {
 
     /// Puts a line in that says why something has ended: there is as much room again for those.
     pub(super) fn put_urgent(&self, line: Vec<u8>) {
-        self.put_within(self.state(), line, 2 * WAITING_BYTES_MAX);
+        self.put_within(lock(&self.state), line, 2 * WAITING_BYTES_MAX);
     }
 
     /// Waits until all that was put in has been written or given up, at most for so long.
     pub(super) fn flush(&self, patience: Duration) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         self.tell_overflow(&mut state);
         let put = state.put;
         self.changed.notify_all();
@@ -111,7 +113,7 @@ impl LogQueue {
             } else if let Err(error) = write_line(&mut log, line.text, &mut cut) {
                 (lost, why) = (line.counts, error.to_string());
             }
-            self.state().done += 1;
+            lock(&self.state).done += 1;
             self.changed.notify_all();
         }
     }
@@ -120,7 +122,7 @@ impl LogQueue {
     fn next(&self, loss_to_tell: bool) -> Option<Line> {
         let is_empty = |state: &mut State| state.lines.is_empty() && state.overflowed == 0;
         let patience = if loss_to_tell { RETRY_INTERVAL } else { Duration::MAX };
-        let waited = self.changed.wait_timeout_while(self.state(), patience, is_empty);
+        let waited = self.changed.wait_timeout_while(lock(&self.state), patience, is_empty);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         if state.lines.is_empty() {
             self.tell_overflow(&mut state);
@@ -128,10 +130,6 @@ impl LogQueue {
         let line = state.lines.pop_front()?;
         state.waiting_bytes -= line.text.len();
         Some(line)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -145,7 +143,7 @@ impl State {
 
 impl Write for &LogQueue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let (text, state) = (line.to_vec(), self.state());
+        let (text, state) = (line.to_vec(), lock(&self.state));
         let room = if state.overflowed == 0 { WAITING_BYTES_MAX } else { WAITING_BYTES_MAX / 2 };
         self.put_within(state, text, room);
         Ok(line.len())

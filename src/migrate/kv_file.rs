@@ -7,8 +7,7 @@ use std::path::Path;
 
 use serde::Deserialize;
 use signpost_client::types::PENDING_TOPICS;
-use signpost_namesrv::routes::ORDER_TOPIC_CONFIG;
-use signpost_namesrv::routes::{KV_NAME_BYTES_MAX, KV_VALUE_BYTES_MAX};
+use signpost_namesrv::routes::{KV_NAME_BYTES_MAX, KV_VALUE_BYTES_MAX, ORDER_TOPIC_CONFIG};
 
 use super::{Namespaces, excerpt};
 use crate::backup::FileKind;

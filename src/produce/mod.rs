@@ -13,12 +13,13 @@ mod tally;
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use signpost_local::lock;
 use signpost_options::{parse_bytes, parse_duration};
 use signpost_producer::{
     Codec, Compression, FaultAvoidance, Hooks, Message, Producer, ProducerConfig, RpcHook,
@@ -181,8 +182,9 @@ impl ProduceArgs {
 }
 
 /// RocketMQ's brokers take bodies of up to 4 MiB.
+const BODY_BYTES_MAX: usize = 4 << 20;
+
 fn size(text: &str) -> Result<usize, String> {
-    const BODY_BYTES_MAX: usize = 4 << 20;
     let bytes = parse_bytes(text)?;
     if bytes > BODY_BYTES_MAX {
         return Err(format!("a body has at most {BODY_BYTES_MAX} bytes"));
@@ -209,6 +211,7 @@ struct Job {
     begun: Instant,
     /// The messages, and how many have been taken.
     source: tokio::sync::Mutex<(MessageSource, u64)>,
+    /// A worker that panicked while counting has already failed the command.
     tally: Mutex<Tally>,
     /// Async sends under way, until they are counted.
     pending: TaskTracker,
@@ -260,7 +263,7 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
     job.producer.close().await;
     let elapsed = job.begun.elapsed();
     job.progress.finish_and_clear();
-    let mut report = job.tally();
+    let mut report = lock(&job.tally);
     report.finish(count, elapsed);
     output::answer(format, &*report, || report.to_string())?;
     // That the input was bad does not make known what became of the messages before.
@@ -269,11 +272,6 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
 }
 
 impl Job {
-    fn tally(&self) -> MutexGuard<'_, Tally> {
-        // A worker that panicked while counting has already failed the command.
-        signpost_local::lock(&self.tally)
-    }
-
     /// The next messages, when it is their turn. `None` means that it is over.
     async fn next(&self) -> io::Result<Option<Vec<Message>>> {
         let next = async {
@@ -311,26 +309,26 @@ impl Job {
         let Self { how, producer, .. } = &**self;
         match (how, messages) {
             (How::Batch(_), _) => match producer.send_batch(messages).await {
-                Ok(sent) => self.tally().sent(&sent, begun.elapsed()),
-                Err(error) => self.tally().failed(&error, messages.len() as u64),
+                Ok(sent) => lock(&self.tally).sent(&sent, begun.elapsed()),
+                Err(error) => lock(&self.tally).failed(&error, messages.len() as u64),
             },
             (How::Sync, [message]) => {
                 let outcome = producer.send(message).await;
-                self.tally().count(&outcome, begun.elapsed());
+                lock(&self.tally).count(&outcome, begun.elapsed());
             }
             (How::Async, [message]) => match producer.send_async(message).await {
                 Ok(pending) => {
                     let job = Arc::clone(self);
                     self.pending.spawn(async move {
                         let outcome = pending.await;
-                        job.tally().count(&outcome, begun.elapsed());
+                        lock(&job.tally).count(&outcome, begun.elapsed());
                     });
                 }
-                Err(error) => self.tally().failed(&error, 1),
+                Err(error) => lock(&self.tally).failed(&error, 1),
             },
             (How::OneWay, [message]) => match producer.send_oneway(message).await {
-                Ok(()) => self.tally().handed_over(),
-                Err(error) => self.tally().failed(&error, 1),
+                Ok(()) => lock(&self.tally).handed_over(),
+                Err(error) => lock(&self.tally).failed(&error, 1),
             },
             _ => unreachable!("one message at a time, but for batches"),
         }
@@ -358,9 +356,9 @@ async fn work_in_order(job: Arc<Job>, config: ProducerConfig) -> io::Result<()> 
             let ended = sender.send(request).await;
             job.progress.inc(request.len() as u64);
             match ended {
-                Ok(sent) => job.tally().sent(&sent, begun.elapsed()),
+                Ok(sent) => lock(&job.tally).sent(&sent, begun.elapsed()),
                 Err(error) => {
-                    let mut tally = job.tally();
+                    let mut tally = lock(&job.tally);
                     tally.failed(&error, request.len() as u64);
                     tally.broke_off = true;
                     return Ok(());

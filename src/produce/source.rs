@@ -10,7 +10,7 @@ use signpost_producer::Message;
 use tokio::fs::File;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 
-use super::ProduceArgs;
+use super::{BODY_BYTES_MAX, ProduceArgs};
 use crate::failure::{Failure, about};
 use crate::text::Encoding;
 
@@ -18,8 +18,6 @@ use crate::text::Encoding;
 const FILLER: &[u8] = b"signpost";
 /// What is read of a file at a time. Messages that may go together are found in it.
 const READ_BYTES: usize = 256 << 10;
-/// Longest line: what RocketMQ's brokers take as a body.
-const LINE_BYTES_MAX: u64 = 4 << 20;
 
 pub(super) enum MessageSource {
     /// This one, so many times more.
@@ -127,7 +125,7 @@ impl Lines {
         };
         let mut line = Vec::new();
         if encoding == Encoding::Utf8 {
-            (&mut self.reader).take(LINE_BYTES_MAX + 2).read_until(b'\n', &mut line).await?;
+            (&mut self.reader).take(BODY_BYTES_MAX as u64 + 2).read_until(b'\n', &mut line).await?;
         } else {
             line = self.utf16(encoding).await?;
         }
@@ -137,8 +135,8 @@ impl Lines {
         if line.pop_if(|last| *last == b'\n').is_some() {
             line.pop_if(|last| *last == b'\r');
         }
-        if line.len() as u64 > LINE_BYTES_MAX {
-            return Err(io::Error::other(format!("a line has more than {LINE_BYTES_MAX} bytes")));
+        if line.len() > BODY_BYTES_MAX {
+            return Err(io::Error::other(format!("a line has more than {BODY_BYTES_MAX} bytes")));
         }
         Ok(Some(line))
     }
@@ -165,7 +163,7 @@ impl Lines {
         let damaged = || io::Error::other("it begins as UTF-16, and a later letter is none");
         let mut units = Vec::new();
         // Each unit becomes a byte at least.
-        while units.len() as u64 <= LINE_BYTES_MAX + 2 && units.last() != Some(&u16::from(b'\n')) {
+        while units.len() <= BODY_BYTES_MAX + 2 && units.last() != Some(&u16::from(b'\n')) {
             if self.reader.fill_buf().await?.is_empty() {
                 break;
             }
@@ -202,12 +200,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_byte_order_mark_belongs_to_no_message() {
-        let text = "größer\r\n\r\n𝄞\n";
-        let utf16 = |bytes_of: fn(u16) -> [u8; 2]| -> Vec<u8> {
-            format!("\u{FEFF}{text}").encode_utf16().flat_map(bytes_of).collect()
-        };
-        let marked = [b"\xEF\xBB\xBF", text.as_bytes()].concat();
-        for bytes in [text.into(), marked, utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+        for bytes in crate::text::tests::saved("größer\r\n\r\n𝄞\n") {
             let messages = lines(&bytes).next(9).await.expect("lines");
             let bodies: Vec<_> = messages.into_iter().map(|message| message.body).collect();
             assert_eq!(bodies, ["größer", "𝄞"], "{:?}", &bytes[..4]);
@@ -223,7 +216,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_line_as_long_as_a_body_goes_and_a_longer_one_is_refused() {
-        let mut text = vec![b'x'; LINE_BYTES_MAX as usize];
+        let mut text = vec![b'x'; BODY_BYTES_MAX];
         assert_eq!(lines(&text).next(1).await.expect("a line").len(), 1);
         text.push(b'x');
         let error = lines(&text).next(1).await.expect_err("too long").to_string();

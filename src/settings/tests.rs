@@ -158,9 +158,7 @@ fn the_key_of_a_message_is_not_that_of_a_certificate() {
 #[test]
 fn a_file_is_read_however_it_was_saved() {
     let text = format!("{REPLICA}peers = \"1=a:1\"\n").replace('\n', "\r\n");
-    let utf16: Vec<u8> =
-        format!("\u{FEFF}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for bytes in [text.clone().into_bytes(), format!("\u{FEFF}{text}").into_bytes(), utf16] {
+    for bytes in crate::text::tests::saved(&text) {
         assert_eq!(namesrv(parse(&words_with("namesrv", &file(bytes))).expect("read")).node_id, 2);
     }
 }

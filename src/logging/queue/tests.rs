@@ -1,6 +1,5 @@
 use std::time::Instant;
 
-use signpost_testkit::lock;
 use signpost_testkit::wait::{PATIENCE, until_true};
 
 use super::*;
@@ -109,7 +108,7 @@ async fn urgent_lines_are_bounded_too() {
     for _ in 0..3 * WAITING_BYTES_MAX / line.len() {
         queue.put_urgent(line.clone().into_bytes());
     }
-    let waiting = queue.state().waiting_bytes;
+    let waiting = lock(&queue.state).waiting_bytes;
     // A notice of lost lines may come on top.
     assert!(waiting <= 2 * WAITING_BYTES_MAX + line.len(), "{waiting} bytes wait");
     queue.flush(Duration::ZERO);
