@@ -1,8 +1,6 @@
 package signpost.stock;
 
-import java.io.BufferedReader;
 import java.io.ByteArrayOutputStream;
-import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 
@@ -19,9 +17,7 @@ public final class Admin {
 
     public static void main(String[] none) throws Exception {
         Line.print("ready", true);
-        BufferedReader calls =
-            new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
-        for (String call = calls.readLine(); call != null; call = calls.readLine()) {
+        Line.serve(call -> {
             ByteArrayOutputStream out = new ByteArrayOutputStream();
             ByteArrayOutputStream err = new ByteArrayOutputStream();
             System.setOut(new PrintStream(out, true, StandardCharsets.UTF_8));
@@ -30,7 +26,6 @@ public final class Admin {
             Line.print(
                 "out", out.toString(StandardCharsets.UTF_8),
                 "err", err.toString(StandardCharsets.UTF_8));
-        }
-        Runtime.getRuntime().halt(0);
+        });
     }
 }

@@ -1,8 +1,5 @@
 package signpost.stock;
 
-import java.io.BufferedReader;
-import java.io.InputStreamReader;
-import java.nio.charset.StandardCharsets;
 import java.util.concurrent.CountDownLatch;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
@@ -20,13 +17,10 @@ public final class Drain {
     public static void main(String[] words) throws Exception {
         System.setProperty("rocketmq.namesrv.addr", words[0]);
         Line.print("ready", true);
-        BufferedReader orders =
-            new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
-        for (String order = orders.readLine(); order != null; order = orders.readLine()) {
+        Line.serve(order -> {
             String[] parts = order.split(" ");
             drain(parts[0], parts[1], Integer.parseInt(parts[2]));
-        }
-        Runtime.getRuntime().halt(0);
+        });
     }
 
     private static void drain(String group, String topic, int count) throws Exception {

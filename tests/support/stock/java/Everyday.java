@@ -1,7 +1,5 @@
 package signpost.stock;
 
-import java.io.BufferedReader;
-import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -11,6 +9,7 @@ import java.util.TreeSet;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BooleanSupplier;
 
 import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
@@ -54,9 +53,7 @@ public final class Everyday {
         System.setProperty("rocketmq.namesrv.addr", words[0]);
         Everyday everyday = new Everyday(words[1]);
         Line.print("ready", true);
-        BufferedReader things =
-            new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
-        for (String line = things.readLine(); line != null; line = things.readLine()) {
+        Line.serve(line -> {
             List<Object> answer = Collections.synchronizedList(new ArrayList<>());
             List<Thread> threads = new ArrayList<>();
             for (String thing : line.split("\t")) {
@@ -67,8 +64,7 @@ public final class Everyday {
                 thread.join();
             }
             Line.print(answer.toArray());
-        }
-        Runtime.getRuntime().halt(0);
+        });
     }
 
     private List<Object> timed(String thing) {
@@ -91,36 +87,17 @@ public final class Everyday {
     }
 
     private String does(String thing) throws Exception {
-        switch (thing) {
-            case "lite-pull":
-                return litePull();
-            case "trace":
-                return trace();
-            case "reset":
-                return reset();
-            case "poison-in-order":
-                return poisonInOrder();
-            case "broker-shares-out":
-                return brokerSharesOut();
-            case "transaction":
-                return transaction();
-            case "request":
-                return request();
-            case "sql92": {
-                String topic = made("sql92");
-                DefaultMQPushConsumer consumer = consumer("sql92-" + clients.getAndIncrement());
-                // A start that fails shuts its client down, which in 5.x takes up to three seconds.
-                // A client that others use too stays.
-                consumer.setInstanceName(producer.getInstanceName());
-                consumer.subscribe(topic, MessageSelector.bySql("a > 1"));
-                consumer.registerMessageListener(into(Collections.emptySet()));
-                consumer.start();
-                consumer.shutdown();
-                return "started";
-            }
-            default:
-                throw new IllegalArgumentException(thing);
-        }
+        return switch (thing) {
+            case "lite-pull" -> litePull();
+            case "trace" -> trace();
+            case "reset" -> reset();
+            case "poison-in-order" -> poisonInOrder();
+            case "broker-shares-out" -> brokerSharesOut();
+            case "transaction" -> transaction();
+            case "request" -> request();
+            case "sql92" -> sql92();
+            default -> throw new IllegalArgumentException(thing);
+        };
     }
 
     /** A topic with a few messages. */
@@ -188,15 +165,11 @@ public final class Everyday {
         consumer.registerMessageListener(into(got));
         consumer.start();
         // A client whose first question for the route was not answered in time asks again after 30 s.
-        for (long end = end(40); got.size() < MESSAGES && System.nanoTime() < end; ) {
-            Thread.sleep(50);
-        }
+        waitUntil(40, () -> got.size() >= MESSAGES);
         int first = got.size();
         DefaultMQAdminExt admin = admin();
         int queues = admin.resetOffsetByTimestamp(topic, consumer.getConsumerGroup(), 0, true).size();
-        for (long end = end(45); got.size() < 2 * MESSAGES && System.nanoTime() < end; ) {
-            Thread.sleep(50);
-        }
+        waitUntil(45, () -> got.size() >= 2 * MESSAGES);
         admin.shutdown();
         consumer.shutdown();
         return first + " read, " + queues + " queues reset, " + (got.size() - first) + " read again";
@@ -222,9 +195,7 @@ public final class Everyday {
                 : ConsumeOrderlyStatus.SUCCESS;
         });
         consumer.start();
-        for (long end = end(40); !got.contains("healthy") && System.nanoTime() < end; ) {
-            Thread.sleep(50);
-        }
+        waitUntil(40, () -> got.contains("healthy"));
         consumer.shutdown();
         return String.join(" ", got);
     }
@@ -238,9 +209,7 @@ public final class Everyday {
         consumer.subscribe(made("shared-out"), "*");
         consumer.registerMessageListener(into(got));
         consumer.start();
-        for (long end = end(40); got.size() < MESSAGES && System.nanoTime() < end; ) {
-            Thread.sleep(50);
-        }
+        waitUntil(40, () -> got.size() >= MESSAGES);
         consumer.shutdown();
         return got.size() + " received";
     }
@@ -280,11 +249,30 @@ public final class Everyday {
         }
     }
 
+    private String sql92() throws Exception {
+        String topic = made("sql92");
+        DefaultMQPushConsumer consumer = consumer("sql92-" + clients.getAndIncrement());
+        // A start that fails shuts its client down, which in 5.x takes up to three seconds.
+        // A client that others use too stays.
+        consumer.setInstanceName(producer.getInstanceName());
+        consumer.subscribe(topic, MessageSelector.bySql("a > 1"));
+        consumer.registerMessageListener(into(Collections.emptySet()));
+        consumer.start();
+        consumer.shutdown();
+        return "started";
+    }
+
     private DefaultMQAdminExt admin() throws Exception {
         DefaultMQAdminExt admin = new DefaultMQAdminExt(5_000);
         admin.setInstanceName("admin" + clients.getAndIncrement());
         admin.start();
         return admin;
+    }
+
+    private static void waitUntil(int seconds, BooleanSupplier isDone) throws InterruptedException {
+        for (long end = end(seconds); !isDone.getAsBoolean() && System.nanoTime() < end; ) {
+            Thread.sleep(50);
+        }
     }
 
     private static long end(int seconds) {

@@ -1,8 +1,6 @@
 package signpost.stock;
 
-import java.io.BufferedReader;
 import java.io.IOException;
-import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -23,6 +21,7 @@ import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.selector.SelectMessageQueueByHash;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
+import org.apache.rocketmq.common.message.MessageClientExt;
 import org.apache.rocketmq.common.message.MessageDecoder;
 import org.apache.rocketmq.common.message.MessageExt;
 
@@ -34,8 +33,6 @@ import org.apache.rocketmq.common.message.MessageExt;
  *
  * <pre>
  * sync    TOPIC TAG KEY BODY          one message, waiting for its answer
- * async   TOPIC TAG KEY BODY          one message with a callback, which is waited for
- * oneway  TOPIC TAG KEY BODY          one message, nothing waited for
  * delayed TOPIC LEVEL BODY            one message of a delay level
  * batch   TOPIC TAG PREFIX N          N messages PREFIX-0, … in one request
  * ordered TOPIC SHARD PREFIX N        N messages PREFIX-0, … to the queue that the shard selects
@@ -72,9 +69,7 @@ public final class Exchange {
         System.setProperty("rocketmq.namesrv.addr", words[0]);
         Exchange exchange = new Exchange(producer("exchange-producers"));
         Line.print("ready", true);
-        BufferedReader orders =
-            new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
-        for (String order = orders.readLine(); order != null; order = orders.readLine()) {
+        Line.serve(order -> {
             String[] parts = order.split("\t");
             try {
                 exchange.obey(parts);
@@ -82,37 +77,29 @@ public final class Exchange {
                 Line.print("failed", order, "error", error.toString());
             }
             Line.print("done", parts[0]);
-        }
-        Runtime.getRuntime().halt(0);
+        });
     }
 
     private void obey(String[] order) throws Exception {
         switch (order[0]) {
-            case "sync":
-                sent(order[4], producer.send(message(order)));
-                break;
-            case "async":
-                async(order[4], message(order));
-                break;
-            case "oneway":
-                producer.sendOneway(message(order));
-                break;
-            case "delayed": {
+            case "sync" -> {
+                Message message = new Message(order[1], order[2], order[3], bytes(order[4]));
+                sent(order[4], producer.send(message));
+            }
+            case "delayed" -> {
                 Message message = new Message(order[1], bytes(order[3]));
                 message.setDelayTimeLevel(Integer.parseInt(order[2]));
                 sent(order[3], producer.send(message));
-                break;
             }
-            case "batch": {
+            case "batch" -> {
                 List<Message> batch = new ArrayList<>();
                 for (int n = 0; n < Integer.parseInt(order[4]); n++) {
                     String body = order[3] + "-" + n;
                     batch.add(new Message(order[1], order[2], "key-" + body, bytes(body)));
                 }
                 sent(order[3], producer.send(batch));
-                break;
             }
-            case "ordered":
+            case "ordered" -> {
                 for (int n = 0; n < Integer.parseInt(order[4]); n++) {
                     String body = order[3] + "-" + n;
                     SendResult result = producer.send(
@@ -122,29 +109,24 @@ public final class Exchange {
                         Integer.parseInt(order[2]));
                     sent(body, result);
                 }
-                break;
-            case "codec":
+            }
+            case "codec" -> {
                 // Read when a producer is made; the setter of 4.9 changes the flag alone.
                 System.setProperty("rocketmq.message.compressType", order[1]);
                 producer.shutdown();
                 producer = producer("exchange-producers-" + order[1]);
-                break;
-            case "whole":
-                whole(order);
-                break;
-            case "listen":
-                listen(order[1], order[2], order[3], Integer.parseInt(order[4]), order[5]);
-                break;
-            case "hush":
+            }
+            case "whole" -> whole(order);
+            case "listen" -> listen(order[1], order[2], order[3], Integer.parseInt(order[4]), order[5]);
+            case "hush" -> {
                 for (DefaultMQPushConsumer consumer : List.copyOf(consumers)) {
                     if (consumer.getConsumerGroup().equals(order[1])) {
                         consumer.shutdown();
                         consumers.remove(consumer);
                     }
                 }
-                break;
-            default:
-                throw new IllegalArgumentException(order[0]);
+            }
+            default -> throw new IllegalArgumentException(order[0]);
         }
     }
 
@@ -153,10 +135,6 @@ public final class Exchange {
         producer.setPollNameServerInterval(1000);
         producer.start();
         return producer;
-    }
-
-    private static Message message(String[] order) {
-        return new Message(order[1], order[2], order[3], bytes(order[4]));
     }
 
     private static Message whole(String[] order, String keys) throws IOException {
@@ -174,27 +152,16 @@ public final class Exchange {
         String keys = order[3];
         Message message = whole(order, keys);
         switch (order[1]) {
-            case "sync":
-                sent(keys, producer.send(message));
-                break;
-            case "async":
-                async(keys, message);
-                break;
-            case "oneway":
-                producer.sendOneway(message);
-                break;
-            case "ordered":
-                sent(keys, producer.send(message, new SelectMessageQueueByHash(), keys));
-                break;
-            case "delayed":
+            case "sync" -> sent(keys, producer.send(message));
+            case "async" -> async(keys, message);
+            case "oneway" -> producer.sendOneway(message);
+            case "ordered" -> sent(keys, producer.send(message, new SelectMessageQueueByHash(), keys));
+            case "delayed" -> {
                 message.setDelayTimeLevel(1);
                 sent(keys, producer.send(message));
-                break;
-            case "batch":
-                sent(keys, producer.send(List.of(message, whole(order, keys + "-twin"))));
-                break;
-            default:
-                throw new IllegalArgumentException(order[1]);
+            }
+            case "batch" -> sent(keys, producer.send(List.of(message, whole(order, keys + "-twin"))));
+            default -> throw new IllegalArgumentException(order[1]);
         }
     }
 
@@ -262,10 +229,7 @@ public final class Exchange {
                 "queue", message.getQueueId(),
                 "offset", message.getQueueOffset(),
                 "id", message.getMsgId(),
-                "at", message instanceof org.apache.rocketmq.common.message.MessageClientExt
-                    ? ((org.apache.rocketmq.common.message.MessageClientExt) message)
-                        .getOffsetMsgId()
-                    : null,
+                "at", message instanceof MessageClientExt ext ? ext.getOffsetMsgId() : null,
                 "tags", String.valueOf(message.getTags()),
                 "keys", String.valueOf(message.getKeys()),
                 "retries", message.getReconsumeTimes(),

@@ -1,16 +1,31 @@
 package signpost.stock;
 
+import java.io.BufferedReader;
 import java.io.FileDescriptor;
 import java.io.FileOutputStream;
+import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 
-/** One JSON object on one line of the process's own stdout, whatever System.out is at the moment. */
+/** Lines on stdin, and JSON objects on the process's own stdout, whatever System.out is at the moment. */
 final class Line {
     private static final PrintStream STDOUT =
         new PrintStream(new FileOutputStream(FileDescriptor.out), true, StandardCharsets.UTF_8);
 
     private Line() {}
+
+    interface Handler {
+        void handle(String line) throws Exception;
+    }
+
+    /** Handles each line of stdin, and ends the process when stdin ends. */
+    static void serve(Handler handler) throws Exception {
+        var lines = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+        for (String line = lines.readLine(); line != null; line = lines.readLine()) {
+            handler.handle(line);
+        }
+        Runtime.getRuntime().halt(0);
+    }
 
     /** Prints names and values in turn; numbers and booleans as they are, all else as strings. */
     static void print(Object... namesAndValues) {

@@ -1,7 +1,5 @@
 package signpost.stock;
 
-import java.io.BufferedReader;
-import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
@@ -104,35 +102,27 @@ public final class Traffic {
         ready.complete(null);
 
         Traffic traffic = new Traffic(topic, takesOver ? words[4] : name, producer);
-        BufferedReader orders =
-            new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
-        for (String order = orders.readLine(); order != null; order = orders.readLine()) {
-            traffic.obey(order.split("\t"));
-        }
-        Runtime.getRuntime().halt(0);
+        Line.serve(order -> traffic.obey(order.split("\t")));
     }
 
     private void obey(String[] order) throws InterruptedException {
         switch (order[0]) {
-            case "send":
+            case "send" -> {
                 for (int n = 0; n < Integer.parseInt(order[1]); n++) {
                     send(order[2] + "-" + n);
                 }
                 Line.print("done", "send");
-                break;
-            case "load":
-                load(Integer.parseInt(order[1]), Integer.parseInt(order[2]));
-                break;
-            case "halt":
+            }
+            case "load" -> load(Integer.parseInt(order[1]), Integer.parseInt(order[2]));
+            case "halt" -> {
                 halted = true;
                 for (Thread sender : senders) {
                     sender.join();
                 }
                 senders.clear();
                 Line.print("done", "halt");
-                break;
-            default:
-                throw new IllegalArgumentException(order[0]);
+            }
+            default -> throw new IllegalArgumentException(order[0]);
         }
     }
 
