@@ -25,8 +25,7 @@ const OPS: &str = "client ops";
 /// A cluster with certificates, and the client of an administrator who shows one.
 async fn administered(settings: Settings) -> (Certificates, Cluster, Client) {
     let certificates = Certificates::create().await;
-    let cluster = Cluster::start(settings.certified(&certificates)).await;
-    cluster.finish_upgrade().await;
+    let cluster = Cluster::upgraded(settings.certified(&certificates)).await;
     cluster.access("add ops --role admin --certificate-name ops.client.signpost").await.ok();
     let ops = cluster.encrypted_client(&certificates.issue(OPS).await, Default::default());
     (certificates, cluster, ops)

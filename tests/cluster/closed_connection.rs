@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::proxy::Proxy;
 use crate::support::scripted::ScriptedBroker;
@@ -44,10 +46,7 @@ async fn who_closes_one_connection_stays_and_who_closes_all_goes() {
 #[tokio::test]
 async fn a_load_balancer_that_closes_every_connection_takes_nobody_away() {
     let cluster = Cluster::start(Settings::default()).await;
-    let mut proxies = Vec::new();
-    for name_server in cluster.name_servers() {
-        proxies.push(Proxy::start(&[name_server]).await);
-    }
+    let proxies = join_all(cluster.name_servers().chunks(1).map(Proxy::start)).await;
     let name_servers: Vec<_> = proxies.iter().map(|proxy| proxy.address).collect();
     let names = ["one", "two", "three"];
     let mut brokers = Vec::new();

@@ -8,11 +8,7 @@ use signpost_testkit::wait::until_seen;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
 
-async fn upgraded() -> Cluster {
-    let cluster = Cluster::start(Settings::ttl(Duration::from_secs(120))).await;
-    cluster.finish_upgrade().await;
-    cluster
-}
+const TTL: Duration = Duration::from_secs(120);
 
 /// How many messages of `orders` this broker has.
 async fn stored(cluster: &Cluster, broker: &str) -> usize {
@@ -22,7 +18,7 @@ async fn stored(cluster: &Cluster, broker: &str) -> usize {
 
 #[tokio::test]
 async fn a_drained_broker_gets_no_messages_whoever_restarts_and_then_gets_them_again() {
-    let mut cluster = upgraded().await;
+    let mut cluster = Cluster::upgraded(Settings::ttl(TTL)).await;
     let mut a = cluster.registered_broker("broker-a").await;
     let _b = cluster.registered_broker("broker-b").await;
     cluster.signpost("topic create orders --read-queues 2 --write-queues 2").await.ok();
@@ -54,7 +50,7 @@ async fn a_drained_broker_gets_no_messages_whoever_restarts_and_then_gets_them_a
 
 #[tokio::test]
 async fn every_replica_tells_the_same_history_after_snapshots_and_restarts() {
-    let mut cluster = upgraded().await;
+    let mut cluster = Cluster::upgraded(Settings::ttl(TTL)).await;
     let line = format!("history --follow --namesrv {}", cluster.namesrv());
     let mut following = Process::command("history", &line, &cluster.path("followed"));
     following.says("upgrade-finished").await;

@@ -29,9 +29,7 @@ async fn upgraded() -> Cluster {
         .allow("a later master holds this identity")
         .allow("broker group")
         .allow(REFUSED_NOTICE);
-    let cluster = Cluster::start(settings.scan_every(Duration::from_secs(1))).await;
-    cluster.finish_upgrade().await;
-    cluster
+    Cluster::upgraded(settings.scan_every(Duration::from_secs(1))).await
 }
 
 /// A broker that starts for the first time. Each controller has heard it, because a leader does not wait long for the

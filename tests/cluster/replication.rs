@@ -30,8 +30,7 @@ async fn pair(options: &str) -> (Cluster, Member, Member) {
 }
 
 async fn pair_under(settings: Settings, options: &str) -> (Cluster, Member, Member) {
-    let mut cluster = Cluster::start(settings).await;
-    cluster.finish_upgrade().await;
+    let mut cluster = Cluster::upgraded(settings).await;
     let [mut master, mut slave] = [(); 2].map(|()| Member::prepare(&mut cluster));
     master.start(options);
     led_by(&cluster, master.address, 1).await;
@@ -227,8 +226,7 @@ async fn an_asynchronous_master_waits_for_no_slave_and_the_others_follow_its_suc
 #[tokio::test]
 async fn a_pair_works_with_tls_alone_and_enforced_access_control() {
     let certificates = Certificates::create().await;
-    let mut cluster = Cluster::start(Settings::calm().certified(&certificates)).await;
-    cluster.finish_upgrade().await;
+    let mut cluster = Cluster::upgraded(Settings::calm().certified(&certificates)).await;
     let dir = certificates.issue(&format!("broker {NAME}")).await;
     let add =
         format!("add a --role broker --brokers */{NAME} --certificate-name {NAME}.broker.signpost");

@@ -61,8 +61,8 @@ async fn a_broker_that_was_away_does_not_bring_a_deleted_topic_into_the_routes_f
         ..claimed("away", &["orders"], incarnation, 1)
     };
     register(&cluster.client(), "stays", &["orders"], (1, 1)).await.expect("registered");
-    let (leader, _) = cluster.leader().await;
-    let follower = cluster.admin(cluster.others(leader)[0]);
+    let (leader, [follower, _]) = cluster.roles().await;
+    let follower = cluster.admin(follower);
     // Under a host name, so that the leader has no reason yet to call it.
     let elsewhere = claimed("away", &["orders"], 1, 1);
     follower.register(&identity("away"), &elsewhere, false).await.expect("registered");

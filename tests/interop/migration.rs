@@ -197,14 +197,10 @@ impl Applications {
         self.until_messages_flow().await;
     }
 
-    fn all(&self) -> Vec<&Clients> {
-        self.running.iter().collect()
-    }
-
     /// Waits until each instance has received further messages of its own, from both brokers.
     async fn until_messages_flow(&self) {
         let before: Vec<Heard> = self.running.iter().map(Clients::heard).collect();
-        heard("messages flow through both brokers", &self.all(), |now| {
+        heard("messages flow through both brokers", &self.running, |now| {
             for (now, before) in now.iter().zip(&before) {
                 assert!(now.failed.is_empty(), "{:#?}", now.failed);
                 let is_new = |one: &&Received| {
@@ -228,7 +224,7 @@ impl Applications {
         };
         // For each producer: how many sends went elsewhere, and how many it had made when the last of them was seen.
         let mut last = [(usize::MAX, 0); 2];
-        heard("the producers have left a broker", &self.all(), |now| {
+        heard("the producers have left a broker", &self.running, |now| {
             for (now, last) in now.iter().zip(&mut last) {
                 if elsewhere(now) != last.0 {
                     *last = (elsewhere(now), now.sent.len());

@@ -83,6 +83,13 @@ impl Cluster {
         cluster
     }
 
+    /// Replicas that run, and have finished the upgrade.
+    pub(crate) async fn upgraded(settings: Settings) -> Self {
+        let cluster = Self::start(settings).await;
+        cluster.finish_upgrade().await;
+        cluster
+    }
+
     /// Replicas that run, and a broker `broker-a` that is registered.
     pub(crate) async fn with_broker(settings: Settings) -> (Self, Process) {
         let mut cluster = Self::start(settings).await;

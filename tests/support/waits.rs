@@ -27,11 +27,8 @@ impl Cluster {
     /// The first answer to a `GET` that is not 503. A linearizable read gets 503 whenever the machine stalls for longer
     /// than an election timeout.
     pub(crate) async fn read(&self, id: u64, path: &str) -> Answered {
-        until(&format!("replica {id} can answer {path}"), || async {
-            let answered = self.get(id, path).await;
-            if answered.status == 503 { Err(answered.text()) } else { Ok(answered) }
-        })
-        .await
+        let ask = async || Ok::<_, ()>(self.get(id, path).await);
+        until_seen(&format!("replica {id} can answer {path}"), ask, |seen| seen.status != 503).await
     }
 
     /// Waits until this replica's log has these words. A thread of its own writes the log, so a line may appear later

@@ -10,7 +10,6 @@ use tokio::time::sleep;
 use crate::support::brokers::{listed, register};
 use crate::support::calls::{client, done};
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::http;
 use crate::support::load::Load;
 use crate::support::program::signpost;
 use crate::support::scripted::ScriptedBroker;
@@ -61,7 +60,7 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
         assert!(refusal.starts_with("code 16: ") && refusal.contains("TLS"), "{refusal}");
         // Probes and stock clients that look for name servers know no TLS.
         for path in ["/livez", "/readyz", "/metrics", "/rocketmq/nsaddr"] {
-            http::get(cluster.http(id), path).await.expect("an answer").ok();
+            cluster.get(id, path).await.ok();
         }
     }
     let brokers = listed(&encrypted).await;

@@ -140,8 +140,7 @@ async fn access_control_comes_back_and_keys_that_cannot_be_decrypted_are_named()
         busy(Settings::default()).certified(certificates).option("peer-tls", "tls")
     };
     let certificates = Certificates::create().await;
-    let cluster = Cluster::start(secured(&certificates)).await;
-    cluster.finish_upgrade().await;
+    let cluster = Cluster::upgraded(secured(&certificates)).await;
     cluster.mint("key", &format!("add tools --role admin --mint signing-key {PATIENT}")).await;
     cluster.access(&format!("mode enforced --force {PATIENT}")).await.ok();
     assert_eq!(save(&cluster, 1, &file).await["signingKeys"], 1);

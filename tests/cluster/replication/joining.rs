@@ -68,8 +68,7 @@ async fn stop_and_unregister(cluster: &Cluster, master: &mut Member) {
 
 #[tokio::test]
 async fn an_old_store_may_begin_a_group_and_is_never_cut_as_a_slave() {
-    let (mut cluster, client) = (Cluster::start(Settings::calm()).await, client());
-    cluster.finish_upgrade().await;
+    let (mut cluster, client) = (Cluster::upgraded(Settings::calm()).await, client());
     let [mut first, mut empty, mut other] = [(); 3].map(|()| Member::prepare(&mut cluster));
     for (member, body) in [(&mut other, "other"), (&mut first, "old")] {
         member.start_alone("");

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::os::unix::net::UnixDatagram;
 
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::patient::until;
+use crate::support::patient::{until, until_seen};
 use crate::support::program::signpost;
 use crate::support::security::Certificates;
 
@@ -99,11 +99,9 @@ async fn health_tells_live_from_ready_from_a_quorum_without_a_certificate() {
     let listens = format!("0.0.0.0:{}", cluster.http(1).port());
     let variables = [("SIGNPOST_HTTP_ADDR", &*listens)];
     let until_it = async |words: &str, code: i32, says: &str| {
-        until(&format!("`health {words}` says {says}"), || async {
-            let ended = signpost(&format!("health {words}"), &variables).await;
-            if ended.code == code && ended.stdout.contains(says) { Ok(()) } else { Err(ended) }
-        })
-        .await;
+        let ask = async || Ok::<_, ()>(signpost(&format!("health {words}"), &variables).await);
+        let what = format!("`health {words}` says {says}");
+        until_seen(&what, ask, |ended| ended.code == code && ended.stdout.contains(says)).await;
     };
     until_it("live", 1, &format!("not live\n  {} does not answer", cluster.http(1))).await;
 

@@ -46,7 +46,7 @@ pub(super) async fn quiet_and_takeover(side: &mut Side, cluster: &Cluster) {
             let got = given(all, &group, &topic, prefix);
             if bodies(&got, "").len() == count { Ok(got) } else { Err(got.len().to_string()) }
         };
-        heard(&format!("all of {prefix} are received"), members, has_all).await
+        heard(&format!("all of {prefix} are received"), members.iter().copied(), has_all).await
     };
     // Until the queues are shared out.
     for round in 1.. {

@@ -10,7 +10,7 @@ use signpost_mq::{
     StartFrom,
 };
 use signpost_remoting::{ExtFields, RemotingCommand, request};
-use signpost_testkit::wait::{PATIENCE, until};
+use signpost_testkit::wait::{PATIENCE, until, until_seen};
 use tokio::time::{sleep, timeout};
 
 use crate::support::calls::client;
@@ -335,10 +335,8 @@ pub(crate) async fn follows_a_reset(mq: &Client, broker: &str) {
     let producer = topic_with(mq, "replayed", &["a", "b"]).await;
     let mut consumer = member(mq, "replay", "replayed").await;
     gets(&mut consumer, &["a", "b"]).await;
-    until("the progress is stored", || async {
-        stored(mq, "replay", "replayed").await.filter(|at| *at == 2).ok_or("not yet")
-    })
-    .await;
+    let progress = async || stored(mq, "replay", "replayed").await.ok_or("none");
+    until_seen("the progress is stored", progress, |at| *at == 2).await;
     let ext = ExtFields::new().with("group", "replay").with("topic", "replayed");
     let ext = ext.with("timestamp", 1).with("isForce", true).with("queueId", -1);
     let reset = RemotingCommand::request(request::INVOKE_BROKER_TO_RESET_OFFSET).with_ext(ext);

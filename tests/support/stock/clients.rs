@@ -199,7 +199,7 @@ impl Clients {
         topic: &str,
         is_wanted: impl Fn(&[Received]) -> bool,
     ) -> Vec<Received> {
-        heard(&format!("{group} receives what is expected of {topic}"), &[self], |all| {
+        heard(&format!("{group} receives what is expected of {topic}"), [self], |all| {
             let got = all[0].of(group, topic);
             let seen = format!("{} messages; failed: {:?}", got.len(), all[0].failed);
             if is_wanted(&got) { Ok(got) } else { Err(seen) }
@@ -225,13 +225,13 @@ impl Clients {
 }
 
 /// Waits until all these clients together have heard what is wished.
-pub(crate) async fn heard<T>(
+pub(crate) async fn heard<'a, T>(
     what: &str,
-    clients: &[&Clients],
+    clients: impl IntoIterator<Item = &'a Clients> + Clone,
     mut wished: impl FnMut(&[Heard]) -> Result<T, String>,
 ) -> T {
     until_within(RECEIVED_WITHIN, what, || {
-        let all: Vec<Heard> = clients.iter().map(|client| client.heard()).collect();
+        let all: Vec<Heard> = clients.clone().into_iter().map(Clients::heard).collect();
         std::future::ready(wished(&all))
     })
     .await
