@@ -214,12 +214,6 @@ pub struct BrakeConfig {
     pub missing_min: usize,
 }
 
-impl Default for Timings {
-    fn default() -> Self {
-        defaults()
-    }
-}
-
 impl Default for Limits {
     fn default() -> Self {
         defaults()
@@ -246,7 +240,7 @@ impl NodeConfig {
         Self {
             node_id,
             cluster_name: cluster_name.into(),
-            timings: Timings::default(),
+            timings: defaults(),
             limits: Limits::default(),
             brake: BrakeConfig::default(),
             order_message_enable: false,

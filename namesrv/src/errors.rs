@@ -118,8 +118,8 @@ pub enum ServiceError {
     #[error("overloaded: too many {what}; retry later")]
     Overloaded { what: String },
     /// Nothing was done.
-    #[error("{0}")]
-    Unavailable(Unavailable),
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
     /// It may have happened, at most once.
     #[error("outcome unknown: {detail}")]
     Unknown { detail: String },
@@ -161,12 +161,6 @@ impl ServiceError {
                     | Unavailable::NoQuorum
             )
         )
-    }
-}
-
-impl From<Unavailable> for ServiceError {
-    fn from(why: Unavailable) -> Self {
-        Self::Unavailable(why)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Limits a kind of log line that any client can cause to one a second.
+//! Limits how often a kind of log line is written that any client can cause.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -7,15 +7,15 @@ use tokio::time::Instant;
 
 use crate::mutex::lock;
 
-/// Holds the time of the last line.
+/// Allows one line in so many seconds. It holds the time of the last line.
 #[derive(Debug, Default)]
-pub(crate) struct LogLimit(Mutex<Option<Instant>>);
+pub(crate) struct LogLimit<const SECONDS: u64 = 1>(Mutex<Option<Instant>>);
 
-impl LogLimit {
+impl<const SECONDS: u64> LogLimit<SECONDS> {
     /// Whether a line may be written now. If so, it counts as written.
     pub(crate) fn allows(&self) -> bool {
         let (mut last, now) = (lock(&self.0), Instant::now());
-        let is_allowed = last.is_none_or(|last| now >= last + Duration::from_secs(1));
+        let is_allowed = last.is_none_or(|last| now >= last + Duration::from_secs(SECONDS));
         if is_allowed {
             *last = Some(now);
         }

@@ -15,8 +15,8 @@ use signpost_api::headers;
 use signpost_raft::machine::Index;
 use uuid::Uuid;
 
+use crate::answers::milliseconds;
 use crate::reads::{Consistency, Freshness};
-use crate::service::forwarding::milliseconds;
 
 const NUMBERS_COUNT: usize = 7;
 /// Those whose values are numbers.

@@ -1,6 +1,5 @@
 //! Request bodies. They are JSON objects of a limited size, and every refusal names the field that was wrong.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -9,11 +8,12 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
 use signpost_raft::blocking::{LARGE_BYTES, run_blocking_if};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::names::require;
 use super::problem::{Excerpt, HttpError, HttpResult};
+use crate::concurrency_limit::ConcurrencyLimit;
 use crate::errors::ServiceError;
 
 /// Bodies up to this size are limited only by the number of connections.
@@ -25,14 +25,8 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// The memory that all large bodies may take together. Without this limit a few hundred connections could fill the
 /// machine's memory, although each keeps to its own limit.
-#[derive(Debug, Clone)]
-pub(super) struct BodyBudget(Arc<Semaphore>);
-
-impl BodyBudget {
-    pub(super) fn new(total_bytes: u64) -> Self {
-        let units = usize::try_from(total_bytes).unwrap_or(usize::MAX) / UNIT_BYTES;
-        Self(Arc::new(Semaphore::new(units.min(Semaphore::MAX_PERMITS))))
-    }
+pub(super) fn budget(total_bytes: usize) -> ConcurrencyLimit {
+    ConcurrencyLimit::new(total_bytes / UNIT_BYTES, "large request bodies at once")
 }
 
 /// A body that has not been read yet, and its limits.
@@ -42,7 +36,7 @@ pub(super) struct LimitedBody<'a> {
     pub(super) bytes_max: usize,
     /// When it must have arrived.
     pub(super) deadline: Instant,
-    pub(super) budget: &'a BodyBudget,
+    pub(super) budget: &'a ConcurrencyLimit,
 }
 
 /// Says what is wrong with a body: [`explain`], or [`locate`] if it may hold a secret.
@@ -59,16 +53,13 @@ impl BudgetShare {
 
     /// Takes enough for a body of which so many bytes have arrived. Bytes that were only announced take nothing from
     /// other bodies.
-    fn grow(&mut self, budget: &BodyBudget, bytes: usize) -> HttpResult<()> {
+    fn grow(&mut self, budget: &ConcurrencyLimit, bytes: usize) -> HttpResult<()> {
         let held = self.0.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         let missing = bytes.div_ceil(UNIT_BYTES).saturating_sub(held);
         if bytes <= SMALL_BYTES_MAX || missing == 0 {
             return Ok(());
         }
-        let more = u32::try_from(missing)
-            .ok()
-            .and_then(|units| Arc::clone(&budget.0).try_acquire_many_owned(units).ok())
-            .ok_or_else(|| ServiceError::overloaded("large request bodies at once"))?;
+        let more = budget.acquire_many(missing)?;
         match &mut self.0 {
             Some(held) => held.merge(more),
             held => *held = Some(more),
@@ -221,7 +212,7 @@ mod tests {
     /// The share of a body that was read, or the status of its refusal.
     type Uploaded = Result<BudgetShare, u16>;
 
-    async fn read(budget: &BodyBudget, declared: Option<u64>, body: Body) -> Uploaded {
+    async fn read(budget: &ConcurrencyLimit, declared: Option<u64>, body: Body) -> Uploaded {
         let mut headers = HeaderMap::new();
         headers.insert(header::CONTENT_TYPE, "application/json".parse().expect("a value"));
         headers.extend(declared.map(|length| (header::CONTENT_LENGTH, length.into())));
@@ -231,7 +222,7 @@ mod tests {
     }
 
     /// A body that announces or does not announce its size, and sends so much of it.
-    async fn upload(budget: &BodyBudget, declared: Option<u64>, sent: usize) -> Uploaded {
+    async fn upload(budget: &ConcurrencyLimit, declared: Option<u64>, sent: usize) -> Uploaded {
         let filled = format!(r#"{{"value":"{}"}}"#, "v".repeat(sent.saturating_sub(12)));
         let chunks = filled.as_bytes().chunks(16 * 1024).map(Bytes::copy_from_slice);
         let chunks: Vec<std::io::Result<_>> = chunks.map(Ok).collect();
@@ -240,19 +231,19 @@ mod tests {
 
     #[tokio::test]
     async fn large_bodies_share_a_budget_and_give_it_back() {
-        let budget = BodyBudget::new(2 * MIB as u64);
+        let budget = budget(2 * MIB);
         let held = upload(&budget, Some(MIB as u64), MIB).await.expect("there is room");
         let second = upload(&budget, None, MIB).await.expect("exactly as much is left");
         assert_eq!(upload(&budget, None, 2 * SMALL_BYTES_MAX).await.err(), Some(429));
         upload(&budget, None, SMALL_BYTES_MAX).await.expect("small ones need no room");
         drop((held, second));
         upload(&budget, None, 2 * MIB).await.expect("there is room again");
-        assert_eq!(budget.0.available_permits(), 2 * MIB / UNIT_BYTES);
+        assert_eq!(budget.taken(), 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_body_that_is_announced_and_does_not_come_keeps_nobody_out() {
-        let budget = BodyBudget::new(2 * MIB as u64);
+        let budget = budget(2 * MIB);
         let slow = || async {
             let bytes = futures_util::stream::iter([std::io::Result::Ok("{")]);
             let body = Body::from_stream(bytes.chain(futures_util::stream::pending()));

@@ -9,14 +9,12 @@ use signpost_raft::blocking::poll_blocking_if;
 use super::names::{self, Checked, EXACT_MAX, require};
 use super::problem::{Excerpt, HttpResult};
 use super::request::{ApiRequest, BrokerPath, CallerRequest, broker_key};
-use crate::answers::Registered;
+use crate::answers::{Heartbeat, Registered, milliseconds};
 use crate::config::{Limits, NodeConfig};
 use crate::routes::Registration;
 use crate::routes::command::{
     BrokerKey, Claim, DataVersion, Patch, Protocol, QueueConfig, Register, Unregister,
 };
-use crate::service::Heartbeat;
-use crate::service::forwarding::milliseconds;
 
 /// The maximum number of filter servers that one broker may register.
 const FILTER_SERVERS_MAX: usize = 64;

@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
+use crate::log_limit::LogLimit;
 use crate::mutex::lock;
 
 /// Connections that are accepted when all slots are taken.
@@ -25,7 +26,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 pub(super) const EXTRA_IDLE_MAX: Duration = Duration::from_secs(2);
 
 /// The log warns at most this often that all slots are taken.
-const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+const WARNING_INTERVAL_S: u64 = 30;
 
 /// The slots of one listener.
 pub(super) struct ConnectionSlots {
@@ -34,7 +35,7 @@ pub(super) struct ConnectionSlots {
     waiting: Semaphore,
     heartbeats: Semaphore,
     limit: usize,
-    warned_at: Mutex<Option<Instant>>,
+    warnings: LogLimit<WARNING_INTERVAL_S>,
 }
 
 /// A connection's slot. It is free again when this is dropped.
@@ -54,7 +55,7 @@ impl ConnectionSlots {
             waiting: Semaphore::new(WAITING),
             heartbeats: Semaphore::new(HEARTBEATS),
             limit,
-            warned_at: Mutex::default(),
+            warnings: LogLimit::default(),
         })
     }
 
@@ -70,9 +71,7 @@ impl ConnectionSlots {
     }
 
     fn warn(&self) {
-        let mut warned_at = lock(&self.warned_at);
-        if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            *warned_at = Some(Instant::now());
+        if self.warnings.allows() {
             tracing::warn!(
                 connections = self.limit,
                 "all connections that --connections-max allows are open: new ones wait, and are refused after {} s; \
@@ -132,6 +131,7 @@ pub(super) fn is_for_operators(path: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use futures_util::future::join_all;
+    use tokio::time::Instant;
 
     use super::*;
 

@@ -5,8 +5,8 @@ use signpost_api::{self as types, DRAIN_MS};
 use super::names;
 use super::problem::HttpResult;
 use super::request::{ApiRequest, CallerRequest};
+use crate::answers::milliseconds;
 use crate::history::author;
-use crate::service::forwarding::milliseconds;
 
 /// `PUT /v1/drains/{broker}`: drains a broker name, or gives its drain another time and reason.
 pub(super) async fn put(mut request: CallerRequest<String>) -> HttpResult {

@@ -231,8 +231,7 @@ mod tests {
     use super::*;
     use crate::access::AccessMode;
     use crate::answers::ModeChange;
-    use crate::config::NodeConfig;
-    use crate::fake_log::{FakeLog, registration};
+    use crate::fake_log::{Scene, registration};
     use crate::http::{AdminToken, router};
     use crate::routes::command::{Register, RouteCommand};
 
@@ -288,7 +287,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_shortcut_answers_as_the_router_does() {
-        let (log, service) = FakeLog::lead(NodeConfig::new(1, "tests"));
+        let Scene { log, service } = Scene::new();
         // The registration outlives all the waits.
         let lease_ttl_ms = 24 * 3_600_000;
         let broker = registration("broker-a", 1, &["here", "%RETRY%g"]);

@@ -8,13 +8,12 @@ use signpost_api as types;
 use super::names;
 use super::problem::HttpResult;
 use super::request::{ApiRequest, BrokerPath, CallerRequest, broker_key};
-use crate::answers::Written;
+use crate::answers::{Written, milliseconds};
 use crate::controller::{Beat, GroupCall, GroupState, Progress, roles_of};
 use crate::errors::ServiceError;
 use crate::reads::{Consistency, ReadOptions};
 use crate::routes::command::BrokerKey;
 use crate::routes::group::MEMBER_ID_MAX;
-use crate::service::forwarding::milliseconds;
 
 /// `GET /v1/groups`: all groups, as the leader sees them.
 pub(super) async fn list(request: ApiRequest) -> HttpResult {

@@ -51,7 +51,6 @@ use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
 use self::answer_headers::AnswerHeaders;
-use self::body::BodyBudget;
 pub use self::entry::HttpApi;
 use self::entry::ROUTE;
 use self::metrics::Metrics;
@@ -63,12 +62,13 @@ use self::request::{ApiRequest, PathVariables, RequestSender};
 pub use self::server::{ServeLimits, nodelay, serve};
 pub use self::token::{ADMIN_TOKEN_FILE, AdminToken, admin_token};
 use crate::answers::Written;
+use crate::concurrency_limit::ConcurrencyLimit;
 use crate::config::NodeConfig;
 use crate::reads::Consistency;
 use crate::service::NameService;
 
 /// The memory budget for all large request bodies together, as a multiple of the size limit of one registration.
-const LARGE_BODIES: u64 = 4;
+const LARGE_BODIES: usize = 4;
 
 /// All calls, each with the role that it needs.
 fn endpoint_table() -> Vec<Endpoint> {
@@ -188,8 +188,7 @@ fn build(service: Arc<NameService>, token: AdminToken, storage: AskStorage) -> H
     let for_anyone = endpoints.iter().filter(|call| call.role == CallRole::Anyone);
     let for_anyone = for_anyone.map(|call| call.path).collect();
     let metrics = Metrics::new(paths, ReplicaMetrics { service: Arc::clone(&service), storage });
-    let largest = config.limits.registration_bytes as u64;
-    let bodies = BodyBudget::new(largest.saturating_mul(LARGE_BODIES));
+    let bodies = body::budget(config.limits.registration_bytes.saturating_mul(LARGE_BODIES));
     // A replica knows no leader when it starts.
     let leaderless = Mutex::new(Some(Instant::now()));
     let api = ApiState { service, config, token, metrics, bodies, leaderless, for_anyone };
@@ -212,7 +211,7 @@ struct ApiState {
     config: NodeConfig,
     token: AdminToken,
     metrics: Metrics,
-    bodies: BodyBudget,
+    bodies: ConcurrencyLimit,
     /// Since when no leader has been known, as far as the probes have noticed.
     leaderless: Mutex<Option<Instant>>,
     /// The paths that anyone may call. They are served in plain text even on a port that otherwise requires TLS. A
@@ -244,6 +243,7 @@ impl ApiState {
     }
 
     fn headers(&self, index: Index, consistency: Consistency) -> AnswerHeaders {
-        AnswerHeaders { freshness: self.service.freshness(index), consistency, modified: None }
+        let freshness = self.service.reads().freshness(index);
+        AnswerHeaders { freshness, consistency, modified: None }
     }
 }

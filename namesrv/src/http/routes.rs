@@ -11,10 +11,10 @@ use super::names::{Checked, Query, require};
 use super::problem::{HttpError, HttpResult};
 use super::request::{ApiRequest, read_options};
 use super::{ApiState, names};
+use crate::answers::milliseconds;
 use crate::errors::{Missing, ServiceError};
 use crate::reads::{RouteAnswer, RouteAnswers, WaitForChange};
 use crate::routes::command::Topic;
-use crate::service::forwarding::milliseconds;
 
 /// `GET /v1/routes/{topic}`: one route. With `index` and `wait` it is answered when it has changed.
 pub(super) async fn one(request: ApiRequest<String>) -> HttpResult {

@@ -58,12 +58,12 @@ async fn a_background_round_keeps_the_age_honest_on_any_replica() {
     let scene = Scene::new();
     scene.log.begin_term(2, 2);
     sleep(Duration::from_secs(30)).await;
-    let freshness = scene.service.freshness(0);
+    let freshness = scene.service.reads().freshness(0);
     assert!(freshness.quorum_age.expect("in the background") <= Duration::from_secs(1));
     assert_eq!((freshness.leader, freshness.term, freshness.node), (Some(2), 2, 1));
     scene.log.set_rounds(Rounds::Hold);
     sleep(Duration::from_secs(30)).await;
-    let aged = scene.service.freshness(0).quorum_age.expect("still known");
+    let aged = scene.service.reads().freshness(0).quorum_age.expect("still known");
     assert!(aged >= Duration::from_secs(30));
 }
 

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::NameService;
 use super::request::{Answer, Request};
 use crate::access::{ACCESS_VERSION, Caller};
-pub(crate) use crate::answers::milliseconds;
+use crate::answers::milliseconds;
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::{CallError, Role, removed};
 

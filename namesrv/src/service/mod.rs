@@ -39,7 +39,7 @@ mod upgrade;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use signpost_raft::machine::{Index, NodeId};
+use signpost_raft::machine::NodeId;
 use tokio::sync::{SetOnce, broadcast};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -51,7 +51,6 @@ pub(crate) use self::forwarding::explain_old_leader;
 pub(crate) use self::upgrade::SUPPORTED_VERSION;
 use crate::access::AccessMode;
 use crate::alarms::{Alarms, CERTIFICATE_ENDS};
-pub(crate) use crate::answers::Heartbeat;
 use crate::background_tasks::BackgroundTasks;
 use crate::concurrency_limit::ConcurrencyLimit;
 use crate::config::NodeConfig;
@@ -59,7 +58,7 @@ use crate::controller::Controller;
 use crate::keyed_locks::KeyedLocks;
 use crate::lessor::Lessor;
 use crate::liveness::Liveness;
-use crate::log::{Freshness, Log, Proposer, ReadRounds, Status};
+use crate::log::{Log, Proposer, ReadRounds, Status};
 use crate::machine::PublishedTables;
 use crate::reads::Reads;
 use crate::routes::RegistrationChange;
@@ -168,11 +167,6 @@ impl NameService {
     #[cfg(test)]
     pub(crate) fn deadline(&self) -> tokio::time::Instant {
         tokio::time::Instant::now() + self.config.timings.call_timeout
-    }
-
-    /// How fresh an answer is that was read, or written, at `index`.
-    pub(crate) fn freshness(&self, index: Index) -> Freshness {
-        self.rounds.freshness(index)
     }
 
     /// Registrations that begin and end from now on, with cause and index, as this replica's tables see it. A listener

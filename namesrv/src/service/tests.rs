@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::forwarding::{Envelope, Reply, decode, encode};
 use super::request::Request;
-use super::{Heartbeat, NameService, PeerCallHandler};
+use super::{NameService, PeerCallHandler};
+use crate::answers::Heartbeat;
 use crate::config::NodeConfig;
 use crate::controller::{GroupCall, GroupState};
 use crate::errors::{Missing, ServiceError, Unavailable};

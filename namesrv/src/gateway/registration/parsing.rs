@@ -12,12 +12,12 @@ use signpost_remoting::body::{BodyError, RegisterBody, TopicConfig, TopicQueueMa
 use signpost_remoting::namesrv::RegisterBrokerHeader;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use crate::answers::milliseconds;
 use crate::config::NodeConfig;
 use crate::errors::ServiceError;
 use crate::routes::command::{
     BrokerKey, DataVersion, Protocol, QueueConfig, QueueMapping, Register,
 };
-use crate::service::forwarding::milliseconds;
 
 /// The longest name of a cluster or a broker, and the longest address, in bytes.
 const NAME_BYTES_MAX: usize = 255;

@@ -14,7 +14,7 @@ use super::super::parts::{
 use super::{Plan, ServiceCall};
 use crate::access::ACCESS_VERSION;
 use crate::alarms::{MASS_EXPIRY, NAME_IN_TWO_CLUSTERS};
-use crate::answers::{Alarm, TopicChange};
+use crate::answers::{Alarm, TopicChange, milliseconds};
 use crate::errors::{Missing, ServiceError, Unavailable};
 use crate::http::names::{self, Checked, require};
 use crate::http::topics::queue_changes;
@@ -192,8 +192,7 @@ pub(super) fn drain(fields: &Fields, tables: &RouteTables) -> Checked<Plan> {
     let (broker, reason) = (fields.text("broker"), fields.text("reason").trim());
     names::registered("broker", broker)?;
     names::registered("reason", reason)?;
-    let time = parse_duration(fields.text("for")).ok();
-    let for_ms = time.and_then(|time| u64::try_from(time.as_millis()).ok());
+    let for_ms = parse_duration(fields.text("for")).ok().map(milliseconds);
     let for_ms = for_ms.filter(|ms| DRAIN_MS.contains(ms));
     let for_ms =
         for_ms.ok_or_else(|| ServiceError::invalid("for", "1s to 720h, such as 30m or 2h"))?;

@@ -151,10 +151,7 @@ async fn streams_tell_of_changes_are_bounded_and_end_with_the_replica() {
         assert_eq!(next().await, Some(format!("data: {}\n\n", scene.log.last_index()).into()));
         assert_eq!(begun.elapsed().as_millis(), after_ms);
     }
-    let mut others = Vec::new();
-    for _ in 1..STREAMS_MAX {
-        others.push(open().await);
-    }
+    let mut others = futures_util::future::join_all((1..STREAMS_MAX).map(|_| open())).await;
     assert_eq!(open().await.status(), 429);
     others.pop();
     assert_eq!(open().await.status(), 200);
