@@ -81,7 +81,9 @@ pub(super) async fn download(
 ) -> Result<Backup, Failure> {
     let answer = target.admin_client()?.backup(freshness.mode()).await;
     let answer = answer.map_err(|error| match error.status() {
-Some(404) => Failure::from(error).with_line("ask an upgraded one with its token, or stop this one and use `signpost backup save --from-dir`"),
+        Some(404) => Failure::from(error).with_line(
+            "ask an upgraded one with its token, or stop this one and use `signpost backup save --from-dir`",
+        ),
         _ => freshness.unanswered(error),
     })?;
     let (mut download, mut total) = (answer.value, 0);

@@ -41,13 +41,12 @@ fn next_master(
         Mastership::Held(master) => master,
         Mastership::FirstToAsk => return Some((asker?, ElectionCause::First)),
         Mastership::Awaited(_) | Mastership::Unknown => {
-            // A member that is away may have replaced the master, without that master's knowledge.
-            let has_told_epoch = |id: &u64| {
-                let heard = evidence.of(group, *id);
-                heard.is_some_and(|heard| heard.is_alive() && heard.beat.progress.is_some())
-            };
-            let is_sure = !group.is_out_of_date() || group.members.keys().all(has_told_epoch);
-            return is_sure.then_some((successor(group, evidence)?, ElectionCause::First));
+            let awaited = successor(group, evidence)?;
+            // A member that is away, or has a later log, may have replaced the master without that master's knowledge.
+            let log_of = |id| evidence.of(group, id).filter(|of| of.is_alive())?.beat.progress;
+            let is_not_ahead = |id: &u64| log_of(*id).is_some() && log_of(*id) <= log_of(awaited);
+            let is_sure = !group.is_out_of_date() || group.members.keys().all(is_not_ahead);
+            return is_sure.then_some((awaited, ElectionCause::First));
         }
     };
     match (evidence.master_end(group), successor(group, evidence)) {
@@ -97,8 +96,8 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
         }
         Mastership::FirstToAsk => "none of its brokers has asked for a master yet".to_owned(),
         Mastership::Awaited(address) if group.is_out_of_date() => format!(
-            "the broker at {address} has registered as the master, but a member that is away may have replaced it. \
-             Start all members, or accept that risk with `signpost groups elect NAME`"
+            "the broker at {address} has registered as the master, but a member that is away or has a later log may have \
+             replaced it. Start all members, or choose the one with the latest log with {FORCE}"
         ),
         Mastership::Awaited(address) => format!(
             "its master was at {address}, and does not use this controller yet. Give that broker this \

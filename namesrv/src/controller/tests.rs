@@ -149,9 +149,10 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
     assert_eq!((&adopted.mastership, adopted.master_epoch), (&Mastership::Unknown, 7));
     assert_eq!(next_change(&adopted, &evidence, 7, Some(2)), None);
     let awaiting = Group { mastership: Mastership::Awaited("a:2".into()), ..adopted };
-    let with_members = |last| election(&awaiting, (1..=last).map(|id| heard(id, 0)).collect());
-    assert_eq!(with_members(3), None, "member 4 may know a still later one");
-    assert_eq!(with_members(4), Some((2, ElectionCause::First)));
+    let with = |fourth| election(&awaiting, vec![heard(1, 0), heard(2, 0), heard(3, 0), fourth]);
+    let ahead = Beat { progress: Some(Progress { epoch: 1, max_offset: 101 }), ..beat(4) };
+    assert_eq!((with(closed(4, 0)), with(Heard { beat: ahead, ..heard(4, 0) })), (None, None));
+    assert_eq!(with(heard(4, 0)), Some((2, ElectionCause::First)));
 }
 
 #[test]
