@@ -28,7 +28,7 @@ use crate::topics::routed_brokers;
 const TOPIC_BYTES_MAX: usize = 255;
 /// The maximum number of queues of a topic on one broker, as in the HTTP API.
 const QUEUES_MAX: u32 = 65_535;
-/// An embedded broker reports the deletion of a topic a moment after it has answered the tool. So long 216 waits for that.
+/// An embedded broker reports the deletion of a topic a moment after it has answered the tool. Request 216 waits this long for that.
 const REPORTED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Handles WIPE_WRITE_PERM_OF_BROKER (205) and ADD_WRITE_PERM_OF_BROKER (327). The answer says how many topics the
@@ -72,25 +72,23 @@ pub(super) fn delete_topic(Admitted { shared, caller, request, .. }: Admitted<'_
         let (consistency, min_index) = (Consistency::Linearizable, None);
         let read = ReadOptions { consistency, min_index, deadline };
         let patience = deadline.min(Instant::now() + REPORTED_WITHIN);
-        let (keeping, others) = loop {
-            let reading = until_led(deadline, || shared.service.reads().read(&read)).await?;
-            let routed = routed_brokers(&reading.view.tables, &topic, cluster.as_deref());
-            if routed.0.is_empty() || Instant::now() + RETRY_INTERVAL >= patience {
-                break routed;
+        let delete = || async {
+            loop {
+                let tables = &shared.service.reads().read(&read).await?.view.tables;
+                let (keeping, others) = routed_brokers(tables, &topic, cluster.as_deref());
+                match keeping.first() {
+                    Some(_) if Instant::now() + RETRY_INTERVAL < patience => {}
+                    _ if others.is_empty() => return Ok(()),
+                    Some(broker) => {
+                        let expected = format!("one that is deleted on {broker} first");
+                        return Err(ServiceError::invalid("topic", expected));
+                    }
+                    None => break,
+                }
+                sleep(RETRY_INTERVAL).await;
             }
-            sleep(RETRY_INTERVAL).await;
+            caller.delete_topic(topic.clone(), cluster.clone(), deadline).await.map(drop)
         };
-        if others.is_empty() {
-            return Ok(done());
-        }
-        if let Some(broker) = keeping.first() {
-            let expected = format!(
-                "one that is deleted on {broker} first, or nobody would find its messages there; `signpost topic delete` deletes it \
-                 everywhere"
-            );
-            return Err(ServiceError::invalid("topic", expected));
-        }
-        let delete = || caller.delete_topic(topic.clone(), cluster.clone(), deadline);
         until_led(deadline, delete).await?;
         Ok(done())
     })

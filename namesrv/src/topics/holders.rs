@@ -48,10 +48,12 @@ pub(crate) fn routed_brokers(
     topic: &str,
     cluster: Option<&str>,
 ) -> (Vec<BrokerName>, Vec<BrokerName>) {
+    // Brokers never delete a system topic, so deleting its route is the only way to hide it.
+    let is_system = tables.is_system_topic(topic);
     let keeps = |master: &Registration| {
         let lists = |topic: &str| master.content.get(topic).is_some();
         // Unlike a registration by hand, a broker has a system topic of its own name.
-        master.protocol == Protocol::Http && lists(&master.key.name) && lists(topic)
+        master.protocol == Protocol::Http && lists(&master.key.name) && lists(topic) && !is_system
     };
     let queues = tables.topic(topic).into_iter().flat_map(|row| &row.queues);
     queues

@@ -55,9 +55,11 @@ async fn an_embedded_broker_that_still_has_a_topic_keeps_its_route_and_is_told_n
     replica.master("by-hand", &["Shared"]);
     let before = replica.log.digest();
     assert_eq!(replica.ask(request(216, &[("topic", "Alone")])).await.code, 0);
-    let refused = replica.ask(request(216, &[("topic", "Shared")])).await;
-    assert!(remark(&refused, 1).contains("deleted on a first"), "{refused:?}");
+    let refused = remark(replica.ask(request(216, &[("topic", "Shared")])).await, 1);
+    assert!(refused.contains("deleted on a first"), "{refused}");
     assert_eq!(replica.log.digest(), before);
+    replica.ask(request(216, &[("topic", "a")])).await;
+    assert_eq!(replica.ask(look_up("a", NEW)).await.code, 17, "a system topic can be hidden");
 }
 
 #[tokio::test]

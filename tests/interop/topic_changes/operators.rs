@@ -148,10 +148,6 @@ impl Caller<'_> {
         }
         for server in name_servers.iter().map(ToString::to_string) {
             let outcome = self.call(&server, deletion(request::DELETE_TOPIC_IN_NAMESRV)).await;
-            if matches!(outcome, Outcome::Unknown(_)) {
-                // A replica that stands still reads the call later, and deletes what was created meanwhile.
-                told.values_mut().for_each(|told| told.clone_from(&outcome));
-            }
             if !outcome.is_done() {
                 break;
             }
