@@ -252,4 +252,6 @@ async fn a_pair_works_with_tls_alone_and_enforced_access_control() {
     master.kill();
     led_by(&cluster, slave.address, 1).await;
     serves(&client, slave.address, TOPIC, &["secret"]).await;
+    cluster.access("revoke a").await.ok();
+    slave.process().says("refuses this member's heartbeats").await;
 }
