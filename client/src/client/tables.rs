@@ -31,15 +31,13 @@ pub enum ReadMode {
 impl ReadMode {
     /// A read of `path` in this mode. Reads are linearizable by default.
     pub(crate) fn request(self, path: impl Into<String>) -> Request {
-        match self {
-            Self::Linearizable => Request::read(path, Floor::Seen),
-            Self::Local => Request::read(path, Floor::Sent(0)).query("consistency", "local"),
-            Self::AtLeast(index) => {
-                let request = Request::read(path, Floor::Sent(index)).query("consistency", "local");
-                Request { history_bound: true, ..request }
-            }
-            Self::AnyLocal => Request::read(path, Floor::None).query("consistency", "local"),
-        }
+        let (floor, history_bound) = match self {
+            Self::Linearizable => return Request::read(path, Floor::Seen),
+            Self::Local => (Floor::Sent(0), false),
+            Self::AtLeast(index) => (Floor::Sent(index), true),
+            Self::AnyLocal => (Floor::None, false),
+        };
+        Request { history_bound, ..Request::read(path, floor).query("consistency", "local") }
     }
 }
 

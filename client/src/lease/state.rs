@@ -109,9 +109,7 @@ impl Lease {
                 None => self.content.topics.remove(topic),
             };
         }
-        if change.data_version.is_some() {
-            self.content.data_version = change.data_version;
-        }
+        self.content.data_version = change.data_version.or(self.content.data_version);
         self.pending.extend(change);
         self.content_sent = false;
     }
@@ -263,9 +261,7 @@ impl Lease {
                 self.raise_to =
                     self.above(highest).filter(|_| matches!(kind, SentRequest::Register));
                 if self.raise_to.is_some() {
-                    self.need_registration();
-                    self.back_off_write(now, None);
-                    return;
+                    return self.register_later(now);
                 }
                 (self.epoch, self.held_until) = (None, None);
                 self.phase = Phase::Stopped(StopCause::Superseded);
@@ -282,14 +278,10 @@ impl Lease {
             }
             Refusal::Stale(highest) => {
                 self.overtake(highest);
-                self.need_registration();
-                self.back_off_write(now, None);
+                self.register_later(now);
             }
             Refusal::NotDone(pause) => self.retry_later(now, kind, pause),
-            Refusal::Unknown if matches!(kind, SentRequest::Patch(_)) => {
-                self.need_registration();
-                self.back_off_write(now, None);
-            }
+            Refusal::Unknown if matches!(kind, SentRequest::Patch(_)) => self.register_later(now),
             Refusal::Unknown => {
                 self.may_be_registered |= matches!(kind, SentRequest::Register);
                 self.retry_later(now, kind, None);
@@ -337,6 +329,12 @@ impl Lease {
     fn need_registration(&mut self) {
         self.registration_due = true;
         self.content_sent = false;
+    }
+
+    /// The same, after a pause.
+    fn register_later(&mut self, now: Duration) {
+        self.need_registration();
+        self.back_off_write(now, None);
     }
 
     /// Continues above the highest seq that the name service knows of this incarnation.

@@ -247,15 +247,12 @@ fn leaving_unregisters_under_a_higher_seq_until_it_is_acknowledged() {
 }
 
 #[test]
-fn leaving_before_any_registration_sends_nothing() {
-    let mut lease = lease();
-    lease.leave();
-    assert_eq!(lease.step(Duration::ZERO), Step::Stopped(StopCause::Asked { unregistered: true }));
-}
-
-#[test]
 fn who_was_never_registered_takes_nobody_away_when_it_leaves() {
     let gone = Step::Stopped(StopCause::Asked { unregistered: true });
+    let mut unsent = lease();
+    unsent.leave();
+    assert_eq!(unsent.step(Duration::ZERO), gone, "it has not asked yet");
+
     // Another process lives under its name.
     let refused = || Reply::Refused(Refusal::NotDone(None));
     let mut lease = lease();

@@ -22,31 +22,21 @@ fn unauthorized() -> Scripted {
 #[tokio::test(start_paused = true)]
 async fn reads_go_on_whichever_replica_is_dead_or_hung() {
     for mode in [Mode::Dead, Mode::Hung, Mode::Mute] {
-        for broken in 0..3 {
+        for broken in [&[0][..], &[1], &[2], &[0, 1]] {
             let fake = cluster_with_route(3);
-            fake.set_mode(broken, mode);
-            let client = fake.client_starting_at(broken, Options::default());
+            broken.iter().for_each(|n| fake.set_mode(*n, mode));
+            let client = fake.client_starting_at(broken[0], Options::default());
             let started = Instant::now();
             for read in [ReadMode::Linearizable, ReadMode::Local, ReadMode::AnyLocal] {
-                let answer = client.route("t", read).await.expect("two replicas are well");
+                let answer = client.route("t", read).await.expect("a replica is well");
                 assert_eq!(answer.value.expect("it exists").queue_datas.len(), 1);
             }
-            // One hedge at most: afterwards the good replica is remembered.
+            // One hedge for each at most: afterwards the good replica is remembered.
             let hedge = Options::default().hedge_after;
-            assert!(started.elapsed() <= hedge * 3 / 2, "{mode:?}: {:?}", started.elapsed());
+            let most = hedge * broken.len() as u32 + hedge / 2;
+            assert!(started.elapsed() <= most, "{mode:?} {broken:?}: {:?}", started.elapsed());
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn two_hung_of_three_cost_two_hedges() {
-    let fake = cluster_with_route(3);
-    fake.set_mode(0, Mode::Hung);
-    fake.set_mode(1, Mode::Hung);
-    let client = fake.client(Options::default());
-    let started = Instant::now();
-    client.route("t", ReadMode::Linearizable).await.expect("one is well");
-    assert!(started.elapsed() <= Options::default().hedge_after * 5 / 2);
 }
 
 #[tokio::test(start_paused = true)]
