@@ -1,7 +1,7 @@
 //! Requests in RocketMQ's protocol, and those about one queue.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::de::DeserializeOwned;
 use signpost_producer::MessageQueue;
@@ -109,6 +109,24 @@ pub(crate) struct QueueCalls<'a> {
     pub(crate) queue: &'a MessageQueue,
 }
 
+/// A place in a queue.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum StartFrom {
+    /// The oldest message that the broker has.
+    #[default]
+    First,
+    /// The next message to arrive.
+    Last,
+    /// The first message that was stored at this time or later.
+    Time(SystemTime),
+}
+
+/// A time in ms since 1970.
+pub(crate) fn unix_ms(time: SystemTime) -> i64 {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
+
 /// How much a pull may bring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Amount {
@@ -144,16 +162,6 @@ impl QueueCalls<'_> {
         }
     }
 
-    /// The oldest offset that the broker has.
-    pub(crate) async fn first(&self) -> Result<i64, Error> {
-        self.offset(request::GET_MIN_OFFSET, self.ext()).await
-    }
-
-    /// The offset of the next message to arrive.
-    pub(crate) async fn end(&self) -> Result<i64, Error> {
-        self.offset(request::GET_MAX_OFFSET, self.ext()).await
-    }
-
     /// The offset of the first message that was stored at this time or later. 4.9 answers with the nearest message, which
     /// may be the one before.
     pub(crate) async fn near_time(&self, time_ms: i64) -> Result<i64, Error> {
@@ -167,8 +175,13 @@ impl QueueCalls<'_> {
         self.pull(offset, &Subscription::default(), one, Duration::ZERO).await
     }
 
-    /// The offset of the first message that was stored at this time or later, with every broker.
-    pub(crate) async fn at_time(&self, time_ms: i64) -> Result<i64, Error> {
+    /// The offset of a place in the queue. That of a time is exact with every broker.
+    pub(crate) async fn offset_of(&self, place: StartFrom) -> Result<i64, Error> {
+        let time_ms = match place {
+            StartFrom::First => return self.offset(request::GET_MIN_OFFSET, self.ext()).await,
+            StartFrom::Last => return self.offset(request::GET_MAX_OFFSET, self.ext()).await,
+            StartFrom::Time(time) => unix_ms(time),
+        };
         let offset = self.near_time(time_ms).await?;
         let there = self.peek(offset).await?;
         let is_older = there.records.first().is_some_and(|one| one.store_timestamp_ms < time_ms);

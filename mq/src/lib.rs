@@ -50,10 +50,11 @@ mod groups;
 mod name_servers;
 mod topics;
 
+pub use brokers::StartFrom;
 pub use client::{Client, Options, connect};
 pub use consumer::{
     Allocation, AllocationFn, Consumer, ConsumerBuilder, Delivery, PullConsumer, QueueStatus,
-    Received, StartFrom,
+    Received,
 };
 pub use error::Error;
 pub use groups::{GroupMember, GroupStatus, QueueLag};

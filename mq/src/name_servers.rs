@@ -11,7 +11,7 @@ use signpost_client::{RouteTable, RouteWatch};
 use signpost_remoting::body::{ClusterInfo, TopicList, TopicRouteData};
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use crate::brokers::{Brokers, about_topic};
 use crate::error::Error;
@@ -131,13 +131,11 @@ impl NameServers {
             if routes != known.routes {
                 tell.send_replace(Arc::new(RouteTable { routes, ..RouteTable::default() }));
             }
-            tokio::select! {
-                () = sleep(pause.min(self.poll)) => pause = pause.saturating_mul(2),
-                changed = wanted.changed() => match changed {
-                    Ok(()) => pause = FIRST_PAUSE,
-                    Err(_dropped) => return,
-                },
-            }
+            pause = match timeout(pause.min(self.poll), wanted.changed()).await {
+                Err(_elapsed) => pause.saturating_mul(2),
+                Ok(Ok(())) => FIRST_PAUSE,
+                Ok(Err(_dropped)) => return,
+            };
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use signpost_client::WatchOptions;
 use signpost_remoting::Handler;
@@ -17,24 +17,12 @@ use super::held::{Inbox, Shared};
 use super::progress_file::ProgressFile;
 use super::received::RETRY_PREFIX;
 use super::{Allocation, Consumer, PullConsumer};
-use crate::brokers::Amount;
+use crate::brokers::{Amount, StartFrom, unix_ms};
 use crate::client::Client;
 use crate::error::{Error, check_group, check_name};
 
 /// RocketMQ's default for the retries of a message.
 const RETRIES: u32 = 16;
-
-/// A place in a queue.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum StartFrom {
-    /// The oldest message that the broker has.
-    #[default]
-    First,
-    /// The next message to arrive.
-    Last,
-    /// The first message that was stored at this time or later.
-    Time(SystemTime),
-}
 
 /// What a consumer was told.
 #[derive(Debug)]
@@ -105,12 +93,6 @@ impl Settings {
     pub(super) fn max_retries(&self) -> u32 {
         self.max_retries.unwrap_or(if self.is_ordered { u32::MAX } else { RETRIES })
     }
-}
-
-/// A time in ms since 1970.
-pub(super) fn unix_ms(time: SystemTime) -> i64 {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// The settings of a consumer: see [`Client::consumer`]. Mistakes in them are reported by the start.

@@ -11,12 +11,12 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::builder::{Settings, unix_ms};
+use super::builder::Settings;
 use super::marks::Marks;
 use super::progress_file::ProgressFile;
 use super::window::{Ticket, Window};
-use super::{Delivery, Received, StartFrom, lock};
-use crate::brokers::{Brokers, QueueCalls};
+use super::{Delivery, Received, lock};
+use crate::brokers::{Brokers, QueueCalls, StartFrom};
 use crate::client::Client;
 use crate::error::Error;
 
@@ -270,16 +270,6 @@ impl HeldQueue {
         let address = if self.stop.is_cancelled() { state.address.clone() } else { master };
         let address = address.ok_or_else(|| Error::NoRoute(format!("{queue} has no master")))?;
         Ok(QueueCalls { brokers: &shared.brokers, address, group: &shared.settings.group, queue })
-    }
-
-    /// The offset of a place in the queue.
-    pub(super) async fn offset_of(&self, place: StartFrom) -> Result<i64, Error> {
-        let calls = self.calls()?;
-        match place {
-            StartFrom::First => calls.first().await,
-            StartFrom::Last => calls.end().await,
-            StartFrom::Time(time) => calls.at_time(unix_ms(time)).await,
-        }
     }
 
     pub(super) async fn stored(&self) -> Result<Option<i64>, Error> {

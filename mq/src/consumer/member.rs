@@ -23,8 +23,8 @@ use tokio::time::{Instant, sleep};
 use super::builder::Settings;
 use super::held::Shared;
 use super::received::RETRY_PREFIX;
-use super::{StartFrom, lock, reader};
-use crate::brokers::{about_group, command, offset_table};
+use super::{lock, reader};
+use crate::brokers::{StartFrom, about_group, command, offset_table};
 use crate::error::Error;
 use crate::topics::readable;
 

@@ -29,7 +29,7 @@ mod received;
 mod window;
 
 pub use allocation::{Allocation, AllocationFn};
-pub use builder::{ConsumerBuilder, StartFrom};
+pub use builder::ConsumerBuilder;
 pub use delivery::Delivery;
 pub use group::Consumer;
 pub use held::QueueStatus;

@@ -13,7 +13,8 @@ use tokio_util::sync::DropGuard;
 
 use super::held::{HeldQueue, Inbox, Shared};
 use super::member::unwound;
-use super::{Delivery, QueueStatus, Received, StartFrom, lock, reader};
+use super::{Delivery, QueueStatus, Received, lock, reader};
+use crate::brokers::StartFrom;
 use crate::error::Error;
 use crate::topics::readable;
 
@@ -94,7 +95,8 @@ impl PullConsumer {
     pub async fn seek(&mut self, queue: &MessageQueue, offset: i64) -> Result<(), Error> {
         let held = self.held(queue)?;
         let calls = held.calls()?;
-        let (first, end) = tokio::try_join!(calls.first(), calls.end())?;
+        let (first, end) =
+            tokio::try_join!(calls.offset_of(StartFrom::First), calls.offset_of(StartFrom::Last))?;
         if !(first..=end).contains(&offset) {
             let text = format!("{queue} has no offset {offset}: expected {first} to {end}");
             return Err(Error::Invalid(text));
@@ -109,7 +111,7 @@ impl PullConsumer {
     /// The queue is not assigned, or its broker does not answer.
     pub async fn seek_to(&mut self, queue: &MessageQueue, place: StartFrom) -> Result<i64, Error> {
         let held = self.held(queue)?;
-        let offset = held.offset_of(place).await?;
+        let offset = held.calls()?.offset_of(place).await?;
         held.with(|state| state.seek(offset));
         Ok(offset)
     }

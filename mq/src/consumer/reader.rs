@@ -11,9 +11,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::held::{Awaited, HeldQueue, RequestToken, Shared, State};
+use super::lock;
 use super::marks::{Mark, Marks};
 use super::received::wanted;
-use super::{StartFrom, lock};
+use crate::brokers::StartFrom;
 use crate::error::Error;
 
 /// How long a broker may hold a pull while there is no message.
@@ -194,7 +195,7 @@ async fn begin(held: &Arc<HeldQueue>, request: &RequestToken) -> Result<(), Erro
         (Some(stored), _) => stored,
         (None, true) => 0,
         (None, false) => {
-            let offset = held.offset_of(held.start_from).await?;
+            let offset = held.calls()?.offset_of(held.start_from).await?;
             // Otherwise the next holder would begin at a later "last", and skip what lies between.
             if !held.shared.settings.is_pull {
                 held.store(offset).await?;
@@ -202,7 +203,7 @@ async fn begin(held: &Arc<HeldQueue>, request: &RequestToken) -> Result<(), Erro
             offset
         }
     };
-    let end = held.offset_of(StartFrom::Last).await?;
+    let end = held.calls()?.offset_of(StartFrom::Last).await?;
     held.with(|state| state.end = Some(end));
     held.apply(request, |state| {
         if !state.has_offset || offset > state.window.progress() {
