@@ -98,10 +98,6 @@ mod tests {
     use super::*;
     use crate::cli::fixtures::{certificate_dir, parse};
 
-    fn access(line: &str) -> ClusterAccess {
-        parse(line)
-    }
-
     #[test]
     fn who_trusts_an_authority_speaks_tls_and_nobody_else_does() {
         let dir = certificate_dir();
@@ -114,30 +110,32 @@ mod tests {
             (&*tls, "h:1", true),
             (&*tls, "http://h:1", false),
         ] {
-            let made = access(line).client(&[replica.to_owned()], Options::default());
+            let made =
+                parse::<ClusterAccess>(line).client(&[replica.to_owned()], Options::default());
             assert_eq!(made.is_ok(), is_right, "{line} {replica}: {made:?}");
         }
         let path = dir.path().display();
-        let untrusting = access(&format!("--cert {path}/tls.crt --key {path}/tls.key"));
-        let untrusting = untrusting.client(&["h:1".to_owned()], Options::default());
+        let access: ClusterAccess = parse(&format!("--cert {path}/tls.crt --key {path}/tls.key"));
+        let untrusting = access.client(&["h:1".to_owned()], Options::default());
         assert!(untrusting.expect_err("whom to trust?").message.contains("--tls-ca"));
     }
 
     #[test]
     fn a_token_is_read_without_the_end_of_its_line_and_never_shown() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        let line = format!("--token-file {}", file.path().display());
-        assert!(access(&line).token().expect_err("empty").ends_with("is empty"));
+        let access: ClusterAccess = parse(&format!("--token-file {}", file.path().display()));
+        let anonymous: ClusterAccess = parse("");
+        assert!(access.token().expect_err("empty").ends_with("is empty"));
         std::fs::write(file.path(), "a-token\n").expect("written");
-        let token = access(&line).token().expect("read").expect("a token");
+        let token = access.token().expect("read").expect("a token");
         assert_eq!(token.reveal(), "a-token");
         assert!(!format!("{token:?}").contains("a-token"));
-        assert!(access(&line).has_proof() && !access("").has_proof());
-        assert!(access("").token().expect("no file").is_none());
+        assert!(access.has_proof() && !anonymous.has_proof());
+        assert!(anonymous.token().expect("no file").is_none());
         std::fs::write(file.path(), "-----BEGIN\na-key\n").expect("written");
-        assert!(access(&line).token().expect_err("a key").contains("holds no token"));
+        assert!(access.token().expect_err("a key").contains("holds no token"));
         // What is no text is told by its line, not by what stands there.
         std::fs::write(file.path(), b"a-token\xFF").expect("written");
-        assert!(!access(&line).token().expect_err("no text").contains("a-token"));
+        assert!(!access.token().expect_err("no text").contains("a-token"));
     }
 }

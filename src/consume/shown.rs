@@ -83,15 +83,12 @@ impl ShownMessage {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn message(sys_flag: i32, body: &'static [u8]) -> StoredMessage {
-        StoredMessage { sys_flag, ..super::super::tests::message(7, "A", body) }
-    }
+    use crate::consume::tests::message;
 
     #[test]
     fn text_is_shown_as_text_and_never_commands_the_terminal() {
         const STORED: &str = "1970-01-01T00:00:00.002Z broker-a:2 7  ";
-        let shown = ShownMessage::of(&message(0, b"hi\x1b[2J\nyou"), "broker-a");
+        let shown = ShownMessage::of(&message(7, "A", "hi\x1b[2J\nyou"), "broker-a");
         assert_eq!(shown.for_people(), STORED.to_owned() + "TAGS=A  hi\\u{1b}[2J\\nyou\n");
         let json = serde_json::to_value(&shown).expect("JSON");
         assert_eq!((&json["queueOffset"], &json["properties"]["TAGS"]), (&7.into(), &"A".into()));
@@ -100,9 +97,10 @@ mod tests {
 
     #[test]
     fn other_bodies_are_shown_in_hex_and_what_cannot_be_inflated_says_so() {
-        let shown = ShownMessage::of(&message(0, b"\xff\x00"), "b");
+        let shown = ShownMessage::of(&message(7, "A", vec![0xff, 0]), "b");
         assert_eq!((shown.body.as_deref(), shown.body_hex.as_deref()), (None, Some("ff00")));
-        let shown = ShownMessage::of(&message(0x301, b"no zlib"), "b");
+        let compressed = StoredMessage { sys_flag: 0x301, ..message(7, "A", "no zlib") };
+        let shown = ShownMessage::of(&compressed, "b");
         assert!(shown.body_problem.is_some(), "{shown:?}");
         assert_eq!(shown.body.as_deref(), Some("no zlib"));
     }

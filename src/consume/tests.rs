@@ -12,8 +12,8 @@ use signpost_remoting::{
     request, response, serve,
 };
 use signpost_testkit::lock;
-use signpost_testkit::wait::PATIENCE;
-use tokio::net::TcpListener;
+use signpost_testkit::wait::{PATIENCE, until};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -135,9 +135,7 @@ async fn what_arrives_is_shown_once_over_a_broker_s_restart() {
     assert_eq!(next().await, 6);
 
     drop(stop);
-    while tokio::net::TcpStream::connect(&address).await.is_ok() {
-        tokio::task::yield_now().await;
-    }
+    until("its port closes", async || TcpStream::connect(&address).await.err().ok_or("open")).await;
     lock(&broker.0).extend(["C", "D"]);
     let (_, _stop) = serve_at(&address, &broker).await;
     assert_eq!([next().await, next().await], [7, 8]);
