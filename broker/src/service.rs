@@ -122,16 +122,6 @@ impl Service {
         }
     }
 
-    /// Refuses changes of topics and groups that the other members of its group would not get.
-    pub(crate) fn may_change(&self) -> Result<(), Refused> {
-        self.replication.as_ref().map_or(Ok(()), |replication| replication.may_store())
-    }
-
-    /// Whether this broker is in a group, and not its master.
-    pub(crate) fn is_slave(&self) -> bool {
-        self.replication.as_ref().is_some_and(|replication| !replication.is_master())
-    }
-
     /// The next of a topic's queues to write to.
     pub(crate) fn choose_queue(&self, topic: &Topic) -> i32 {
         let turn = self.next_queue.fetch_add(1, Ordering::Relaxed);

@@ -66,8 +66,7 @@ impl TopicChanges {
         if self.by_topic.len() > TOPICS_MAX {
             let mut indices: Vec<u64> = self.by_topic.values().copied().collect();
             let (_, middle, _) = indices.select_nth_unstable(TOPICS_MAX / 2);
-            let middle = *middle;
-            self.by_topic.retain(|_, index| *index > middle);
+            self.by_topic.retain(|_, index| *index > *middle);
         }
     }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{BrokerConfig, ConfigError};
+use super::{BrokerConfig, ConfigError, ReplicateMode};
 
 /// The most members of a group.
 const MEMBERS_MAX: usize = 64;
@@ -15,6 +15,11 @@ const LIMIT_FILES: [&str; 2] =
     ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 
 impl BrokerConfig {
+    /// Whether a send is acknowledged only when the whole in-sync set has it.
+    pub(crate) fn waits_for_slaves(&self) -> bool {
+        self.replicate == Some(ReplicateMode::Sync)
+    }
+
     /// Where it serves slaves. `None` means that there is no port after the one for clients.
     pub(crate) fn ha_listen_address(&self) -> Option<String> {
         self.ha_listen.clone().or_else(|| {

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinError, JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
-use super::Replication;
+use super::{Replication, WARN_EVERY};
 use crate::data_dir::DataDir;
 use crate::store::read::Reader;
 
@@ -20,8 +20,6 @@ use crate::store::read::Reader;
 const AGAIN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 /// The pause after a heartbeat that has failed.
 const HEARTBEAT_AGAIN: Duration = Duration::from_millis(200);
-/// The log says this often why the broker has not joined yet.
-const WARN_EVERY: Duration = Duration::from_secs(30);
 
 /// What a member needs to talk to the controller.
 pub(super) struct ControllerLink {

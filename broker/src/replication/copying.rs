@@ -16,7 +16,7 @@ use super::tables::MasterTables;
 use super::wire::{self, BLOCK_HEAD_BYTES, BlockHead, Hello, invalid};
 use super::{Replication, SILENCE_MAX, frame, within};
 use crate::clock;
-use crate::config::{FlushMode, ReplicateMode};
+use crate::config::FlushMode;
 use crate::service::Service;
 use crate::store::epochs::Epochs;
 use crate::store::{LogState, Piece};
@@ -108,8 +108,7 @@ impl<'a> MasterLink<'a> {
         let own = store.stand_by().await.map_err(io::Error::other)?;
         // With these options only a forced election, or a master whose disk was replaced, can lack what is confirmed.
         let config = &self.service.config;
-        let is_lossless =
-            config.replicate == Some(ReplicateMode::Sync) && config.flush == FlushMode::Sync;
+        let is_lossless = config.waits_for_slaves() && config.flush == FlushMode::Sync;
         let confirmed = if is_lossless { self.service.reader.confirmed_end() } else { 0 };
         let end = match kept_end(&own, confirmed, &self.epochs, self.master_end).map_err(foreign)? {
             Some(end) => self.compare(&own, end).await?,

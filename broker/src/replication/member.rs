@@ -22,9 +22,8 @@ use super::copying::{MasterLink, is_foreign};
 use super::in_sync::Rules;
 use super::mastership::Mastership;
 use super::tables::MasterTables;
-use super::{Replication, ha_port};
+use super::{Replication, WARN_EVERY, ha_port};
 use crate::clock;
-use crate::config::ReplicateMode;
 use crate::service::Service;
 use crate::topic_reports::report_topics;
 
@@ -35,8 +34,6 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const AGAIN: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 /// A master that stops waits so long for the copies of the messages that it has stored.
 const LAST_COPIES: Duration = Duration::from_millis(200);
-/// The log says this often why a slave does not copy.
-const WARN_EVERY: Duration = Duration::from_secs(30);
 
 pub(crate) struct Member {
     controller: Arc<ControllerLink>,
@@ -158,7 +155,7 @@ impl Member {
         let (log, incarnation) = (log.map_err(io::Error::other)?, incarnation?);
         replication.note_log_epoch(log.epochs.last());
         service.schedule.take_over(log.end);
-        let is_sync = config.replicate == Some(ReplicateMode::Sync);
+        let is_sync = config.waits_for_slaves();
         let rules = Rules { is_sync, min: config.min_in_sync, lag_max: config.slave_lag_max };
         let mastership =
             Arc::new(Mastership::new(me.id, roles, rules, log.epochs, service.reader.clone()));

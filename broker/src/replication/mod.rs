@@ -47,10 +47,13 @@ pub(crate) use self::member::Member;
 use self::reports::Traffic;
 pub(crate) use self::storing::PendingConfirmation;
 use crate::refused::Refused;
+use crate::service::Service;
 use crate::store::epochs::Epoch;
 
 /// A connection of the HA port on which nothing moves for so long is closed. Source: RocketMQ `haHousekeepingInterval`.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
+/// The log says this often why the broker has not joined yet, or why a slave does not copy.
+const WARN_EVERY: Duration = Duration::from_secs(30);
 
 async fn within<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "the other side is silent");
@@ -148,14 +151,18 @@ impl Replication {
     fn note_log_epoch(&self, epoch: Option<Epoch>) {
         self.log_epoch.store(epoch.map_or(-1, |epoch| epoch.number), Ordering::Relaxed);
     }
+}
 
-    pub(crate) fn is_master(&self) -> bool {
-        self.mastership().is_some()
+impl Service {
+    /// Whether this broker is in a group, and not its master.
+    pub(crate) fn is_slave(&self) -> bool {
+        self.replication.as_ref().is_some_and(|replication| replication.mastership().is_none())
     }
 
-    /// Refuses messages and changes, unless this broker is a master whose in-sync set can confirm them.
-    pub(crate) fn may_store(&self) -> Result<(), Refused> {
-        let Some(mastership) = self.mastership() else {
+    /// In a group, refuses messages and changes, unless this broker is a master whose in-sync set can confirm them.
+    pub(crate) fn may_change(&self) -> Result<(), Refused> {
+        let Some(replication) = &self.replication else { return Ok(()) };
+        let Some(mastership) = replication.mastership() else {
             // A stock slave refuses with this code and these first words.
             let text = "[REJECTREQUEST]this broker is not the master of its group: ask for the route again";
             return Err(Refused::new(response::SYSTEM_BUSY, text));

@@ -23,7 +23,7 @@ use crate::service::Service;
 impl Service {
     /// The id under which routes name this broker.
     pub(crate) fn id_in_routes(&self) -> u64 {
-        let slave = self.replication.as_ref().filter(|replication| !replication.is_master());
+        let slave = self.replication.as_ref().filter(|_| self.is_slave());
         slave.map_or(MASTER_ID, |replication| replication.member())
     }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use signpost_remoting::body::group::AllGroups;
 use signpost_remoting::body::{SubscriptionGroup, json};
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::sync::Mutex;
@@ -20,7 +21,6 @@ use tokio::time::{Instant, sleep};
 
 use super::Replication;
 use crate::attributes::Attributes;
-use crate::config::ReplicateMode;
 use crate::names::{self, SCHEDULE_TOPIC};
 use crate::refused::Refused;
 use crate::schedule::DeliveryProgress;
@@ -40,13 +40,6 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 enum TableChange {
     Topic(String, Option<Topic>, Attributes),
     Group(String, Option<SubscriptionGroup>),
-}
-
-/// The answer to 201.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct AllGroups {
-    subscription_group_table: BTreeMap<String, SubscriptionGroup>,
 }
 
 impl Service {
@@ -164,7 +157,7 @@ impl<'a> MasterTables<'a> {
     /// master has answered.
     pub(super) async fn compare_modes(&self) -> bool {
         let Ok(settings) = self.body_of(request::GET_BROKER_CONFIG).await else { return false };
-        let is_sync = self.service.config.replicate == Some(ReplicateMode::Sync);
+        let is_sync = self.service.config.waits_for_slaves();
         let differing = format!("allAckInSyncStateSet={}", !is_sync);
         if String::from_utf8_lossy(&settings).lines().any(|line| line == differing) {
             let (own, other) = if is_sync { ("sync", "async") } else { ("async", "sync") };
@@ -205,7 +198,7 @@ impl<'a> MasterTables<'a> {
         }
         service.topics.replace(topics, &service.config).await?;
         self.replication.topics_as_of.store(log_end, Ordering::Relaxed);
-        let groups: AllGroups = self.ask(request::GET_ALL_SUBSCRIPTIONGROUP_CONFIG).await?;
+        let groups: AllGroups<_> = self.ask(request::GET_ALL_SUBSCRIPTIONGROUP_CONFIG).await?;
         service.groups.replace(groups.subscription_group_table).await
     }
 

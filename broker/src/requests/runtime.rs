@@ -1,7 +1,6 @@
 //! What operators ask about the broker itself: its numbers (28, 315) and configuration (26); and the removal of old
 //! messages (306, 316, 329). Source: RocketMQ `AdminBrokerProcessor`, `StoreStatsService`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use signpost_remoting::RemotingCommand;
@@ -31,7 +30,7 @@ impl Service {
         let [put_rate, got_rate, found_rate, missed_rate] = metrics.rates();
         // RocketMQ shows three figures: of the last 10 s, minute and ten minutes.
         let three = |rate: f64| format!("{rate:.2} {rate:.2} {rate:.2}");
-        let table: BTreeMap<&str, String> = BTreeMap::from([
+        let table = [
             ("brokerActive", true.to_string()),
             ("brokerVersion", PROTOCOL_VERSION.to_string()),
             ("brokerVersionDesc", concat!("SIGNPOST_", env!("CARGO_PKG_VERSION")).to_owned()),
@@ -81,7 +80,7 @@ impl Service {
             ("msgGetTotalYesterdayMorning", zero()),
             ("msgGetTotalTodayMorning", zero()),
             ("msgGetTotalTodayNow", got.to_string()),
-        ]);
+        ];
         let table = table.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
         Ok(done().with_body(KvTable { table }.to_json()))
     }
@@ -100,7 +99,7 @@ impl Service {
         };
         let levels: Vec<_> = config.delay_levels_ms().into_iter().map(delay).collect();
         let table = [
-            ("allAckInSyncStateSet", (config.replicate == Some(ReplicateMode::Sync)).to_string()),
+            ("allAckInSyncStateSet", config.waits_for_slaves().to_string()),
             ("autoCreateTopicEnable", config.auto_create_topics.to_string()),
             ("brokerClusterName", config.cluster.clone()),
             ("brokerIP1", self.store_host.ip().to_string()),
