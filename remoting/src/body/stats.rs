@@ -159,13 +159,12 @@ fn by_queue<V: Serialize>(queues: &BTreeMap<QueueRef, V>) -> Vec<u8> {
 mod tests {
     use super::*;
 
+    fn queue(queue_id: i32) -> QueueRef {
+        QueueRef { broker_name: "broker-a".to_owned(), queue_id, topic: "TopicTest".to_owned() }
+    }
+
     #[test]
     fn keys_are_objects() {
-        let queue = |queue_id| QueueRef {
-            broker_name: "broker-a".to_owned(),
-            queue_id,
-            topic: "TopicTest".to_owned(),
-        };
         let offsets = QueueOffsets { last_update_timestamp: 9, max_offset: 1, min_offset: 0 };
         let text =
             topic_stats_and_rate(&BTreeMap::from([(queue(0), offsets), (queue(3), offsets)]), 0.5);
@@ -184,13 +183,12 @@ mod tests {
 
     #[test]
     fn a_broker_s_groups_are_listed_with_their_sums() {
-        let queue = QueueRef { broker_name: "b".to_owned(), queue_id: 0, topic: "T".to_owned() };
         let progress =
             Progress { broker_offset: 9, consumer_offset: 2, last_timestamp: 0, pull_offset: 5 };
-        let one = GroupProgress { consume_tps: 1.5, queues: [(queue, progress)].into() };
+        let one = GroupProgress { consume_tps: 1.5, queues: [(queue(0), progress)].into() };
         let groups = [("g".to_owned(), vec![one.clone(), one]), ("h".to_owned(), vec![])];
         let text = String::from_utf8(broker_consume_stats("a:1", &groups.into())).unwrap();
-        let begin = r#"{"brokerAddr":"a:1","consumeStatsList":[{"g":[{"consumeTps":1.5,"offsetTable":{{"brokerName":"b","#;
+        let begin = r#"{"brokerAddr":"a:1","consumeStatsList":[{"g":[{"consumeTps":1.5,"offsetTable":{{"brokerName":"broker-a","#;
         assert!(text.starts_with(begin), "{text}");
         let end = r#""pullOffset":5}}}]},{"h":[]}],"totalDiff":14,"totalInflightDiff":6}"#;
         assert!(text.ends_with(end), "{text}");

@@ -171,10 +171,13 @@ pub(super) fn encode(body: &RegisterBody, version: i32) -> Vec<u8> {
             put(&mut plain, &json::legacy(info));
         }
     }
+    zlib(&plain)
+}
+
+pub(super) fn zlib(plain: &[u8]) -> Vec<u8> {
     let mut zlib = ZlibEncoder::new(Vec::new(), Compression::best());
-    zlib.write_all(&plain)
-        .and_then(|()| zlib.finish())
-        .expect("compressing into memory does not fail")
+    let compressed = zlib.write_all(plain).and_then(|()| zlib.finish());
+    compressed.expect("compressing into memory does not fail")
 }
 
 fn put(plain: &mut Vec<u8>, bytes: &[u8]) {

@@ -1,11 +1,8 @@
 //! Registrations: round trips, leniency, and what hostile senders may try.
 
-use std::io::Write as _;
-
-use flate2::Compression;
-use flate2::write::ZlibEncoder;
 use proptest::prelude::*;
 
+use super::compressed::zlib;
 use super::*;
 use crate::body::{FILTER_SERVERS_MAX, MAPPING_VERSION};
 
@@ -23,12 +20,6 @@ fn decode(version: i32, body: &[u8]) -> Result<RegisterBody, BodyError> {
 fn assert_refused(version: i32, body: &[u8], said: &str) {
     let error = decode(version, body).expect_err(said).to_string();
     assert!(error.contains(said), "{said}: {error}");
-}
-
-fn zlib(plain: &[u8]) -> Vec<u8> {
-    let mut zlib = ZlibEncoder::new(Vec::new(), Compression::best());
-    zlib.write_all(plain).unwrap();
-    zlib.finish().unwrap()
 }
 
 fn inflated(zlib: &[u8]) -> Vec<u8> {
