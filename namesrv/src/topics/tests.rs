@@ -194,12 +194,15 @@ async fn a_topic_that_is_made_anew_is_deleted_first_where_it_was_not() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_told_with_its_reason() {
+async fn a_refusal_is_told_with_its_reason_and_holds_up_no_other_topic() {
     let scene = Scene::on_loopback(|_| ());
-    scene.start(Broker { refuses: true, ..Broker::default() }, &[]).await;
+    let (_, broker) = scene.start(Broker { refuses: true, ..Broker::default() }, &[]).await;
     let changed = scene.change("T", put("a", None)).await.expect("made in the routes");
     let why = &changed.missing[0].reason;
     assert_eq!(why, "it refuses: no, thank you; it is asked until it accepts");
+    scene.change("U", put("a", Some(4))).await.expect("made in the routes");
+    assert!(asked(&broker).contains(&created("U", 4)));
+    until_true("U is tried again", || asked(&broker).contains(&created("U", 4))).await;
 }
 
 #[tokio::test]

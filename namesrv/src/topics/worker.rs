@@ -37,6 +37,8 @@ struct Retry {
     since: Instant,
     at: Instant,
     pause: Duration,
+    /// The topic that has failed. It comes last next time, so that a lasting refusal does not hold up the others.
+    failed: Topic,
 }
 
 /// A broker that registers over HTTP renews its lease within this time. By then it is known whether it may be called.
@@ -87,26 +89,26 @@ impl NameService {
                 }
             }
         }
-        let told = due.into_iter().map(|(name, (is_known, topics))| async move {
-            for topic in &topics {
-                if let Err(why) = self.tell_pending_topic(topic, &name, is_known).await {
+        let before = &*retries;
+        let told = due.into_iter().map(|(name, (is_known, mut topics))| async move {
+            topics.sort_by_key(|topic| before.get(&name).is_some_and(|of| *topic <= of.failed));
+            for topic in topics {
+                if let Err(why) = self.tell_pending_topic(&topic, &name, is_known).await {
                     tracing::debug!(broker = %name, topic, why = why.to_string(), "a broker does not have a topic's change yet");
-                    return (name, false);
+                    return (name, Some(topic));
                 }
             }
-            (name, true)
+            (name, None)
         });
         let told: Vec<_> = stream::iter(told).buffer_unordered(BROKERS_AT_ONCE).collect().await;
-        for (name, is_done) in told {
+        for (name, failed) in told {
             let before = retries.remove(&name);
-            if is_done {
-                continue;
-            }
+            let Some(failed) = failed else { continue };
             let (since, pause) = match before {
                 Some(before) => (before.since, (before.pause * 2).min(PAUSE_MAX)),
                 None => (now, PAUSE_MIN),
             };
-            retries.insert(name, Retry { since, at: Instant::now() + pause, pause });
+            retries.insert(name, Retry { since, at: Instant::now() + pause, pause, failed });
         }
     }
 
