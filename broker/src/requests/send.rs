@@ -318,7 +318,7 @@ pub(super) fn refuse_or_close(
 /// Whether a topic has this queue. With a negative number the sender leaves the choice to the broker.
 fn has_queue(topic: &Topic, queue_id: i32) -> bool {
     let queues = topic.write_queue_nums.max(topic.read_queue_nums);
-    u32::try_from(queue_id).map_or(true, |queue_id| queue_id < queues)
+    u32::try_from(queue_id).unwrap_or(0) < queues
 }
 
 /// Whether the message goes to the retry topic of a group.

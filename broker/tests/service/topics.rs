@@ -270,9 +270,10 @@ async fn a_topic_that_could_not_be_created_is_never_reported() {
 async fn requests_and_pending_changes_have_the_limits_of_the_name_cluster() {
     let stage = Stage::start(&[]).await;
     let operator = stage.client("c");
-    for queues in ["0", "65535"] {
+    for queues in ["65535", "0"] {
         assert_eq!(operator.call(17, &topic_fields("U", queues, "6")).await.code, 0, "{queues}");
     }
+    assert_ne!(operator.send("U", -1, "x").await.code, 0, "no queue could be read");
     let put = r#"put\":{\"index\":5,\"queues\":{\"readQueueNums\":65536}}"#;
     stage.names.set_route("SIGNPOST_PENDING_TOPICS", &DELETE_T.replace(r#"delete\":5"#, put));
     until_polled_twice(&stage).await;
