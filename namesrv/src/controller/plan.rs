@@ -18,8 +18,8 @@ pub(super) fn next_change(
     registered_epoch: i32,
     asker: Option<u64>,
 ) -> Option<GroupChange> {
-    let alive = || evidence.heard.iter().filter(|heard| heard.is_alive());
-    let epochs = alive().filter_map(|heard| Some(heard.beat.progress?.epoch));
+    let alive = evidence.heard.iter().filter(|heard| heard.is_alive());
+    let epochs = alive.filter_map(|heard| Some(heard.beat.progress?.epoch));
     let master_epoch = epochs.fold(registered_epoch, i32::max).min(ADOPTED_EPOCH_MAX);
     if master_epoch > group.master_epoch {
         return Some(GroupChange::Adopt { master_epoch });
@@ -28,8 +28,13 @@ pub(super) fn next_change(
         return Some(GroupChange::Elect { id, former_epoch: group.master_epoch, cause });
     }
     // Brokers that ran before their group was known here do not register again.
-    let unknown = alive().find(|heard| !group.members.contains_key(&heard.beat.id))?;
+    let unknown = unknown_broker(group, evidence)?;
     Some(GroupChange::Join { id: unknown.beat.id, address: unknown.beat.address.clone() })
+}
+
+/// A living broker that is not a member.
+fn unknown_broker<'e>(group: &Group, evidence: &'e GroupEvidence) -> Option<&'e Heard> {
+    evidence.heard.iter().find(|of| of.is_alive() && !group.members.contains_key(&of.beat.id))
 }
 
 fn next_master(
@@ -46,7 +51,9 @@ fn next_master(
             let log_of = |id| evidence.of(group, id).filter(|of| of.is_alive())?.beat.progress;
             let is_not_ahead = |id: &u64| log_of(*id).is_some() && log_of(*id) <= log_of(awaited);
             let is_sure = !group.is_out_of_date() || group.members.keys().all(is_not_ahead);
-            return is_sure.then_some((awaited, ElectionCause::First));
+            // A broker that is newer than the backup joins first, so that its log is compared too.
+            let must_join = group.is_out_of_date() && unknown_broker(group, evidence).is_some();
+            return (is_sure && !must_join).then_some((awaited, ElectionCause::First));
         }
     };
     match (evidence.master_end(group), successor(group, evidence)) {

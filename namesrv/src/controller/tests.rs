@@ -153,6 +153,9 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
     let ahead = Beat { progress: Some(Progress { epoch: 1, max_offset: 101 }), ..beat(4) };
     assert_eq!((with(closed(4, 0)), with(Heard { beat: ahead, ..heard(4, 0) })), (None, None));
     assert_eq!(with(heard(4, 0)), Some((2, ElectionCause::First)));
+    let five = judged(&awaiting, (1..=5).map(|id| heard(id, 0)).collect(), 60, None);
+    let change = next_change(&awaiting, &five, 7, None);
+    assert_eq!(change, Some(GroupChange::Join { id: 5, address: "a:5".into() }));
 }
 
 #[test]
