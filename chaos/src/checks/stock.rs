@@ -24,7 +24,7 @@ use crate::history::{BrokerLifetime, Operation, Outcome};
 
 /// A stock broker whose port refuses is gone within this time.
 pub const REFUSED: Duration = Duration::from_millis(1_500);
-/// A silent one within this time after its ttl.
+/// A silent one is gone within this time after its ttl.
 pub const SILENT: Duration = Duration::from_secs(2);
 
 /// When a broker whose process has ended must be gone.

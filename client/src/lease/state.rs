@@ -331,7 +331,7 @@ impl Lease {
         self.content_sent = false;
     }
 
-    /// The same, after a pause.
+    /// Has the whole registration sent after a pause.
     fn register_later(&mut self, now: Duration) {
         self.need_registration();
         self.back_off_write(now, None);
