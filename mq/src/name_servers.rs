@@ -11,7 +11,7 @@ use signpost_client::{RouteTable, RouteWatch};
 use signpost_remoting::body::{ClusterInfo, TopicList, TopicRouteData};
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use crate::brokers::{Brokers, about_topic};
 use crate::error::Error;
@@ -80,14 +80,11 @@ impl NameServers {
         }
     }
 
-    /// The address of each master, by broker name.
-    pub(crate) async fn masters(&self) -> Result<BTreeMap<String, String>, Error> {
+    /// Each broker name, with the address of its master if it has one.
+    pub(crate) async fn masters(&self) -> Result<BTreeMap<String, Option<String>>, Error> {
         let request = RemotingCommand::request(request::GET_BROKER_CLUSTER_INFO);
         let brokers = self.ask(request, ClusterInfo::from_json).await?.broker_addr_table;
-        let masters = brokers.iter().filter_map(|(name, broker)| {
-            Some((name.clone(), broker.broker_addrs.get(&0)?.clone()))
-        });
-        Ok(masters.collect())
+        Ok(brokers.into_iter().map(|(name, of)| (name, of.broker_addrs.get(&0).cloned())).collect())
     }
 
     pub(crate) async fn topics(&self) -> Result<Vec<String>, Error> {
@@ -134,13 +131,11 @@ impl NameServers {
             if routes != known.routes {
                 tell.send_replace(Arc::new(RouteTable { routes, ..RouteTable::default() }));
             }
-            tokio::select! {
-                () = sleep(pause.min(self.poll)) => pause = pause.saturating_mul(2),
-                changed = wanted.changed() => match changed {
-                    Ok(()) => pause = FIRST_PAUSE,
-                    Err(_dropped) => return,
-                },
-            }
+            pause = match timeout(pause.min(self.poll), wanted.changed()).await {
+                Err(_elapsed) => pause.saturating_mul(2),
+                Ok(Ok(())) => FIRST_PAUSE,
+                Ok(Err(_dropped)) => return,
+            };
         }
     }
 }

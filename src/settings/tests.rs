@@ -97,6 +97,8 @@ fn a_wrong_key_or_value_is_refused_with_its_place_and_what_would_be_right() {
         ("[namesrc]", &["\"namesrv\""]),
         ("[namesrv]\nexit-on-stdin-close = true", &["unknown key"]),
         ("[namesrv]\nretention = '100h'", &["\"namesrv.retention\"", "[broker]"]),
+        ("[consume]\ngroup = 'g'", &["give --group on the command line"]),
+        ("[namesrv]\ntag = 'a'", &["[produce] or [consume]"]),
         ("[peers]\n2 = 'b:1'\nlease-ttl = '60s'", &["peers.lease-ttl", "above the line [peers]"]),
         ("lease-ttl = 120", &["unit", "--lease-ttl", "configuration file"]),
         ("lease-ttl = ['1s', '2s']", &["lease-ttl: expected one value, got 2"]),
@@ -156,9 +158,7 @@ fn the_key_of_a_message_is_not_that_of_a_certificate() {
 #[test]
 fn a_file_is_read_however_it_was_saved() {
     let text = format!("{REPLICA}peers = \"1=a:1\"\n").replace('\n', "\r\n");
-    let utf16: Vec<u8> =
-        format!("\u{FEFF}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for bytes in [text.clone().into_bytes(), format!("\u{FEFF}{text}").into_bytes(), utf16] {
+    for bytes in crate::text::tests::saved(&text) {
         assert_eq!(namesrv(parse(&words_with("namesrv", &file(bytes))).expect("read")).node_id, 2);
     }
 }

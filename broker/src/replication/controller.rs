@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinError, JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
-use super::Replication;
+use super::{Replication, WARN_EVERY};
 use crate::data_dir::DataDir;
 use crate::store::read::Reader;
 
@@ -20,8 +20,6 @@ use crate::store::read::Reader;
 const AGAIN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 /// The pause after a heartbeat that has failed.
 const HEARTBEAT_AGAIN: Duration = Duration::from_millis(200);
-/// The log says this often why the broker has not joined yet.
-const WARN_EVERY: Duration = Duration::from_secs(30);
 
 /// What a member needs to talk to the controller.
 pub(super) struct ControllerLink {
@@ -103,7 +101,7 @@ impl ControllerLink {
     async fn send_heartbeats_to(self: Arc<Self>, replica: Client) {
         // The call is repeated here, each time with the present end of the log.
         let (replica, member) = (replica.with_timeout(AGAIN.1), self.data_dir.broker());
-        let mut known: Option<GroupRoles> = None;
+        let (mut known, mut is_refused) = (None::<GroupRoles>, false);
         loop {
             let progress = MemberProgress { log: self.log(), known: known.take() };
             match replica.report_progress(&member, &progress).await {
@@ -113,9 +111,13 @@ impl ControllerLink {
                         self.is_unknown.notify_one();
                     }
                     self.replication.learn(roles.clone());
-                    known = Some(roles);
+                    (known, is_refused) = (Some(roles), false);
                 }
                 Err(error) => {
+                    if !is_refused && matches!(error.status(), Some(401 | 403)) {
+                        tracing::warn!(%error, "a replica refuses this member's heartbeats");
+                        is_refused = true;
+                    }
                     tracing::debug!(%error, "a heartbeat has failed");
                     sleep(HEARTBEAT_AGAIN).await;
                 }

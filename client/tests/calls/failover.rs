@@ -22,31 +22,21 @@ fn unauthorized() -> Scripted {
 #[tokio::test(start_paused = true)]
 async fn reads_go_on_whichever_replica_is_dead_or_hung() {
     for mode in [Mode::Dead, Mode::Hung, Mode::Mute] {
-        for broken in 0..3 {
+        for broken in [&[0][..], &[1], &[2], &[0, 1]] {
             let fake = cluster_with_route(3);
-            fake.set_mode(broken, mode);
-            let client = fake.client_starting_at(broken, Options::default());
+            broken.iter().for_each(|n| fake.set_mode(*n, mode));
+            let client = fake.client_starting_at(broken[0], Options::default());
             let started = Instant::now();
             for read in [ReadMode::Linearizable, ReadMode::Local, ReadMode::AnyLocal] {
-                let answer = client.route("t", read).await.expect("two replicas are well");
+                let answer = client.route("t", read).await.expect("a replica is well");
                 assert_eq!(answer.value.expect("it exists").queue_datas.len(), 1);
             }
-            // One hedge at most: afterwards the good replica is remembered.
+            // One hedge for each at most: afterwards the good replica is remembered.
             let hedge = Options::default().hedge_after;
-            assert!(started.elapsed() <= hedge * 3 / 2, "{mode:?}: {:?}", started.elapsed());
+            let most = hedge * broken.len() as u32 + hedge / 2;
+            assert!(started.elapsed() <= most, "{mode:?} {broken:?}: {:?}", started.elapsed());
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn two_hung_of_three_cost_two_hedges() {
-    let fake = cluster_with_route(3);
-    fake.set_mode(0, Mode::Hung);
-    fake.set_mode(1, Mode::Hung);
-    let client = fake.client(Options::default());
-    let started = Instant::now();
-    client.route("t", ReadMode::Linearizable).await.expect("one is well");
-    assert!(started.elapsed() <= Options::default().hedge_after * 5 / 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -92,6 +82,19 @@ async fn an_admin_token_finds_its_replica_or_is_refused_at_once() {
     let error = fake.client(options()).remove_member(3).await.unwrap_err();
     assert!(error.is_definite() && error.status() == Some(401), "{error}");
     assert!(started.elapsed() < Duration::from_secs(1), "nobody is asked twice");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_lacks_a_call_is_passed_over_or_said_to_need_an_upgrade() {
+    let fake = FakeCluster::new(2);
+    let client = || fake.client(Options { admin_token: Some("t".into()), ..Options::default() });
+    fake.script(0, vec![Scripted::problem(404, r#","reason":"no-such-path""#); 9]);
+    fake.script(1, [unauthorized(), Scripted::problem(503, r#","reason":"no-leader""#)]);
+    let said = client().finish_upgrade().await.unwrap_err().to_string();
+    assert!(said.contains("r0:1") && said.contains("must be upgraded"), "{said}");
+    client().put_kv("n", "k", "v", None).await.expect("the other one, after an election");
+    let said = client().end_drain("").await.unwrap_err().to_string();
+    assert!(!said.contains("upgraded"), "{said}");
 }
 
 /// Connections that count as encrypted, so that they may show a certificate.

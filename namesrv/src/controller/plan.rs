@@ -18,8 +18,8 @@ pub(super) fn next_change(
     registered_epoch: i32,
     asker: Option<u64>,
 ) -> Option<GroupChange> {
-    let alive = || evidence.heard.iter().filter(|heard| heard.is_alive());
-    let epochs = alive().filter_map(|heard| Some(heard.beat.progress?.epoch));
+    let alive = evidence.heard.iter().filter(|heard| heard.is_alive());
+    let epochs = alive.filter_map(|heard| Some(heard.beat.progress?.epoch));
     let master_epoch = epochs.fold(registered_epoch, i32::max).min(ADOPTED_EPOCH_MAX);
     if master_epoch > group.master_epoch {
         return Some(GroupChange::Adopt { master_epoch });
@@ -28,8 +28,13 @@ pub(super) fn next_change(
         return Some(GroupChange::Elect { id, former_epoch: group.master_epoch, cause });
     }
     // Brokers that ran before their group was known here do not register again.
-    let unknown = alive().find(|heard| !group.members.contains_key(&heard.beat.id))?;
+    let unknown = unknown_broker(group, evidence)?;
     Some(GroupChange::Join { id: unknown.beat.id, address: unknown.beat.address.clone() })
+}
+
+/// A living broker that is not a member.
+fn unknown_broker<'e>(group: &Group, evidence: &'e GroupEvidence) -> Option<&'e Heard> {
+    evidence.heard.iter().find(|of| of.is_alive() && !group.members.contains_key(&of.beat.id))
 }
 
 fn next_master(
@@ -41,7 +46,14 @@ fn next_master(
         Mastership::Held(master) => master,
         Mastership::FirstToAsk => return Some((asker?, ElectionCause::First)),
         Mastership::Awaited(_) | Mastership::Unknown => {
-            return Some((successor(group, evidence)?, ElectionCause::First));
+            let awaited = successor(group, evidence)?;
+            // A member that is away, or has a later log, may have replaced the master without that master's knowledge.
+            let log_of = |id| evidence.of(group, id).filter(|of| of.is_alive())?.beat.progress;
+            let is_not_ahead = |id: &u64| log_of(*id).is_some() && log_of(*id) <= log_of(awaited);
+            let is_sure = !group.is_out_of_date() || group.members.keys().all(is_not_ahead);
+            // A broker that is newer than the backup joins first, so that its log is compared too.
+            let must_join = group.is_out_of_date() && unknown_broker(group, evidence).is_some();
+            return (is_sure && !must_join).then_some((awaited, ElectionCause::First));
         }
     };
     match (evidence.master_end(group), successor(group, evidence)) {
@@ -90,13 +102,17 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
             )
         }
         Mastership::FirstToAsk => "none of its brokers has asked for a master yet".to_owned(),
+        Mastership::Awaited(address) if group.is_out_of_date() => format!(
+            "the broker at {address} has registered as the master, but a member that is away or has a later log may have \
+             replaced it. Start all members, or choose the one with the latest log with {FORCE}"
+        ),
         Mastership::Awaited(address) => format!(
             "its master was at {address}, and does not use this controller yet. Give that broker this \
              controllerAddr, or accept losses with {FORCE}"
         ),
         Mastership::Unknown => format!(
-            "its brokers have worked under another controller, and it is not known which was the master. Choose the \
-             one with the latest log with {FORCE}"
+            "it was restored or had another controller, and it is not known which was the master. A master that still \
+             runs will register. If none does, start all members, and choose the one with the latest log with {FORCE}"
         ),
     })
 }

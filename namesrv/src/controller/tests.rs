@@ -148,6 +148,14 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
         Group::after(Some(&group), (2, "C", &change), None).expect("it fits").expect("a group");
     assert_eq!((&adopted.mastership, adopted.master_epoch), (&Mastership::Unknown, 7));
     assert_eq!(next_change(&adopted, &evidence, 7, Some(2)), None);
+    let awaiting = Group { mastership: Mastership::Awaited("a:2".into()), ..adopted };
+    let with = |fourth| election(&awaiting, vec![heard(1, 0), heard(2, 0), heard(3, 0), fourth]);
+    let ahead = Beat { progress: Some(Progress { epoch: 1, max_offset: 101 }), ..beat(4) };
+    assert_eq!((with(closed(4, 0)), with(Heard { beat: ahead, ..heard(4, 0) })), (None, None));
+    assert_eq!(with(heard(4, 0)), Some((2, ElectionCause::First)));
+    let five = judged(&awaiting, (1..=5).map(|id| heard(id, 0)).collect(), 60, None);
+    let change = next_change(&awaiting, &five, 7, None);
+    assert_eq!(change, Some(GroupChange::Join { id: 5, address: "a:5".into() }));
 }
 
 #[test]
@@ -179,8 +187,13 @@ fn only_the_same_broker_on_the_same_connection_is_heard_without_a_check() {
     let heard = heartbeats.of(name, 5 * SECOND).next().expect("it is known");
     let said = Beat { timeout: SECOND, progress: Some(progress), priority: 3, ..beat(1) };
     assert_eq!((heard.beat, heard.age, heard.open_for), (said, SECOND, Some(5 * SECOND)));
-    assert!(heartbeats.set_unregistered(name, address, Some(5 * SECOND)) && heartbeats.ended(7));
-    assert_eq!(heartbeats.revision, 6);
+    assert!(heartbeats.set_unregistered(name, address, Some(5 * SECOND)));
+    // The first is late, the second is expected, and at the third the broker has outlived its stop.
+    for (seconds, revision) in [(33, 6), (34, 6), (35, 7), (36, 7)] {
+        heartbeats.hear(7, name, beat(1), seconds * SECOND);
+        assert_eq!(heartbeats.revision, revision);
+    }
+    assert!(heartbeats.ended(7) && heartbeats.revision == 8);
 }
 
 #[test]

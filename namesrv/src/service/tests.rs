@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::forwarding::{Envelope, Reply, decode, encode};
 use super::request::Request;
-use super::{Heartbeat, NameService, PeerCallHandler};
+use super::{NameService, PeerCallHandler};
+use crate::answers::Heartbeat;
 use crate::config::NodeConfig;
 use crate::controller::{GroupCall, GroupState};
 use crate::errors::{Missing, ServiceError, Unavailable};
@@ -242,4 +243,7 @@ async fn leases_are_renewed_although_reads_have_reached_their_limit() {
     scene.operator().heartbeat(heartbeat(epoch), deadline).await.expect("a heartbeat");
     service.lessor.renew_unchanged(&[], deadline).await.expect("the renewals of stock brokers");
     register().await.expect("an unchanged registration");
+    let _heartbeat = service.rounds.heartbeat_limit.acquire().expect("the only place");
+    let refused = scene.operator().heartbeat(heartbeat(epoch), deadline).await.err();
+    assert_eq!(refused, Some(ServiceError::overloaded("heartbeats waiting for a quorum")));
 }
