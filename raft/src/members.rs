@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt as _;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::ChangeMembershipError::UncommittedLeaderLog;
@@ -18,6 +18,7 @@ use crate::compaction::make_snapshot;
 use crate::leadership;
 use crate::machine::{Index, NodeId};
 use crate::peer::hello::ReplicaInfo;
+use crate::reach::ping::{answering, answers};
 use crate::relocation::peer_at;
 use crate::rounds::types::ReadError;
 use crate::running::RunningReplica;
@@ -27,7 +28,7 @@ use crate::types::{LogId, Peer, StoredMembership};
 /// A learner that lags more entries behind is not promoted.
 const PROMOTE_LAG_MAX: u64 = 1_000;
 
-/// How long a replica that is to be added may take to say who it is.
+/// How long a replica may take to say who it is, or to answer a ping.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a change that is not possible yet is tried again.
@@ -155,6 +156,7 @@ impl RunningReplica {
             Some(MemberRole::Learner) => {}
         }
         self.wait_until_caught_up(id, deadline).await?;
+        self.check_quorum(guard.voters().chain([id]).collect(), deadline).await?;
         self.change(guard.log_id, ChangeMembers::AddVoterIds(BTreeSet::from([id])), deadline).await
     }
 
@@ -169,34 +171,30 @@ impl RunningReplica {
         if member.role == MemberRole::Learner {
             return self.change(guard.log_id, ChangeMembers::RemoveNodes(ids), deadline).await;
         }
-        self.check_quorum_without(id, members).await?;
+        if guard.voters().eq([id]) {
+            return refused(format!("replica {id} is the last one that votes"));
+        }
+        self.check_quorum(guard.voters().filter(|voter| *voter != id).collect(), deadline).await?;
         self.change(guard.log_id, ChangeMembers::RemoveVoters(ids), deadline).await
     }
 
-    /// Checks that the other voters are a quorum without this one.
-    async fn check_quorum_without(
+    /// Checks that a majority of the voters after a change answers now. A change takes effect when it is appended, so
+    /// without that majority nothing could be committed any more, not even a change that undoes it.
+    async fn check_quorum(
         &self,
-        id: NodeId,
-        members: &[Member],
+        voters: Vec<NodeId>,
+        deadline: Instant,
     ) -> Result<(), MemberError> {
-        let here = self.core.node_id();
-        let stays = |member: &&Member| member.role == MemberRole::Voter && member.id != id;
-        let probes = members.iter().filter(stays).map(|member| async {
-            let answers = member.id == here
-                || self.core.dialer.probe(&member.peer, PROBE_TIMEOUT).await.is_ok();
-            (member.id, answers)
-        });
-        let voters = join_all(probes).await;
-        if voters.is_empty() {
-            return refused(format!("replica {id} is the last one that votes"));
-        }
-        let silent = voters.iter().filter(|(_, answers)| !answers).map(|(id, _)| id.to_string());
-        let silent: Vec<String> = silent.collect();
-        if 2 * (voters.len() - silent.len()) > voters.len() {
+        let majority = voters.len() / 2 + 1;
+        let alive = answering(&self.core, &voters, ping_deadline(deadline));
+        let alive: Vec<NodeId> = alive.take(majority).collect().await;
+        if alive.len() == majority {
             return Ok(());
         }
+        let silent = voters.iter().filter(|id| !alive.contains(id));
+        let silent: Vec<String> = silent.map(NodeId::to_string).collect();
         refused(format!(
-            "without replica {id} there would be no quorum: {} voters would remain, and there is no \
+            "after this change there would be no quorum: {} replicas would vote, and there is no \
              answer from replica {}. Start what is down, or remove it first",
             voters.len(),
             silent.join(" and replica ")
@@ -212,6 +210,9 @@ impl RunningReplica {
         }
         if !status.ids_with(MemberRole::Voter).any(|id| id == to) {
             return refused(format!("replica {to} does not vote"));
+        }
+        if !answers(&self.core, to, ping_deadline(deadline)).await {
+            return refused(format!("replica {to} does not answer: start it, or choose another"));
         }
         match leadership::transfer(&self.core, to, deadline).await? {
             leader if leader == to => Ok(()),
@@ -344,6 +345,11 @@ impl RunningReplica {
     }
 }
 
+/// Pings end before the request's deadline, so that the caller learns who is silent.
+fn ping_deadline(deadline: Instant) -> Instant {
+    (Instant::now() + PROBE_TIMEOUT).min(deadline - RETRY_INTERVAL)
+}
+
 async fn pause(deadline: Instant) -> Result<(), MemberError> {
     if Instant::now() + RETRY_INTERVAL >= deadline {
         return Err(MemberError::NoQuorum);
@@ -359,4 +365,11 @@ struct MembershipGuard<'r> {
     /// The log id of that membership.
     log_id: Option<LogId>,
     _lock: MutexGuard<'r, ()>,
+}
+
+impl MembershipGuard<'_> {
+    fn voters(&self) -> impl Iterator<Item = NodeId> {
+        let voters = self.members.iter().filter(|member| member.role == MemberRole::Voter);
+        voters.map(|member| member.id)
+    }
 }

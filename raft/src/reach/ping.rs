@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, ready};
+use futures_util::stream::{BoxStream, FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::machine::NodeId;
 use crate::peer::message::{PeerRequest, PeerResponse};
 use crate::shared::Core;
-use crate::status::types::{Member, peer_of};
 
 /// How often each member is pinged.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,22 +25,37 @@ pub(crate) async fn ping_members(core: Arc<Core>) {
         ticks.tick().await;
         let mut members = core.latest_members();
         members.retain(|member| member.id != core.node_id());
-        let answers = join_all(members.iter().map(|member| ping(&core, member))).await;
+        let answers = join_all(members.iter().map(|member| ping(&core, member.id))).await;
         core.reachability.note(answers);
     }
 }
 
-async fn ping(core: &Core, member: &Member) -> (NodeId, Option<Duration>) {
-    let peer = peer_of(member);
+/// Whether a member answers now. Another replica at its address does not count, nor does one with another disk.
+pub(crate) async fn answers(core: &Core, id: NodeId, deadline: Instant) -> bool {
+    let Some(peer) = core.peer(id) else { return false };
+    let ping = core.calls.request(id, &peer, &PeerRequest::Ping, deadline);
+    id == core.node_id() || matches!(ping.await, Ok(PeerResponse::Pong))
+}
+
+/// Pings these members at once, and yields those that answer, the quickest first.
+pub(crate) fn answering<'c>(
+    core: &'c Core,
+    ids: &[NodeId],
+    deadline: Instant,
+) -> BoxStream<'c, NodeId> {
+    let ping = |id| async move { answers(core, id, deadline).await.then_some(id) };
+    ids.iter().copied().map(ping).collect::<FuturesUnordered<_>>().filter_map(ready).boxed()
+}
+
+async fn ping(core: &Core, id: NodeId) -> (NodeId, Option<Duration>) {
     let answered = async || {
         let started = Instant::now();
-        let ping = core.calls.request(member.id, &peer, &PeerRequest::Ping, started + ANSWER_MAX);
-        matches!(ping.await, Ok(PeerResponse::Pong)).then(|| started.elapsed())
+        answers(core, id, started + ANSWER_MAX).await.then(|| started.elapsed())
     };
     let first = answered().await;
-    if first.is_none() || core.reachability.answers(member.id) {
-        return (member.id, first);
+    if first.is_none() || core.reachability.answers(id) {
+        return (id, first);
     }
     // The first answer may have taken a new connection, which does not count.
-    (member.id, answered().await)
+    (id, answered().await)
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use signpost_raft::config::Config;
 use signpost_raft::disk::Table;
 use signpost_raft::disk::simulated::{Loss, SimulatedDisk};
 use signpost_raft::members::MemberError;
@@ -16,17 +17,25 @@ fn is_member_4(status: &Status) -> bool {
     status.caught_up && status.includes(4)
 }
 
-/// While a voter is down, removing another one would end the quorum.
+/// Voter 3 has lost its disk, and an empty replica answers at its address. Learner 4 has caught up, and is down.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn no_replica_is_removed_that_the_others_need_for_a_quorum() {
-    let (_cluster, mut nodes) = Cluster::of([1, 2, 3]).started().await;
+async fn no_change_is_made_that_needs_a_replica_that_is_down() {
+    let (mut cluster, mut nodes) = Cluster::patient([1, 2, 3]).simulated().await;
     nodes.remove(2).stop().await;
+    let empty = Config { join: true, ..cluster.config(3) };
+    let _empty = cluster.start_on(empty, SimulatedDisk::new(5)).await;
     let lead = &leader(&nodes).await.replica;
-    for id in [1, 2] {
-        let refused = lead.remove(id, soon()).await.unwrap_err();
-        let said = refused.to_string();
-        assert!(matches!(refused, MemberError::Refused(_)), "{said}");
-        assert!(said.contains("there is no answer from replica 3."), "{said}");
+    let (learner, address) = cluster.start_joining(4, SimulatedDisk::new(4)).await;
+    lead.add_learner(4, address, soon()).await.expect("add 4");
+    learner.until("4 has data", is_member_4).await;
+    learner.stop().await;
+    for (error, words) in [
+        (lead.remove(1, soon()).await.unwrap_err(), "no answer from replica 3."),
+        (lead.remove(2, soon()).await.unwrap_err(), "no answer from replica 3."),
+        (lead.promote(4, soon()).await.unwrap_err(), "no answer from replica 3 and replica 4."),
+        (lead.transfer(3, soon()).await.unwrap_err(), "replica 3 does not answer"),
+    ] {
+        assert!(matches!(&error, MemberError::Refused(why) if why.contains(words)), "{error}");
     }
     lead.remove(3, soon()).await.expect("it is down itself");
     propose(&nodes, "after").await;
