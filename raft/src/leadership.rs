@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use futures_util::StreamExt as _;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::machine::NodeId;
 use crate::members::MemberError;
+use crate::reach::ping::answering;
 use crate::shared::Core;
 use crate::status::types::{MemberRole, Status};
 
@@ -45,21 +47,27 @@ pub(crate) async fn transfer(
     }
 }
 
-/// Hands the leadership to the voter with the longest log, if this replica leads and there is another voter.
-pub(crate) async fn hand_over(core: &Core) {
-    let successor = {
-        let metrics = core.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        if metrics.current_leader != Some(core.node_id()) {
-            return;
+/// Of the other voters that answer now, the one with the longest log. `None` also if this replica does not lead.
+async fn successor(core: &Core) -> Option<NodeId> {
+    let replication = core.raft.metrics().borrow_watched().replication.clone()?;
+    let replicated = |id: &NodeId| replication.get(id)?.as_ref().map(|last| last.index());
+    let mut others: Vec<NodeId> = core.status.borrow().ids_with(MemberRole::Voter).collect();
+    others.retain(|id| *id != core.node_id());
+    let longest = others.iter().map(replicated).max()?;
+    let mut alive = answering(core, &others, Instant::now() + core.round_timeout());
+    let mut behind = Vec::new();
+    while let Some(id) = alive.next().await {
+        if replicated(&id) == longest {
+            return Some(id);
         }
-        let replicated =
-            |id: NodeId| metrics.replication.as_ref()?.get(&id)?.as_ref().map(|id| id.index());
-        let status = core.status.borrow();
-        let others = status.ids_with(MemberRole::Voter).filter(|id| *id != core.node_id());
-        others.max_by_key(|id| replicated(*id))
-    };
-    let Some(successor) = successor else { return };
+        behind.push(id);
+    }
+    behind.into_iter().max_by_key(replicated)
+}
+
+/// Hands the leadership over, if this replica leads and has a [`successor`].
+pub(crate) async fn hand_over(core: &Core) {
+    let Some(successor) = successor(core).await else { return };
     let deadline = Instant::now() + core.config.election_timeout_max * 2;
     match transfer(core, successor, deadline).await {
         Ok(_) => tracing::info!(successor, "handed leadership over"),

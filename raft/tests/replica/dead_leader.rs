@@ -77,6 +77,17 @@ async fn with_tls_a_killed_leader_is_replaced_at_once_too() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stopping_leader_hands_over_to_a_voter_that_answers() {
+    let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).with_networks().await;
+    let lead = take_leader(&mut nodes).await;
+    cluster.networks[&lead.id()].set(&cluster.common.peers[&nodes[1].id()], Trouble::Held);
+    let begun = Instant::now();
+    lead.stop().await;
+    assert_eq!(leader(&nodes).await.id(), nodes[0].id());
+    assert!(begun.elapsed() < PATIENT_ELECTION_MIN, "somebody waited for an election timeout");
+}
+
 /// Its connections are reset, and the leader's port refuses new ones, as when a firewall separates the two.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_follower_that_is_refused_replaces_nobody() {
