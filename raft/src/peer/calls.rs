@@ -25,7 +25,7 @@ use crate::rounds::{self, ReadError};
 use crate::running::RunningReplica;
 use crate::shared::Core;
 use crate::types::Peer;
-use crate::{failover, lifecycle, lock};
+use crate::{failover, large, lifecycle, lock};
 
 /// This limits both the calls that are queued for one peer and those that are served for one. Further calls fail at
 /// once. The application should stay below this, because only it knows which calls matter most.
@@ -220,6 +220,8 @@ async fn exchange(
     let mut waiting: BTreeMap<CallId, ResponseSender> = BTreeMap::new();
     let mut last_id: CallId = 0;
     let mut unanswered_since: Option<Instant> = None;
+    // Pings wait behind a large call. So silence counts only from the time by which all calls should have arrived.
+    let mut arrival = Instant::now();
     let mut next = Some(first);
     loop {
         if let Some(call) = next.take() {
@@ -231,7 +233,8 @@ async fn exchange(
             last_id += 1;
             unanswered_since.get_or_insert_with(Instant::now);
             waiting.insert(last_id, call.answer);
-            send(&mut frames, last_id, &call.encoded).await?;
+            arrival = arrival.max(Instant::now() + large::time_for(call.encoded.len()));
+            send(&mut frames, last_id, &call.encoded, arrival).await?;
         }
         tokio::select! {
             call = calls.recv() => match call {
@@ -248,18 +251,18 @@ async fn exchange(
             _ = pings.tick() => {
                 waiting.retain(|_, answer| !answer.is_closed());
                 if let Some(since) = unanswered_since {
-                    if since.elapsed() > SILENCE_MAX {
+                    if since.max(arrival).elapsed() > SILENCE_MAX {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
-                    send(&mut frames, PING_ID, &ping).await?;
+                    send(&mut frames, PING_ID, &ping, arrival).await?;
                 }
             }
         }
     }
 }
 
-async fn send(frames: &mut Frames, id: CallId, encoded: &[u8]) -> io::Result<()> {
-    timeout(SILENCE_MAX, frames.send_encoded(id, encoded)).await?
+async fn send(frames: &mut Frames, id: CallId, encoded: &[u8], arrival: Instant) -> io::Result<()> {
+    timeout_at(arrival.max(Instant::now()) + SILENCE_MAX, frames.send_encoded(id, encoded)).await?
 }
 
 /// Serves the calls of replica `from` until its connection ends. A later request may be answered first.

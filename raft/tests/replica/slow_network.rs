@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use signpost_raft::reach::Trouble;
 use signpost_raft::status::Status;
 use signpost_testkit::wait;
@@ -80,6 +81,12 @@ async fn a_big_entry_has_the_time_that_a_narrow_network_takes() {
     lead.replica.propose("x".repeat(8 * MIB), soon()).await.expect("acknowledged");
     assert!(begun.elapsed() > 2 * cluster.common.election_timeout_max, "it was not slow");
     assert_eq!(lead.replica.status().term, term, "an election took place");
+
+    // A large call gets that time too, although the call before it is answered meanwhile.
+    lead.replica.set_call_handler(Arc::new(|_| async { Vec::new() }.boxed()));
+    let follower = nodes.iter().find(|node| node.id() != lead.id()).expect("there are three");
+    let call = |bytes| follower.replica.call(lead.id(), vec![0; bytes], soon());
+    tokio::try_join!(call(1), call(12 * MIB)).expect("both are answered");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
