@@ -17,7 +17,7 @@ pub struct PutDrain {
     pub for_ms: u64,
     /// Why, for whoever finds it.
     pub reason: String,
-    /// Also if the broker has the last writable queues of a topic.
+    /// Also if the broker has the last writable queues of a topic, or queues of an ordered or static topic.
     #[serde(default, deserialize_with = "null_is_default")]
     pub force: bool,
 }

@@ -30,7 +30,8 @@ pub(crate) struct DrainArgs {
     /// Why, for whoever finds the drain
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// Also if the broker has the last writable queues of a topic, so that sends to it will fail
+    /// Also if the broker has the last writable queues of a topic (sends will fail), or queues of an
+    /// ordered or static topic (stock producers will still send to it)
     #[arg(long, switch = false)]
     force: bool,
     /// End the broker's drain now

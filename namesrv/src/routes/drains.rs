@@ -8,6 +8,7 @@ use std::sync::Arc;
 use signpost_raft::machine::Index;
 
 use super::command::{Caller, DrainChange, QueueConfig, Refusal, RouteOutcome};
+use super::kv::ORDER_TOPIC_CONFIG;
 use super::row::{BrokerRow, Drain, Name, Row};
 use super::tables::RouteTables;
 use super::topics::WRITE;
@@ -42,6 +43,17 @@ impl RouteTables {
             let takers = queues.filter(|(name, row)| self.takes_messages(name, &row.queues));
             takers.map(|(name, _)| &**name).eq([broker])
         })
+    }
+
+    /// Whether stock producers send this topic's messages to a broker whatever permission the route shows. They do if
+    /// the route's order configuration, or the mapping of a static topic, gives it a queue.
+    pub(crate) fn is_pinned_to(&self, topic: &str, broker: &str, with_order_conf: bool) -> bool {
+        let conf = self.kv(ORDER_TOPIC_CONFIG, topic).filter(|_| with_order_conf);
+        let parts = conf.into_iter().flat_map(|row| row.value.split(';'));
+        let mut ordered = parts.filter_map(|part| part.split_once(':'));
+        let mapping = self.topic(topic).and_then(|row| row.queue(broker)?.mapping.as_ref());
+        ordered.any(|(name, queues)| name == broker && queues != "0")
+            || mapping.is_some_and(|mapping| !mapping.curr_id_map.is_empty())
     }
 
     pub(super) fn change_drain(

@@ -18,7 +18,7 @@ use crate::answers::Written;
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::Role;
 use crate::mutex::lock;
-use crate::routes::command::{BrokerName, DrainChange, RouteCommand};
+use crate::routes::command::{BrokerName, DrainChange, Name, RouteCommand};
 use crate::routes::{Drain, RouteTables};
 use crate::topics::is_of_brokers;
 
@@ -65,7 +65,8 @@ impl NameService {
         self.require_finished_upgrade()?;
         let view = self.published.load();
         if begin.is_some() && !force {
-            run_blocking(|| refuse_last_writable(&view.tables, &broker))?;
+            let with_order_conf = self.config.order_message_enable;
+            run_blocking(|| refuse_unsafe_drain(&view.tables, &broker, with_order_conf))?;
         }
         let change = match begin {
             Some((for_ms, reason)) => DrainChange::Begin { for_ms, reason },
@@ -109,20 +110,37 @@ impl NameService {
     }
 }
 
-/// Refuses a drain after which producers could not send to a topic at all.
-pub(crate) fn refuse_last_writable(tables: &RouteTables, broker: &str) -> Result<(), ServiceError> {
-    let topics = tables.written_only_to(broker).filter(|topic| !is_of_brokers(tables, topic));
-    let topics: Vec<&str> = topics.map(|topic| &**topic).collect();
-    if topics.is_empty() {
-        return Ok(());
+/// Refuses a drain after which producers could not send to a topic at all, or would still send to this broker. The
+/// error names both, because forcing the drain overrides both.
+pub(crate) fn refuse_unsafe_drain(
+    tables: &RouteTables,
+    broker: &str,
+    with_order_conf: bool,
+) -> Result<(), ServiceError> {
+    let mut reasons = Vec::new();
+    let last = tables.written_only_to(broker).filter(|topic| !is_of_brokers(tables, topic));
+    if let Some(topics) = name_some(last) {
+        reasons.push(format!(
+            "{broker} has the last writable queues of {topics}: create queues on another broker \
+             first, or force the drain, and sends will fail"
+        ));
     }
+    let is_pinned = |topic: &&Name| tables.is_pinned_to(topic, broker, with_order_conf);
+    if let Some(topics) = name_some(tables.topics_of(broker).filter(is_pinned)) {
+        reasons.push(format!(
+            "{broker} is in the order configuration or static mapping of {topics}: take it out \
+             first, or force the drain, and stock producers will still send to it"
+        ));
+    }
+    if reasons.is_empty() { Ok(()) } else { Err(Unavailable::Refused(reasons.join("; ")).into()) }
+}
+
+/// Names the first topics and counts the others. Returns `None` if there are no topics.
+fn name_some<'t>(topics: impl Iterator<Item = &'t Name>) -> Option<String> {
+    let topics: Vec<&str> = topics.map(|topic| &**topic).collect();
     let mut named = topics[..topics.len().min(TOPICS_NAMED)].join(", ");
     if topics.len() > TOPICS_NAMED {
         named += &format!(" and {} more", topics.len() - TOPICS_NAMED);
     }
-    let why = format!(
-        "{broker} has the last writable queues of {named}: create queues on another broker first, or \
-         force the drain, and sends will fail"
-    );
-    Err(Unavailable::Refused(why).into())
+    (!topics.is_empty()).then_some(named)
 }

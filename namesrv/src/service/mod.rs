@@ -45,7 +45,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use self::access::AccessControl;
-pub(crate) use self::drains::{DrainClocks, refuse_last_writable};
+pub(crate) use self::drains::{DrainClocks, refuse_unsafe_drain};
 pub use self::forwarding::PeerCallHandler;
 pub(crate) use self::forwarding::explain_old_leader;
 pub(crate) use self::upgrade::SUPPORTED_VERSION;

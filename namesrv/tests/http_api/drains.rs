@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde_json::{from_value, json};
+use signpost_namesrv::fake_log::{put_kv, registration};
 use signpost_namesrv::routes::command::{DrainChange, RouteCommand};
 use tokio::time::{Instant, sleep};
 
@@ -9,7 +11,10 @@ use crate::fixture::{Reply, TestApi};
 
 /// `broker-a` and `broker-b` share `T`; their leases outlast each test.
 async fn pair() -> TestApi {
-    let api = TestApi::start_with(|config| config.timings.lease_ttl = Duration::from_secs(36_000));
+    let api = TestApi::start_with(|config| {
+        config.timings.lease_ttl = Duration::from_secs(36_000);
+        config.order_message_enable = true;
+    });
     api.log.set_status(|status| status.members.truncate(1));
     api.register("broker-a", &["T", "TBW102", "broker-a", "%DLQ%group"]).await;
     api.register("broker-b", &["T"]).await;
@@ -70,6 +75,25 @@ async fn the_last_writable_queues_of_a_topic_are_drained_only_by_force() {
         assert_eq!(api.delete("/v1/drains/broker-b").await.json()["changed"], changed);
     }
     assert_eq!(perms(&api).await, [4, 6]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn queues_of_ordered_and_static_topics_are_drained_only_by_force() {
+    let api = pair().await;
+    let mapping = json!({"bname": "static", "currIdMap": {"0": 0}, "dirty": false, "epoch": 1,
+        "scope": "__global__", "topic": "T", "totalQueues": 1});
+    let mut register = registration("static", 1, &["T"]);
+    register.mappings.insert("T".into(), from_value(mapping).expect("a mapping"));
+    api.log.apply(RouteCommand::Register(register));
+    api.log.apply(put_kv("ORDER_TOPIC_CONFIG", "T", "broker-a:0;broker-ab:4;broker-b:4"));
+    for broker in ["broker-b", "static"] {
+        let refused = drain(&api, broker, 60_000).await;
+        refused.assert_refused(503, "refused");
+        assert!(refused.problem().detail.contains("or static mapping of T:"), "{refused:?}");
+    }
+    assert_eq!(drain(&api, "broker-a", 60_000).await.status, 200);
+    api.put("/v1/drains/broker-b", r#"{"forMs":60000,"reason":"disk","force":true}"#).await;
+    assert_eq!(perms(&api).await, [4, 4, 6]);
 }
 
 #[tokio::test(start_paused = true)]

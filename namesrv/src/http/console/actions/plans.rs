@@ -21,7 +21,7 @@ use crate::http::topics::queue_changes;
 use crate::log::Status;
 use crate::routes::RouteTables;
 use crate::routes::command::QueueConfig;
-use crate::service::refuse_last_writable;
+use crate::service::refuse_unsafe_drain;
 use crate::topics::{changed_queues, holders, system};
 
 pub(super) const TOPIC_FIELDS: &[&str] =
@@ -183,12 +183,12 @@ pub(super) fn drain_form(fields: &Fields) -> Markup {
         label { "Reason" input name="reason" value=(fields.text("reason")) required maxlength="512"; }
         label.check {
             input type="checkbox" name="force" checked[fields.given("force").is_some()];
-            "Force it, even if a topic has no other broker to write to"
+            "Force it, even if a topic has no other broker to write to, or is ordered or static"
         }
     }
 }
 
-pub(super) fn drain(fields: &Fields, tables: &RouteTables) -> Checked<Plan> {
+pub(super) fn drain(fields: &Fields, tables: &RouteTables, with_order_conf: bool) -> Checked<Plan> {
     let (broker, reason) = (fields.text("broker"), fields.text("reason").trim());
     names::registered("broker", broker)?;
     names::registered("reason", reason)?;
@@ -203,7 +203,7 @@ pub(super) fn drain(fields: &Fields, tables: &RouteTables) -> Checked<Plan> {
     if current < ACCESS_VERSION {
         return Err(Unavailable::ClusterVersion { current }.into());
     }
-    let last_writable = run_blocking(|| refuse_last_writable(tables, broker)).err();
+    let refusal = run_blocking(|| refuse_unsafe_drain(tables, broker, with_order_conf)).err();
     let preview = html! {
         p {
             "For " b { (duration(for_ms)) } " producers will send nothing to " b { (name(broker)) } "."
@@ -211,7 +211,7 @@ pub(super) fn drain(fields: &Fields, tables: &RouteTables) -> Checked<Plan> {
         }
         p { "Reason: " bdi { (reason) } }
         @if tables.drain(broker).is_some() { p { "This replaces the drain that it has now." } }
-        @if let Some(why) = last_writable {
+        @if let Some(why) = refusal {
             p.note.bad {
                 @if force { "It is forced, although " } @else { "It will be refused: " } (sentence(&why.to_string()))
             }
