@@ -220,8 +220,8 @@ async fn exchange(
     let mut waiting: BTreeMap<CallId, ResponseSender> = BTreeMap::new();
     let mut last_id: CallId = 0;
     let mut unanswered_since: Option<Instant> = None;
-    // Pings wait behind a large call. So silence counts only from the time by which all calls should have arrived.
-    let mut arrival = Instant::now();
+    // Pings wait behind a large call. So the peer may be silent for longer, until all calls are answered.
+    let mut silence_max = SILENCE_MAX;
     let mut next = Some(first);
     loop {
         if let Some(call) = next.take() {
@@ -231,10 +231,12 @@ async fn exchange(
                 continue;
             }
             last_id += 1;
-            unanswered_since.get_or_insert_with(Instant::now);
+            if unanswered_since.is_none() {
+                (unanswered_since, silence_max) = (Some(Instant::now()), SILENCE_MAX);
+            }
             waiting.insert(last_id, call.answer);
-            arrival = arrival.max(Instant::now() + large::time_for(call.encoded.len()));
-            send(&mut frames, last_id, &call.encoded, arrival).await?;
+            silence_max = silence_max.max(SILENCE_MAX + large::time_for(call.encoded.len()));
+            timeout(silence_max, frames.send_encoded(last_id, &call.encoded)).await??;
         }
         tokio::select! {
             call = calls.recv() => match call {
@@ -251,18 +253,14 @@ async fn exchange(
             _ = pings.tick() => {
                 waiting.retain(|_, answer| !answer.is_closed());
                 if let Some(since) = unanswered_since {
-                    if since.max(arrival).elapsed() > SILENCE_MAX {
+                    if since.elapsed() > silence_max {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
-                    send(&mut frames, PING_ID, &ping, arrival).await?;
+                    timeout(silence_max, frames.send_encoded(PING_ID, &ping)).await??;
                 }
             }
         }
     }
-}
-
-async fn send(frames: &mut Frames, id: CallId, encoded: &[u8], arrival: Instant) -> io::Result<()> {
-    timeout_at(arrival.max(Instant::now()) + SILENCE_MAX, frames.send_encoded(id, encoded)).await?
 }
 
 /// Serves the calls of replica `from` until its connection ends. A later request may be answered first.

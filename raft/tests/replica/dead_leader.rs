@@ -88,6 +88,19 @@ async fn a_stopping_leader_hands_over_to_a_voter_that_answers() {
     assert!(begun.elapsed() < PATIENT_ELECTION_MIN, "somebody waited for an election timeout");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_silent_connection_is_closed_although_calls_keep_coming() {
+    let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).with_networks().await;
+    let lead = take_leader(&mut nodes).await;
+    cluster.networks[&nodes[0].id()].set(&cluster.common.peers[&lead.id()], Trouble::Held);
+    until("a call finds no connection", async || {
+        let deadline = Instant::now() + PATIENT_ELECTION_MIN / 10;
+        let error = nodes[0].replica.call(lead.id(), Vec::new(), deadline).await.unwrap_err();
+        error.to_string().contains("not sent").then_some(()).ok_or(error)
+    })
+    .await;
+}
+
 /// Its connections are reset, and the leader's port refuses new ones, as when a firewall separates the two.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_follower_that_is_refused_replaces_nobody() {
