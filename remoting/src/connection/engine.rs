@@ -70,6 +70,7 @@ pub(crate) async fn run<Io: AsyncRead + AsyncWrite + Unpin>(
     let mut engine = Engine {
         io,
         outbox: Outbox::default(),
+        read_below: limits.max_unsent_bytes,
         codec: FrameCodec::new(limits.frame),
         inbox: opening.inbox,
         read_bytes: READ_MIN_BYTES,
@@ -133,6 +134,9 @@ struct Engine<Io> {
     /// How many bytes the next read asks for.
     read_bytes: usize,
     outbox: Outbox,
+    /// Reading pauses while the outbox has this many bytes. Our own requests raise it: if they stopped us from reading
+    /// answers, each side could wait for the other to read.
+    read_below: usize,
     /// Answers that the handler has not finished.
     answers: FuturesUnordered<PendingAnswer>,
     /// Requests that callers want to send.
@@ -211,6 +215,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
             match self.outgoing.poll_recv(&mut self.wake_flag.context()) {
                 Poll::Ready(Some(outgoing)) => {
                     self.send(outgoing);
+                    self.read_below = self.outbox.bytes.len() + self.limits.max_unsent_bytes;
                     is_active = true;
                 }
                 Poll::Ready(None) | Poll::Pending => self.poll_queue = false,
@@ -343,7 +348,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
     fn may_begin_request(&self) -> bool {
         self.ending.is_none()
             && !self.draining
-            && self.has_room()
+            && self.outbox.bytes.len() < self.read_below
             && self.answers.len() < self.limits.max_in_flight
     }
 

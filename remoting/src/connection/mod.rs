@@ -119,7 +119,7 @@ pub struct ConnectionLimits {
     pub frame: FrameLimits,
     /// The maximum number of requests of the peer that are handled at once. Further requests are not read yet.
     pub max_in_flight: usize,
-    /// If more bytes than this wait for the peer, nothing is read or answered.
+    /// If more bytes than this wait for the peer, nothing is answered, and reading pauses unless they are our own requests.
     pub max_unsent_bytes: usize,
     /// The maximum number of requests that we send before we have their responses. Further ones wait.
     pub max_calls: usize,

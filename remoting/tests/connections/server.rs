@@ -97,6 +97,14 @@ async fn a_peer_that_does_not_read_is_not_read_from_and_then_cut_off() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_client_reads_large_answers_while_its_large_requests_wait() {
+    let server = answering(echo).start();
+    let (client, large) = (server.at.client(), request(11, 0).with_body(vec![7; 2 << 20]));
+    let calls = (0..4).map(|_| client.invoke("a:1", large.clone(), SECOND));
+    futures_util::future::try_join_all(calls).await.expect("neither side waits for the other");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_peer_that_does_not_end_its_frame_is_cut_off() {
     let server = answering(echo).start();
     let mut raw = server.connect();
