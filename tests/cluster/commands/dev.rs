@@ -53,12 +53,12 @@ impl Site {
 }
 
 /// An offset with which all ports are free: above those of other tests, below those that Linux gives to
-/// outgoing connections. Tests run side by side: none is given twice.
+/// outgoing connections. Tests run side by side, so no two offsets may differ by as much as two of [`PORTS`] do.
 fn free_offset() -> u16 {
     static TURN: AtomicU16 = AtomicU16::new(0);
-    let start = u16::try_from(std::process::id() % 96).expect("small");
-    let turns = (0..96).map(|_| TURN.fetch_add(1, Ordering::Relaxed));
-    let mut offsets = turns.map(|turn| 12_000 + (start + turn) % 96 * 100);
+    let start = u16::try_from(std::process::id() % 54).expect("small");
+    let turns = (0..54).map(|_| (start + TURN.fetch_add(1, Ordering::Relaxed)) % 54);
+    let mut offsets = turns.map(|turn| 12_000 + turn / 18 * 4_000 + turn % 18 * 50);
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
     offsets.find(|offset| PORTS.iter().all(|port| is_free(port + offset))).expect("free ports")
 }
