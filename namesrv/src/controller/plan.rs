@@ -112,7 +112,7 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
         ),
         Mastership::Unknown => format!(
             "it was restored or had another controller, and it is not known which was the master. A master that still \
-             runs will register. If none does, start all members, and choose the one with the latest log with {FORCE}"
+             runs will register. If none does, or more than one, start all members, and choose the one with the latest log with {FORCE}"
         ),
     })
 }

@@ -269,9 +269,14 @@ fn no_sequence_of_commands_breaks_the_promises_of_a_group() {
         for index in 2..200 {
             let (before, was_routed) = (tables.group("a").cloned(), routed(&tables));
             let command = any_command(&mut random, before.as_deref());
+            let former_route = tables.route("T", false);
             let outcome = tables.apply(index, by(Identity::Operator { replica: 1 }, command));
             tables.check().expect("the tables are sound");
             let Some((before, group)) = before.zip(tables.group("a")) else { continue };
+            if let Some((former, route)) = former_route.zip(tables.route("T", false)) {
+                assert!(route == former || route.modified == index, "readers learn of the change");
+                assert!(!group.is_out_of_date() || route.queue_datas[0].perm == 4, "read-only");
+            }
             assert!(!matches!(outcome, RouteOutcome::Refused(_)) || before == *group);
             assert!(group.master_epoch >= before.master_epoch);
             assert!(group.in_sync_epoch >= before.in_sync_epoch);

@@ -95,6 +95,7 @@ fn of_drain(
 fn of_group(tables: &RouteTables, broker: &str) -> Option<Finding> {
     let group = tables.group(broker)?;
     let what = match tables.has_master(broker) {
+        _ if group.is_out_of_date() => "that is read-only until a master is elected again",
         false => "whose elected master is not registered",
         true if group.in_sync.len() == 1 => {
             "without a slave in sync: if its master is down nobody takes over, and a master that must have \

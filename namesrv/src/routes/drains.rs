@@ -9,7 +9,7 @@ use signpost_raft::machine::Index;
 
 use super::command::{Caller, DrainChange, QueueConfig, Refusal, RouteOutcome};
 use super::kv::ORDER_TOPIC_CONFIG;
-use super::row::{BrokerRow, Drain, Name, Row};
+use super::row::{Drain, Name, Row};
 use super::tables::RouteTables;
 use super::topics::WRITE;
 use super::write::replace;
@@ -26,7 +26,8 @@ impl RouteTables {
 
     /// The permissions that routes show for these queues of a broker name.
     pub(super) fn shown_perm(&self, broker: &str, queues: &QueueConfig) -> u32 {
-        if self.drains.contains_key(broker) { queues.perm & !WRITE } else { queues.perm }
+        let is_read_only = self.drains.contains_key(broker) || self.is_master_in_doubt(broker);
+        if is_read_only { queues.perm & !WRITE } else { queues.perm }
     }
 
     /// Whether producers send to these queues of a broker name.
@@ -86,9 +87,8 @@ impl RouteTables {
         let before = replace(&mut self.drains, &broker, drain.clone());
         let is_switched = before.is_some() != drain.is_some();
         self.replace_in_digest(before, drain, |drain| Row::Drain { broker: broker.clone(), drain });
-        // The routes of all its topics change with the broker's own row.
-        if is_switched && let Some(row) = self.broker(&broker) {
-            self.put_broker(index, &broker, BrokerRow::clone(row), true);
+        if is_switched {
+            self.touch_routes_of(index, &broker);
         }
         RouteOutcome::Written { changed: 1 }
     }

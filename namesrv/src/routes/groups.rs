@@ -37,6 +37,12 @@ impl RouteTables {
         self.groups.iter()
     }
 
+    /// Whether the routed master of this name may have been replaced. Routes then show its queues as read-only, because the
+    /// next election could discard what it acknowledges.
+    pub(crate) fn is_master_in_doubt(&self, name: &str) -> bool {
+        self.group(name).is_some_and(|group| group.is_out_of_date())
+    }
+
     /// The live registrations of this name in this cluster.
     pub(crate) fn registrations_in<'t>(
         &'t self,
@@ -86,7 +92,11 @@ impl RouteTables {
         let is_deposed = after.as_ref().zip(live).is_some_and(|(group, live)| {
             group.has_replaced(&live.address, live.data_version.state_version)
         });
-        self.set_group(&self.name(name), after);
+        let (name, was_in_doubt) = (self.name(name), self.is_master_in_doubt(name));
+        self.set_group(&name, after);
+        if self.is_master_in_doubt(&name) != was_in_doubt {
+            self.touch_routes_of(index, &name);
+        }
         if is_deposed {
             self.remove_with_queues(index, &key, None, RegistrationEvent::Deposed, pace).await;
         }
@@ -103,8 +113,8 @@ impl RouteTables {
     pub fn forget_masters(&mut self) -> usize {
         for (name, group) in self.groups.clone() {
             let key = BrokerKey { cluster: group.cluster.clone(), name: name.to_string(), id: 0 };
-            // The master stays in the routes, but only its next registration shows that it still is the master. With
-            // another hash, that one counts as a change.
+            // The master stays in the routes for consumers. Only its next registration shows that it still is the master.
+            // With another hash, that one counts as a change.
             if let Some(mut live) = self.registration(&key).map(|live| Registration::clone(live)) {
                 (live.data_version.state_version, live.rest_hash) = (0, 0);
                 live.content_digest = live.content.digest(live.rest_hash);

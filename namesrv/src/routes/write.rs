@@ -52,6 +52,13 @@ impl RouteTables {
         self.changes.brokers.insert(name.clone());
     }
 
+    /// Marks the routes of all topics of a broker name as changed at this index.
+    pub(super) fn touch_routes_of(&mut self, index: Index, name: &Name) {
+        if let Some(row) = self.broker(name) {
+            self.put_broker(index, name, BrokerRow::clone(row), true);
+        }
+    }
+
     pub(super) fn remove_broker(&mut self, name: &str) {
         if let Some((name, row)) = self.brokers.remove_with_key(name) {
             self.changes.brokers.insert(name.clone());

@@ -49,3 +49,15 @@ async fn a_master_that_runs_through_a_restore_is_elected_again() {
     led_by(&cluster, slave.address, 1).await;
     serves(&client, slave.address, TOPIC, &["kept"]).await;
 }
+
+#[tokio::test]
+async fn producers_avoid_a_restored_group_until_it_has_elected_a_master() {
+    let (cluster, master, mut slave) = saved_pair().await;
+    slave.kill();
+    return_to_backup(&cluster).await;
+    let explain = format!("explain {NAME}");
+    cluster.signpost(&explain).await.exits(1, &["read-only until a master is elected"]);
+    slave.start("");
+    led_by(&cluster, master.address, 2).await;
+    until("producers can send", async || cluster.signpost(&explain).await.result()).await;
+}
