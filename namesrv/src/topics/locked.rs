@@ -21,7 +21,7 @@ use crate::answers::Written;
 use crate::errors::{ServiceError, Unavailable};
 use crate::keyed_locks::KeyGuard;
 use crate::mutex::lock;
-use crate::routes::command::{BrokerName, RouteCommand, Topic};
+use crate::routes::command::{BrokerName, Protocol, RouteCommand, Topic};
 use crate::service::NameService;
 
 /// How long brokers have to confirm a change. A stock broker registers with all name servers first.
@@ -145,7 +145,17 @@ impl<'s> LockedTopic<'s> {
         let until = self.patience();
         if let Some(index) = todo.delete {
             let ext = TopicHeader { topic: self.topic.clone() }.to_ext();
-            self.call(broker, request::DELETE_TOPIC_IN_BROKER, index, ext, until).await?;
+            let call = |code| self.call(broker, code, index, ext.clone(), until);
+            let answer = call(request::DELETE_TOPIC_IN_BROKER).await?;
+            // A stock broker without its timer wheel deletes the topic, and then fails. Repeating the deletion would
+            // destroy new messages for ever. Only newer JVMs name that cause, so otherwise the broker is asked.
+            let is_deleted = answer.code == response::SYSTEM_ERROR
+                && self.is_stock(name)
+                && (answer.remark.as_ref().is_some_and(|why| why.contains("getTimerMessageStore"))
+                    || call(request::GET_TOPIC_CONFIG).await?.code == response::TOPIC_NOT_EXIST);
+            if !is_deleted {
+                require_success(answer)?;
+            }
             todo.delete = None;
             self.set_override(name, TopicOverride::Accepted);
         }
@@ -160,13 +170,19 @@ impl<'s> LockedTopic<'s> {
             };
             let ext = header.to_ext();
             let ext = ext.with("defaultTopic", "TBW102").with("topicFilterType", "SINGLE_TAG");
-            self.call(broker, request::UPDATE_AND_CREATE_TOPIC, *index, ext, until).await?;
+            let call = self.call(broker, request::UPDATE_AND_CREATE_TOPIC, *index, ext, until);
+            require_success(call.await?)?;
             todo.put = None;
         }
         Ok(())
     }
 
-    /// Sends a broker the change that has this log index. The error says why it has not confirmed it, and what happens next.
+    fn is_stock(&self, name: &BrokerName) -> bool {
+        let tables = &self.service.published.load().tables;
+        tables.live_master(name).is_some_and(|master| master.protocol == Protocol::Remoting)
+    }
+
+    /// Calls a broker about the change that has this log index. The error says why there is no answer, and what happens next.
     async fn call(
         &self,
         broker: SocketAddr,
@@ -174,7 +190,7 @@ impl<'s> LockedTopic<'s> {
         index: Index,
         ext: ExtFields,
         until: Instant,
-    ) -> Result<(), String> {
+    ) -> Result<RemotingCommand, String> {
         let client = self.service.topics.client.signing_with(self.service.key_for_brokers());
         // A call may arrive late, on a connection that was given up. By the name cluster and its log index, an embedded
         // broker ignores a change that is older than what it has done.
@@ -188,22 +204,22 @@ impl<'s> LockedTopic<'s> {
         if answer.as_ref().is_err_and(|error| matches!(error.cause(), Cause::Closed)) {
             answer = client.invoke(&address, command, left()).await;
         }
-        match answer {
-            Ok(answer) if answer.code == response::SUCCESS => Ok(()),
-            Ok(answer) => {
-                let remark = answer.remark.unwrap_or_else(|| format!("code {}", answer.code));
-                let advice = match answer.code {
-                    response::NO_PERMISSION => {
-                        " (`signpost access broker-key` sets the key with which replicas call brokers)"
-                    }
-                    _ => "",
-                };
-                Err(format!("it refuses: {}{advice}; it is asked until it accepts", remark.trim()))
-            }
-            Err(error) => Err(format!(
-                "it does not answer at {broker}: {}; it gets the change when it is back",
-                error.cause()
-            )),
-        }
+        answer.map_err(|error| {
+            let cause = error.cause();
+            format!("it does not answer at {broker}: {cause}; it gets the change when it is back")
+        })
     }
+}
+
+/// The error says why a broker has refused a change, and what happens next.
+fn require_success(answer: RemotingCommand) -> Result<(), String> {
+    let advice = match answer.code {
+        response::SUCCESS => return Ok(()),
+        response::NO_PERMISSION => {
+            " (`signpost access broker-key` sets the key with which replicas call brokers)"
+        }
+        _ => "",
+    };
+    let remark = answer.remark.unwrap_or_else(|| format!("code {}", answer.code));
+    Err(format!("it refuses: {}{advice}; it is asked until it accepts", remark.trim()))
 }

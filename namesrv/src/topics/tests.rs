@@ -19,7 +19,7 @@ use crate::errors::ServiceError;
 use crate::fake_log::{
     Decision, FakeLog, Proposals, Scene, master, put_kv, queues, registration, unregistration,
 };
-use crate::routes::command::{Register, RouteCommand};
+use crate::routes::command::{Protocol, Register, RouteCommand};
 
 /// What a broker was asked: request code, topic, queues to write.
 type Asked = (i32, String, Option<String>);
@@ -28,7 +28,10 @@ type Asked = (i32, String, Option<String>);
 #[derive(Default)]
 struct Broker {
     asked: Mutex<Vec<Asked>>,
-    refuses: bool,
+    /// It answers every change with this error.
+    fails: Option<&'static str>,
+    /// Its answer to the question whether it has a topic.
+    lookup_code: i32,
     /// It takes only what this key has signed.
     key: Option<SigningKey>,
     /// Before it answers, another replica leads this log for one term, and applies this command.
@@ -54,9 +57,10 @@ impl Handler for Broker {
             log.begin_term(3, 1);
         }
         self.asked.lock().unwrap().push((asked.code, topic, field("writeQueueNums")));
-        Reply::Now(match self.refuses {
-            true => RemotingCommand::error(response::SYSTEM_ERROR, "no, thank you"),
-            false => RemotingCommand::response(response::SUCCESS),
+        Reply::Now(match (asked.code, self.fails) {
+            (request::GET_TOPIC_CONFIG, _) => RemotingCommand::response(self.lookup_code),
+            (_, Some(remark)) => RemotingCommand::error(response::SYSTEM_ERROR, remark),
+            (_, None) => RemotingCommand::response(response::SUCCESS),
         })
     }
 }
@@ -196,13 +200,31 @@ async fn a_topic_that_is_made_anew_is_deleted_first_where_it_was_not() {
 #[tokio::test]
 async fn a_refusal_is_told_with_its_reason_and_holds_up_no_other_topic() {
     let scene = Scene::on_loopback(|_| ());
-    let (_, broker) = scene.start(Broker { refuses: true, ..Broker::default() }, &[]).await;
+    let (_, broker) = scene.start(Broker { fails: Some("no"), ..Broker::default() }, &[]).await;
     let changed = scene.change("T", put("a", None)).await.expect("made in the routes");
     let why = &changed.missing[0].reason;
-    assert_eq!(why, "it refuses: no, thank you; it is asked until it accepts");
+    assert_eq!(why, "it refuses: no; it is asked until it accepts");
     scene.change("U", put("a", Some(4))).await.expect("made in the routes");
     assert!(asked(&broker).contains(&created("U", 4)));
     until_true("U is tried again", || asked(&broker).contains(&created("U", 4))).await;
+}
+
+#[tokio::test]
+async fn a_deletion_that_a_stock_broker_has_made_before_it_failed_is_not_repeated() {
+    for (protocol, remark, lookup_code, is_repeated) in [
+        (Protocol::Remoting, "getTimerMessageStore() is null", response::SUCCESS, false),
+        (Protocol::Remoting, "", response::TOPIC_NOT_EXIST, false),
+        (Protocol::Remoting, "", response::SUCCESS, true),
+        (Protocol::Http, "", response::TOPIC_NOT_EXIST, true),
+    ] {
+        let scene = Scene::on_loopback(|_| ());
+        let broker = Broker { fails: Some(remark), lookup_code, ..Broker::default() };
+        let (address, _) = listen("127.0.0.1:0", broker).await;
+        let register = Register { protocol, ..registered("a", 1, address, &["T"]) };
+        scene.log.apply(RouteCommand::Register(register));
+        scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
+        assert_eq!(scene.is_pending(), is_repeated, "{protocol:?}, {remark:?}, {lookup_code}");
+    }
 }
 
 #[tokio::test]
@@ -285,8 +307,11 @@ async fn a_deletion_is_not_remembered_after_another_leader_has_made_the_topic_an
     let scene = Scene::on_loopback(|_| ());
     let anew =
         RouteCommand::PutTopic { topic: "T".into(), brokers: [("a".into(), queues())].into() };
-    let broker =
-        Broker { meanwhile: Some((scene.log.clone(), anew)), refuses: true, ..Broker::default() };
+    let broker = Broker {
+        meanwhile: Some((scene.log.clone(), anew)),
+        fails: Some("no"),
+        ..Broker::default()
+    };
     scene.start(broker, &["T"]).await;
     let changed = scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
     assert!(!scene.is_pending(), "the messages of the new topic would be deleted");
