@@ -233,6 +233,10 @@ fn open(
     let disk = FileDisk::open(&config.data_dir, Some(lock))?;
     let (store, recovery) = Store::open_on(disk, config.store_options(data_dir.log_id()), wake)?;
     schedule.started.log_end = recovery.end_offset.cast_signed();
+    // A member of a group does this when it becomes the master.
+    if config.replicate.is_none() {
+        schedule.limit_progress(&store.reader())?;
+    }
     let log_start = store.reader().stats().log_start;
     let deletions = Deletions::open(file("deletedTopics.json"), log_start, recovery.end_offset)?;
     let service = Service {

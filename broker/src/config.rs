@@ -19,7 +19,7 @@ pub(crate) const MASTER_ID: u64 = 0;
 /// RocketMQ reads a segment's size as a signed 32-bit integer.
 const SEGMENT_MAX_BYTES: u64 = 1 << 30;
 /// The maximum number of delay levels: each is a queue.
-const DELAY_LEVELS_MAX: usize = 64;
+pub(crate) const DELAY_LEVELS_MAX: usize = 64;
 /// Longest delay.
 const DELAY_MAX_MS: i64 = 30 * 24 * 3_600_000;
 /// Bytes of a stored message besides its body, at most: properties, topic, fixed part, mark.

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::{self, Clock};
+use crate::config::DELAY_LEVELS_MAX;
 use crate::names::SCHEDULE_TOPIC;
 use crate::refused::Refused;
 use crate::replication::PendingConfirmation;
@@ -83,6 +84,20 @@ impl Schedule {
         table_file::read(&self.path, WHAT).map_err(|error| Refused::system(error.to_string()))
     }
 
+    /// Lowers the progress in the file to the end of each queue. If the log has lost its end, the next messages would
+    /// otherwise count as delivered. So this must be done before any is stored. Blocks for file operations.
+    pub(crate) fn limit_progress(&self, reader: &Reader) -> io::Result<()> {
+        let mut progress: DeliveryProgress = table_file::read(&self.path, WHAT)?;
+        let before = progress.clone();
+        for (level, next) in progress.offset_table.range_mut(1..) {
+            *next = reader.stored_bounds(SCHEDULE_TOPIC, queue_of(*level)).max_offset.min(*next);
+        }
+        if progress != before {
+            table_file::write(&self.path, &progress)?;
+        }
+        Ok(())
+    }
+
     /// This broker has become the master. The messages before this log offset may carry the count of another clock.
     pub(crate) fn take_over(&self, log_end: u64) {
         let (clock_ms, wall_ms) = (self.clock.now_ms(), clock::wall_ms());
@@ -119,9 +134,9 @@ impl Schedule {
         Ok(())
     }
 
-    /// When a delayed message is due, by the broker's clock.
+    /// When a delayed message is due, by the broker's clock. A level that no longer exists has the last level's delay.
     fn due_ms(&self, level: usize, message: &StoredMessage) -> i64 {
-        let delay_ms = self.levels_ms[level - 1];
+        let delay_ms = self.levels_ms[level.min(self.levels_ms.len()) - 1];
         let by_wall_clock = |then: Beginning| {
             let waited_ms = then.wall_ms.saturating_sub(message.store_timestamp_ms);
             then.clock_ms - waited_ms.clamp(0, delay_ms)
@@ -140,7 +155,7 @@ impl Schedule {
 }
 
 /// The queue in which messages of a level wait.
-pub(crate) fn queue_of(level: usize) -> i32 {
+fn queue_of(level: usize) -> i32 {
     i32::try_from(level - 1).unwrap_or(i32::MAX)
 }
 
@@ -157,8 +172,11 @@ impl Service {
         // The start has read the same file. Without it messages are delivered twice, and none is lost.
         let mut progress = self.schedule.progress().unwrap_or_default();
         let mut written = (progress.clone(), Instant::now());
+        // An earlier process, or a former master, may have had more levels.
+        let end = |level| self.reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level)).max_offset;
+        let last_used = (1..=DELAY_LEVELS_MAX).rfind(|level| end(*level) > 0).unwrap_or(0);
         // When each level has to be looked at again; None: when a message arrives.
-        let mut due: Vec<Option<i64>> = vec![None; self.schedule.levels_ms.len()];
+        let mut due: Vec<Option<i64>> = vec![None; self.schedule.levels_ms.len().max(last_used)];
         while !stop.is_cancelled() {
             for (level, due) in (1..).zip(&mut due) {
                 let now = self.clock.now_ms();
@@ -268,8 +286,13 @@ impl Service {
 
     pub(crate) async fn write_progress(&self, progress: &DeliveryProgress) {
         let (path, progress) = (self.schedule.path.clone(), progress.clone());
-        let wrote = tokio::task::spawn_blocking(move || table_file::write(&path, &progress)).await;
-        if let Ok(Err(error)) = wrote {
+        let log = self.reader.clone();
+        let write = move || {
+            // With `--flush async` a power cut could otherwise take a delivered message and leave its progress.
+            log.sync().map_err(io::Error::other)?;
+            table_file::write(&path, &progress)
+        };
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
             tracing::error!(%error, "cannot write how far the delayed messages have come");
         }
     }

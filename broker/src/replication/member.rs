@@ -148,8 +148,7 @@ impl Member {
         let (controller, epoch) = (self.controller.clone(), roles.master_epoch);
         let (me, replication, config) =
             (service.data_dir.broker(), &controller.replication, &service.config);
-        let reconciled = service.reconcile_tables(replication).await;
-        reconciled.map_err(|refused| io::Error::other(refused.remark))?;
+        service.reconcile_tables(replication).await?;
         let (log, incarnation) =
             tokio::join!(service.store.begin_epoch(epoch), self.next_incarnation());
         let (log, incarnation) = (log.map_err(io::Error::other)?, incarnation?);

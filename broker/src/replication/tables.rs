@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Replication;
 use crate::attributes::Attributes;
-use crate::names::{self, SCHEDULE_TOPIC};
+use crate::names;
 use crate::refused::Refused;
 use crate::schedule::DeliveryProgress;
 use crate::service::Service;
@@ -69,9 +69,9 @@ impl Service {
     }
 
     /// Makes the tables fit the log, before this broker serves as the master.
-    pub(super) async fn reconcile_tables(&self, replication: &Replication) -> Result<(), Refused> {
+    pub(super) async fn reconcile_tables(self: &Arc<Self>, group: &Replication) -> io::Result<()> {
         // A stock master has not told of its last topics, and a registration without them would hide their messages.
-        let as_of = replication.topics_as_of.load(Ordering::Relaxed);
+        let as_of = group.topics_as_of.load(Ordering::Relaxed);
         for (topic, last_queue) in self.reader.topics_since(as_of) {
             let is_legal = !names::is_forbidden(&topic) && names::check(&topic).is_ok();
             if is_legal && self.topics.get(&topic).is_none() {
@@ -90,17 +90,9 @@ impl Service {
             }
         }
         // With `--replicate async` the former master may have had more. Its offsets would skip new messages.
-        let next = |topic: &str, queue_id| self.reader.stored_bounds(topic, queue_id).max_offset;
-        self.offsets.limit(next);
-        let mut progress = self.schedule.progress()?;
-        let before = progress.clone();
-        for (level, offset) in progress.offset_table.iter_mut().filter(|(level, _)| **level > 0) {
-            *offset = next(SCHEDULE_TOPIC, crate::schedule::queue_of(*level)).min(*offset);
-        }
-        if progress != before {
-            self.write_progress(&progress).await;
-        }
-        Ok(())
+        self.offsets.limit(|topic, queue_id| self.reader.stored_bounds(topic, queue_id).max_offset);
+        let service = self.clone();
+        self.tasks.spawn_blocking(move || service.schedule.limit_progress(&service.reader)).await?
     }
 }
 

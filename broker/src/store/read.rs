@@ -135,6 +135,11 @@ impl Reader {
         Self(Arc::new(Shared { derived, records, log, confirmed, written }))
     }
 
+    /// Blocks until all that is in the log would survive a power cut.
+    pub(crate) fn sync(&self) -> Result<(), StoreError> {
+        self.0.log.sync()
+    }
+
     /// Reads a queue from an offset on. The filter gets the third field of the queue entry: the hash of the message's
     /// tag, or the delivery time in ms of a delayed message. A message that cannot be read is
     /// skipped, if the rest of the disk can be read.

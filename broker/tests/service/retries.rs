@@ -1,5 +1,7 @@
 //! Delays, retries and dead letters.
 
+use std::path::Path;
+
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_testkit::requests::send;
 
@@ -48,6 +50,21 @@ async fn delayed_messages_survive_a_crash_and_a_stop() {
     stage.producer().store_delayed("T", 2, "1", "d").await;
     assert_eq!(consumer.first("T", 2, 3).await.body, "d");
     assert_eq!(consumer.pull("T", 2, 0).await.max, 4);
+}
+
+#[tokio::test]
+async fn delayed_messages_come_after_a_start_with_fewer_levels_or_a_shorter_log() {
+    let stage = Stage::start(&["--delay-levels=1h,1h,1h"]).await;
+    stage.producer().store_delayed("T", 0, "3", "its level has gone").await;
+    // A power cut has taken five delivered messages of level 1.
+    let progress = r#"{"offsetTable":{"1":5}}"#;
+    let ahead = |data: &Path| std::fs::write(data.join("delayOffset.json"), progress).unwrap();
+    let stage = stage.restart_after(ahead, &["--delay-levels=1h"]).await;
+    stage.producer().store_delayed("T", 1, "1", "at offset 0").await;
+    let stage = stage.restart(&["--delay-levels=20ms"]).await;
+    let consumer = stage.consumer(&["T"]).await;
+    assert_eq!(consumer.first("T", 0, 0).await.body, "its level has gone");
+    assert_eq!(consumer.first("T", 1, 0).await.body, "at offset 0");
 }
 
 async fn send_back(consumer: &Peer, message: &StoredMessage, more: &[(&str, &str)]) {
