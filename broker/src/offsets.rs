@@ -72,6 +72,8 @@ pub(crate) struct Offsets {
     /// Whether there may be any resets: pulls ask each time.
     has_resets: AtomicBool,
     awaited: Notify,
+    /// Cancelled when [`Self::run`] has ended or was dropped.
+    ended: CancellationToken,
 }
 
 fn key(topic: &str, group: &str) -> String {
@@ -85,7 +87,7 @@ impl Offsets {
         let count = table.offset_table.values().map(BTreeMap::len).sum();
         let has_resets = AtomicBool::new(!table.resets.is_empty());
         let state = Mutex::new(OffsetsState { table, count, ..OffsetsState::default() });
-        Ok(Self { path, state, has_resets, awaited: Notify::new() })
+        Ok(Self { path, state, has_resets, awaited: Notify::new(), ended: Default::default() })
     }
 
     /// The next offset that a group wants of a queue.
@@ -175,7 +177,8 @@ impl Offsets {
         let (written, flushed) = oneshot::channel();
         self.state.lock().waiting.push(written);
         self.awaited.notify_one();
-        let flushed = flushed.await.unwrap_or_else(|_| Err("the broker is stopping".to_owned()));
+        let flushed = self.ended.run_until_cancelled(flushed).await.and_then(Result::ok);
+        let flushed = flushed.unwrap_or_else(|| Err("the broker is stopping".to_owned()));
         flushed.map_err(|reason| Refused::new(response::SERVICE_NOT_AVAILABLE, reason))
     }
 
@@ -195,6 +198,7 @@ impl Offsets {
 
     /// Writes until the token is cancelled, and once more then.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let _ended = self.ended.clone().drop_guard();
         let mut is_last = false;
         while !is_last {
             tokio::select! {
@@ -312,6 +316,7 @@ mod tests {
         std::fs::create_dir(&inner).unwrap();
         offsets.flushed().await.unwrap();
         task.abort();
+        offsets.flushed().await.expect_err("nobody writes any more");
         assert_eq!(Offsets::open(inner.join("offsets.json")).unwrap().get("g", "T", 0), Some(5));
     }
 

@@ -15,7 +15,7 @@ use signpost_remoting::{ServerLimits, serve};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics;
@@ -66,6 +66,8 @@ pub(crate) async fn run(
     };
     let (stop_background, stop_serving) = (CancellationToken::new(), CancellationToken::new());
     let background = start_background(&service, &mut listeners, &stop_background);
+    let (mut offsets_writer, stop_offsets) = (JoinSet::new(), CancellationToken::new());
+    offsets_writer.spawn(service.panics.watch(service.offsets.clone().run(stop_offsets.clone())));
     let _ends = [stop_serving.clone(), service.held.end.clone()].map(|end| end.drop_guard());
     let handler = Arc::new(Requests(service.clone()));
     let mut serving =
@@ -100,7 +102,11 @@ pub(crate) async fn run(
     service.stopping.store(true, Ordering::Relaxed);
     let keeper = match registration_mode {
         RegistrationMode::Alone(keeper) => Some(keeper),
-        RegistrationMode::InGroup(member) => member.leave(&service).await,
+        RegistrationMode::InGroup(member) => {
+            // Only a master can finish the change of a topic that is under way.
+            drop(timeout(drain, service.topic_changes.lock()).await);
+            member.leave(&service).await
+        }
     };
     match (&exit, keeper) {
         (Exit::Stopped { .. }, None) => exit = Exit::Stopped { unregistered: true },
@@ -122,6 +128,11 @@ pub(crate) async fn run(
     serving.await;
     stop_background.cancel();
     background.join_all().await;
+    // Tasks may still be sending, reading, or deleting a topic. A deletion waits until the offsets are written.
+    service.tasks.close();
+    service.tasks.wait().await;
+    stop_offsets.cancel();
+    offsets_writer.join_all().await;
     close(service).await;
     tracing::info!(reason = %exit, "broker stopped");
     exit
@@ -134,7 +145,6 @@ fn start_background(
     stop: &CancellationToken,
 ) -> JoinSet<()> {
     let (mut tasks, panics) = (JoinSet::new(), &service.panics);
-    tasks.spawn(panics.watch(service.offsets.clone().run(stop.clone())));
     // In a group only the master does these.
     if service.replication.is_none() {
         tasks.spawn(panics.watch(service.clone().deliver_delayed(stop.clone())));
@@ -179,9 +189,6 @@ async fn upkeep(service: Arc<Service>, stop: CancellationToken) {
 
 /// Waits until everything that is queued is stored.
 async fn close(service: Arc<Service>) {
-    // Tasks may still be sending to new topics, or reading.
-    service.tasks.close();
-    service.tasks.wait().await;
     let Some(service) = Arc::into_inner(service) else {
         return tracing::error!("the store is still in use; it closes with its last user");
     };

@@ -114,7 +114,8 @@ impl Service {
         Ok(self.topics.change(topic, decide).await?.unwrap_or(made))
     }
 
-    /// Refuses messages while the broker is stopping, or its group cannot take them. Their producers try another broker.
+    /// Refuses messages and changes of topics while the broker is stopping, or its group cannot take them. Producers
+    /// then try another broker.
     pub(crate) fn may_store(&self) -> Result<(), Refused> {
         match self.stopping.load(Ordering::Relaxed) {
             true => Err(Refused::new(response::SERVICE_NOT_AVAILABLE, "the broker is stopping")),

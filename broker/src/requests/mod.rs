@@ -30,13 +30,21 @@ use signpost_remoting::request::{self as code, *};
 use signpost_remoting::{Connection, Handler, RemotingCommand, Reply};
 
 use crate::not_served;
-use crate::refused::{Answer, done};
+use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
 
 const NO_GROUP_USES_POP: &str = r#"{"messageRequestModeMap":{}}"#;
 
 /// Answers the requests of clients.
 pub(crate) struct Requests(pub(crate) Arc<Service>);
+
+impl Requests {
+    /// Makes a change of several steps in a task of its own, so that it does not stop halfway if its caller disconnects.
+    fn detached(&self, change: impl Future<Output = Answer> + Send + 'static) -> Reply {
+        let task = self.0.tasks.spawn(change);
+        later(async { task.await.map_err(|panic| Refused::system(panic.to_string()))? })
+    }
+}
 
 impl Handler for Requests {
     fn request(&self, connection: &Connection, request: RemotingCommand) -> Reply {
@@ -69,18 +77,18 @@ impl Handler for Requests {
             QUERY_ASSIGNMENT => later(service.assignment(request)),
             CHECK_CLIENT_CONFIG => now(membership::check_client(&request)),
 
-            UPDATE_AND_CREATE_TOPIC => later(service.create_topic(request)),
-            DELETE_TOPIC_IN_BROKER => later(service.delete_topic(request)),
+            UPDATE_AND_CREATE_TOPIC => self.detached(service.create_topic(request)),
+            DELETE_TOPIC_IN_BROKER => self.detached(service.delete_topic(request)),
             GET_ALL_TOPIC_CONFIG => now(service.all_topics()),
             GET_SYSTEM_TOPIC_LIST_FROM_BROKER => now(service.system_topics()),
             GET_TOPIC_CONFIG => now(service.topic_config(&request)),
             GET_TOPIC_STATS_INFO => later(service.topic_stats(request)),
             QUERY_TOPIC_CONSUME_BY_WHO => now(service.groups_of_topic(&request)),
 
-            UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => later(service.update_group(request)),
+            UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => self.detached(service.update_group(request)),
             GET_ALL_SUBSCRIPTIONGROUP_CONFIG => now(service.all_groups()),
             GET_SUBSCRIPTIONGROUP_CONFIG => now(service.group_config(&request)),
-            DELETE_SUBSCRIPTIONGROUP => later(service.delete_group(request)),
+            DELETE_SUBSCRIPTIONGROUP => self.detached(service.delete_group(request)),
             GET_CONSUMER_CONNECTION_LIST => now(service.consumer_connections(&request)),
             GET_PRODUCER_CONNECTION_LIST => now(service.producer_connections(&request)),
             GET_ALL_PRODUCER_INFO => now(service.all_producers()),

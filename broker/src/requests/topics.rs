@@ -150,6 +150,7 @@ impl Service {
         if changes.is_late(name, position) {
             return Ok(());
         }
+        self.may_store()?;
         let is_new = self.topics.get(name).is_none();
         let before = if is_new { Attributes::new() } else { self.attributes.of(name) };
         let attributes = attributes::changed(&before, is_new, attributes)?;
@@ -193,7 +194,7 @@ impl Service {
             changes.begin_deletion(name, position, listed_by);
             self.name_cluster.being_deleted.add(name);
         }
-        self.may_change()?;
+        self.may_store()?;
         // Even if the name cluster has ordered this, a registration may have brought the topic back there meanwhile.
         if self.topics.get(name).is_some() {
             self.name_cluster.changed_here.add(name);

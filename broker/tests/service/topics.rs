@@ -1,14 +1,15 @@
 //! The broker's topics and those of the name cluster are the same: what is acknowledged can be found.
 
+use std::io::Write as _;
 use std::path::PathBuf;
 
 use futures_util::future::join_all;
 use signpost_remoting::send::SendHeader;
-use signpost_remoting::{RemotingCommand, response};
-use signpost_testkit::requests::send;
+use signpost_remoting::{FrameCodec, RemotingCommand, response};
+use signpost_testkit::requests::{command, send};
 use signpost_testkit::wait::until_seen;
 
-use crate::support::{Asked, Names, Stage, header, topic_fields};
+use crate::support::{Asked, Names, Stage, header, soon, topic_fields};
 
 /// The pending changes of a name cluster that has deleted the topic `T` at index 5.
 const DELETE_T: &str = r#"{"values":{"T":"{\"broker-a\":{\"delete\":5,\"away\":true}}"}}"#;
@@ -40,6 +41,17 @@ async fn a_deleted_topic_stays_deleted_and_one_made_anew_begins_empty() {
     stage.producer().store("T", 0, &["new"]).await;
     assert!(stage.names.asked().registered.contains_key("T"));
     assert_eq!(stage.consumer(&["T"]).await.pull("T", 0, 0).await.bodies(), ["new"]);
+}
+
+#[tokio::test]
+async fn a_deletion_is_finished_though_its_caller_leaves_and_the_broker_stops() {
+    let stage = Stage::with_messages("T", 0, &["old"]).await;
+    let (topic, mut frame) = ([("topic", "T")], bytes::BytesMut::new());
+    FrameCodec::default().encode_into(&command(215, &topic), &mut frame).unwrap();
+    // The broker runs on this thread, so the connection is closed before it reads the request.
+    std::net::TcpStream::connect(stage.broker.addr()).unwrap().write_all(&frame).unwrap();
+    soon("it has begun", async || stage.client("c").call(351, &topic).await.code != 0).await;
+    until_created_anew(&stage.restart(&[]).await).await;
 }
 
 #[tokio::test]
