@@ -173,7 +173,8 @@ impl Service {
     }
 
     async fn read(self: &Arc<Self>, pull: &mut Pull) -> Result<Batch, Refused> {
-        let reset = if self.is_slave() && self.slave_reads_behind.is_some() {
+        let reset = if self.is_slave() {
+            // A slave would tell of a reset again after each copy of the master's offsets.
             // The master ignores the consumer's offsets until it has told of a reset itself, so the consumer goes back.
             if self.offsets.reset_of(&pull.group, &pull.topic, pull.queue_id).is_some() {
                 pull.wished_slave = 0;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use signpost_remoting::pull::PullResponse;
-use signpost_remoting::{Client, ExtFields, RemotingCommand, request, response};
+use signpost_remoting::{Client, RemotingCommand, request, response};
 use signpost_testkit::requests;
 
 use super::{client, once, pair};
@@ -38,6 +38,15 @@ async fn suggests(client: &Client, broker: SocketAddr, from: i64, id: i64) {
     until_seen(&what, || pull(client, broker, from), |seen| *seen == (response::SUCCESS, id)).await;
 }
 
+async fn only_the_master_tells_of_a_reset(client: &Client, master: SocketAddr, slave: SocketAddr) {
+    let fields = [("topic", TOPIC), ("group", "g"), ("isForce", "true"), ("timestamp", "0")];
+    once(client, master, requests::command(request::INVOKE_BROKER_TO_RESET_OFFSET, &fields)).await;
+    let offsets = || fetch(client, slave, request::GET_ALL_CONSUMER_OFFSET);
+    until_seen("the slave has the reset", offsets, |table| table["resets"].is_object()).await;
+    assert_eq!(pull(client, slave, 1).await, Ok((response::SUCCESS, 0)));
+    assert_eq!(pull(client, master, 1).await, Ok((response::PULL_OFFSET_MOVED, 0)));
+}
+
 #[tokio::test]
 async fn a_consumer_that_is_far_behind_is_sent_to_a_living_slave_and_back() {
     let ((cluster, mut first, second), client) = (pair(OPTIONS).await, client());
@@ -51,12 +60,7 @@ async fn a_consumer_that_is_far_behind_is_sent_to_a_living_slave_and_back() {
     let lacking = until("a slave answers for what it lacks", || pull(&client, second.address, 99));
     assert_eq!(lacking.await, (response::PULL_NOT_FOUND, 0));
 
-    // Only the master tells of a reset, and takes the consumer's offsets again from then on.
-    let fields = ExtFields::new().with("topic", TOPIC).with("group", "g").with("isForce", true);
-    let reset = RemotingCommand::request(request::INVOKE_BROKER_TO_RESET_OFFSET);
-    once(&client, first.address, reset.with_ext(fields.with("timestamp", 0))).await;
-    suggests(&client, second.address, 1, 0).await;
-    assert_eq!(pull(&client, first.address, 1).await, Ok((response::PULL_OFFSET_MOVED, 0)));
+    only_the_master_tells_of_a_reset(&client, first.address, second.address).await;
 
     first.kill();
     led_by(&cluster, second.address, 1).await;
@@ -78,6 +82,7 @@ async fn both_members_tell_how_far_the_copy_is() {
     let ((_cluster, master, slave), client) = (pair("").await, client());
     fill(&client, master.address, slave.address).await;
     suggests(&client, master.address, 0, 0).await;
+    only_the_master_tells_of_a_reset(&client, master.address, slave.address).await;
     until("their reports agree", || async {
         let of_master = fetch(&client, master.address, request::GET_BROKER_HA_STATUS).await?;
         let of_slave = fetch(&client, slave.address, request::GET_BROKER_HA_STATUS).await?;
