@@ -1,9 +1,10 @@
 //! Text as people's programs save it: UTF-8 with or without a byte-order mark, or UTF-16.
 
-use std::fmt::Write as _;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+
+pub(crate) use hex::encode as hex;
 
 /// How bytes stand for letters, as far as their beginning tells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,14 +96,6 @@ pub(crate) fn short_list(items: impl IntoIterator<Item = String>) -> Option<Stri
     }
 }
 
-/// Bytes as hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
@@ -134,10 +127,5 @@ pub(crate) mod tests {
         assert!(said.contains("line 2") && said.contains("UTF-8"), "{said}");
         assert!(decode(b"\xFF\xFEa\0b").is_err(), "half a letter");
         assert!(decode(b"\xFF\xFE\0\xD8a\0").is_err(), "half a pair");
-    }
-
-    #[test]
-    fn each_byte_has_two_digits() {
-        assert_eq!(hex(&[0, 0xAB, 0x10]), "00ab10");
     }
 }

@@ -16,14 +16,16 @@
 //! All of them need an administrator, in every mode: otherwise anybody could become one before access control is
 //! enforced. No answer holds a secret.
 
-use std::fmt;
-
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use super::{Secret, null_is_default};
 
 /// What a credential allows. Each role includes those before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Display, Serialize, Deserialize,
+)]
+#[display(rename_all = "lowercase")]
 #[serde(rename_all = "lowercase")]
 pub enum AccessRole {
     /// Reads routes, brokers, topics and KV configuration.
@@ -35,7 +37,8 @@ pub enum AccessRole {
 }
 
 /// What happens to a call that its caller may not make.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Display, Serialize, Deserialize)]
+#[display(rename_all = "lowercase")]
 #[serde(rename_all = "lowercase")]
 pub enum AccessMode {
     /// It is done. Nobody is checked.
@@ -201,24 +204,4 @@ pub struct UpgradeFinished {
     pub index: u64,
     /// The version of log and peers' protocol that all members use now.
     pub cluster_version: u32,
-}
-
-impl fmt::Display for AccessRole {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Reader => "reader",
-            Self::Broker => "broker",
-            Self::Admin => "admin",
-        })
-    }
-}
-
-impl fmt::Display for AccessMode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Open => "open",
-            Self::Observe => "observe",
-            Self::Enforced => "enforced",
-        })
-    }
 }

@@ -5,13 +5,14 @@
 //! meanwhile, instead of going to another queue, where they could overtake earlier messages. Source: RocketMQ
 //! `MQClientInstance.topicRouteData2TopicPublishInfo`, `TopicPublishInfo.selectOneMessageQueue`.
 
-use std::fmt;
 use std::sync::Arc;
 
+use derive_more::Display;
 use signpost_client::types::{QueueData, Route};
 
 /// One queue of a topic on one broker.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Display)]
+#[display("{topic}@{broker_name}:{queue_id}")]
 pub struct MessageQueue {
     /// The topic.
     pub topic: String,
@@ -19,12 +20,6 @@ pub struct MessageQueue {
     pub broker_name: String,
     /// Its number on that broker, from 0.
     pub queue_id: u32,
-}
-
-impl fmt::Display for MessageQueue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}:{}", self.topic, self.broker_name, self.queue_id)
-    }
 }
 
 /// The writable queues of a topic.

@@ -1,52 +1,33 @@
 //! [`Network`]: a range of IP addresses, written as CIDR.
 
-use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::str::FromStr;
 
+use derive_more::Display;
+use ipnet::IpNet;
+
 /// A range of IP addresses such as `10.0.0.0/8` or `fd00::/8`, or a single address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Network {
-    /// The lowest address of the range.
-    first: IpAddr,
-    /// How many leading bits all of its addresses share.
-    prefix: u8,
-}
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+pub struct Network(IpNet);
 
 impl Network {
     /// The lowest address of the range.
     #[must_use]
     pub fn first(&self) -> IpAddr {
-        self.first
+        self.0.addr()
     }
 
     /// How many leading bits all of its addresses share. The smaller the network, the more there are.
     #[must_use]
     pub fn prefix(&self) -> u8 {
-        self.prefix
+        self.0.prefix_len()
     }
 
     /// Whether this address is in the range. IPv4 addresses may have the form `::ffff:10.0.0.1`, which sockets that
     /// listen on `[::]` give them.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
-        let address = address.to_canonical();
-        address.is_ipv4() == self.first.is_ipv4() && masked(address, self.prefix) == self.first
-    }
-}
-
-/// The lowest address with the same first `prefix` bits.
-fn masked(address: IpAddr, prefix: u8) -> IpAddr {
-    let prefix = u32::from(prefix);
-    match address {
-        IpAddr::V4(address) => {
-            let mask = u32::MAX.checked_shl(u32::BITS - prefix).unwrap_or(0);
-            Ipv4Addr::from_bits(address.to_bits() & mask).into()
-        }
-        IpAddr::V6(address) => {
-            let mask = u128::MAX.checked_shl(u128::BITS - prefix).unwrap_or(0);
-            Ipv6Addr::from_bits(address.to_bits() & mask).into()
-        }
+        self.0.contains(&address.to_canonical())
     }
 }
 
@@ -62,23 +43,14 @@ impl FromStr for Network {
         };
         let first: IpAddr = address.parse().map_err(|_| EXPECTED.to_owned())?;
         let bits = if first.is_ipv4() { 32 } else { 128 };
-        let prefix = match prefix {
-            Some(prefix) => prefix.parse().ok().filter(|prefix| *prefix <= bits),
-            None => Some(bits),
-        };
-        let prefix =
-            prefix.ok_or_else(|| format!("expected a length of 0 to {bits} after the /"))?;
-        let network = Self { first: masked(first, prefix), prefix };
-        if network.first != first {
+        let prefix = prefix.map_or(Ok(bits), str::parse).ok();
+        let network = prefix.and_then(|prefix| IpNet::new(first, prefix).ok());
+        let network =
+            network.ok_or_else(|| format!("expected a length of 0 to {bits} after the /"))?.trunc();
+        if network.addr() != first {
             return Err(format!("{text} is an address within a network: write {network}"));
         }
-        Ok(network)
-    }
-}
-
-impl fmt::Display for Network {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.first, self.prefix)
+        Ok(Self(network))
     }
 }
 

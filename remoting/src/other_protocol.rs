@@ -1,6 +1,7 @@
 //! Recognises peers that speak TLS or HTTP, and refuses them in a way that their programs can show.
 
 use bytes::Bytes;
+use derive_more::Display;
 
 /// The beginning of a TLS handshake (RFC 8446, section 5.1): record type and major version.
 const TLS_HANDSHAKE: [u8; 2] = [0x16, 0x03];
@@ -13,7 +14,8 @@ const HTTP_STARTS: [&[u8; 4]; 10] =
 const TLS_REFUSAL: &[u8] = &[0x15, 0x03, 0x01, 0x00, 0x02, 0x02, 0x28];
 
 /// A protocol that is tried on RocketMQ's port by mistake.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+#[display(rename_all = "UPPERCASE")]
 pub enum OtherProtocol {
     /// A TLS handshake.
     Tls,
@@ -46,14 +48,5 @@ impl OtherProtocol {
             )
             .into(),
         }
-    }
-}
-
-impl std::fmt::Display for OtherProtocol {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Tls => "TLS",
-            Self::Http => "HTTP",
-        })
     }
 }

@@ -12,7 +12,6 @@ use super::{ProofOptions, SecretKind};
 use crate::failure::Failure;
 use crate::key_file;
 use crate::secrets::{Readers, random_bytes, write_new};
-use crate::text::hex;
 
 /// A secret that was made here. Its owner gets it once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -48,12 +47,12 @@ pub(super) struct ShownProof<'a> {
 
 impl MintedSecret {
     fn make(kind: SecretKind, credential: &str) -> io::Result<Self> {
-        let secret = Secret::from(hex(&random_bytes()?));
+        let secret = Secret::from(hex::encode(random_bytes()?));
         Ok(match kind {
             SecretKind::Token => Self::Token { token: secret },
             SecretKind::SigningKey => {
                 // Another one each time, so that the old key can be revoked by its name.
-                let number = hex(&random_bytes()?[..4]);
+                let number = hex::encode(&random_bytes()?[..4]);
                 let access_key = format!("{credential}-{number}");
                 Self::SigningKey(SigningKey { access_key, secret_key: secret })
             }
@@ -63,7 +62,7 @@ impl MintedSecret {
     fn proof(&self) -> NewProof {
         match self {
             Self::Token { token } => {
-                NewProof::TokenSha256(hex(digest(&SHA256, token.reveal().as_bytes()).as_ref()))
+                NewProof::TokenSha256(hex::encode(digest(&SHA256, token.reveal().as_bytes())))
             }
             Self::SigningKey(key) => NewProof::SigningKey(key.clone()),
         }

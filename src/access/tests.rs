@@ -101,7 +101,7 @@ async fn a_token_is_made_here_and_only_its_hash_is_sent() {
     assert_eq!(request.path, "/v1/access/credentials/ci%2F1/proofs");
     let sent: Value = serde_json::from_str(&request.body).expect("JSON");
     let hash = ring::digest::digest(&ring::digest::SHA256, token.trim().as_bytes());
-    assert_eq!(sent, json!({ "tokenSha256": crate::text::hex(hash.as_ref()) }));
+    assert_eq!(sent, json!({ "tokenSha256": hex::encode(hash) }));
     let log = stage.replica.state().log.clone();
     assert_eq!(log.len(), 3);
     assert!(log.iter().all(|seen| seen.token.as_deref() == Some(&*format!("Bearer {TOKEN}"))));

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use hdrhistogram::Histogram;
 use serde::Serialize;
 use signpost_producer::{SendError, SendStatus, Sent};
 
-use super::latency::Latencies;
 use crate::failure::{FAILED, OK, UNKNOWN};
 use crate::units::readable_duration;
 
@@ -38,9 +38,9 @@ pub(super) struct Tally {
     latency_ms: LatencyMs,
     /// How often each error message came.
     errors: BTreeMap<String, u64>,
-    /// Of the acknowledged.
+    /// Of the acknowledged, in microseconds and to within 1 %. `None` means that there are none.
     #[serde(skip)]
-    latencies: Latencies,
+    latencies: Option<Histogram<u64>>,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -69,7 +69,10 @@ impl Tally {
             self.sent += 1;
             self.retried += u64::from(sent.attempts > 1);
             self.less_safe += u64::from(sent.status != SendStatus::Ok);
-            self.latencies.record(latency);
+            let empty = || Histogram::new(2).expect("two digits are a valid precision");
+            *self.latencies.get_or_insert_with(empty) += latency.as_micros() as u64;
+            let longest = self.latency_ms.max.get_or_insert(0.0);
+            *longest = longest.max(latency.as_secs_f64() * 1e3);
         }
     }
 
@@ -92,16 +95,16 @@ impl Tally {
 
     /// Adds what is known only at the end. `asked`: how many were to be sent, if that is known.
     pub(super) fn finish(&mut self, asked: Option<u64>, elapsed: Duration) {
-        let millis = |latency: Option<Duration>| latency.map(|l| l.as_secs_f64() * 1e3);
         let seconds = elapsed.as_secs_f64();
         self.not_tried = asked.unwrap_or(0).saturating_sub(self.sent + self.failed + self.unknown);
         self.elapsed_ms = seconds * 1e3;
         self.sent_per_second = if seconds > 0.0 { self.sent as f64 / seconds } else { 0.0 };
-        self.latency_ms = LatencyMs {
-            p50: millis(self.latencies.percentile(0.5)),
-            p99: millis(self.latencies.percentile(0.99)),
-            max: millis(self.latencies.longest),
-        };
+        let max = self.latency_ms.max;
+        let [p50, p99] = [0.5, 0.99].map(|share| {
+            let micros = self.latencies.as_ref()?.value_at_quantile(share);
+            Some((micros as f64 / 1e3).min(max?))
+        });
+        self.latency_ms = LatencyMs { p50, p99, max };
     }
 
     /// An unknown outcome weighs most: the others may simply be sent again.
@@ -217,6 +220,16 @@ mod tests {
         tally.finish(None, Duration::from_secs(1));
         let shown = tally.to_string();
         assert!(shown.starts_with("t: 1 handed over unacknowledged, 0 failed"), "{shown}");
+    }
+
+    #[test]
+    fn percentiles_are_those_of_the_values_and_never_above_the_longest() {
+        let mut tally = Tally::new("t");
+        (1..=10).for_each(|seconds| tally.count(&sent(1), Duration::from_secs(seconds)));
+        tally.finish(None, Duration::ZERO);
+        let LatencyMs { p50, p99, max } = tally.latency_ms;
+        assert!(matches!(p50, Some(5_000.0..5_050.0)), "{p50:?}");
+        assert_eq!([p99, max], [Some(10_000.0); 2]);
     }
 
     #[test]

@@ -19,8 +19,7 @@ pub static TOKEN: LazyLock<Option<&str>> = LazyLock::new(|| {
 /// What the cluster answers.
 pub async fn enforce(admin: &Client) -> Result<(), CallError> {
     if let Some(token) = *TOKEN {
-        let hash = digest(&SHA256, token.as_bytes());
-        let hash = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::encode(digest(&SHA256, token.as_bytes()));
         let writers = PutCredential { role: AccessRole::Admin, brokers: Vec::new() };
         admin.put_credential("writers", &writers).await?;
         admin.add_proof("writers", &NewProof::TokenSha256(hash)).await?;

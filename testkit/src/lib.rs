@@ -46,7 +46,5 @@ pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The bytes with these hexadecimal digits. White space between the digits is ignored.
 pub fn hex(text: &str) -> bytes::BytesMut {
-    let digits: Vec<char> = text.chars().filter(|digit| !digit.is_whitespace()).collect();
-    let byte = |pair: &[char]| u8::from_str_radix(&String::from_iter(pair), 16).expect("digits");
-    digits.chunks(2).map(byte).collect()
+    hex::decode(text.replace(char::is_whitespace, "")).expect("digits").into_iter().collect()
 }

@@ -1,5 +1,6 @@
 //! A follower that was away for longer than the log is kept catches up by a snapshot, under load.
 
+use itertools::Itertools as _;
 use signpost_raft::store::journal::read_journal;
 use signpost_testkit::wait::until_seen;
 
@@ -38,9 +39,8 @@ async fn a_follower_that_missed_more_than_the_log_holds_catches_up_under_load() 
     cluster.converged().await;
     // It has never applied these itself: they came in a snapshot.
     let records = journal().await.expect("a readable journal");
-    let mut applied: Vec<u64> = records.iter().map(|record| record.index).collect();
-    applied.sort_unstable();
-    let gap = applied.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default();
+    let applied = records.iter().map(|record| record.index).sorted();
+    let gap = applied.tuple_windows().map(|(one, next)| next - one).max().unwrap_or_default();
     assert!(gap > LOG_KEEP, "the longest gap in its journal is {gap}");
     for broker in 0..BROKERS {
         cluster.same_everywhere(&format!("/v1/routes/broker-{broker}"), |_| true).await.ok();

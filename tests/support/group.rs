@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use itertools::Itertools as _;
 use signpost_broker::log_id;
 use signpost_broker::store::read_all;
 use signpost_client::types::GroupEntry;
@@ -112,10 +113,7 @@ pub(crate) async fn insist(
 pub(crate) fn commit_log(store: &Path) -> Vec<(std::ffi::OsString, Vec<u8>)> {
     let files = fs::read_dir(store.join("commitlog")).into_iter().flatten().flatten();
     let files = files.map(|file| (file.file_name(), fs::read(file.path()).unwrap_or_default()));
-    let mut files: Vec<_> =
-        files.filter(|(_, bytes)| bytes.iter().take(8).any(|byte| *byte != 0)).collect();
-    files.sort();
-    files
+    files.filter(|(_, bytes)| bytes.iter().take(8).any(|byte| *byte != 0)).sorted().collect()
 }
 
 /// Waits until the commit logs in two stores are equal, byte for byte.

@@ -129,6 +129,5 @@ fn path_of(credential: &str) -> String {
 
 /// The SHA-256 of a text, in hexadecimal digits.
 fn sha256(text: &str) -> String {
-    let hash = digest(&SHA256, text.as_bytes());
-    hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest(&SHA256, text.as_bytes()))
 }

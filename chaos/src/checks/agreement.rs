@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use itertools::Itertools as _;
 use signpost_namesrv::routes::RouteTables;
 use signpost_namesrv::routes::command::{Caller, RouteCommand, RouteOutcome};
 use signpost_raft::codec;
@@ -121,11 +122,9 @@ impl Truth {
         items: impl IntoIterator<Item = (Index, T)>,
         mut look: impl FnMut(&RouteTables, T),
     ) {
-        let mut items: Vec<(Index, T)> = items.into_iter().collect();
-        items.sort_by_key(|(index, _)| *index);
         let mut tables = RouteTables::default();
         let mut to_come = self.entries.iter().peekable();
-        for (index, item) in items {
+        for (index, item) in items.into_iter().sorted_by_key(|(index, _)| *index) {
             while let Some((at, entry)) = to_come.next_if(|(at, _)| **at <= index) {
                 step(&mut tables, *at, entry.logged());
             }

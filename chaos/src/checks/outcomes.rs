@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use itertools::Itertools as _;
 use signpost_raft::machine::Index;
 
 use super::agreement::Truth;
@@ -18,12 +19,8 @@ pub(super) fn check(truth: &Truth, operations: &[Operation]) -> Vec<String> {
             effects.entry(identity).or_default().push(index);
         }
     }
-    let mut tries: BTreeMap<String, Vec<&Operation>> = BTreeMap::new();
-    for operation in operations {
-        if let Some(identity) = operation.write().and_then(identity) {
-            tries.entry(identity).or_default().push(operation);
-        }
-    }
+    let tries = operations.iter().filter_map(|one| Some((identity(one.write()?)?, one)));
+    let tries = tries.into_group_map();
     // A broker that no client ever wrote as is somebody else's: an embedded one, for instance.
     let owned: BTreeSet<&str> = tries.keys().map(|identity| owner(identity)).collect();
     let mut violations = Vec::new();

@@ -1,8 +1,7 @@
 //! The kinds of faults. "The leader" is any voter while nobody leads.
 
-use std::collections::BTreeSet;
-
 use derive_more::Display;
+use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 macro_rules! kinds {
@@ -179,13 +178,11 @@ impl FaultKind {
         if !meant.is_empty() || name == "none" {
             return Ok(meant);
         }
-        let groups: BTreeSet<Group> = FaultKind::ALL.iter().map(|kind| kind.group()).collect();
-        let groups = groups.iter().map(Group::to_string).collect::<Vec<_>>().join(", ");
-        let kinds: Vec<&str> = FaultKind::ALL.iter().map(|kind| kind.name()).collect();
+        let groups = FaultKind::ALL.iter().map(|kind| kind.group()).sorted().dedup().join(", ");
         Err(format!(
             "there is no fault {name:?}; the groups are all, none, {groups}; the kinds are {}; \
              consumers and broker-failover are runs of their own",
-            kinds.join(", ")
+            FaultKind::ALL.iter().join(", ")
         ))
     }
 }

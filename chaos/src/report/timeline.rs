@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use signpost_raft::machine::NodeId;
 
 use super::{escaped, grid_line, svg};
@@ -240,8 +241,6 @@ pub(super) fn gaps(run: &Run, is_of_kind: fn(&Operation) -> bool) -> Vec<(Durati
     let (operations, struck) = (&run.evidence.operations, run.struck);
     let answered = operations.iter().filter(|one| one.answer().is_some() && is_of_kind(one));
     let within = answered.map(|one| one.ended).filter(|at| *at >= struck.0);
-    let mut ends: Vec<Duration> = within.collect();
-    ends.sort_unstable();
-    let pairs = ends.windows(2).map(|pair| (pair[0], pair[1]));
+    let pairs = within.sorted().tuple_windows::<(_, _)>();
     pairs.filter(|(from, to)| *to - *from >= GAP && *from < struck.1).collect()
 }

@@ -1,8 +1,8 @@
 //! A broker's own calls. [`LeaseKeeper`](crate::LeaseKeeper) makes them for a live broker.
 
-use std::fmt;
 use std::time::Duration;
 
+use derive_more::Display;
 use hyper::Method;
 
 use super::{CallResult, Client};
@@ -14,7 +14,8 @@ use crate::types::{
 };
 
 /// The identity of a broker.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Display)]
+#[display("{cluster}/{name}/{id}")]
 pub struct BrokerIdentity {
     /// The RocketMQ cluster it belongs to.
     pub cluster: String,
@@ -22,12 +23,6 @@ pub struct BrokerIdentity {
     pub name: String,
     /// 0 is the master.
     pub id: u64,
-}
-
-impl fmt::Display for BrokerIdentity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}/{}", self.cluster, self.name, self.id)
-    }
 }
 
 /// Identifies a write of a broker: incarnations order processes, and `seq` orders the writes of one process.

@@ -3,8 +3,8 @@
 //! are pure: `now` is an argument.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Display, Formatter};
 
+use derive_more::Display;
 use tokio::time::Instant;
 
 use super::leases::{EndedLease, Leases};
@@ -31,19 +31,13 @@ enum BrakeState {
 }
 
 /// The share of brokers that are missing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+#[display("{missing} of {registered} recently registered brokers are missing")]
 pub(super) struct MissingShare {
     /// Brokers that have expired within the last ttl, are silent for more than half a ttl, or whose process has ended.
     pub(super) missing: usize,
     /// All brokers that are registered, or were within the last ttl.
     pub(super) registered: usize,
-}
-
-impl Display for MissingShare {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        let Self { missing, registered } = self;
-        write!(formatter, "{missing} of {registered} recently registered brokers are missing")
-    }
 }
 
 /// Whether brokers may be removed now.

@@ -1,5 +1,6 @@
 //! The calls by which an administrator changes access control, and sees what is refused.
 
+use hex::FromHex;
 use signpost_api::{NewProof, ProofAdded, SigningKey};
 use signpost_remoting::Network;
 use tokio::time::Instant;
@@ -74,8 +75,8 @@ impl AdmittedCaller {
                 Proof::SigningKey { access_key: key.access_key, secret }
             }
             NewProof::TokenSha256(text) => {
-                let expected = || ServiceError::invalid("tokenSha256", "64 hexadecimal digits");
-                Proof::Token { sha256: hash_of(&text).ok_or_else(expected)? }
+                let expected = |_| ServiceError::invalid("tokenSha256", "64 hexadecimal digits");
+                Proof::Token { sha256: FromHex::from_hex(text).map_err(expected)? }
             }
             NewProof::Certificate(name) => Proof::Certificate { name: name.to_ascii_lowercase() },
             NewProof::Network(text) => {
@@ -86,16 +87,4 @@ impl AdmittedCaller {
             }
         })
     }
-}
-
-/// The 32 bytes that 64 hexadecimal digits stand for.
-fn hash_of(text: &str) -> Option<[u8; 32]> {
-    if text.len() != 64 || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return None;
-    }
-    let mut bytes = [0; 32];
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).ok()?;
-    }
-    Some(bytes)
 }

@@ -9,6 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use itertools::Itertools as _;
 use signpost_remoting::request;
 use signpost_testkit::random::{Random, number_from};
 use signpost_testkit::requests::command;
@@ -104,13 +105,7 @@ async fn assert_answers(answers: &Path, site: &Site) {
     }
     let consume = async || site.signpost("consume orders --from earliest -o json").await.result();
     let consumed = until("it consumes", consume).await;
-    assert_eq!(sorted_lines(&consumed), sorted_lines(&answer("orders.jsonl")));
-}
-
-fn sorted_lines(text: &str) -> Vec<&str> {
-    let mut lines: Vec<&str> = text.lines().collect();
-    lines.sort_unstable();
-    lines
+    itertools::assert_equal(consumed.lines().sorted(), answer("orders.jsonl").lines().sorted());
 }
 
 /// Asks the brokers how far the consumer group has read each queue.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use itertools::Itertools as _;
 use serde_json::Value;
 use signpost_remoting::{HeaderKind, RemotingCommand};
 
@@ -75,9 +76,7 @@ impl Body {
 fn sorted(value: Value) -> Value {
     match value {
         Value::Array(list) => {
-            let mut list: Vec<Value> = list.into_iter().map(sorted).collect();
-            list.sort_by_key(ToString::to_string);
-            Value::Array(list)
+            list.into_iter().map(sorted).sorted_by_key(Value::to_string).collect()
         }
         Value::Object(fields) => {
             Value::Object(fields.into_iter().map(|(name, field)| (name, sorted(field))).collect())

@@ -160,7 +160,7 @@ async fn theirs(cluster: &Cluster, broker: &Ours, side: &mut Side) {
             let file = cluster.path(what);
             fs::write(&file, &body).expect("a file of the test's own");
             let (file, flags) = (file.display().to_string(), FLAG.to_string());
-            let own = OWN.map(|(name, value)| [name.to_owned(), hex(value)]);
+            let own = OWN.map(|(name, value)| [name.to_owned(), hex::encode(value)]);
             let mut order = vec!["whole", kind, &topic, &key, &file, &flags];
             order.extend(own.iter().flatten().map(String::as_str));
             side.clients.order(&order).await;
@@ -285,10 +285,6 @@ async fn send(
     let keys = [key.to_owned(), format!("{key}-twin")];
     let told = sent.into_iter().map(|sent| SendReceipt::by_ours(kind, sent));
     Ok(keys.into_iter().zip(told).collect())
-}
-
-fn hex(text: &str) -> String {
-    text.bytes().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The longest body that a broker takes.

@@ -64,9 +64,8 @@ impl ConsoleScene {
         scene.service.alarms.raise(NAME_IN_TWO_CLUSTERS, "claimed twice".into());
         for name in ["reader", "admin"] {
             scene.call(&format!("PUT /v1/access/credentials/{name}"), json!({"role": name})).await;
-            let hash: String = token_hash(name).iter().map(|byte| format!("{byte:02x}")).collect();
             let call = format!("POST /v1/access/credentials/{name}/proofs");
-            scene.call(&call, json!({"tokenSha256": hash})).await;
+            scene.call(&call, json!({"tokenSha256": hex::encode(token_hash(name))})).await;
         }
         scene
     }
