@@ -89,7 +89,8 @@ pub struct Client {
 
 struct ClientState {
     options: ClientOptions,
-    connections: Mutex<BTreeMap<String, Connecting>>,
+    /// The current connection to each address, with its id. Its task takes it out when it fails or ends.
+    connections: Mutex<BTreeMap<String, (u64, Connecting)>>,
     next_id: AtomicU64,
     /// Closes all connections when it is cancelled or dropped.
     closed: DropGuard,
@@ -134,7 +135,7 @@ impl Client {
             && matches!(error.cause(), Cause::TimedOut)
             && connection.received_bytes() == received_before
         {
-            self.forget(address, &connection);
+            self.shared.forget(address, connection.id());
         }
         answered
     }
@@ -182,34 +183,32 @@ impl Client {
         self.shared.closed.token().cancel();
     }
 
-    fn connections(&self) -> MutexGuard<'_, BTreeMap<String, Connecting>> {
-        self.shared.connections.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn connecting(&self, address: &str) -> Connecting {
-        let mut connections = self.connections();
+        let mut connections = self.shared.connections();
         match connections.get(address) {
-            Some(connecting) if is_usable(connecting) => connecting.clone(),
+            Some((_, connecting)) if is_usable(connecting) => connecting.clone(),
             _ => {
-                let connecting = self.connect(address.to_owned());
-                connections.insert(address.to_owned(), connecting.clone());
+                let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
+                let connecting = self.connect(address.to_owned(), id);
+                connections.insert(address.to_owned(), (id, connecting.clone()));
                 connecting
             }
         }
     }
 
     /// Connects in a task of its own, because others may wait after the first caller has given up.
-    fn connect(&self, address: String) -> Connecting {
-        let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
-        let options = self.shared.options.clone();
+    fn connect(&self, address: String, id: u64) -> Connecting {
+        let (options, state) = (self.shared.options.clone(), Arc::downgrade(&self.shared));
         let closed = self.shared.closed.token().clone();
         let (opened, connection) = tokio::sync::oneshot::channel();
         tokio::spawn(async move {
-            let dialed = timeout(options.connect_timeout, (options.dial)(address)).await;
+            let forget = || state.upgrade().map(|state| state.forget(&address, id));
+            let dialed = timeout(options.connect_timeout, (options.dial)(address.clone())).await;
             let (io, peer) = match dialed.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(dialed) => dialed,
                 Err(error) => {
-                    // All callers may have given up.
+                    // All callers may have given up, and a later one must not get this error.
+                    forget();
                     let _ = opened.send(Err(Arc::new(error)));
                     return;
                 }
@@ -221,6 +220,7 @@ impl Client {
                 let _ = opened.send(Ok(connection.clone()));
             });
             let reason = run.await;
+            forget();
             tracing::debug!(%peer, %reason, "connection closed");
         });
         let outcome = async move {
@@ -228,12 +228,17 @@ impl Client {
         };
         outcome.boxed().shared()
     }
+}
 
-    /// Makes the next request to this address open a new connection, if this one is still in use.
-    fn forget(&self, address: &str, connection: &Connection) {
+impl ClientState {
+    fn connections(&self) -> MutexGuard<'_, BTreeMap<String, (u64, Connecting)>> {
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes the next request to this address open a new connection, if the one with this id is still in use.
+    fn forget(&self, address: &str, id: u64) {
         let mut connections = self.connections();
-        let in_use = connections.get(address).and_then(Shared::peek);
-        if matches!(in_use, Some(Ok(in_use)) if in_use.id() == connection.id()) {
+        if connections.get(address).is_some_and(|(in_use, _)| *in_use == id) {
             connections.remove(address);
         }
     }

@@ -58,6 +58,14 @@ async fn a_connection_that_cannot_be_made_in_time_is_definite() {
     let error = client.invoke(BROKER, request(10, 0), 10 * SECOND).await.unwrap_err();
     assert!(matches!(error, InvokeError::NotSent(Cause::Connect(_))), "{error}");
     assert_eq!(began.elapsed(), 3 * SECOND, "the attempt is shared, and has its own time limit");
+    let is_forgotten = matches!(error.cause(), Cause::Connect(why) if Arc::strong_count(why) == 1);
+    assert!(is_forgotten, "the client keeps the failed attempt");
+    // An attempt that fails after its caller has given up is not the answer to the next call.
+    for _ in 0..2 {
+        let error = client.invoke(BROKER, request(10, 0), SECOND).await.unwrap_err();
+        assert!(matches!(error, InvokeError::NotSent(Cause::TimedOut)), "{error}");
+        sleep(10 * SECOND).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
