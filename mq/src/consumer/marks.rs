@@ -114,14 +114,21 @@ impl HeldQueue {
         Ok(false)
     }
 
-    /// Stores a progress, unless the messages that it has passed were replaced. Returns whether it has.
-    pub(super) async fn store_checked(self: &Arc<Self>, progress: i64) -> Result<bool, Error> {
-        match self.is_unchanged().await {
-            Ok(false) => Ok(false),
-            Err(error) if self.shared.file.is_none() => Err(error),
-            // A file is written while the broker is away, too.
-            _ => self.store(progress).await.map(|()| true),
+    /// Stores the progress, and returns it. If messages that it has passed were replaced, it goes back first. `None`
+    /// means that this member may not store it.
+    pub(super) async fn store_progress(self: &Arc<Self>) -> Result<Option<i64>, Error> {
+        while let Some(checked) = self.progress() {
+            match self.is_unchanged().await {
+                Ok(false) => continue,
+                Err(error) if self.shared.file.is_none() => return Err(error),
+                // A file is written while the broker is away, too.
+                _ => {}
+            }
+            // During the check, the queue's task may have gone back or lost the lock.
+            let Some(progress) = self.progress().map(|now| now.min(checked)) else { break };
+            return self.store(progress).await.map(|()| Some(progress));
         }
+        Ok(None)
     }
 
     /// Prepares a pull from offset `from` on this connection. `false` means that the offset may have changed.

@@ -122,8 +122,8 @@ impl PullConsumer {
     /// The progress of a queue was not stored; that of others may be. Calling again is safe.
     pub async fn commit(&mut self) -> Result<(), Error> {
         let queues = self.shared.queues();
-        let each = queues.iter().filter_map(|held| Some(held.store_checked(held.progress()?)));
-        join_all(each.collect::<Vec<_>>()).await.into_iter().try_for_each(|stored| stored.map(drop))
+        let each = join_all(queues.iter().map(HeldQueue::store_progress)).await;
+        each.into_iter().try_for_each(|stored| stored.map(drop))
     }
 
     /// The assigned queues, with the progress that [`PullConsumer::commit`] would store.

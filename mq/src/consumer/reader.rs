@@ -71,14 +71,14 @@ pub(super) fn hold(
 
 async fn give_up(held: &Arc<HeldQueue>, is_idle: bool) -> Result<(), Error> {
     let settings = &held.shared.settings;
-    let stored = match held.progress().filter(|_| !settings.is_pull) {
-        Some(progress) => match held.store_checked(progress).await {
-            Err(error) if error.code() == Some(response::TOPIC_NOT_EXIST) => Ok(()),
-            other => other.map(drop),
-        },
-        None => Ok(()),
+    if settings.is_pull {
+        return Ok(());
+    }
+    let stored = match held.store_progress().await {
+        Err(error) if error.code() == Some(response::TOPIC_NOT_EXIST) => Ok(()),
+        other => other.map(drop),
     };
-    if let Some(marks) = held.with(|state| state.marks).filter(|_| !settings.is_pull) {
+    if let Some(marks) = held.with(|state| state.marks) {
         lock(&held.shared.left).insert(MessageQueue::clone(&held.queue), marks);
     }
     if !is_idle {
@@ -153,8 +153,8 @@ async fn keep_progress(held: &Arc<HeldQueue>, end: &CancellationToken) {
         if last.is_some_and(|(stored, at)| stored == progress && at.elapsed() < STORE_AGAIN) {
             continue;
         }
-        match held.store_checked(progress).await {
-            Ok(is_stored) => last = is_stored.then(|| (progress, Instant::now())),
+        match held.store_progress().await {
+            Ok(stored) => last = stored.map(|stored| (stored, Instant::now())),
             Err(error) => held.note(Some(&error)),
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use signpost_client::RouteTable;
-use signpost_mq::{Client, Message};
+use signpost_mq::{Client, Message, StartFrom};
 use signpost_testkit::wait::{PATIENCE, until, until_within};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -215,6 +215,13 @@ async fn members_go_back_to_where_the_new_master_has_other_messages() {
         program::gets(&mut consumer, &["both 0", "both 1", "lost 2"]).await;
         full.push((program::next(&mut consumer).await, consumer));
     }
+    // This one has no room either, so it is its commit that finds the other messages.
+    let mut puller = member("pull").buffer(1, 1 << 20).start_pull().await.expect("started");
+    puller.assign(mq.queues(TOPIC).await.expect("queues")).await.expect("assigned");
+    for offset in 0..3 {
+        assert_eq!(puller.poll(1, PATIENCE).await[0].offset(), offset);
+    }
+    puller.commit().await.expect("stored");
     broker.pause().await;
 
     let new = ["new 2", "new 3", "new 4"];
@@ -225,4 +232,11 @@ async fn members_go_back_to_where_the_new_master_has_other_messages() {
         in_work.ack();
         program::gets(&mut consumer, &new).await;
     }
+    // The new master has a progress that is too high, as if it had copied that from the former one.
+    let mut copied =
+        member("pull").start_from(StartFrom::Last).start_pull().await.expect("started");
+    copied.assign(mq.queues(TOPIC).await.expect("queues")).await.expect("assigned");
+    copied.commit().await.expect("stored");
+    puller.commit().await.expect("stored");
+    program::gets(&mut program::member(&mq, "pull", TOPIC).await, &new).await;
 }
